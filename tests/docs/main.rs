@@ -15,6 +15,7 @@ const PAGES: &[(&str, &[&str])] = &[
     ("docs/clients.md", &[]),
     ("docs/coming-from.md", &[]),
     ("docs/configuration.md", &[]),
+    ("docs/erasing.md", &[]),
     ("docs/many-streams.md", &[]),
     ("docs/object-storage.md", &[]),
     ("docs/operations.md", &[]),

@@ -47,7 +47,11 @@ impl Stored {
 
     /// Opens a directory, and repeats all recorded requests.
     async fn holds(&self, directory: &str, answers: &str) {
-        let (dir, recorded) = (self.dir.join(directory), self.answers(answers));
+        let (dir, mut recorded) = (self.dir.join(directory), self.answers(answers));
+        if directory == "imported" {
+            // An export does not have the revision that entity tags get after an erasure.
+            recorded = recorded.to_string().replace(":r2\\\"", "\\\"").parse().unwrap();
+        }
         let looked_at = check(&dir, Repair::Nothing, &mut |_, _| {}).unwrap();
         assert!(looked_at.is_clean(), "{directory}: {:#?}", looked_at.findings);
         let mut server = Server::open(&dir, written_at(&recorded)).await;

@@ -32,6 +32,7 @@ fn state() -> StreamState {
             expiry: Expiry::Never,
             retention: Retention::default(),
             size_limit: None,
+            folded: false,
         },
         origin: None,
         batch: None,

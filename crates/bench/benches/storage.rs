@@ -47,6 +47,7 @@ impl Stream {
                 expiry: Expiry::Never,
                 retention: Retention::default(),
                 size_limit: None,
+                folded: false,
             },
             origin: None,
             batch: None,

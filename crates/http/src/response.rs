@@ -16,7 +16,8 @@ use http::request::Parts;
 use http_body::Frame;
 use http_body_util::StreamBody;
 use streamkeeper::{ContentType, Expiry, Metadata, Offset, Page, ReadFrom, StreamName};
-use streamkeeper_protocol::{ETag, json};
+use streamkeeper_protocol::{ETag, blank, json};
+use streamkeeper_storage::Revision;
 
 use self::segments::JOINED_BYTES;
 use crate::fairness::budget::MemoryPermit;
@@ -73,10 +74,18 @@ impl Caching {
     }
 }
 
-/// The entity tag of a page. It depends on the start and end of the page and on the closure of the
-/// stream.
-pub(crate) fn etag(page: &Page) -> ETag {
-    ETag::new(page.id, page.start, page.next_offset, page.closed)
+/// The entity tag of a page. It depends on the start and end of the page, on the closure of the
+/// stream, and on the revision from before the page was read.
+pub(crate) fn etag(page: &Page, revision: Revision) -> ETag {
+    ETag::new(page.id, page.start, page.next_offset, page.closed).revised(revision.get())
+}
+
+/// 200 with the number and the size of the messages that a request has removed.
+pub(crate) fn removed(messages: u64, bytes: u64) -> Response {
+    let mut response = empty(StatusCode::OK);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    *response.body_mut() = Body::from(format!("{{\"messages\":{messages},\"bytes\":{bytes}}}"));
+    response
 }
 
 /// The request's `HeaderMap`, cleared and reused for the response. The connection reuses it for its
@@ -172,6 +181,9 @@ fn joined(page: &Page, is_json: bool) -> Vec<u8> {
         body.extend_from_slice(shared.chunk.batch.payload());
     }
     if is_json {
+        if blank::has_left_out(&body) {
+            body = blank::without_left_out(&body.into()).into();
+        }
         // Each message is stored with the comma that separates it from the next.
         body.pop_if(|last| *last == b',');
         body.push(b']');
@@ -226,6 +238,9 @@ pub(crate) fn metadata(headers: &mut HeaderMap, metadata: &Metadata) {
 
 /// Adds the limits of a stream.
 pub(crate) fn limits(headers: &mut HeaderMap, metadata: &Metadata) {
+    if metadata.folded {
+        headers.insert(header::STREAM_FOLD, HeaderValue::from_static("key"));
+    }
     if let Some(limit) = metadata.size_limit {
         headers.insert(header::STREAM_MAX_BYTES, header::value(limit));
     }

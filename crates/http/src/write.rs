@@ -1,7 +1,9 @@
-//! Writes: creates, appends to, closes, trims and deletes streams.
+//! Writes: creates, appends to, closes, trims, erases in and deletes streams.
 
 pub(crate) mod delete;
+mod erase;
 pub(crate) mod live;
+mod position;
 pub(crate) mod post;
 pub(crate) mod put;
 mod retention;

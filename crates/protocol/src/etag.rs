@@ -33,9 +33,23 @@ impl ETag {
     /// Returns the tag for the same read in a content coding, such as `gzip`. Each coding needs its
     /// own tag (RFC 9110, section 8.8.3.3).
     #[must_use]
-    pub fn encoded(mut self, coding: &str) -> Self {
+    pub fn encoded(self, coding: &str) -> Self {
+        self.with_part(coding)
+    }
+
+    /// Returns the tag for the same read in a revision of the storage, which changes when messages
+    /// are erased. Revision 0 changes nothing.
+    #[must_use]
+    pub fn revised(self, revision: u64) -> Self {
+        match revision {
+            0 => self,
+            revision => self.with_part(&format!("r{revision}")),
+        }
+    }
+
+    fn with_part(mut self, part: &str) -> Self {
         self.0.pop();
-        for part in [":", coding, "\""] {
+        for part in [":", part, "\""] {
             self.0.push_str(part);
         }
         self

@@ -5,6 +5,7 @@
 //! to it.
 
 mod batch;
+pub mod blank;
 mod charset;
 mod content_type;
 mod cursor;

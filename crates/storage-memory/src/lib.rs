@@ -4,7 +4,7 @@ mod log;
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
-use std::ops::Bound;
+use std::ops::{self, Bound};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,12 +12,13 @@ use async_trait::async_trait;
 use dashmap::DashMap;
 use dashmap::mapref::entry::Entry as Slot;
 use parking_lot::{Mutex, RwLock};
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Numbered, Record, StreamId, StreamState};
+use streamkeeper_protocol::{StreamName, blank};
 
 use self::log::Log;
 use streamkeeper_storage::{
-    Chunk, Commit, Entry, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
+    Chunk, Commit, Entry, Eraser, Range, Revision, SharedRevision, Storage, StorageError,
+    StorageHealth, StorageProblemKind,
 };
 
 /// Number of names to check before writers get their turn.
@@ -39,6 +40,9 @@ pub struct MemoryStorage {
     /// The size of the last append if it was refused for lack of room, at most [`SMALL`]; otherwise
     /// 0.
     refused: AtomicU64,
+    /// Number of erasures. Locked during one.
+    erasures: Mutex<u64>,
+    revision: SharedRevision,
 }
 
 /// A name that compares by its text.
@@ -78,6 +82,8 @@ impl MemoryStorage {
             used: AtomicU64::new(0),
             limit,
             refused: AtomicU64::new(0),
+            erasures: Mutex::default(),
+            revision: SharedRevision::default(),
         }
     }
 
@@ -183,6 +189,27 @@ impl Stream {
 }
 
 #[async_trait]
+impl Eraser for MemoryStorage {
+    async fn erase(&self, id: StreamId, ranges: Vec<ops::Range<u64>>) -> Result<(), StorageError> {
+        let stream = self.stream(id).ok_or(StorageError::NotFound)?;
+        let mut erasures = self.erasures.lock();
+        let Stream { state, log, .. } = &mut *stream.lock();
+        let config = &state.as_ref().ok_or(StorageError::NotFound)?.config;
+        if !ranges.is_empty() {
+            self.revision.set(Revision::new(*erasures, true));
+            log.overwrite(&ranges, |message| blank::erase(message, config));
+            *erasures += 1;
+            self.revision.set(Revision::new(*erasures, false));
+        }
+        Ok(())
+    }
+
+    fn revision(&self) -> Revision {
+        self.revision.get()
+    }
+}
+
+#[async_trait]
 impl Storage for MemoryStorage {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
         let id = self.names.get(name).map(|id| *id);
@@ -196,6 +223,10 @@ impl Storage for MemoryStorage {
             Record::Created { .. } => Err(StorageError::Conflict),
             _ => self.append(entry),
         })
+    }
+
+    fn eraser(&self) -> Option<&dyn Eraser> {
+        Some(self)
     }
 
     fn health(&self) -> StorageHealth {

@@ -1,5 +1,7 @@
 //! The messages of one stream in memory.
 
+use std::ops::Range;
+
 use streamkeeper_protocol::stream::Numbered;
 use streamkeeper_storage::Chunk;
 
@@ -59,6 +61,15 @@ impl Log {
         let passed = ends.take_while(|end| *end <= position);
         let (count, end) = passed.fold((0, chunk.position), |(count, _), end| (count + 1, end));
         Some(Numbered::new(end, number + count))
+    }
+
+    /// Changes the messages that begin in some sorted ranges.
+    pub(super) fn overwrite(&mut self, ranges: &[Range<u64>], overwrite: impl Fn(&mut [u8])) {
+        for chunk in &mut self.chunks {
+            if let Some(changed) = chunk.overwritten(ranges, &overwrite) {
+                *chunk = changed;
+            }
+        }
     }
 
     /// Drops the chunks that lie entirely before a position. Returns their size in bytes.

@@ -1,5 +1,7 @@
 //! Chunks, the results of a read.
 
+use std::ops::Range;
+
 use bytes::BytesMut;
 use streamkeeper_protocol::{Batch, Lengths};
 
@@ -43,6 +45,29 @@ impl Chunk {
         let within = |position: u64| position.saturating_sub(self.position);
         let (begin, batch) = self.batch.slice(within(from), within(until), max_bytes)?;
         Some(Self { position: self.position + begin, batch })
+    }
+
+    /// Returns a copy in which `overwrite` has changed each message that begins in one of some
+    /// sorted ranges; `None` if the chunk is outside of all ranges.
+    pub fn overwritten(
+        &self,
+        ranges: &[Range<u64>],
+        overwrite: impl Fn(&mut [u8]),
+    ) -> Option<Self> {
+        let mut ranges = &ranges[ranges.partition_point(|range| range.end <= self.position)..];
+        ranges.first().filter(|range| range.start < self.end())?;
+        let mut payload = self.batch.payload().to_vec();
+        for (begin, end) in self.messages() {
+            ranges = &ranges[ranges.iter().take_while(|range| range.end <= begin).count()..];
+            if ranges.first().is_some_and(|range| range.contains(&begin)) {
+                // The casts are safe, because the chunk is in memory.
+                let index = |position: u64| (position - self.position) as usize;
+                overwrite(&mut payload[index(begin)..index(end)]);
+            }
+        }
+        let mut lengths = Lengths::default();
+        lengths.extend(self.batch.lengths());
+        Some(Self { position: self.position, batch: Batch::many(payload.into(), lengths)? })
     }
 
     /// Joins contiguous chunks into one, which is cheaper for readers. Copies the messages, unless

@@ -8,6 +8,7 @@
 //! if the storage breaks the contract.
 
 mod commits;
+mod erasing;
 mod listing;
 mod numbers;
 mod reads;
@@ -15,6 +16,7 @@ mod removal;
 mod writer;
 
 pub use self::commits::*;
+pub use self::erasing::*;
 pub use self::listing::*;
 pub use self::numbers::*;
 pub use self::reads::*;
@@ -47,6 +49,7 @@ macro_rules! storage_contract {
             streams_do_not_disturb_each_other
             history_reads_back_whole
             known_numbers_count_all_messages_before
+            erasing_changes_only_the_given_messages
         );
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn a_read_beside_a_deletion_is_whole_or_not_found() {

@@ -3,7 +3,8 @@
 //!
 //! For every stream, a backend keeps its messages and the fold of its records ([`StreamState`]).
 //! The only way to write is [`Storage::commit`]: one record, atomically, provided that no other
-//! record was written since. Creation, deletion and truncation are records, too.
+//! record was written since. Creation, deletion and truncation are records, too. Stored messages
+//! never change, unless the backend has an [`Eraser`] or folds tables.
 //!
 //! [`StreamState`]: streamkeeper_protocol::stream::StreamState
 
@@ -14,6 +15,7 @@ mod commit;
 #[cfg(feature = "contract")]
 pub mod contract;
 mod durations;
+mod erase;
 mod error;
 mod file_part;
 mod health;
@@ -24,6 +26,7 @@ mod storage;
 pub use chunk::Chunk;
 pub use commit::{Commit, Completer};
 pub use durations::{DurationCounts, Durations};
+pub use erase::{Eraser, Revision, SharedRevision};
 pub use error::StorageError;
 pub use file_part::FilePart;
 pub use health::{StorageHealth, StorageProblem, StorageProblemKind};

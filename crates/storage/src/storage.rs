@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Numbered, Record, StreamId, StreamState};
 
-use crate::{Chunk, Commit, FilePart, StorageError, StorageHealth, StorageStats};
+use crate::{Chunk, Commit, Eraser, FilePart, StorageError, StorageHealth, StorageStats};
 
 /// A record to be written to a stream.
 #[derive(Debug, Clone)]
@@ -77,6 +77,9 @@ pub struct Range {
 ///   may succeed.
 /// * On a full disk, a backend still accepts records that free space ([`Entry::frees_space`]), as
 ///   far as it can.
+/// * In a [folded](streamkeeper_protocol::stream::StreamConfig::folded) table without forks, a
+///   backend may replace the changes that readers do not need by
+///   [blanks](streamkeeper_protocol::blank::leave_out).
 ///
 /// A backend is complete when it passes the tests of the module `contract` (feature `contract`).
 #[async_trait]
@@ -162,6 +165,11 @@ pub trait Storage: Send + Sync + 'static {
     fn is_unscheduled(&self, name: &StreamName) -> bool {
         let _ = name;
         false
+    }
+
+    /// The part of the backend that erases messages; `None` if it cannot remove every copy of one.
+    fn eraser(&self) -> Option<&dyn Eraser> {
+        None
     }
 
     /// The condition of the backend, with reasons. Does not block on a network.

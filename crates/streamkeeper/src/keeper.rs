@@ -6,6 +6,7 @@ mod builder;
 mod create;
 mod delete;
 mod details;
+mod erase;
 mod follower;
 mod fork;
 mod framing;
@@ -35,6 +36,7 @@ use tokio::time::Instant;
 
 pub use self::builder::Builder;
 pub use self::details::{ForkInfo, MAX_DETAILS, ProducerInfo, StreamDetails};
+pub use self::erase::{EraseError, EraseReport, EraseRequest};
 pub use self::follower::Follower;
 pub use self::group::{GROUP_PAGE_BYTES, GroupFollower, GroupUpdate};
 pub use self::list::Listing;

@@ -139,11 +139,12 @@ pub use error::{
 pub use fork_sources::{ForkPoint, ForkReference, ForkSources};
 pub use keeper::{
     AckError, AddStreamsError, Builder, ClaimError, CreateSubscriptionError, CreatedSubscription,
-    Follower, ForkInfo, GROUP_PAGE_BYTES, GroupFollower, GroupUpdate, LISTENER_BACKOFF,
-    LISTENER_PAGE_BYTES, Listener, ListenerStatus, Listing, LiveAppend, LiveAppendError,
-    LiveWriter, MAX_DETAILS, NumberedOffset, PageReader, Process, ProcessPage, ProducerInfo,
-    QuarantinedStream, RawReader, RetentionScheduler, ShutdownGuard, StreamActivity, StreamDetails,
-    StreamProcess, Streamkeeper, SubscriptionError, Subscriptions, Tree, Update,
+    EraseError, EraseReport, EraseRequest, Follower, ForkInfo, GROUP_PAGE_BYTES, GroupFollower,
+    GroupUpdate, LISTENER_BACKOFF, LISTENER_PAGE_BYTES, Listener, ListenerStatus, Listing,
+    LiveAppend, LiveAppendError, LiveWriter, MAX_DETAILS, NumberedOffset, PageReader, Process,
+    ProcessPage, ProducerInfo, QuarantinedStream, RawReader, RetentionScheduler, ShutdownGuard,
+    StreamActivity, StreamDetails, StreamProcess, Streamkeeper, SubscriptionError, Subscriptions,
+    Tree, Update,
 };
 pub use message::{Message, Messages};
 pub use name::IntoStreamName;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
-use streamkeeper_protocol::Offset;
+use streamkeeper_protocol::{Offset, blank};
 
 use crate::Page;
 
@@ -107,8 +107,9 @@ impl Page {
     /// # }
     /// ```
     pub fn messages(&self) -> impl Iterator<Item = Message> + '_ {
-        let comma = u64::from(self.content_type.is_json());
-        self.chunks.iter().flat_map(move |shared| {
+        let is_json = self.content_type.is_json();
+        let comma = u64::from(is_json);
+        let messages = self.chunks.iter().flat_map(move |shared| {
             let chunk = &shared.chunk;
             chunk.messages().map(move |(begin, end)| {
                 // A chunk is in memory, so its length fits into `usize`.
@@ -116,6 +117,7 @@ impl Page {
                 let data = chunk.batch.payload().slice(index(begin)..index(end - comma));
                 Message { start: self.offset(begin), offset: self.offset(end), data }
             })
-        })
+        });
+        messages.filter(move |message| !(is_json && blank::is_left_out(&message.data)))
     }
 }

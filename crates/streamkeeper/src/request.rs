@@ -27,6 +27,9 @@ pub struct CreateRequest {
     /// Maximum size of its messages in stored form, in bytes; appends beyond it are rejected.
     /// `None`: that of the source for a fork, else no such limit.
     pub size_limit: Option<NonZeroU64>,
+    /// Whether it is a table that drops the changes that later ones replace; see
+    /// [`folded`](Self::folded).
+    pub folded: bool,
     /// Whether the stream is created closed.
     pub closed: bool,
     /// The initial messages, in the format that clients send; may be empty.
@@ -114,6 +117,15 @@ impl CreateRequest {
     /// has dropped messages.
     pub fn size_limit(self, bytes: u64) -> Self {
         Self { size_limit: NonZeroU64::new(bytes.max(1)), ..self }
+    }
+
+    /// Makes a JSON stream a folded table: the log drops the changes that [`Fold`] finds unneeded,
+    /// and reads skip them. Offsets and message numbers do not change. The stream can be forked
+    /// only at its tail, and should have no retention, which would drop rows.
+    ///
+    /// [`Fold`]: streamkeeper_protocol::Fold
+    pub fn folded(self) -> Self {
+        Self { folded: true, ..self }
     }
 
     /// Creates the stream closed.
@@ -359,6 +371,10 @@ pub struct Metadata {
     pub retention: Retention,
     /// Maximum size of its messages, in bytes.
     pub size_limit: Option<NonZeroU64>,
+    /// Whether it is a [folded table](CreateRequest::folded). The number and the size of its
+    /// messages include those that were dropped.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub folded: bool,
     /// Number of messages that can be read. `None` for a fork with inherited messages, which are
     /// not counted.
     pub message_count: Option<u64>,

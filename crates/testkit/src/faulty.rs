@@ -387,6 +387,10 @@ impl Storage for FaultyStorage {
         Ok(names.into_iter().filter(scheduled).take(limit).collect())
     }
 
+    fn eraser(&self) -> Option<&dyn streamkeeper_storage::Eraser> {
+        self.inner.eraser()
+    }
+
     fn health(&self) -> StorageHealth {
         self.inner.health()
     }

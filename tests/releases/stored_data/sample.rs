@@ -100,6 +100,11 @@ pub(super) async fn write(server: &mut Server) {
     for name in NAMES {
         to.create(name, &[TEXT], name).await;
     }
+    let change = |n| json!({ "type": "t", "key": "k", "value": { "n": n }, "headers": { "operation": "upsert" } });
+    let changes = Value::from_iter((0..2000).map(change)).to_string();
+    to.create("state/folded", &[JSON, ("Stream-Fold", "key")], &changes).await;
+    to.create("erased", &[JSON], r#"["kept","secret",1]"#).await;
+    to.send("PATCH", "erased", &[("Stream-Erase", "message:1")], "").await;
     to.create("docs/a", &[JSON], "[1,2]").await;
     to.create("docs/b", &[JSON], "[3]").await;
     to.create("wakes", &[JSON], "").await;

@@ -9,8 +9,9 @@ mod page;
 
 use std::sync::Arc;
 
-use streamkeeper::Page;
+use streamkeeper::{Page, Streamkeeper};
 use streamkeeper_protocol::ContentType;
+use streamkeeper_storage::Revision;
 
 use self::blocks::{BlockKey, Blocks};
 
@@ -43,17 +44,22 @@ impl Compression {
     }
 
     /// Starts to compress a page. `with_offsets`: whether State Protocol messages contain their
-    /// offsets.
-    pub(crate) fn begin(&self, page: &Page, with_offsets: bool) -> Gzip {
-        let (stream, start) = (page.id, page.start.position());
-        let first = BlockKey { stream, start, with_offsets, index: 0, length: 0, is_last: false };
-        Gzip::new(self.blocks.clone(), first)
+    /// offsets. `revision` is that from before the page was read.
+    pub(crate) fn begin(
+        &self,
+        page: &Page,
+        with_offsets: bool,
+        revision: Revision,
+        keeper: &Streamkeeper,
+    ) -> Gzip {
+        let first = BlockKey { with_offsets, revision, ..BlockKey::first(page) };
+        Gzip::new(self.blocks.clone(), first).until_erasure(keeper.clone())
     }
 
     /// Starts to compress a page with some of the messages. Other readers may select others, so its
     /// blocks are not shared.
     pub(crate) fn begin_selected(&self, page: &Page) -> Gzip {
-        Self::new(self.most_bytes).begin(page, false)
+        Gzip::new(Arc::default(), BlockKey::first(page))
     }
 }
 

@@ -5,6 +5,7 @@ use axum::response::Response;
 use http::header::{CONTENT_ENCODING, HeaderValue, VARY};
 use streamkeeper::server::ServerExt;
 use streamkeeper::{Page, PageReader, ReadFrom, StreamName};
+use streamkeeper_storage::Revision;
 
 use crate::fairness::budget::SMALL_BYTES;
 use crate::read::compression::{self, GZIP, Gzip, GzipBody};
@@ -55,6 +56,7 @@ pub(crate) fn try_now(
         Ok(query) => query,
         Err(problem) => return Ok(Err(problem)),
     };
+    let revision = api.keeper.revision();
     let in_memory = match query.mode {
         Mode::CatchUp if Selection::of(&query).is_none() && query.message.is_none() => {
             let most = api.options.page_bytes.min(query.page_bytes).min(SMALL_BYTES);
@@ -64,9 +66,9 @@ pub(crate) fn try_now(
     };
     match in_memory {
         Some(Ok(page)) => {
-            let open = OpenPage::whole(api, page, query.message_offsets);
+            let open = OpenPage::whole(api, page, query.message_offsets, revision);
             // The page reaches the tail, so the next append changes it.
-            Ok(respond(api, target, &query, open, Caching::NoStore))
+            Ok(respond(api, target, &query, open, Caching::NoStore, revision))
         }
         Some(Err(error)) => Ok(Err(error.into())),
         None => Err(Read { target, query }),
@@ -111,21 +113,22 @@ async fn catch_up(
     query: ReadQuery,
 ) -> Result<Response, Problem> {
     let most = api.options.page_bytes.min(query.page_bytes);
+    let revision = api.keeper.revision();
+    let selected =
+        |selection| Box::pin(OpenPage::selected(api, &name, query.from, most, selection));
     let open = match Selection::of(&query) {
-        Some(selection) => {
-            Box::pin(OpenPage::selected(api, &name, query.from, most, selection)).await?
-        }
-        None => {
-            let reader = api.keeper.open_page(&name, query.from, most).await?;
-            OpenPage::read(api, reader, query.message_offsets).await?
-        }
+        Some(selection) => selected(selection).await?,
+        None => match api.keeper.open_page(&name, query.from, most).await? {
+            reader if reader.is_folded() => selected(Selection::of_folded(&query)).await?,
+            reader => OpenPage::read(api, reader, query.message_offsets, revision).await?,
+        },
     };
     let caching = match open.page.up_to_date {
         // The next append changes the page.
         true => Caching::NoStore,
         false => Caching::history(api, &name, &target.authorization).await,
     };
-    respond(api, target, &query, open, caching)
+    respond(api, target, &query, open, caching, revision)
 }
 
 /// A page whose beginning and end are known.
@@ -141,16 +144,21 @@ struct OpenPage {
 
 impl OpenPage {
     /// A small page, which was read whole.
-    fn whole(api: &Api, page: Page, with_offsets: bool) -> Self {
-        let page = if with_offsets { api.offset_cache.page(page) } else { page };
+    fn whole(api: &Api, page: Page, with_offsets: bool, revision: Revision) -> Self {
+        let page = if with_offsets { api.offset_cache.page(page, revision) } else { page };
         Self::new(page, None)
     }
 
-    async fn read(api: &Api, reader: PageReader, with_offsets: bool) -> Result<Self, Problem> {
+    async fn read(
+        api: &Api,
+        reader: PageReader,
+        with_offsets: bool,
+        revision: Revision,
+    ) -> Result<Self, Problem> {
         if reader.left() <= SMALL_BYTES {
-            return Ok(Self::whole(api, reader.whole().await?, with_offsets));
+            return Ok(Self::whole(api, reader.whole().await?, with_offsets, revision));
         }
-        let (page, rest) = page_body::open(api, reader, with_offsets).await?;
+        let (page, rest) = page_body::open(api, reader, with_offsets, revision).await?;
         Ok(Self::new(page, Some(rest)))
     }
 
@@ -185,11 +193,12 @@ fn respond(
     query: &ReadQuery,
     OpenPage { page, large, bytes, is_selected }: OpenPage,
     caching: Caching,
+    revision: Revision,
 ) -> Result<Response, Problem> {
     let may_compress = api.compression.may_apply(&page.content_type, bytes);
     let compresses = may_compress && compression::is_accepted(target.headers());
     // The page of `offset=now` differs each time, so it has no entity tag (section 8).
-    let etag = (query.from != ReadFrom::Now).then(|| response::etag(&page));
+    let etag = (query.from != ReadFrom::Now).then(|| response::etag(&page, revision));
     let etag = if compresses { etag.map(|etag| etag.encoded(GZIP)) } else { etag };
     let is_known = Conditions::of(target.headers()).check(etag.as_ref())?;
     let mut response = match is_known {
@@ -197,7 +206,7 @@ fn respond(
         false => {
             let gzip = compresses.then(|| match is_selected {
                 true => api.compression.begin_selected(&page),
-                false => api.compression.begin(&page, query.message_offsets),
+                false => api.compression.begin(&page, query.message_offsets, revision, &api.keeper),
             });
             messages(&page, large, gzip, ReusedHeaders::of(target.request))
         }

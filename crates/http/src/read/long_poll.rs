@@ -7,6 +7,7 @@ use http::StatusCode;
 use streamkeeper::server::ServerExt;
 use streamkeeper::{Page, ReadFrom, StreamName};
 use streamkeeper_protocol::Cursor;
+use streamkeeper_storage::Revision;
 use tokio::time::Instant;
 
 use crate::config::MAX_WAIT;
@@ -77,9 +78,9 @@ async fn read_selected(
     }
 }
 
-async fn add_offsets(api: &Api, mut page: Page) -> Page {
+async fn add_offsets(api: &Api, mut page: Page, revision: Revision) -> Page {
     let mut chunks = std::mem::take(&mut page.chunks);
-    api.offset_cache.add_offsets(&page, &mut chunks, &api.budget).await;
+    api.offset_cache.add_offsets(&page, revision, &mut chunks, &api.budget).await;
     page.chunks = chunks;
     page
 }
@@ -99,12 +100,13 @@ pub(crate) async fn handle(
         Some(expires_at) => timeout.min(expires_at.since(keeper.now())),
         None => timeout,
     };
+    let revision = keeper.revision();
     let (page, permit) = match Selection::of(&query) {
         Some(selection) => read_selected(api, &name, &query, selection, timeout).await?,
         None => {
             let (page, permit) = read(api, &name, &query, timeout).await?;
             match query.message_offsets && page.content_type.is_json() {
-                true => (add_offsets(api, page).await, permit),
+                true => (add_offsets(api, page, revision).await, permit),
                 false => (page, permit),
             }
         }
@@ -124,7 +126,7 @@ pub(crate) async fn handle(
                 ReadFrom::Now | ReadFrom::Last(_) => (Caching::NoStore, None),
                 _ => (
                     Caching::history(api, &name, &authorization).await,
-                    Some(response::etag(&page)),
+                    Some(response::etag(&page, revision)),
                 ),
             };
             let mut response = match conditions.check(etag.as_ref())? {

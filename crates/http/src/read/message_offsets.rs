@@ -13,7 +13,7 @@ use quick_cache::sync::Cache;
 use streamkeeper::{Offset, Page, SharedChunk};
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::{Batch, json};
-use streamkeeper_storage::Chunk;
+use streamkeeper_storage::{Chunk, Revision};
 
 use crate::fairness::budget::Budget;
 use crate::read::table_cache::TableCache;
@@ -58,8 +58,8 @@ pub(crate) struct OffsetCache {
     pub(crate) tables: TableCache,
 }
 
-/// The incarnation and the positions of a chunk.
-type ChunkKey = (StreamId, Range<u64>);
+/// The revision from before a chunk was read, its incarnation and its positions.
+type ChunkKey = (Revision, StreamId, Range<u64>);
 
 impl OffsetCache {
     pub(crate) fn new() -> Self {
@@ -69,8 +69,8 @@ impl OffsetCache {
     }
 
     /// Like the function [`page`], but uses the cache. For readers of history.
-    pub(crate) fn page(&self, page: Page) -> Page {
-        each_chunk(page, |page, shared| self.changed(page, shared))
+    pub(crate) fn page(&self, page: Page, revision: Revision) -> Page {
+        each_chunk(page, |page, shared| self.changed(page, revision, shared))
     }
 
     /// Adds offsets to the chunks of a large JSON page, with pauses for other tasks. Returns
@@ -78,12 +78,13 @@ impl OffsetCache {
     pub(crate) async fn add_offsets(
         &self,
         page: &Page,
+        revision: Revision,
         chunks: &mut [Arc<SharedChunk>],
         budget: &Budget,
     ) -> bool {
         let mut is_changed = false;
         for shared in chunks {
-            if let Some(changed) = self.changed(page, shared) {
+            if let Some(changed) = self.changed(page, revision, shared) {
                 *shared = changed;
                 is_changed = true;
             }
@@ -96,12 +97,17 @@ impl OffsetCache {
     }
 
     /// Returns a chunk of a JSON page with offsets in its messages; `None` if it does not change.
-    fn changed(&self, page: &Page, shared: &SharedChunk) -> Option<Arc<SharedChunk>> {
+    fn changed(
+        &self,
+        page: &Page,
+        revision: Revision,
+        shared: &SharedChunk,
+    ) -> Option<Arc<SharedChunk>> {
         let change = || shared.changed(|stored| chunk(page, stored));
         if shared.chunk.batch.size() < LEAST_KEPT_BYTES {
             return change();
         }
-        let key = (page.id, shared.chunk.position..shared.chunk.end());
+        let key = (revision, page.id, shared.chunk.position..shared.chunk.end());
         if let Some(kept) = self.chunks.get(&key) {
             return kept.map(SharedChunk::new);
         }

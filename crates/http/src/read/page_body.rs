@@ -12,7 +12,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http_body::{Frame, SizeHint};
 use streamkeeper::{Page, PageReader, ReadError, SharedChunk};
-use streamkeeper_storage::FilePart;
+use streamkeeper_storage::{FilePart, Revision};
 
 use crate::fairness::budget::{Budget, BudgetExhausted, MemoryPermit};
 use crate::read::file_page::FilePage;
@@ -36,6 +36,7 @@ pub(crate) async fn open(
     api: &Api,
     mut reader: PageReader,
     with_offsets: bool,
+    revision: Revision,
 ) -> Result<(Page, PageBody), Problem> {
     let largest = api.options.max_body_bytes as u64;
     let permit = api.budget.reserve(reader.left().min(largest.max(PIECE_BYTES))).await?;
@@ -46,8 +47,11 @@ pub(crate) async fn open(
     let framing = Framing::of(&page);
     let may_add_offsets =
         with_offsets && framing == Framing::Json && !reader.is_as_stored(&positions);
-    let offset_writer = may_add_offsets
-        .then(|| OffsetWriter { page: page.clone(), cache: api.offset_cache.clone() });
+    let offset_writer = may_add_offsets.then(|| OffsetWriter {
+        page: page.clone(),
+        revision,
+        cache: api.offset_cache.clone(),
+    });
     let left = offset_writer.is_none().then(|| framing.length(positions.end - positions.start));
     let budget = api.budget.clone();
     let mut source = Source { reader, budget: budget.clone(), largest, framing, offset_writer };
@@ -146,6 +150,7 @@ impl Source {
 /// Adds offsets to State Protocol messages.
 struct OffsetWriter {
     page: Page,
+    revision: Revision,
     cache: OffsetCache,
 }
 
@@ -161,7 +166,7 @@ impl OffsetWriter {
         let (Some(first), Some(last)) = (chunks.first(), chunks.last()) else { return };
         let positions = first.chunk.position..last.chunk.end();
         if !reader.is_as_stored(&positions)
-            && !self.cache.add_offsets(&self.page, chunks, budget).await
+            && !self.cache.add_offsets(&self.page, self.revision, chunks, budget).await
         {
             reader.note_as_stored(positions);
         }

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use streamkeeper::{Page, PageReader, ReadFrom, SharedChunk, StreamName};
 use streamkeeper_protocol::{Fold, json};
+use streamkeeper_storage::Revision;
 use tokio::time::Instant;
 
 use crate::fairness::budget::{Budget, MemoryPermit, SMALL_BYTES};
 use crate::read::copied_messages::CopiedMessages;
 use crate::read::selection::{self, SelectedMessages, Selection};
-use crate::read::table_cache::FoldedTable;
+use crate::read::table_cache::{FoldedTable, TableKey};
 use crate::{Api, Problem};
 
 /// Maximum size of a page, because it is in memory as a whole.
@@ -44,7 +45,7 @@ pub(crate) async fn read(
     page_bytes: u64,
     selection: Selection<'_>,
 ) -> Result<(Page, Option<MemoryPermit>), Problem> {
-    let limits = Limits::new(page_bytes);
+    let (limits, revision) = (Limits::new(page_bytes), api.keeper.revision());
     let mut reader = api.keeper.open_page(name, from, limits.examined).await?;
     let left = reader.left();
     let mut permit = match left > SMALL_BYTES {
@@ -54,7 +55,7 @@ pub(crate) async fn read(
     };
     let page = reader.begin(limits.piece.min(SMALL_BYTES)).await?;
     selection::require_json(&page.content_type)?;
-    let mut examination = Examination::new(api, selection, limits, page);
+    let mut examination = Examination::new(api, selection, limits, page, revision);
     if selection.is_table() && matches!(from, ReadFrom::Start | ReadFrom::At(_)) {
         reader = examination.skip_known(name, reader).await;
     }
@@ -94,6 +95,8 @@ struct Examination<'a> {
     turns: Turns<'a>,
     /// The whole range that may be examined. It has no messages.
     page: Page,
+    /// The key of the page in the cache of tables.
+    key: TableKey,
     /// The position up to which it was examined.
     end: u64,
     /// Number of bytes that no earlier reader has examined.
@@ -104,15 +107,22 @@ struct Examination<'a> {
 }
 
 impl<'a> Examination<'a> {
-    fn new(api: &'a Api, selection: Selection<'a>, limits: Limits, page: Page) -> Self {
+    fn new(
+        api: &'a Api,
+        selection: Selection<'a>,
+        limits: Limits,
+        page: Page,
+        revision: Revision,
+    ) -> Self {
         let turns = Turns { budget: &api.budget, bytes: 0 };
         let (end, found) = (page.start.position(), CopiedMessages::default());
-        Self { api, selection, limits, turns, page, end, examined: 0, found, folded: 0 }
+        let key = (revision, page.id, end);
+        Self { api, selection, limits, turns, page, key, end, examined: 0, found, folded: 0 }
     }
 
     /// Continues where an earlier reader of the table has ended. Returns the reader for the rest.
     async fn skip_known(&mut self, name: &StreamName, reader: PageReader) -> PageReader {
-        let known = self.api.offset_cache.tables.get(self.page.id, self.page.start.position());
+        let known = self.api.offset_cache.tables.get(self.key);
         let Some(known) = known.filter(|known| known.messages.bytes() <= self.limits.most_found)
         else {
             return reader;
@@ -137,6 +147,8 @@ impl<'a> Examination<'a> {
         let began = Instant::now();
         while let Some(chunks) = reader.next(self.limits.piece).await? {
             self.examine(&chunks).await;
+            // A piece may have only changes that were dropped, which take no turns.
+            self.turns.take(TURN_BYTES).await;
             if self.found.bytes() >= self.limits.most_found {
                 self.fold().await;
                 // Folding must free half, or the same messages would be examined too often.
@@ -200,7 +212,7 @@ impl<'a> Examination<'a> {
         }
         if self.selection.is_table() && self.examined >= LEAST_KEPT_BYTES {
             let table = FoldedTable { end: self.end, messages: self.found };
-            self.api.offset_cache.tables.insert(page.id, page.start.position(), table);
+            self.api.offset_cache.tables.insert(self.key, table);
         }
         selected.into_page(page)
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use streamkeeper::{ContentType, Page, SharedChunk};
-use streamkeeper_protocol::{Batch, Filter, json};
+use streamkeeper_protocol::{Batch, Filter, blank, json};
 use streamkeeper_storage::Chunk;
 
 use crate::Problem;
@@ -29,6 +29,12 @@ impl<'a> Selection<'a> {
         let filter = query.filter.as_deref();
         let message_offsets = query.message_offsets;
         (folds || filter.is_some()).then_some(Self { filter, folds, message_offsets })
+    }
+
+    /// The messages of a folded table that a query asks for.
+    pub(crate) fn of_folded(query: &'a ReadQuery) -> Self {
+        let (filter, message_offsets) = (query.filter.as_deref(), query.message_offsets);
+        Self { filter, folds: true, message_offsets }
     }
 
     /// Whether it is a whole table without the changes that later ones replace.
@@ -70,16 +76,17 @@ pub(crate) struct StoredMessage<'a> {
     pub(crate) data: &'a [u8],
 }
 
-/// Returns the messages of a JSON page.
+/// Returns the messages of a JSON page, without the changes that a folded table has dropped.
 pub(crate) fn messages(chunks: &[Arc<SharedChunk>]) -> impl Iterator<Item = StoredMessage<'_>> {
-    chunks.iter().flat_map(|shared| {
+    let all = chunks.iter().flat_map(|shared| {
         let chunk = &shared.chunk;
         chunk.messages().map(|(begin, end)| {
             // The casts are safe, because the chunk is in memory.
             let (begin, comma) = (begin - chunk.position, end - chunk.position - 1);
             StoredMessage { end, data: &chunk.batch.payload()[begin as usize..comma as usize] }
         })
-    })
+    });
+    all.filter(|message| !blank::is_left_out(message.data))
 }
 
 /// The selected messages in stored form, as they are sent.

@@ -22,8 +22,8 @@ use streamkeeper::{
 use streamkeeper_protocol::sse::{
     Control, SseEncoding, control_event, control_event_after, data_event,
 };
-use streamkeeper_protocol::{Cursor, Filter};
-use streamkeeper_storage::Chunk;
+use streamkeeper_protocol::{Cursor, Filter, blank};
+use streamkeeper_storage::{Chunk, Revision};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::charset::DataEncoding;
@@ -99,7 +99,7 @@ pub(crate) async fn handle(
     if query.filter.is_some() {
         selection::require_json(follower.content_type())?;
     }
-    let began = follower.next_offset();
+    let (began, revision) = (follower.next_offset(), keeper.revision());
     let first = follower.next().await?;
     if let Some(page) = first.as_ref().filter(|page| page.closed && page.chunks.is_empty())
         && last_event.is_some()
@@ -130,7 +130,7 @@ pub(crate) async fn handle(
         events.queue.push_back(RECONNECTED);
     }
     if let Some(page) = first {
-        events.take(page);
+        events.take(page, revision);
     }
     let mut response = Response::new(Body::from_stream(events.into_stream()));
     let headers = response.headers_mut();
@@ -264,6 +264,7 @@ impl Events {
             if self.ended {
                 return self.last();
             }
+            let revision = self.keeper.revision();
             let (follower, outgoing) = (&mut self.follower, &mut self.outgoing);
             let page = tokio::select! {
                 biased;
@@ -274,7 +275,7 @@ impl Events {
                 },
             };
             match page {
-                Ok(Some(page)) => self.take(page),
+                Ok(Some(page)) => self.take(page, revision),
                 // Closed, deleted, or out of memory: the client's next request gets the reason.
                 Ok(None) | Err(_) => self.ended = true,
             }
@@ -282,18 +283,20 @@ impl Events {
     }
 
     /// Queues the events of one page if there is memory for them. Otherwise the page is read again
-    /// later.
-    fn take(&mut self, page: Page) {
+    /// later. `revision` is that from before the page was read.
+    fn take(&mut self, page: Page, revision: Revision) {
         self.outgoing.note(&page);
         let page = match &self.filter {
             Some(filter) => selection::filtered(page, filter, self.message_offsets),
             None if !self.message_offsets => page,
             // All readers that wait for this chunk share it.
             None if page.up_to_date => message_offsets::page(page),
-            None => self.offset_cache.page(page),
+            None => self.offset_cache.page(page, revision),
         };
         let is_text = self.encoding == DataEncoding::Protocol(SseEncoding::Text);
+        let is_json = self.encoding == DataEncoding::Protocol(SseEncoding::Json);
         let shared = match page.chunks.as_slice() {
+            [shared] if is_json && blank::has_left_out(shared.chunk.batch.payload()) => None,
             [shared] if !is_text || self.text_buffer.is_clean_for(&page) => Some(shared),
             _ => None,
         };
@@ -329,8 +332,10 @@ impl Events {
         let (data, position) = match self.encoding {
             DataEncoding::Protocol(SseEncoding::Text) => self.text(page),
             // Data that is not UTF-8 can be split anywhere.
-            _ if page.chunks.is_empty() => (None, page.next_offset),
-            _ => (Some(self.encoding.event(&page.stored())), page.next_offset),
+            _ => {
+                let stored = Some(page.stored()).filter(|stored| !stored.is_empty());
+                (stored.map(|stored| self.encoding.event(&stored)), page.next_offset)
+            }
         };
         let data = data.unwrap_or_default();
         let up_to_date = page.up_to_date && position == page.next_offset;

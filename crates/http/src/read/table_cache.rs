@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::Revision;
 
 use crate::read::copied_messages::CopiedMessages;
 
@@ -22,8 +23,8 @@ pub(crate) struct FoldedTable {
     pub(crate) messages: CopiedMessages,
 }
 
-/// The incarnation and the position at which a part begins.
-type TableKey = (StreamId, u64);
+/// The revision from before a part was read, its incarnation, and the position at which it begins.
+pub(crate) type TableKey = (Revision, StreamId, u64);
 
 /// The cache of folded tables.
 #[derive(Clone)]
@@ -37,12 +38,12 @@ impl Default for TableCache {
 }
 
 impl TableCache {
-    pub(crate) fn get(&self, stream: StreamId, start: u64) -> Option<Arc<FoldedTable>> {
-        self.0.get(&(stream, start))
+    pub(crate) fn get(&self, key: TableKey) -> Option<Arc<FoldedTable>> {
+        self.0.get(&key)
     }
 
-    pub(crate) fn insert(&self, stream: StreamId, start: u64, table: FoldedTable) {
-        self.0.insert((stream, start), Arc::new(table));
+    pub(crate) fn insert(&self, key: TableKey, table: FoldedTable) {
+        self.0.insert(key, Arc::new(table));
     }
 }
 

@@ -51,15 +51,17 @@ pub(super) fn requested(
     body: Bytes,
 ) -> Result<CreateRequest, Problem> {
     let headers = target.headers();
-    Ok(CreateRequest {
+    let request = CreateRequest {
         content_type: content_type(headers)?,
         expiry: expiry(headers)?,
         retention: retention::requested(headers)?,
         size_limit: retention::size_limit(headers)?,
+        folded: false,
         closed: is_closed(headers),
         body,
         fork: fork(target, options)?,
-    })
+    };
+    Ok(CreateRequest { folded: retention::is_folded(&request, headers)?, ..request })
 }
 
 pub(super) fn accepted(created: &Created, options: &HttpConfig) -> Response {

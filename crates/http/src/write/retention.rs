@@ -1,9 +1,9 @@
-//! The extension headers `Stream-Retention-*` and `Stream-Max-Bytes` of a creation.
+//! The extension headers `Stream-Retention-*`, `Stream-Max-Bytes` and `Stream-Fold` of a creation.
 
 use std::num::NonZeroU64;
 
 use http::header::HeaderMap;
-use streamkeeper::Retention;
+use streamkeeper::{ContentType, CreateRequest, Retention};
 use streamkeeper_protocol::header as protocol;
 
 use crate::{Problem, header};
@@ -41,4 +41,22 @@ pub(crate) fn size_limit(headers: &HeaderMap) -> Result<Option<NonZeroU64>, Prob
     let limit = header::get(headers, &header::STREAM_MAX_BYTES);
     let limit = limit.map(protocol::size_limit).transpose();
     limit.map_err(|error| Problem::invalid("invalid_max_bytes", error))
+}
+
+/// Whether a creation requests a folded table.
+pub(crate) fn is_folded(request: &CreateRequest, headers: &HeaderMap) -> Result<bool, Problem> {
+    let Some(value) = header::get(headers, &header::STREAM_FOLD) else { return Ok(false) };
+    let is_json =
+        request.content_type.as_ref().map_or(request.fork.is_some(), ContentType::is_json);
+    if value != b"key" {
+        Err(Problem::invalid("invalid_fold", "the value of Stream-Fold is `key`"))
+    } else if !is_json {
+        Err(Problem::invalid("json_required", "Stream-Fold needs a stream of application/json"))
+    } else if request.retention.is_some() || request.size_limit.is_some() {
+        let detail = "a folded table cannot have Stream-Retention-*, which would drop rows, or \
+                      Stream-Max-Bytes, which counts dropped changes";
+        Err(Problem::invalid("invalid_fold", detail))
+    } else {
+        Ok(true)
+    }
 }

@@ -44,14 +44,27 @@ pub struct Fold {
     deleted: HashSet<u32>,
     /// The identity of the current row. Kept to reuse its memory.
     row: Vec<u8>,
+    /// Estimated size of the tables in bytes, and its limit.
+    bytes: usize,
+    max_bytes: Option<usize>,
 }
 
+/// Estimated memory for an entry of a table with texts, and for a member of a row, in bytes.
+const TEXT_BYTES: usize = 64;
+const MEMBER_BYTES: usize = 16;
+
 impl Fold {
+    /// Creates a fold that takes about this much memory at most. Changes of further rows and
+    /// members are all needed.
+    pub fn with_max_bytes(max_bytes: usize) -> Self {
+        Self { max_bytes: Some(max_bytes), ..Self::default() }
+    }
+
     /// Whether readers need this message, which is older than all before it. A message is JSON
     /// without insignificant white space, as streams return it.
     pub fn needs(&mut self, message: &[u8]) -> bool {
         let Some(change) = Change::parse(message) else { return true };
-        let (row, is_newest) = self.row(&change);
+        let Some((row, is_newest)) = self.row(&change) else { return true };
         if self.deleted.contains(&row) {
             return false;
         }
@@ -64,19 +77,32 @@ impl Fold {
     }
 
     /// Returns the number of a change's row, and whether no later change of the row was seen.
-    fn row(&mut self, change: &Change<'_>) -> (u32, bool) {
+    /// `None` for a new row that finds no room.
+    fn row(&mut self, change: &Change<'_>) -> Option<(u32, bool)> {
         self.row.clear();
         // The length separates the type from the key, which may contain any character.
         self.row.extend((change.kind.len() as u64).to_le_bytes());
         self.row.extend_from_slice(&change.kind);
         self.row.extend_from_slice(&change.key);
-        self.rows.number(&self.row)
+        let has_room = self.has_room();
+        self.rows.number(&self.row, has_room.then_some(&mut self.bytes))
     }
 
     /// Registers a member of a row. Returns whether no later change has it.
     fn cover(&mut self, row: u32, name: &[u8]) -> bool {
-        let (name, _) = self.names.number(&text(name).unwrap_or(name.into()));
-        self.covered.insert((row, name))
+        let (has_room, name) = (self.has_room(), text(name).unwrap_or(name.into()));
+        let name = self.names.number(&name, has_room.then_some(&mut self.bytes));
+        let Some((name, _)) = name else { return true };
+        if !has_room {
+            return !self.covered.contains(&(row, name));
+        }
+        let is_new = self.covered.insert((row, name));
+        self.bytes += usize::from(is_new) * MEMBER_BYTES;
+        is_new
+    }
+
+    fn has_room(&self) -> bool {
+        self.max_bytes.is_none_or(|max_bytes| self.bytes < max_bytes)
     }
 }
 
@@ -85,15 +111,17 @@ impl Fold {
 struct Numbers(HashMap<Box<[u8]>, u32>);
 
 impl Numbers {
-    /// Returns the number of a text, and whether the text is new.
-    fn number(&mut self, text: &[u8]) -> (u32, bool) {
+    /// Returns the number of a text, and whether the text is new. A new text needs `used`, to which
+    /// its memory is added.
+    fn number(&mut self, text: &[u8], used: Option<&mut usize>) -> Option<(u32, bool)> {
         if let Some(number) = self.0.get(text) {
-            return (*number, false);
+            return Some((*number, false));
         }
-        // A page in memory has fewer texts than this.
+        *used? += TEXT_BYTES + text.len();
+        // Memory holds fewer texts than this.
         let number = self.0.len() as u32;
         self.0.insert(text.into(), number);
-        (number, true)
+        Some((number, true))
     }
 }
 
@@ -139,7 +167,10 @@ mod tests {
     }
 
     fn fold(messages: &[Value]) -> Vec<Value> {
-        let mut fold = Fold::default();
+        fold_with(Fold::default(), messages)
+    }
+
+    fn fold_with(mut fold: Fold, messages: &[Value]) -> Vec<Value> {
         let needed = |message: &&Value| fold.needs(message.to_string().as_bytes());
         let mut needed: Vec<Value> = messages.iter().rev().filter(needed).cloned().collect();
         needed.reverse();
@@ -171,6 +202,18 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_fold_without_room_keeps_more_changes(messages in messages(), max_bytes in 0..800_usize) {
+            let folded = fold_with(Fold::with_max_bytes(max_bytes), &messages);
+            prop_assert!(max_bytes > 0 || folded == messages);
+            for reader in [Reader::Merging, Reader::Replacing] {
+                let (mut expected, mut rows) = (Rows::new(), Rows::new());
+                reader.apply(&mut expected, &messages);
+                reader.apply(&mut rows, &folded);
+                prop_assert_eq!(rows, expected, "{:?}: {:?}", reader, folded);
+            }
+        }
+
         /// A reader has all up to an offset, and continues there with parts that are folded
         /// separately and again together.
         #[test]

@@ -76,4 +76,7 @@ pub struct StreamConfig {
     /// Maximum size of the messages in bytes, in stored form. Larger appends are rejected. `None`:
     /// unlimited.
     pub size_limit: Option<NonZeroU64>,
+    /// Whether the stream is a table whose storage may [leave out](crate::blank) the changes that
+    /// later ones replace.
+    pub folded: bool,
 }

@@ -21,6 +21,9 @@ pub struct Create {
     pub retention: Option<Retention>,
     /// Maximum size in bytes. Default: that of the fork's source, or else unlimited.
     pub size_limit: Option<NonZeroU64>,
+    /// Whether the stream is a folded table. Only JSON can be folded, and a fork of a folded table
+    /// always is.
+    pub folded: bool,
     /// Whether the stream is closed from the start.
     pub closed: bool,
     /// The initial messages.
@@ -61,7 +64,7 @@ pub enum Mismatch {
     /// The TTL or the expiry time differs.
     #[error("its expiry")]
     Expiry,
-    /// The retention limits differ.
+    /// The retention limits differ, or only one of the two is a folded table.
     #[error("its retention")]
     Retention,
     /// The size limits differ.
@@ -118,10 +121,12 @@ fn begin(create: Create, now: Timestamp) -> Result<Record, CreateRejection> {
     let size_limit = create.size_limit.or(inherited.size_limit);
     let held = origin.as_ref().map_or(0, |origin| origin.point().saturating_sub(origin.earliest));
     check_size(size_limit, held, create.batch.as_ref())?;
+    let content_type = create.content_type.unwrap_or(inherited.content_type);
     Ok(Record::Created {
         id: create.id,
         config: StreamConfig {
-            content_type: create.content_type.unwrap_or(inherited.content_type),
+            folded: inherited.folded || (create.folded && content_type.is_json()),
+            content_type,
             expiry: Expiry::of_fork(create.expiry, inherited.expiry),
             retention: Retention::of_fork(create.retention, inherited.retention),
             size_limit,
@@ -147,6 +152,10 @@ fn mismatch(state: &StreamState, create: &Create) -> Option<Mismatch> {
         Some(asked) => state.config.retention == asked,
         None => inherits || state.config.retention.is_unlimited(),
     };
+    let same_folding = match create.folded && state.config.content_type.is_json() {
+        true => state.config.folded,
+        false => inherits || !state.config.folded,
+    };
     let same_limit = match create.size_limit {
         None => inherits || state.config.size_limit.is_none(),
         asked => state.config.size_limit == asked,
@@ -155,7 +164,7 @@ fn mismatch(state: &StreamState, create: &Create) -> Option<Mismatch> {
         Some(Mismatch::ContentType)
     } else if !same_expiry {
         Some(Mismatch::Expiry)
-    } else if !same_retention {
+    } else if !same_retention || !same_folding {
         Some(Mismatch::Retention)
     } else if !same_limit {
         Some(Mismatch::SizeLimit)

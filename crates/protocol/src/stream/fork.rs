@@ -101,7 +101,8 @@ pub enum ForkRejection {
         /// The source's tail.
         tail: Offset,
     },
-    /// Retention has removed the data that the fork would inherit.
+    /// Retention has removed the data that the fork would inherit, or the source is a folded table,
+    /// which can be forked only at its tail.
     #[error("the fork offset lies before the source's earliest offset {earliest}")]
     BeforeEarliest {
         /// The earliest available offset.
@@ -147,8 +148,10 @@ pub fn decide_fork(
     if point > source.tail {
         return Err(ForkRejection::BeyondTail { tail: source.next_offset() });
     }
-    if point < source.earliest {
-        let earliest = source.incarnation().offset(source.earliest);
+    // A folded table may have dropped a change because of one after the fork point.
+    let earliest = if source.config.folded { source.tail } else { source.earliest };
+    if point < earliest {
+        let earliest = source.incarnation().offset(earliest);
         return Err(ForkRejection::BeforeEarliest { earliest });
     }
     let origin = Origin {

@@ -221,6 +221,21 @@ impl Engine {
         self.list_files(true);
     }
 
+    /// Truncates the current segment at its end, after which a reused file has older data. Seals it
+    /// if it has the number `sealed`.
+    pub(super) fn end_journal(&self, sealed: Option<u64>) -> Result<(), StorageError> {
+        let mut writing = self.journal.lock();
+        self.health()?;
+        let CurrentSegment::Open(journal) = &mut *writing else { return Ok(()) };
+        if Some(journal.segment.number) != sealed {
+            let failed =
+                |error| StorageError::NotReady(self.poison("trimming the journal", &error));
+            return journal.trim().map_err(failed);
+        }
+        let failed = || StorageError::NotReady("no journal segment can be created".into());
+        self.begin_segment(&mut writing).map(drop).ok_or_else(failed)
+    }
+
     /// Seals the current segment if it is large enough, or if it contains reclaimable space that is
     /// needed. Returns whether there is something to compact.
     fn seal_if_due(&self, writing: &mut CurrentSegment, batch: &Batch) -> bool {

@@ -7,9 +7,11 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
-use streamkeeper_storage::{IoFailure, StorageError};
+use streamkeeper_protocol::blank;
+use streamkeeper_storage::{Chunk, IoFailure, StorageError};
 
 use super::condition::report_damage;
+use super::folding::Folding;
 use super::large_state::StateToFile;
 use super::slot::all_of;
 use super::{Engine, Filed, Installed, Part, Runs, pace};
@@ -148,7 +150,7 @@ impl Engine {
     }
 
     /// Pauses after reading, for a fraction of the time that writing the same amount may take.
-    fn throttle_reading(&self, bytes: u64) -> io::Result<()> {
+    pub(super) fn throttle_reading(&self, bytes: u64) -> io::Result<()> {
         let written = bytes / READING_PART;
         self.pace.wrote(&*self.env, written, self.compaction_rate(written))
     }
@@ -173,7 +175,11 @@ impl Engine {
             return most;
         }
         let income = self.pace.income(commits.unwrap_or(0), written);
-        pace::throttled_rate(most, income, behind, limit / HASTE_PART)
+        let rate = pace::throttled_rate(most, income, behind, limit / HASTE_PART);
+        match self.condition.is_erasing() {
+            true => rate.max(self.options.merging_bytes_per_second.min(most)),
+            false => rate,
+        }
     }
 
     fn write_filed(&self, cover: Cover, gathered: Gathered) -> Result<Installed, StorageError> {
@@ -192,7 +198,13 @@ impl Engine {
                 continue;
             };
             let StateToFile { encoded, kept, producers } = self.state_to_file(&stream)?;
-            for chunk in part.into_chunks() {
+            let chunks: Vec<Chunk> = part.into_chunks().collect();
+            let left_out = Folding::of(&encoded).map_or_else(Vec::new, |mut folding| {
+                chunks.iter().rev().for_each(|chunk| folding.examine(chunk));
+                folding.into_ranges()
+            });
+            for chunk in chunks {
+                let chunk = chunk.overwritten(&left_out, blank::leave_out).unwrap_or(chunk);
                 if let Some(needed) = chunk.slice(kept, u64::MAX, u64::MAX) {
                     writer.add(&needed).map_err(failed)?;
                 }
@@ -234,7 +246,9 @@ impl Engine {
     fn retire(&self, segment: Segment) {
         let number = segment.number;
         let is_large = segment.file.len().is_ok_and(|length| length >= self.options.segment_bytes);
-        let is_wanted = self.options.prepared_bytes > 0 && self.spare.lock().is_none();
+        // A spare file would keep the messages that are being erased.
+        let may_keep = self.options.prepared_bytes > 0 && !self.condition.is_erasing();
+        let is_wanted = may_keep && self.spare.lock().is_none();
         let retired = match is_wanted && is_large && !self.is_short_of_space() {
             true => Spare::keep(&*self.env, &self.journal_dir, segment).map(|kept| {
                 *self.spare.lock() = kept;

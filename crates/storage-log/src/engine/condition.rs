@@ -23,9 +23,30 @@ pub(super) struct Condition {
     unsealed: RwLock<Option<String>>,
     /// The sealed journal segment that compaction cannot read because it is damaged.
     damaged: RwLock<Option<u64>>,
+    /// A client waits for an erasure.
+    erasing: AtomicBool,
+}
+
+/// The guard of [`Condition::begin_erasing`].
+pub(super) struct Erasing<'a>(&'a AtomicBool);
+
+impl Drop for Erasing<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
 }
 
 impl Condition {
+    /// Marks an erasure as running until the guard is dropped.
+    pub(super) fn begin_erasing(&self) -> Erasing<'_> {
+        self.erasing.store(true, Ordering::Relaxed);
+        Erasing(&self.erasing)
+    }
+
+    pub(super) fn is_erasing(&self) -> bool {
+        self.erasing.load(Ordering::Relaxed)
+    }
+
     pub(super) fn set_full(&self, full: bool) {
         self.full.store(full, Ordering::Relaxed);
     }

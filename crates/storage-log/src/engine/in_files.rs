@@ -35,7 +35,7 @@ impl Engine {
             Location::Filed(reader, run) => {
                 let room = span.max_bytes.saturating_sub(found.at - span.from);
                 for (offset, size) in reader.blocks_from(run, found.at, room)? {
-                    let read = || reader.read_block(offset, size);
+                    let read = || reader.read_plain_block(offset, size);
                     let source = Source::Filed(reader.cover);
                     let block = self.checked.find(source, (offset, size), read)?;
                     found.add(block, |offset, length| reader.file.part(offset, length))?;

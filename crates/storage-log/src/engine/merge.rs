@@ -1,12 +1,16 @@
 //! Merging: adjacent filed segments are combined into one, without garbage.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
+use streamkeeper_protocol::blank;
 use streamkeeper_protocol::stream::StreamId;
-use streamkeeper_storage::StorageError;
+use streamkeeper_storage::{Chunk, StorageError};
 
 use super::condition::report_damage;
+use super::erase::{Erasure, Erasures};
+use super::folding::Folding;
 use super::large_state::StateToFile;
 use super::slot::all_of;
 use super::{Engine, Filed, Installed, Part, Runs};
@@ -28,24 +32,26 @@ impl Engine {
 
     /// Merges adjacent filed segments. Safe to interrupt. On a full disk, this borrows the reserve.
     pub(crate) fn merge(&self, covers: &[Cover]) -> Result<(), StorageError> {
-        self.with_reserve(|| self.merge_once(covers))
+        self.with_reserve(|| self.merge_once(covers, &Erasures::default()))
     }
 
-    fn merge_once(&self, covers: &[Cover]) -> Result<(), StorageError> {
-        let (Some(first), Some(last)) = (covers.first(), covers.last()) else { return Ok(()) };
-        let generation = covers.iter().map(|cover| cover.generation).max().unwrap_or(0) + 1;
-        let merged = Cover { first: first.first, last: last.last, generation };
+    /// Merges segments, and erases messages in them.
+    pub(super) fn merge_once(
+        &self,
+        covers: &[Cover],
+        erasures: &Erasures,
+    ) -> Result<(), StorageError> {
+        let Some(merged) = Cover::replacing(covers, erasures.number) else { return Ok(()) };
         let readers: Vec<FiledReader> = {
             let filed = self.filed.read();
             covers.iter().filter_map(|cover| filed.get(cover).map(|f| f.reader.clone())).collect()
         };
-        let is_oldest = self.filed.read().keys().next() == Some(first);
         let mut ids = BTreeSet::new();
         for reader in &readers {
             let streams = reader.streams();
             ids.extend(streams.inspect_err(|error| self.mark_damaged(reader.cover, error))?);
         }
-        let installed = self.write_merged(merged, covers, &readers, &ids, is_oldest)?;
+        let installed = self.write_merged(merged, covers, &readers, &ids, erasures)?;
         self.install_merged(merged, covers, installed);
         self.list_files(false);
         Ok(())
@@ -57,8 +63,9 @@ impl Engine {
         covers: &[Cover],
         readers: &[FiledReader],
         ids: &BTreeSet<StreamId>,
-        is_oldest: bool,
+        erasures: &Erasures,
     ) -> Result<Installed, StorageError> {
+        let is_oldest = self.filed.read().keys().next() == covers.first();
         let failed = |error: std::io::Error| self.compaction_failed(&error);
         let pace = |bytes| self.wrote_at(self.merging_rate(bytes), bytes);
         let mut writer = FiledWriter::create(&*self.env, &self.filed_dir, merged, Some(&pace))
@@ -77,27 +84,18 @@ impl Engine {
             let runs: Vec<(Cover, Run)> =
                 stream.peek(|slot| slot.filed.iter().filter(is_merged).copied().collect());
             let StateToFile { encoded, kept, producers } = self.state_to_file(&stream)?;
-            for (cover, run) in runs {
-                let Some(reader) = readers.iter().find(|reader| reader.cover == cover) else {
-                    continue;
-                };
-                let mut from = run.first.max(kept);
-                while from < run.end {
-                    let chunks = reader.read(&run, from, COPY_BYTES, &BlockCache::NONE);
-                    let chunks = chunks.inspect_err(|error| self.mark_damaged(cover, error))?;
-                    let Some(end) = chunks.last().map(|chunk| chunk.end()) else { break };
-                    for chunk in chunks {
-                        // Leaves out data that retention has dropped.
-                        let is_cut = chunk.position < kept;
-                        let needed = if is_cut {
-                            chunk.slice(kept, u64::MAX, u64::MAX)
-                        } else {
-                            Some(chunk)
-                        };
-                        needed.map_or(Ok(()), |needed| writer.add(&needed)).map_err(failed)?;
-                    }
-                    from = end;
-                }
+            let reader_of = |cover| readers.iter().find(|reader| reader.cover == cover);
+            let runs = runs.into_iter().filter_map(|(cover, run)| Some((reader_of(cover)?, run)));
+            let runs: Vec<(&FiledReader, Run)> = runs.collect();
+            let left_out = self.left_out(&encoded, &runs)?;
+            for (reader, run) in runs {
+                self.each_chunk(reader, &run, kept, |chunk| {
+                    let chunk = chunk.overwritten(&left_out, blank::leave_out).unwrap_or(chunk);
+                    let erased = erasures.of(*id).and_then(|Erasure { config, ranges }| {
+                        chunk.overwritten(ranges, |message| blank::erase(message, config))
+                    });
+                    writer.add(&erased.unwrap_or(chunk)).map_err(failed)
+                })?;
             }
             let ended = writer.end_stream(*id, &stream.name, &encoded);
             let (runs, state) = ended.map_err(failed)?;
@@ -114,6 +112,46 @@ impl Engine {
             failed(unfinished.error)
         })?;
         Ok((FiledReader { cover: merged, file }, installed))
+    }
+
+    /// Passes the messages of a run to `take`, without those before `kept`, which retention has
+    /// dropped.
+    fn each_chunk(
+        &self,
+        reader: &FiledReader,
+        run: &Run,
+        kept: u64,
+        mut take: impl FnMut(Chunk) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut from = run.first.max(kept);
+        while from < run.end {
+            let chunks = reader.read(run, from, COPY_BYTES, &BlockCache::NONE);
+            let chunks = chunks.inspect_err(|error| self.mark_damaged(reader.cover, error))?;
+            let Some(end) = chunks.last().map(Chunk::end) else { break };
+            let needed = |chunk: Chunk| chunk.slice(kept, u64::MAX, u64::MAX);
+            chunks.into_iter().filter_map(needed).try_for_each(&mut take)?;
+            from = end;
+        }
+        Ok(())
+    }
+
+    /// The changes in some runs that a folded table with this encoded state does not need.
+    fn left_out(
+        &self,
+        state: &[u8],
+        runs: &[(&FiledReader, Run)],
+    ) -> Result<Vec<Range<u64>>, StorageError> {
+        let Some(mut folding) = Folding::of(state) else { return Ok(Vec::new()) };
+        for (reader, run) in runs.iter().rev() {
+            let damaged = |error: &StorageError| self.mark_damaged(reader.cover, error);
+            let blocks = reader.blocks_from(run, run.first, u64::MAX).inspect_err(damaged)?;
+            for (offset, size) in blocks.into_iter().rev() {
+                folding.examine(&reader.read_block(offset, size).inspect_err(damaged)?);
+                self.throttle_reading(size.into())
+                    .map_err(|error| self.compaction_failed(&error))?;
+            }
+        }
+        Ok(folding.into_ranges())
     }
 
     /// Handles a merge that failed after its segment was renamed. The segment may or may not exist

@@ -9,6 +9,7 @@
 //! after a panic.
 
 mod compaction;
+mod erasing;
 pub(crate) mod follow;
 mod in_flight;
 mod queue;
@@ -24,10 +25,10 @@ use parking_lot::Mutex;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Numbered, StreamId, StreamState};
 use streamkeeper_storage::{
-    Chunk, Commit, Entry, FilePart, Range, Storage, StorageError, StorageHealth,
-    StorageProblemKind, StorageStats,
+    Chunk, Commit, Entry, Eraser, FilePart, Range, Revision, SharedRevision, Storage, StorageError,
+    StorageHealth, StorageProblemKind, StorageStats,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 
 use self::compaction::{CompactionProblem, Job};
@@ -61,6 +62,8 @@ pub struct LogStorage {
     compaction_problem: CompactionProblem,
     /// The reason why another process owns the streams now.
     fence: OnceLock<String>,
+    erase_permits: Arc<Semaphore>,
+    revision: Arc<SharedRevision>,
 }
 
 #[expect(
@@ -116,13 +119,24 @@ impl LogStorage {
             let (in_flight, jobs) = (in_flight.clone(), jobs.clone());
             move || commit_loop(&engine, &requests, &in_flight, &jobs)
         })?;
+        let revision = Arc::new(SharedRevision::default());
+        revision.set(Revision::new(engine.erasures(), false));
         let compactor = spawn("log-compaction", {
             let (engine, compaction_problem) = (engine.clone(), compaction_problem.clone());
-            move || compaction::run(&engine, &compaction, &compaction_problem)
+            let revision = revision.clone();
+            move || compaction::run(&engine, &compaction, &compaction_problem, &revision)
         })?;
-        let threads = Mutex::new(vec![committer, compactor]);
-        let (jobs, fence) = (Some(jobs), OnceLock::new());
-        Ok(Self { engine, queue, in_flight, jobs, threads, compaction_problem, fence })
+        Ok(Self {
+            engine,
+            queue,
+            in_flight,
+            jobs: Some(jobs),
+            threads: Mutex::new(vec![committer, compactor]),
+            compaction_problem,
+            fence: OnceLock::new(),
+            erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
+            revision,
+        })
     }
 
     /// Refuses all further commits with [`StorageError::Fenced`], because another process owns the
@@ -318,6 +332,10 @@ impl Storage for LogStorage {
         let scheduled =
             tokio::task::spawn_blocking(move || engine.scheduled(after.as_ref(), limit));
         scheduled.await.map_err(|error| StorageError::Unavailable(error.to_string()))
+    }
+
+    fn eraser(&self) -> Option<&dyn Eraser> {
+        Some(self)
     }
 
     fn health(&self) -> StorageHealth {

@@ -4,8 +4,7 @@
 //! ```text
 //! header   magic and format (8), first journal segment covered (8), last (8), generation (8)
 //! salt     twice: salt (8), CRC-32C of the header and the salt (4), zeros (4)
-//! blocks   stream after stream;
-//!          frame of (varint: position, varint: count, varint lengths, messages)
+//! blocks   stream after stream; frames with messages (see `block`)
 //! indexes  for each run of several blocks: frame of (varint: count, (position, offset, size) each,
 //!          number of messages in each)
 //! copies   behind each stream:
@@ -18,6 +17,7 @@
 //! may be newer than the journal it was filed from, never older. Replay skips records that the
 //! state already includes.
 
+mod block;
 mod cache;
 mod checked;
 mod counts;
@@ -54,7 +54,24 @@ pub(crate) struct Cover {
     pub(crate) generation: u64,
 }
 
+/// Number of low bits of a generation that count rewrites. The higher ones count erasures, so that
+/// every copy of the files has their number.
+const REWRITE_BITS: u32 = 32;
+
 impl Cover {
+    /// Number of erasures in the log up to the last one that changed this segment.
+    pub(crate) fn erasures(&self) -> u64 {
+        self.generation >> REWRITE_BITS
+    }
+
+    /// The segment that replaces adjacent ones; `None` if there are none. `erasures` is the number
+    /// of the erasure that changes them, or 0.
+    pub(crate) fn replacing(covers: &[Self], erasures: u64) -> Option<Self> {
+        let generation = covers.iter().map(|cover| cover.generation).max()? + 1;
+        let generation = generation.max(erasures << REWRITE_BITS);
+        Some(Self { first: covers.first()?.first, last: covers.last()?.last, generation })
+    }
+
     /// Whether this segment replaces the other one.
     pub(crate) fn supersedes(&self, other: &Self) -> bool {
         self != other

@@ -203,12 +203,14 @@ impl Fixture {
                 max_bytes: NonZeroU64::new(1 << 40),
             },
             size_limit: NonZeroU64::new(1 << 41),
+            folded: false,
         };
         let until = StreamConfig {
             content_type: ContentType::parse("text/plain").unwrap(),
             expiry: Expiry::At(Timestamp::from_millis(4_000_000_000_000)),
             retention: Retention::default(),
             size_limit: None,
+            folded: false,
         };
         log.create("bytes", 7, &["hello ", "world"]).append("bytes", &["\u{1}\u{0}\"\\"]);
         log.create("empty", 3, &[]);

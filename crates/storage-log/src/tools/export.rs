@@ -25,6 +25,7 @@
 //! | `max_age_seconds` or `max_age_millis` | the maximum age of its messages, if limited |
 //! | `max_messages`, `max_bytes` | its other retention limits, if it has any |
 //! | `size_limit` | its maximum size in bytes, if there is a limit |
+//! | `folded` | `true` for a folded table. Older versions refuse such a stream |
 //! | `created_at`, `touched_at`, `appended_at` | milliseconds since 1970 |
 //! | `closed`, `soft_deleted` | true or false |
 //! | `earliest`, `tail` | positions, in bytes from its beginning |

@@ -121,10 +121,13 @@ pub fn decode_lengths(
 /// Flag in the kind of expiry: a size limit ends the configuration. The first version of the format
 /// had none.
 const HAS_SIZE_LIMIT: u8 = 0x10;
+/// Flag in the kind of expiry: the stream is a folded table.
+pub(super) const FOLDED: u8 = 0x20;
 
 pub(super) fn config(w: &mut Writer<'_>, config: &StreamConfig) {
     w.bytes(config.content_type.as_str().as_bytes());
     let flags = if config.size_limit.is_some() { HAS_SIZE_LIMIT } else { 0 };
+    let flags = flags | if config.folded { FOLDED } else { 0 };
     match config.expiry {
         Expiry::Never => w.u8(flags),
         Expiry::Ttl(ttl) => {
@@ -150,7 +153,7 @@ pub(super) fn read_config(r: &mut Reader<'_>) -> Result<StreamConfig, Malformed>
     let content_type = ContentType::parse(r.text()?);
     let content_type = content_type.map_err(|_| Malformed("not a content type"))?;
     let kind = r.u8()?;
-    let expiry = match kind & !HAS_SIZE_LIMIT {
+    let expiry = match kind & !(HAS_SIZE_LIMIT | FOLDED) {
         0 => Expiry::Never,
         1 => Expiry::Ttl(Ttl::new(r.varint()?).map_err(|_| Malformed("not a TTL"))?),
         2 => Expiry::At(r.time()?),
@@ -167,7 +170,7 @@ pub(super) fn read_config(r: &mut Reader<'_>) -> Result<StreamConfig, Malformed>
         0 => None,
         _ => Some(NonZeroU64::new(r.varint()?).ok_or(Malformed("not a limit"))?),
     };
-    Ok(StreamConfig { content_type, expiry, retention, size_limit })
+    Ok(StreamConfig { content_type, expiry, retention, size_limit, folded: kind & FOLDED != 0 })
 }
 
 /// Flag for an age in milliseconds; no number of seconds reaches this bit. Whole seconds are

@@ -4,7 +4,7 @@ use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::header::ProducerId;
 use streamkeeper_protocol::stream::{Mark, Marks, ProducerState, Producers, StreamId, StreamState};
 
-use super::record::{config, origin, read_config, read_origin, read_seq};
+use super::record::{FOLDED, config, origin, read_config, read_origin, read_seq};
 use super::{Malformed, Reader, Writer};
 
 /// The first format, without the times when producers were last seen.
@@ -53,6 +53,14 @@ pub fn encode_state(state: &StreamState) -> Vec<u8> {
 /// Whether time alone can change the stream of an encoded state.
 pub fn is_scheduled(bytes: &[u8]) -> bool {
     matches!(bytes, [FORMAT_1 | FORMAT, 1, ..])
+}
+
+/// Whether the stream of an encoded state is a folded table, and is not marked as damaged.
+pub fn is_folded(bytes: &[u8]) -> bool {
+    let [FORMAT, _, rest @ ..] = bytes else { return false };
+    let mut r = Reader(rest);
+    let flags = r.id().and_then(|_| r.varint()).and_then(|_| r.bytes()).and_then(|_| r.u8());
+    flags.is_ok_and(|flags| flags & FOLDED != 0)
 }
 
 /// The format of an encoded state, if it is one that this version does not read: a newer one wrote

@@ -75,6 +75,7 @@ impl Streamkeeper {
             expiry: request.expiry,
             retention: request.retention,
             size_limit: request.size_limit,
+            folded: request.folded,
             closed: request.closed,
             batch: first_batch(content_type, request.body).await?,
             fork,

@@ -121,6 +121,7 @@ impl Streamkeeper {
             expiry: request.expiry,
             retention: request.retention,
             size_limit: request.size_limit,
+            folded: request.folded,
             closed: request.closed,
             batch: None,
             fork: Some(fork_request(from, None)),

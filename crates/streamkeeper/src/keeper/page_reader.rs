@@ -91,6 +91,12 @@ impl PageReader {
         }
     }
 
+    /// Whether the stream is a [folded table](crate::CreateRequest::folded). Its chunks may then
+    /// have the [blanks](streamkeeper_protocol::blank) of changes that were dropped.
+    pub fn is_folded(&self) -> bool {
+        self.live.config.folded
+    }
+
     /// Reads the whole page at once, with its messages. Use this for small pages. Cancel safe.
     pub async fn whole(self) -> Result<Page, ReadError> {
         let page = self.system.requested_page(&self.live, self.request).await?;

@@ -236,7 +236,8 @@ impl Streamkeeper {
             Ok(found) => found,
             Err(error) => return Some(Err(error)),
         };
-        let is_small = live.tail - start <= max_bytes;
+        // Servers fold the pages of a folded table, which takes longer.
+        let is_small = live.tail - start <= max_bytes && !live.config.folded;
         let chunks = is_small.then(|| read_cached(live, start, max_bytes))??;
         Some(Ok(page_of(live, start, chunks)))
     }
@@ -339,6 +340,7 @@ impl Metadata {
             expiry: live.config.expiry,
             retention: live.config.retention,
             size_limit: live.config.size_limit,
+            folded: live.config.folded,
             earliest_offset: live.offset(live.earliest),
             next_offset: live.offset(live.tail),
             closed: live.closed,

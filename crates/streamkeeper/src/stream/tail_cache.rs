@@ -154,7 +154,7 @@ impl TailCache {
     }
 
     /// Drops all chunks. The cache stays registered with the shared budget.
-    fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let mut cached = self.cached.lock();
         cached.queue.clear();
         cached.bytes = 0;

@@ -101,6 +101,7 @@ impl EventLog {
                     expiry: Expiry::Never,
                     retention: Retention::default(),
                     size_limit: None,
+                    folded: false,
                 },
                 origin: None,
                 batch,

@@ -196,6 +196,7 @@ impl World {
                     expiry: Expiry::Never,
                     retention: Retention::default(),
                     size_limit: None,
+                    folded: false,
                 },
                 origin: None,
                 batch: None,

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use flate2::{Compress, Compression, Crc, FlushCompress};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use streamkeeper::Page;
 use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::Revision;
 
 /// Size of the independently compressed blocks. Larger blocks reduce the output by 5 %, but occupy
 /// the thread for longer.
@@ -23,6 +25,7 @@ const LEVEL: u32 = 2;
 /// The cache key of a block. Equal keys mean equal data for every reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct BlockKey {
+    pub(super) revision: Revision,
     pub(super) stream: StreamId,
     /// The start position of the page.
     pub(super) start: u64,
@@ -34,6 +37,14 @@ pub(super) struct BlockKey {
     /// Whether this is the last block of the page. On a JSON page it then contains the end of the
     /// array.
     pub(super) is_last: bool,
+}
+
+impl BlockKey {
+    /// The key of the first block of a page as it is stored, while it is empty.
+    pub(super) fn first(page: &Page) -> Self {
+        let (revision, stream, start) = (Revision::default(), page.id, page.start.position());
+        Self { revision, stream, start, with_offsets: false, index: 0, length: 0, is_last: false }
+    }
 }
 
 /// A compressed block of a page.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::Crc;
+use streamkeeper::Streamkeeper;
 
 use super::blocks::{BLOCK_BYTES, BlockKey, Blocks};
 
@@ -17,6 +18,8 @@ const END: [u8; 2] = [3, 0];
 #[derive(Debug)]
 pub(crate) struct Gzip {
     blocks: Arc<Blocks>,
+    /// The source of the page, while other readers share its blocks.
+    keeper: Option<Streamkeeper>,
     /// The current block. If it is in the cache, its data is not compressed.
     key: BlockKey,
     gathered: Vec<Bytes>,
@@ -35,6 +38,7 @@ impl Gzip {
         let (gathered, compressed) = Default::default();
         Self {
             blocks,
+            keeper: None,
             key: first,
             gathered,
             compressed,
@@ -42,6 +46,12 @@ impl Gzip {
             sent: 0,
             was_compressed: false,
         }
+    }
+
+    /// Stops sharing blocks when an erasure begins. The readers of a page may then get different
+    /// messages, which also moves the offsets that are added to them.
+    pub(super) fn until_erasure(self, keeper: Streamkeeper) -> Self {
+        Self { keeper: Some(keeper), ..self }
     }
 
     /// Adds the next piece of the page.
@@ -105,6 +115,11 @@ impl Gzip {
         if self.key.index == 0 {
             self.compressed.extend(HEADER);
         }
+        let revision = self.key.revision;
+        let has_changed = |keeper: &mut Streamkeeper| keeper.revision() != revision;
+        if self.keeper.take_if(|keeper| !revision.is_stable() || has_changed(keeper)).is_some() {
+            self.blocks = Arc::default();
+        }
         let key = BlockKey { is_last, ..self.key };
         let kept = self.blocks.get(&key);
         self.was_compressed = kept.is_none();
@@ -134,8 +149,15 @@ mod tests {
 
     fn compressed(blocks: &Arc<Blocks>, start: u64, pieces: &[&[u8]]) -> Vec<u8> {
         let stream = StreamId::new(Uuid::nil());
-        let key =
-            BlockKey { stream, start, with_offsets: false, index: 0, length: 0, is_last: false };
+        let key = BlockKey {
+            revision: Default::default(),
+            stream,
+            start,
+            with_offsets: false,
+            index: 0,
+            length: 0,
+            is_last: false,
+        };
         let mut gzip = Gzip::new(blocks.clone(), key);
         let mut compressed = Vec::new();
         for piece in pieces {

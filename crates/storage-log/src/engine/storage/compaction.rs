@@ -1,14 +1,14 @@
 //! The compaction thread. After an error or a panic, it continues after a delay.
 
-use std::iter;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use streamkeeper_storage::{StorageError, StorageProblemKind};
+use streamkeeper_storage::{SharedRevision, StorageError, StorageProblemKind};
 
+use super::erasing::{self, EraseRequest};
 use crate::engine::Engine;
 
 /// Interval between checks for garbage while no segment is sealed.
@@ -24,14 +24,29 @@ pub(super) enum Job {
     Sealed,
     /// Reports when nothing is left to compact or to merge, or after a failure.
     Settle(Sender<()>),
+    Erase(EraseRequest),
 }
 
-impl Job {
-    fn settles(self) -> Option<Sender<()>> {
-        match self {
-            Self::Sealed => None,
-            Self::Settle(settled) => Some(settled),
+/// The jobs of the thread. Erasures come before other work, because clients wait for them.
+struct Jobs<'a> {
+    receiver: &'a Receiver<Job>,
+    engine: &'a Engine,
+    revision: &'a SharedRevision,
+    settled: Vec<Sender<()>>,
+}
+
+impl Jobs<'_> {
+    /// Takes all waiting jobs, and executes the erasures among them.
+    fn take(&mut self, first: Option<Job>) {
+        let mut erasures = Vec::new();
+        for job in first.into_iter().chain(self.receiver.try_iter()) {
+            match job {
+                Job::Sealed => {}
+                Job::Settle(settled) => self.settled.push(settled),
+                Job::Erase(request) => erasures.push(request),
+            }
         }
+        erasing::execute(self.engine, self.revision, erasures);
     }
 }
 
@@ -39,21 +54,26 @@ impl Job {
 pub(super) type CompactionProblem = Arc<Mutex<Option<(StorageProblemKind, String)>>>;
 
 /// Compacts and merges until all senders of jobs are dropped.
-pub(super) fn run(engine: &Engine, jobs: &Receiver<Job>, shared_problem: &CompactionProblem) {
+pub(super) fn run(
+    engine: &Engine,
+    receiver: &Receiver<Job>,
+    shared_problem: &CompactionProblem,
+    revision: &SharedRevision,
+) {
+    let mut jobs = Jobs { receiver, engine, revision, settled: Vec::new() };
     let mut failures = 0;
     loop {
-        let first = match jobs.recv_timeout(retry_delay(failures)) {
+        let first = match receiver.recv_timeout(retry_delay(failures)) {
             Ok(job) => job,
             Err(RecvTimeoutError::Timeout) => Job::Sealed,
             Err(RecvTimeoutError::Disconnected) => return,
         };
         // All jobs that arrived while the thread was busy are handled together.
-        let waiting = iter::once(first).chain(jobs.try_iter());
-        let settled: Vec<Sender<()>> = waiting.filter_map(Job::settles).collect();
+        jobs.take(Some(first));
         update_metrics(engine);
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             engine.seal_overdue();
-            let filed = file_all(engine);
+            let filed = file_all(engine, &mut jobs);
             engine.limit_follower();
             engine.check_for_space();
             filed
@@ -67,7 +87,7 @@ pub(super) fn run(engine: &Engine, jobs: &Receiver<Job>, shared_problem: &Compac
         update_metrics(engine);
         failures = if outcome.is_ok() { 0 } else { failures + 1 };
         *shared_problem.lock() = problem_of(&outcome, failures);
-        for settled in settled {
+        for settled in jobs.settled.drain(..) {
             let _ = settled.send(());
         }
     }
@@ -82,8 +102,9 @@ fn update_metrics(engine: &Engine) {
 
 /// Works in rounds: compacts all segments that wait at the beginning of the round, then merges
 /// once. So neither task blocks the other, however much is written in the meantime.
-fn file_all(engine: &Engine) -> Result<(), StorageError> {
+fn file_all(engine: &Engine, jobs: &mut Jobs<'_>) -> Result<(), StorageError> {
     loop {
+        jobs.take(None);
         let waiting = engine.sealed().last().copied();
         let waits =
             || engine.sealed().first().copied().is_some_and(|oldest| Some(oldest) <= waiting);

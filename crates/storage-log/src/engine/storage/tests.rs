@@ -1,7 +1,9 @@
 //! The log behind its threads: the contract, and what becomes of threads that fail.
 
 mod directory;
+mod erasing;
 mod faults;
+mod folding;
 mod follow;
 mod in_flight;
 mod large_states;
@@ -47,6 +49,10 @@ impl Storage for Temporary {
         limit: usize,
     ) -> Result<Vec<StreamName>, StorageError> {
         self.log.list(prefix, after, limit).await
+    }
+
+    fn eraser(&self) -> Option<&dyn Eraser> {
+        self.log.eraser()
     }
 
     fn health(&self) -> StorageHealth {

@@ -5,14 +5,15 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
-use streamkeeper_protocol::{Batch, Lengths, StreamName};
 use streamkeeper_storage::{Chunk, StorageError};
 
 use super::entry::{FooterEntry, entries};
 use super::writer::trailer;
 use super::{
-    BlockCache, Cover, FiledState, HEADER_BYTES, MAGIC, Run, Source, TRAILER_BYTES, read_footer,
+    BlockCache, Cover, FiledState, HEADER_BYTES, MAGIC, Run, Source, TRAILER_BYTES, block,
+    read_footer,
 };
 use crate::codec::{Malformed, Reader};
 use crate::env::File;
@@ -116,14 +117,23 @@ impl FiledReader {
         }
         let blocks = self.blocks(run)?;
         let first = blocks.partition_point(|(position, ..)| *position <= from).saturating_sub(1);
-        let Some(begin) = blocks.get(first).map(|block| block.1) else { return Ok(Vec::new()) };
-        let wanted = blocks[first..].iter().take_while(|block| block.1 - begin < bytes.max(1));
+        let Some(&(position, offset, _)) = blocks.get(first) else { return Ok(Vec::new()) };
+        // A sparse block is smaller in the file than in memory.
+        let distance = |block: &(u64, u64, u32)| (block.0 - position).max(block.1 - offset);
+        let wanted = blocks[first..].iter().take_while(|block| distance(block) < bytes.max(1));
         Ok(wanted.map(|(_, offset, size)| (*offset, *size)).collect())
     }
 
     /// Reads and verifies a block.
     pub(crate) fn read_block(&self, offset: u64, size: u32) -> Result<Chunk, StorageError> {
         self.block(&self.frame(offset, u64::from(size))?)
+    }
+
+    /// Like [`read_block`](Self::read_block), for a block whose messages are to be sent from the
+    /// file. Fails with [`StorageError::NotFound`] if the file does not have all of them.
+    pub(crate) fn read_plain_block(&self, offset: u64, size: u32) -> Result<Chunk, StorageError> {
+        let body = self.frame(offset, u64::from(size))?;
+        if block::is_sparse(&body) { Err(StorageError::NotFound) } else { self.block(&body) }
     }
 
     fn blocks(&self, run: &Run) -> Result<Vec<(u64, u64, u32)>, StorageError> {
@@ -150,18 +160,7 @@ impl FiledReader {
     }
 
     fn block(&self, body: &Bytes) -> Result<Chunk, StorageError> {
-        let mut r = Reader(body);
-        let mut lengths = || {
-            let (position, count) = (r.varint()?, r.count()?);
-            let mut lengths = Lengths::default();
-            r.lengths(count, &mut lengths)?;
-            Ok::<_, Malformed>((position, lengths))
-        };
-        let (position, lengths) = lengths().map_err(|error| self.corrupt(&error.to_string()))?;
-        let messages = body.slice(body.len() - r.0.len()..);
-        let batch = Batch::many(messages, lengths);
-        let batch = batch.ok_or_else(|| self.corrupt("a block does not add up"))?;
-        Ok(Chunk { position, batch })
+        block::decode(body).map_err(|error| self.corrupt(&error.to_string()))
     }
 
     fn frame(&self, offset: u64, size: u64) -> Result<Bytes, StorageError> {

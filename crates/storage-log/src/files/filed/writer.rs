@@ -10,7 +10,7 @@ use streamkeeper_protocol::{Lengths, StreamName};
 use streamkeeper_storage::{Chunk, IoFailure};
 
 use super::entry::{self, FooterEntry};
-use super::{BLOCK_BYTES, Cover, FiledState, HEADER_BYTES, MAGIC, Run, TRAILER_BYTES};
+use super::{BLOCK_BYTES, Cover, FiledState, HEADER_BYTES, MAGIC, Run, TRAILER_BYTES, block};
 use crate::OpenError;
 use crate::codec::Writer;
 use crate::env::{Directory, Env, File};
@@ -237,11 +237,7 @@ impl<'a> FiledWriter<'a> {
         }
         let (offset, start) = (self.offset(), self.buffer.len());
         self.buffer.extend_from_slice(&[0; frame::HEADER_BYTES]);
-        let mut w = Writer(&mut self.buffer);
-        w.varint(run.end);
-        w.varint(self.lengths.count());
-        let pieces = [self.lengths.packed(), &self.messages, last];
-        pieces.iter().for_each(|piece| self.buffer.extend_from_slice(piece));
+        block::encode(&mut self.buffer, run.end, &self.lengths, [&self.messages, last]);
         frame::seal(&mut self.buffer[start..], NO_SALT);
         run.blocks.push((run.end, offset, (self.offset() - offset) as u32));
         run.counts.push(self.lengths.count());

@@ -69,6 +69,7 @@ fn record() -> impl Strategy<Value = Record> {
                         ..Default::default()
                     },
                     size_limit: std::num::NonZeroU64::new(at.as_millis() as u64 % 3),
+                    folded: at.as_millis() % 2 == 0,
                 },
                 origin: origin.map(Box::new),
                 batch,

@@ -152,6 +152,8 @@ struct StreamLine {
     max_bytes: Option<NonZeroU64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     size_limit: Option<NonZeroU64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    folded: bool,
     created_at: i64,
     touched_at: i64,
     closed: bool,
@@ -294,6 +296,7 @@ impl From<&Exported> for StreamLine {
             max_messages,
             max_bytes,
             size_limit: state.config.size_limit,
+            folded: state.config.folded,
             created_at: state.created_at.as_millis(),
             touched_at: state.touched_at.as_millis(),
             closed: state.closed,
@@ -368,7 +371,13 @@ impl TryFrom<StreamLine> for Exported {
         let state = StreamState {
             id: line.id.0,
             version: line.version,
-            config: StreamConfig { content_type, expiry, retention, size_limit: line.size_limit },
+            config: StreamConfig {
+                content_type,
+                expiry,
+                retention,
+                size_limit: line.size_limit,
+                folded: line.folded,
+            },
             origin: line.origin.map(OriginLine::origin).transpose()?.map(Box::new),
             created_at: time(line.created_at),
             touched_at: time(line.touched_at),

@@ -45,6 +45,7 @@ fn config() -> impl Strategy<Value = StreamConfig> {
             max_bytes: std::num::NonZeroU64::new(bytes),
         },
         size_limit: std::num::NonZeroU64::new(bytes / 2),
+        folded: bytes % 3 == 1,
     })
 }
 

@@ -161,9 +161,10 @@ impl Following {
         if page.closed {
             self.phase = Phase::Complete;
         }
-        match page.chunks.is_empty() {
+        let messages: Vec<_> = page.messages().collect();
+        match messages.is_empty() {
             true => Step::At(page.next_offset),
-            false => Step::Data(page.messages().collect()),
+            false => Step::Data(messages),
         }
     }
 

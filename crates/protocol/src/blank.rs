@@ -1,0 +1,127 @@
+//! Blanks: messages whose content was removed in place. A blank has the length of its message, so
+//! offsets and message numbers do not change.
+//!
+//! Readers get the blank of an *erased* message. They do not get that of a message that is *left
+//! out* of a folded table: it is `null`, tabs and the comma. Stored JSON has no other tabs.
+
+use bytes::Bytes;
+
+use crate::SseEncoding;
+use crate::stream::StreamConfig;
+
+const NULL: &[u8] = b"null";
+const TAB: u8 = b'\t';
+
+/// The length of the shortest message that can be left out, in stored form.
+pub const MIN_LEFT_OUT_BYTES: usize = NULL.len() + 2;
+
+/// Overwrites a stored message of a stream.
+///
+/// JSON becomes `null`, or `0` if that does not fit. Text becomes spaces and keeps its last line
+/// breaks, which separate it from the next message. Other data becomes zeros. In a folded table the
+/// message is left out.
+///
+/// ```
+/// use streamkeeper_protocol::{ContentType, blank, stream::StreamConfig};
+///
+/// let config = StreamConfig { content_type: ContentType::json(), ..Default::default() };
+/// let mut message = *b"\"secret\",";
+/// blank::erase(&mut message, &config);
+/// assert_eq!(&message, b"null    ,");
+/// ```
+pub fn erase(message: &mut [u8], config: &StreamConfig) {
+    match config.content_type.sse_encoding() {
+        SseEncoding::Json if config.folded && message.len() >= MIN_LEFT_OUT_BYTES => {
+            leave_out(message);
+        }
+        SseEncoding::Json if message.len() > NULL.len() => pad(message, NULL, b' '),
+        SseEncoding::Json => pad(message, b"0", b' '),
+        SseEncoding::Text => {
+            let breaks = message.iter().rev().take_while(|byte| b"\r\n".contains(byte)).count();
+            let text = message.len() - breaks;
+            message[..text].fill(b' ');
+        }
+        SseEncoding::Base64 => message.fill(0),
+    }
+}
+
+/// Overwrites a stored JSON message of at least [`MIN_LEFT_OUT_BYTES`], so that readers skip it.
+pub fn leave_out(message: &mut [u8]) {
+    pad(message, NULL, TAB);
+}
+
+/// Writes a JSON value, padding and the comma.
+fn pad(message: &mut [u8], value: &[u8], padding: u8) {
+    let Some((comma, rest)) = message.split_last_mut() else { return };
+    *comma = b',';
+    rest.fill(padding);
+    rest.iter_mut().zip(value).for_each(|(byte, value)| *byte = *value);
+}
+
+/// Whether a stored JSON message, with or without its comma, is left out.
+pub fn is_left_out(message: &[u8]) -> bool {
+    message.starts_with(b"null\t")
+}
+
+/// Whether any of some stored JSON messages is left out.
+pub fn has_left_out(stored: &[u8]) -> bool {
+    memchr::memchr(TAB, stored).is_some()
+}
+
+/// Returns stored JSON messages without those that are left out. Shares the bytes if there are
+/// none.
+pub fn without_left_out(stored: &Bytes) -> Bytes {
+    if !has_left_out(stored) {
+        return stored.clone();
+    }
+    let (mut kept, mut rest) = (Vec::new(), &stored[..]);
+    while let Some(tab) = memchr::memchr(TAB, rest) {
+        kept.extend_from_slice(&rest[..tab.saturating_sub(NULL.len())]);
+        let end = memchr::memchr(b',', &rest[tab..]).map_or(rest.len(), |comma| tab + comma + 1);
+        rest = &rest[end..];
+    }
+    kept.extend_from_slice(rest);
+    kept.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn erased(content_type: &str, folded: bool, message: &str) -> String {
+        let content_type = content_type.parse().unwrap();
+        let mut message = message.as_bytes().to_vec();
+        erase(&mut message, &StreamConfig { content_type, folded, ..Default::default() });
+        String::from_utf8(message).unwrap()
+    }
+
+    #[test]
+    fn an_erased_message_keeps_its_length_and_stays_valid() {
+        for (message, blank) in
+            [("7,", "0,"), ("123,", "0  ,"), ("true,", "null,"), ("{\"a\":1},", "null   ,")]
+        {
+            assert_eq!(erased("application/json", false, message), blank);
+        }
+        assert_eq!(erased("text/plain", false, "é\nb\r\n"), "    \r\n");
+        assert_eq!(erased("text/event-stream", false, "data: x\n\n"), "       \n\n");
+        assert_eq!(erased("image/png", false, "ab\n"), "\0\0\0");
+    }
+
+    #[test]
+    fn an_erased_change_of_a_folded_table_is_left_out() {
+        assert!(is_left_out(erased("application/json", true, "{\"a\":1},").as_bytes()));
+        assert!(!is_left_out(erased("application/json", false, "{\"a\":1},").as_bytes()));
+        assert_eq!(erased("application/json", true, "true,"), "null,");
+    }
+
+    #[test]
+    fn only_messages_that_are_left_out_are_removed() {
+        for (stored, kept) in [
+            ("1,null,\"a\\t\",null ,", "1,null,\"a\\t\",null ,"),
+            ("null\t,1,null\t\t\t,null\t,[2,3],null\t\t,", "1,[2,3],"),
+            ("null\t\t,", ""),
+        ] {
+            assert_eq!(without_left_out(&Bytes::from(stored)), kept);
+        }
+    }
+}

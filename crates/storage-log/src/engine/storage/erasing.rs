@@ -1,0 +1,65 @@
+//! Requests to erase messages. The compaction thread executes all that wait in one pass.
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use async_trait::async_trait;
+use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::{Eraser, Revision, SharedRevision, StorageError};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use super::LogStorage;
+use super::compaction::Job;
+use crate::engine::{Engine, Erasures};
+
+/// Maximum number of requests in a pass. Further callers wait for the next one.
+pub(super) const MAX_REQUESTS: usize = 256;
+
+/// A request that waits for the compaction thread.
+pub(super) struct EraseRequest {
+    id: StreamId,
+    ranges: Vec<Range<u64>>,
+    reply: oneshot::Sender<Result<(), StorageError>>,
+    /// Held by the request, because its caller may stop waiting.
+    _permit: OwnedSemaphorePermit,
+}
+
+#[async_trait]
+impl Eraser for LogStorage {
+    async fn erase(&self, id: StreamId, ranges: Vec<Range<u64>>) -> Result<(), StorageError> {
+        if self.fence.get().is_some() {
+            return Err(StorageError::Fenced);
+        }
+        let ended = || StorageError::Unavailable("the compaction thread has ended".into());
+        let _permit = self.erase_permits.clone().acquire_owned().await.map_err(|_| ended())?;
+        let (reply, outcome) = oneshot::channel();
+        let job = Job::Erase(EraseRequest { id, ranges, reply, _permit });
+        self.jobs.as_ref().and_then(|jobs| jobs.send(job).ok()).ok_or_else(ended)?;
+        outcome.await.map_err(|_| ended())?
+    }
+
+    fn revision(&self) -> Revision {
+        self.revision.get()
+    }
+}
+
+/// Executes and answers requests.
+pub(super) fn execute(engine: &Engine, revision: &SharedRevision, requests: Vec<EraseRequest>) {
+    let (mut erasures, mut replies) = (Erasures::default(), Vec::new());
+    for EraseRequest { id, ranges, reply, .. } in requests {
+        match engine.plan_erasure(&mut erasures, id, ranges) {
+            Ok(()) => replies.push(reply),
+            // The caller may have stopped waiting.
+            Err(error) => drop(reply.send(Err(error))),
+        }
+    }
+    if replies.is_empty() {
+        return;
+    }
+    revision.set(Revision::new(engine.erasures(), true));
+    let outcome = catch_unwind(AssertUnwindSafe(|| engine.erase(erasures)));
+    revision.set(Revision::new(engine.erasures(), false));
+    let panicked = |_| Err(StorageError::Unavailable("erasing has panicked".into()));
+    let outcome = outcome.unwrap_or_else(panicked);
+    replies.into_iter().for_each(|reply| drop(reply.send(outcome.clone())));
+}

@@ -1,0 +1,189 @@
+//! Erased messages are in no file, whenever the power fails.
+
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use streamkeeper_protocol::stream::{Record, StreamConfig};
+use streamkeeper_protocol::{Batch, ContentType, Timestamp};
+use uuid::Uuid;
+
+use super::*;
+use crate::testing::SimEnv;
+use crate::testing::sim::Syscall;
+
+const MESSAGE_BYTES: u64 = 500;
+
+pub(super) fn open(env: &SimEnv) -> LogStorage {
+    let options = LogOptions { segment_bytes: 8 << 10, has_reserve: false, ..Default::default() };
+    LogStorage::open_in(Arc::new(env.process()), Path::new("/log"), options).unwrap().0
+}
+
+/// The only stream of a log.
+pub(super) struct Written {
+    version: u64,
+}
+
+impl Written {
+    pub(super) const ID: StreamId = StreamId::new(Uuid::from_u128(1));
+
+    pub(super) async fn create(log: &LogStorage, config: StreamConfig) -> Self {
+        let (mut stream, at) = (Self { version: 0 }, Timestamp::from_millis(0));
+        let (id, origin, batch) = (Self::ID, None, None);
+        stream.commit(log, Record::Created { id, config, origin, batch, closed: false, at }).await;
+        stream
+    }
+
+    pub(super) async fn commit(&mut self, log: &LogStorage, record: Record) {
+        let name = StreamName::new("s").unwrap();
+        log.commit(Entry { name, id: Self::ID, follows: self.version, record }).await.unwrap();
+        self.version += 1;
+    }
+
+    pub(super) async fn append(&mut self, log: &LogStorage, message: String, seconds: i64) {
+        let (batch, at) =
+            (Batch::one(Bytes::from(message)), Timestamp::from_millis(seconds * 1000));
+        let record = Record::Appended { batch, producer: None, seq: None, closes: false, at };
+        self.commit(log, record).await;
+    }
+
+    pub(super) async fn messages(log: &LogStorage) -> Vec<String> {
+        let (mut messages, mut from) = (Vec::new(), 0);
+        loop {
+            let range =
+                Range { name: None, id: Self::ID, from, until: u64::MAX, max_bytes: 1 << 20 };
+            let chunks = log.read(range).await.unwrap();
+            let Some(last) = chunks.last() else { return messages };
+            from = last.end();
+            for chunk in &chunks {
+                let mut rest = std::str::from_utf8(chunk.batch.payload()).unwrap();
+                for length in chunk.batch.lengths() {
+                    let message;
+                    (message, rest) = rest.split_at(length as usize);
+                    messages.push(message.to_owned());
+                }
+            }
+        }
+    }
+}
+
+fn message(number: u64) -> String {
+    format!("{:.<500}", format!("secret-{number}."))
+}
+
+fn position(number: u64) -> std::ops::Range<u64> {
+    number * MESSAGE_BYTES..(number + 1) * MESSAGE_BYTES
+}
+
+/// Writes messages into filed segments, the spare file, and a reused file of the journal.
+async fn filled(env: &SimEnv, count: u64) -> (LogStorage, Written) {
+    let log = open(env);
+    let config = StreamConfig { content_type: ContentType::text(), ..Default::default() };
+    let mut stream = Written::create(&log, config).await;
+    for number in 0..count {
+        stream.append(&log, message(number), 0).await;
+        log.settle();
+    }
+    (log, stream)
+}
+
+/// Number of files that contain a message.
+fn copies(env: &SimEnv, number: u64) -> usize {
+    let text = format!("secret-{number}.");
+    let has_it = |bytes: &&Vec<u8>| memchr::memmem::find(bytes, text.as_bytes()).is_some();
+    env.files().values().filter(has_it).count()
+}
+
+fn expected(count: u64, erased: &[u64]) -> Vec<String> {
+    let text = |number| if erased.contains(&number) { " ".repeat(500) } else { message(number) };
+    (0..count).map(text).collect()
+}
+
+#[tokio::test]
+async fn no_file_keeps_an_erased_message() {
+    let mut most_copies = 0;
+    for number in (0..80).step_by(7).chain([79]) {
+        let env = SimEnv::new(number);
+        let (log, _) = filled(&env, 80).await;
+        most_copies = most_copies.max(copies(&env, number));
+        log.erase(Written::ID, vec![position(number)]).await.unwrap();
+        assert_eq!(copies(&env, number), 0, "message {number}");
+        assert_eq!(Written::messages(&log).await, expected(80, &[number]));
+        let revision = log.revision();
+
+        env.crash();
+        drop(log);
+        let log = open(&env);
+        assert_eq!((copies(&env, number), log.revision()), (0, revision), "message {number}");
+        assert_eq!(Written::messages(&log).await, expected(80, &[number]));
+    }
+    assert!(most_copies > 1, "no reused file had one of the messages");
+}
+
+#[tokio::test]
+async fn an_erasure_that_a_power_loss_interrupts_can_be_repeated() {
+    const ERASED: [u64; 3] = [2, 25, 39];
+    for calls in 1.. {
+        let env = SimEnv::new(calls);
+        let (log, _) = filled(&env, 40).await;
+        env.crash_at(calls);
+        let is_done = log.erase(Written::ID, ERASED.map(position).into()).await.is_ok();
+        env.crash();
+        drop(log);
+
+        let log = open(&env);
+        let found = Written::messages(&log).await;
+        let gone: Vec<u64> = (0..40).filter(|n| found[*n as usize] != message(*n)).collect();
+        assert_eq!(found, expected(40, &gone), "after {calls} calls");
+        assert!(gone.iter().all(|number| ERASED.contains(number)), "after {calls} calls");
+        assert_eq!(log.revision() == Revision::default(), gone.is_empty(), "after {calls} calls");
+        if is_done {
+            assert_eq!(gone, ERASED);
+            assert!(calls > 10, "the erasure took only {calls} calls");
+            return;
+        }
+        log.erase(Written::ID, ERASED.map(position).into()).await.unwrap();
+        assert_eq!(Written::messages(&log).await, expected(40, &ERASED));
+        assert_eq!(ERASED.map(|number| copies(&env, number)), [0; 3], "after {calls} calls");
+    }
+}
+
+#[tokio::test]
+async fn an_old_file_that_cannot_be_removed_fails_the_erasure() {
+    let env = SimEnv::new(1);
+    let (log, _) = filled(&env, 40).await;
+    // Without the spare file, the first removal is that of the replaced segment.
+    log.erase(Written::ID, Vec::new()).await.unwrap();
+    env.set_rate(Syscall::Remove, 1);
+    assert!(log.erase(Written::ID, vec![position(2)]).await.is_err());
+    env.clear_faults();
+    log.erase(Written::ID, vec![position(2)]).await.unwrap();
+    assert_eq!(copies(&env, 2), 0);
+}
+
+#[tokio::test]
+async fn frequent_erasures_leave_few_files() {
+    let env = SimEnv::new(1);
+    let (log, mut stream) = filled(&env, 0).await;
+    let mut revisions = vec![log.revision()];
+    for number in 0..7 {
+        stream.append(&log, message(number), 0).await;
+        log.erase(Written::ID, vec![position(number)]).await.unwrap();
+        revisions.push(log.revision());
+        let is_filed = |path: &&PathBuf| path.extension().is_some_and(|kind| kind == "filed");
+        assert_eq!(env.paths().iter().filter(is_filed).count(), 1);
+    }
+    assert!(revisions.is_sorted_by(|older, newer| older.get() < newer.get()), "{revisions:?}");
+}
+
+#[tokio::test]
+async fn more_erasures_than_fit_into_a_pass_are_all_executed() {
+    let env = SimEnv::new(1);
+    let log = Arc::new(filled(&env, 20).await.0);
+    let mut erasures = tokio::task::JoinSet::new();
+    for nth in 0..super::super::erasing::MAX_REQUESTS as u64 + 10 {
+        let log = log.clone();
+        erasures.spawn(async move { log.erase(Written::ID, vec![position(nth % 3 * 4)]).await });
+    }
+    assert!(erasures.join_all().await.iter().all(Result::is_ok));
+    assert_eq!(Written::messages(&log).await, expected(20, &[0, 4, 8]));
+}

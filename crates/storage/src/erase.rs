@@ -1,0 +1,66 @@
+//! Erasing: the optional part of the contract that overwrites stored messages.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use async_trait::async_trait;
+use streamkeeper_protocol::stream::StreamId;
+
+use crate::StorageError;
+
+/// The part of a backend that can remove the content of messages
+/// ([`Storage::eraser`](crate::Storage::eraser)).
+#[async_trait]
+pub trait Eraser: Send + Sync {
+    /// Replaces the messages of an incarnation that begin in some ranges of positions by
+    /// [blanks](streamkeeper_protocol::blank::erase). The ranges are sorted, and do not overlap.
+    ///
+    /// Returns when the backend has no copy of these messages any more, also after a crash. After
+    /// an error or a crash each message is erased or unchanged, and the call can be repeated. A
+    /// dropped call may still be executed.
+    async fn erase(&self, id: StreamId, ranges: Vec<Range<u64>>) -> Result<(), StorageError>;
+
+    /// The current revision. Does not block.
+    fn revision(&self) -> Revision;
+}
+
+/// The version of a backend's stored messages, for caches. Reads of the same positions return the
+/// same bytes while the revision is the same and [stable](Self::is_stable).
+///
+/// It is one number for all streams, because forks read the messages of other streams. Durable
+/// backends keep it across restarts, because clients keep it in entity tags.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub struct Revision(u64);
+
+impl Revision {
+    /// The revision after a number of erasures, or during the next one.
+    pub const fn new(erasures: u64, is_erasing: bool) -> Self {
+        Self(2 * erasures + is_erasing as u64)
+    }
+
+    /// Whether no erasure is in progress.
+    pub const fn is_stable(self) -> bool {
+        self.0.is_multiple_of(2)
+    }
+
+    /// The revision as a number; 0 until the first erasure.
+    pub const fn get(self) -> u64 {
+        self.0
+    }
+}
+
+/// A [`Revision`] that one thread at a time changes, and others read.
+#[derive(Debug, Default)]
+pub struct SharedRevision(AtomicU64);
+
+impl SharedRevision {
+    /// The current value.
+    pub fn get(&self) -> Revision {
+        Revision(self.0.load(Ordering::SeqCst))
+    }
+
+    /// Replaces the value.
+    pub fn set(&self, revision: Revision) {
+        self.0.store(revision.0, Ordering::SeqCst);
+    }
+}
