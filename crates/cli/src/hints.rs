@@ -19,6 +19,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["show", "stat", "describe", "inspect"], "streamkeeper head STREAM"),
     (&["remove", "del", "destroy", "drop"], "streamkeeper delete STREAM"),
     (&["purge", "truncate"], "streamkeeper trim STREAM --before now"),
+    (&["redact", "scrub", "xdel"], "streamkeeper erase STREAM message:7"),
     (&["status", "health"], "streamkeeper doctor http://localhost:4437"),
     (&["keys", "auth", "login", "token"], "streamkeeper key"),
 ];

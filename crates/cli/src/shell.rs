@@ -19,8 +19,8 @@ const FISH_STREAMS: &str = include_str!("streams.fish");
 const ZSH_STREAMS: &str = include_str!("streams.zsh");
 
 /// Commands that take the name of a stream.
-const OF_STREAMS: [&str; 9] =
-    ["append", "read", "tail", "head", "list", "trim", "close", "delete", "fork"];
+const OF_STREAMS: [&str; 10] =
+    ["append", "read", "tail", "head", "list", "trim", "erase", "close", "delete", "fork"];
 
 /// Print a shell completion script
 ///

@@ -5,7 +5,7 @@ _streamkeeper_streams() {
     local word=${COMP_WORDS[COMP_CWORD]} name
     [[ $COMP_CWORD -gt 1 && $word != -* ]] || return 0
     case ${COMP_WORDS[1]} in
-        append | pub | read | cat | tail | head | info | trim | close | delete | rm | fork | list | ls) ;;
+        append | pub | read | cat | tail | head | info | trim | erase | close | delete | rm | fork | list | ls) ;;
         *) return 0 ;;
     esac
     case ${COMP_WORDS[COMP_CWORD - 1]} in

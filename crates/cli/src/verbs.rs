@@ -9,6 +9,7 @@ pub(crate) mod connection;
 mod context;
 mod credential;
 mod delete;
+mod erase;
 pub(crate) mod exit;
 mod explain;
 mod form;
@@ -51,6 +52,7 @@ pub(crate) enum Verb {
     #[command(visible_alias = "ls")]
     List(list::List),
     Trim(trim::Trim),
+    Erase(erase::Erase),
     Close(manage::Close),
     #[command(visible_alias = "rm")]
     Delete(delete::Delete),
@@ -88,6 +90,7 @@ async fn carry_out(verb: Verb) -> Result<(), Failure> {
         Verb::Head(head) => head.run().await,
         Verb::List(list) => list.run().await,
         Verb::Trim(trim) => trim.run().await,
+        Verb::Erase(erase) => erase.run().await,
         Verb::Close(close) => close.run().await,
         Verb::Delete(delete) => delete.run().await,
         Verb::Fork(fork) => fork.run().await,

@@ -220,3 +220,46 @@ fn many_streams_are_followed_with_those_that_are_created_later() {
     assert_eq!(line(&mut out), "chat/2: three\n");
     assert!(tail.0.wait().expect("it ends").success());
 }
+
+#[test]
+fn messages_are_erased_by_position_and_by_conditions() {
+    let server = Server::in_memory(&[]);
+    let data = r#"[{"user":"ada"},{"user":"bob"},{"user":"ada"},{"user":"eve"}]"#;
+    server.does(&["create", "chat", "--json", "--data", data]);
+    let offsets = || {
+        let objects = server.does(&["read", "chat", "--output", "json"]);
+        objects.lines().map(|line| offset(line).to_owned()).collect::<Vec<_>>()
+    };
+    let before = offsets();
+    let erased = server.run(&["erase", "chat", "--where", "user=ada"]);
+    let said = text(&erased.stderr);
+    assert!(said.starts_with("erased: 2 messages (30 B) of http://"), "{said}");
+    let erased = server.does(&["erase", "chat", "message:3", "--output", "json"]);
+    assert!(erased.contains(r#""messages":1"#), "{erased}");
+    assert_eq!(server.does(&["read", "chat"]), "null\n{\"user\":\"bob\"}\nnull\nnull\n");
+    assert_eq!(offsets(), before);
+
+    refused(&server, &["erase", "chat"], 2, "MESSAGE");
+    refused(&server, &["erase", "chat", "1"], 2, "name messages as message:7");
+    refused(&server, &["erase", "chat", "message:4"], 2, "there is no message at this position");
+}
+
+#[test]
+fn a_folded_table_is_printed_without_replaced_changes() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "table", "--fold"]);
+    let change = |n| {
+        format!(
+            r#"{{"type":"t","key":"k","value":{{"n":{n}}},"headers":{{"operation":"upsert"}}}}"#
+        )
+    };
+    for n in 0..3 {
+        server.does(&["append", "table", &change(n)]);
+    }
+    for arguments in [&["read", "table"][..], &["tail", "table"], &["read", "table", "-n", "2"]] {
+        let printed = server.does(arguments);
+        assert!(printed.lines().count() == 1 && printed.contains(r#""n":2"#), "{printed}");
+    }
+    assert!(server.does(&["head", "table", "--output", "json"]).contains(r#""fold":"key""#));
+    refused(&server, &["create", "other", "--fold", "--keep-messages", "5"], 2, "--keep-messages");
+}

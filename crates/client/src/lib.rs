@@ -69,7 +69,11 @@ pub use offset::StreamOffset;
 pub use option::InvalidOption;
 pub use pipe::{LiveAppendError, LiveAppended, PipeWriter, RawReader};
 pub use retry::RetryPolicy;
-pub use stream::{Append, Appended, Create, Created, Metadata, RetentionLimits, Stream, Trimmed};
+pub use stream::{
+    Append, Appended, Create, Created, Erased, Metadata, RetentionLimits, Stream, Trimmed,
+};
+#[doc(hidden)]
+pub use streamkeeper_protocol::blank;
 pub use streamkeeper_protocol::{Filter, InvalidFilter};
 #[cfg(feature = "json")]
 #[doc(inline)]

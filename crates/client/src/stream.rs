@@ -2,6 +2,7 @@
 
 mod append;
 mod create;
+mod erase;
 mod metadata;
 mod read;
 mod trim;
@@ -16,6 +17,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub use append::{Append, Appended};
 pub use create::{Create, Created, RetentionLimits};
+pub use erase::Erased;
 pub use metadata::Metadata;
 pub use trim::Trimmed;
 

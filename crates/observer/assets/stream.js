@@ -93,6 +93,8 @@ function row({ token, className, text, cut }) {
   const link = element("a", "offset", token.split("_")[1].replace(/^0+(?=.)/, ""))
   link.href = here(token)
   link.title = `Offset ${token}`
+  // Offsets are counted from the lengths of the messages, and a folded table has gaps between them.
+  if ("folded" in page.dataset) link.style.visibility = "hidden"
   row.text = text()
   row.append(link, className === "json" ? jsonMessage(row.text) : element("pre", className, row.text))
   row.hidden = !matchesFilter(row)

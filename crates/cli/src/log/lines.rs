@@ -66,6 +66,8 @@ pub(super) struct StreamLine {
     pub(super) max_bytes: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) size_limit: Option<u64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) folded: bool,
     pub(super) closed: bool,
     /// Of a log only: the stream was deleted, but forks still refer to it.
     #[serde(default, skip_serializing)]

@@ -85,18 +85,21 @@ impl Items {
         if data.is_empty() {
             return Ok(Vec::new());
         }
-        let values: Vec<Box<RawValue>> = serde_json::from_slice(data)
+        let values: Vec<&RawValue> = serde_json::from_slice(data)
             .map_err(|error| Failure::general(format!("the server sent invalid JSON: {error}")))?;
         let mut behind = Some(0);
         let mut items: Vec<Item> = Vec::with_capacity(values.len());
+        // The closing bracket stands for the comma that the stream has behind each value.
+        let mut end = data.as_ptr_range().end.addr();
         for value in values.iter().rev() {
             let text = value.get();
             if self.conditions.as_ref().is_none_or(|conditions| conditions.hold(text)) {
                 items.push(Item { data: Bytes::from(format!("{text}\n")), behind });
             }
-            // The stream has a comma behind each value.
+            // Up to the next value, because spaces follow an erased one.
+            let stored = std::mem::replace(&mut end, text.as_ptr().addr()) - end;
             let is_original = !(self.has_offsets && text.contains("\"headers\""));
-            behind = behind.filter(|_| is_original).map(|behind| behind + text.len() + 1);
+            behind = behind.filter(|_| is_original).map(|behind| behind + stored);
         }
         items.reverse();
         Ok(items)

@@ -85,6 +85,10 @@ pub(crate) struct Create {
     #[arg(long, conflicts_with = "content_type")]
     json: bool,
 
+    /// Create a JSON table that drops the changes of a row that later ones replace
+    #[arg(long, conflicts_with_all = ["content_type", "keep_for", "keep_messages", "keep_bytes", "max_bytes"])]
+    fold: bool,
+
     #[command(flatten)]
     new: NewStream,
 
@@ -112,7 +116,7 @@ impl Create {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let stream = self.connection.stream(&self.stream)?;
         let content_type =
-            if self.json { "application/json".to_owned() } else { self.content_type };
+            if self.json || self.fold { "application/json".to_owned() } else { self.content_type };
         let data = Bytes::from(self.data.unwrap_or_default());
         let has_data = !data.is_empty();
         let data = match has_data && !self.no_newline && has_lines(&content_type) {
@@ -120,6 +124,9 @@ impl Create {
             false => data,
         };
         let mut create = self.new.apply(stream.create().content_type(content_type));
+        if self.fold {
+            create = create.folded();
+        }
         if self.closed {
             create = create.closed();
         }
@@ -245,6 +252,7 @@ impl Head {
             "keepMessages": found.retention.max_messages,
             "keepBytes": found.retention.max_bytes,
             "maxBytes": found.max_bytes,
+            "fold": found.folded.then_some("key"),
         });
         print_object(&value, self.connection.output)
     }

@@ -91,13 +91,14 @@ pub(crate) struct Read {
 }
 
 impl Read {
-    pub(super) async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(mut self) -> Result<(), Failure> {
         let form = self.form()?;
         let (client, path) = self.connection.locate(&self.stream)?;
         let form = form.named(&path);
         let stream = client.stream(&path);
         let found = or_nearest(&client, &path, stream.head().await).await?;
         self.selected.check(&stream, &found).await?;
+        self.selected.fold |= found.folded;
         let until = match &self.until {
             Some(until) => Some(position::resolve(&stream, &found, "--until", until).await?),
             None => None,

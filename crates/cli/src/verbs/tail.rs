@@ -119,7 +119,8 @@ impl Tail {
             false => (Items::new(split), pages),
         };
         let mut items = items.selected(self.conditions.clone());
-        let counts_bytes = found.has_extension(PAGE_SIZE) && self.live != LiveMode::Sse;
+        let counts_bytes =
+            found.has_extension(PAGE_SIZE) && self.live != LiveMode::Sse && !found.folded;
         let shown = |item: &Item, end: &StreamOffset| {
             form.of(&item.data, item.end(end, counts_bytes).as_ref(), json)
         };

@@ -70,6 +70,7 @@ pub struct Create {
     expires_at: Option<String>,
     retention: RetentionLimits,
     max_bytes: Option<u64>,
+    folded: bool,
     closed: bool,
     data: Bytes,
     fork: Option<String>,
@@ -112,6 +113,7 @@ impl Create {
             expires_at: None,
             retention: RetentionLimits::default(),
             max_bytes: None,
+            folded: false,
             closed: false,
             data: Bytes::new(),
             fork: None,
@@ -150,6 +152,13 @@ impl Create {
     /// other servers ignore it.
     pub fn max_bytes(mut self, bytes: u64) -> Self {
         self.max_bytes = Some(bytes);
+        self
+    }
+
+    /// Makes a JSON stream a table that drops the changes that later ones replace. An extension:
+    /// other servers ignore it.
+    pub fn folded(mut self) -> Self {
+        self.folded = true;
         self
     }
 
@@ -230,6 +239,7 @@ impl Create {
                 self.retention.max_bytes.map(|max| max.to_string()),
             ),
             (header_name::STREAM_MAX_BYTES, self.max_bytes.map(|max| max.to_string())),
+            (header_name::STREAM_FOLD, self.folded.then(|| "key".to_owned())),
             (header_name::STREAM_CLOSED, self.closed.then(|| "true".to_owned())),
             (header_name::STREAM_FORKED_FROM, self.fork.clone()),
             (

@@ -43,6 +43,8 @@ pub struct Metadata {
     pub retention: RetentionLimits,
     /// Maximum size in bytes, if the server reports one.
     pub max_bytes: Option<u64>,
+    /// Whether it is a [folded table](crate::Create::folded).
+    pub folded: bool,
     /// The entity tag, if the server sends one.
     pub etag: Option<String>,
     extensions: String,
@@ -103,6 +105,7 @@ impl Stream {
                 max_bytes: response.number(header_name::STREAM_RETENTION_MAX_BYTES),
             },
             max_bytes: response.number(header_name::STREAM_MAX_BYTES),
+            folded: response.header(header_name::STREAM_FOLD).is_some(),
             etag: response.header("etag").map(str::to_owned),
             extensions: response.header("stream-extensions").unwrap_or_default().to_owned(),
         })

@@ -70,12 +70,19 @@ impl Stream {
         let response = self.client.execute(&call).await?;
         match response.status.is_success() {
             true => Ok(trimmed(&call, &response)?),
-            // The offset is of an earlier stream with this name, which itself is still there.
-            false if response.code().as_deref() == Some("offset_stale") => {
-                Err(RequestError::from_response(call.context(), &response).into())
-            }
-            false => Err(StreamError::from_response(call.context(), &response)),
+            false => Err(refusal(&call, &response)),
         }
+    }
+}
+
+/// The error of a request with a position in a stream.
+pub(super) fn refusal(call: &Call, response: &BufferedResponse) -> StreamError {
+    match response.code().as_deref() {
+        // Only the position is gone, not the stream.
+        Some("offset_stale" | "offset_trimmed") => {
+            RequestError::from_response(call.context(), response).into()
+        }
+        _ => StreamError::from_response(call.context(), response),
     }
 }
 

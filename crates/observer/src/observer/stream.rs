@@ -107,7 +107,7 @@ fn facts(state: &ObserverState, stream: &Metadata, details: &StreamDetails) -> M
             div { dt { "Size" } dd { (format::bytes(stream.bytes)) @if let Some(limit) = stream.size_limit { " of at most " (format::bytes(limit.get())) } } }
             @if let Some(count) = stream.message_count { div { dt { "Messages" } dd { (format::count(count)) } } }
             div { dt { "Accepts messages" } dd { @if stream.closed { "no, it is closed" } @else { "yes" } } }
-            div { dt { "Keeps" } dd { (keeps(&stream.retention)) } }
+            div { dt { "Keeps" } dd { @if stream.folded { "the newest changes of each row" } @else { (keeps(&stream.retention)) } } }
             div { dt { "Expires" } dd { (ends) } }
             div { dt { "Created" } dd { time datetime=(stream.created_at.to_rfc3339()) { (format::duration(now.since(stream.created_at))) " ago" } } }
         }

@@ -119,7 +119,8 @@ impl View<'_> {
         let url = format!("{}{}/{}", self.root, self.site.streams, format::path(name));
         html! {
             div.stream data-url=(url) data-type=(kind) data-mode=(mode) data-offset=(self.start())
-                data-query=(self.credentials()) data-earliest=(stream.earliest_offset.position()) data-recent[self.parameter("offset").is_none()] id="stream" {
+                data-query=(self.credentials()) data-earliest=(stream.earliest_offset.position()) data-recent[self.parameter("offset").is_none()]
+                data-folded[stream.folded] id="stream" {
                 div.title {
                     h1 { (name) }
                     p.status role="status" id="status" { "Connecting" }

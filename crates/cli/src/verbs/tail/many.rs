@@ -110,7 +110,8 @@ impl Printer {
         // Only messages of JSON streams have members.
         if update.is_json || self.conditions.is_none() {
             let split = if update.is_json { Split::Values } else { Split::Lines };
-            let mut items = Items::original(split).selected(self.conditions.clone());
+            // Changes of tables get no offsets, because a folded table has gaps between them.
+            let mut items = Items::new(split).selected(self.conditions.clone());
             let whole = items.push(&update.data)?;
             whole.iter().chain(&items.rest()).try_for_each(|item| self.item(update, item))?;
         }
