@@ -79,6 +79,11 @@ fn folded_tables() {
 }
 
 #[test]
+fn random_histories_of_folded_tables() {
+    run("table-histories.test.mjs");
+}
+
+#[test]
 fn chat_in_a_browser() {
     if Path::new(CHROMIUM).exists() {
         run("chat-aisdk.test.mjs");
