@@ -1,6 +1,8 @@
 //! Response bodies as a connection sends them. Tracks the data that an HTTP/2 client has not
 //! received yet.
 
+mod piece;
+
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
@@ -12,8 +14,9 @@ use http_body::{Frame, SizeHint};
 use pin_project_lite::pin_project;
 use streamkeeper_http::OthersFirst;
 
-use super::activity::OpenRequest;
-use super::piece::{Gathering, PendingGuard, Piece};
+pub(super) use self::piece::Piece;
+use self::piece::{Gathering, PendingGuard};
+use super::activity::{Activity, OpenRequest};
 use super::report::RequestReport;
 
 /// Maximum size of a piece of an HTTP/2 response. Each must be received within the write timeout,
@@ -80,6 +83,14 @@ impl WatchedBody {
     pub(super) async fn work<F: Future>(&mut self, work: F) -> F::Output {
         let mut work = pin!(work);
         poll_fn(|context| self.report.enter(|| work.as_mut().poll(context))).await
+    }
+
+    pub(super) fn inner(&self) -> &Body {
+        &self.body
+    }
+
+    pub(super) fn activity(&self) -> &Activity {
+        self.request.activity()
     }
 
     pub(super) fn report(&mut self) -> &mut RequestReport {
@@ -219,7 +230,6 @@ mod tests {
     use http_body_util::{BodyExt, StreamBody};
     use streamkeeper_http::RequestContext;
 
-    use super::super::activity::Activity;
     use super::*;
 
     fn report() -> RequestReport {

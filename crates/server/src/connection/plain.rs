@@ -102,7 +102,7 @@ async fn serve_http1<S: Answer>(
             socket.unread(&parts.read_buf);
             (socket, parts.service)
         };
-        let Some(answer) = service.take_direct() else { return };
+        let Some(answer) = service.direct().take() else { return };
         if !answer.send(&mut socket, &activity).await {
             return;
         }

@@ -6,22 +6,23 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Buf;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::response::Parts;
+use http::{HeaderValue, StatusCode, header};
 use http_body::Body;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use super::body::WatchedBody;
-use super::socket::WatchedSocket;
+use crate::connection::body::{Piece, WatchedBody};
+use crate::connection::socket::WatchedSocket;
 
 /// Maximum length of a chunk header: 16 hexadecimal digits and a line break.
 const CHUNK_HEAD: usize = 18;
 
 /// Whether a response is an event stream, or the data of a raw read, of unknown length.
-pub(super) fn is_stream<B>(response: &Response<B>, is_raw: bool) -> bool {
-    let kind = response.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
+pub(super) fn is_stream(head: &Parts, is_raw: bool) -> bool {
+    let kind = head.headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
     (is_raw || kind.is_some_and(|kind| kind.starts_with(b"text/event-stream")))
-        && response.status() == StatusCode::OK
-        && !response.headers().contains_key(header::CONTENT_LENGTH)
+        && head.status == StatusCode::OK
+        && !head.headers.contains_key(header::CONTENT_LENGTH)
 }
 
 /// Sends events with chunked transfer coding (RFC 9112, section 7.1).
@@ -45,7 +46,7 @@ fn poll_frame(
     body: &mut WatchedBody,
     socket: &mut WatchedSocket,
     context: &mut Context<'_>,
-) -> Poll<Option<io::Result<http_body::Frame<super::piece::Piece>>>> {
+) -> Poll<Option<io::Result<http_body::Frame<Piece>>>> {
     match Pin::new(body).poll_frame(context) {
         Poll::Ready(frame) => Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other))),
         Poll::Pending => match Pin::new(socket).poll_flush(context) {

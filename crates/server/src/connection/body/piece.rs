@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::activity::Activity;
-use super::generations::Generation;
+use crate::connection::activity::Activity;
+use crate::connection::generations::Generation;
 
 /// Maximum number of parts in a piece. Leaves room for a head within the limit of one system call.
 const MAX_PARTS: usize = 48;
@@ -21,7 +21,7 @@ const MAX_COPIED: usize = 64 << 10;
 
 /// Parts of a body that were passed to the connection.
 #[derive(Debug, Default)]
-pub(super) struct Piece {
+pub(in crate::connection) struct Piece {
     first: Bytes,
     /// Most pieces have one part. Boxing the others keeps the type small.
     more: Option<Box<More>>,

@@ -1,17 +1,10 @@
-//! Responses for connections and requests beyond a limit.
+//! Answers connections beyond a limit with 503, without reading a request.
 
 use std::io;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::response::IntoResponse;
-use http::header::{
-    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, HeaderName, RETRY_AFTER,
-    X_CONTENT_TYPE_OPTIONS,
-};
-use http::{HeaderValue, Response, StatusCode};
+use http::StatusCode;
 use serde_json::json;
-use streamkeeper_http::Problem;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -30,12 +23,9 @@ const MOST_READ: u64 = 64 << 10;
 
 const PROBLEM_JSON: &str = "application/problem+json";
 
-const CROSS_ORIGIN_RESOURCE_POLICY: HeaderName =
-    HeaderName::from_static("cross-origin-resource-policy");
-
 /// Connections that are being rejected.
 #[derive(Debug, Default)]
-pub(super) struct Refusals {
+pub(in crate::connection) struct Refusals {
     responses: JoinSet<()>,
     /// Number of rejected connections in the current second.
     new: usize,
@@ -43,7 +33,7 @@ pub(super) struct Refusals {
 
 impl Refusals {
     /// Responds with 503 and closes the connection.
-    pub(super) fn refuse(&mut self, stream: TcpStream, has_tls: bool) {
+    pub(in crate::connection) fn refuse(&mut self, stream: TcpStream, has_tls: bool) {
         metrics::counter!("streamkeeper_connections_refused_total").increment(1);
         tracing::warn!(
             "connection rejected: --max-connections, or a connection limit per address, is reached"
@@ -59,12 +49,12 @@ impl Refusals {
     }
 
     /// Resets the limit for responses. Called once per second.
-    pub(super) fn begin_second(&mut self) {
+    pub(in crate::connection) fn begin_second(&mut self) {
         self.new = 0;
     }
 
     /// Waits until a rejected connection is closed. Waits forever if there is none. Cancel safe.
-    pub(super) async fn reap(&mut self) {
+    pub(in crate::connection) async fn reap(&mut self) {
         match self.responses.join_next().await {
             Some(_) => {}
             None => std::future::pending().await,
@@ -76,15 +66,6 @@ async fn respond(mut stream: TcpStream) -> io::Result<()> {
     stream.write_all(too_many_connections().as_bytes()).await?;
     stream.shutdown().await?;
     tokio::io::copy(&mut stream.take(MOST_READ), &mut tokio::io::sink()).await.map(drop)
-}
-
-/// The response to a live read if half of an HTTP/2 connection's streams are already live reads.
-pub(super) fn too_many_live_reads() -> Response<Body> {
-    metrics::counter!("streamkeeper_live_reads_refused_total").increment(1);
-    let detail = "half of the streams of this connection are live reads; open another one";
-    let mut response = problem(StatusCode::SERVICE_UNAVAILABLE, "too_many_live_reads", detail);
-    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
-    response
 }
 
 /// The complete HTTP/1.1 response for a rejected connection. It does not depend on a request.
@@ -99,22 +80,6 @@ fn too_many_connections() -> String {
          cross-origin-resource-policy: cross-origin\r\naccess-control-allow-origin: *\r\n\
          access-control-expose-headers: *\r\nretry-after: 1\r\nconnection: close\r\n\r\n{body}"
     )
-}
-
-/// An error response in the format of the protocol.
-pub(super) fn problem(
-    status: StatusCode,
-    code: &'static str,
-    detail: &'static str,
-) -> Response<Body> {
-    let mut response = Problem::custom(status, code, detail).into_response();
-    let headers = response.headers_mut();
-    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.insert(CROSS_ORIGIN_RESOURCE_POLICY, HeaderValue::from_static("cross-origin"));
-    // Pages of any origin may read this response, because it reveals nothing.
-    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
-    headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
-    response
 }
 
 fn problem_body(status: StatusCode, code: &str, detail: &str) -> String {

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use streamkeeper_storage::FilePart;
 use tokio::io::AsyncWriteExt;
 
-use super::socket::WatchedSocket;
+use crate::connection::socket::WatchedSocket;
 
 /// Number of bytes per read if the page cache does not contain the data. Not counted in the memory
 /// budget, like small responses: the number of connections limits it.
@@ -74,8 +74,8 @@ mod tests {
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};
 
-    use super::super::activity::Activity;
     use super::*;
+    use crate::connection::activity::Activity;
 
     #[tokio::test]
     async fn parts_of_files_are_sent_and_one_that_was_cut_is_an_error() {
