@@ -2,8 +2,8 @@
 //! quarantined.
 //!
 //! ```text
-//! open       finds the actor of a stream, or starts one from storage
-//! call       sends a request, and retries it if it was not processed
+//! call       finds the actor of a stream, sends a request, and retries it if it was not processed
+//! start      starts an actor from storage
 //! slots      the state of each name: starting, running, leaving, quarantined
 //! passivation, expiry, startup_scan    stop idle actors, and end expired streams
 //! handover   hands streams over to other systems, and takes them over
@@ -16,12 +16,12 @@ mod expiry;
 mod forks;
 mod handover;
 mod observer;
-mod open;
 mod passivation;
 mod peek;
 mod policies;
 mod quarantine;
 mod slots;
+mod start;
 mod startup_scan;
 
 use std::sync::{Arc, Weak};
@@ -33,12 +33,11 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Origin, StreamId, StreamState};
 use streamkeeper_supervisor::{ChildStartError, DynamicSupervisor, ShutdownReport};
 
-pub(crate) use self::call::CallError;
+pub(crate) use self::call::{CallError, Open};
 use self::expiry::Deadlines;
 pub(crate) use self::expiry::ExpiryQueue;
 use self::forks::Forks;
 use self::observer::SlotObserver;
-pub(crate) use self::open::Open;
 pub(crate) use self::passivation::Passivation;
 pub(crate) use self::policies::Policies;
 use self::slots::{Lookup, Slots};

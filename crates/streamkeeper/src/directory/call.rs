@@ -1,12 +1,22 @@
-//! Calls to streams, with retries for requests that were not processed.
+//! Calls to streams: finds the actor, sends the request, and retries it if it was not processed.
+
+use std::sync::Arc;
 
 use streamkeeper_protocol::StreamName;
 use tokio::time::Instant;
 
-use super::{Directory, Open};
+use super::Directory;
+use super::slots::Lookup;
 use crate::error::Unavailable;
 use crate::runtime::{Reply, ReplyError};
 use crate::stream::{Handle, Message};
+
+/// Whether the stream must exist to be opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Open {
+    Existing,
+    OrCreate,
+}
 
 /// The reason why a call to a stream failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -48,6 +58,28 @@ impl Directory {
             if now > patience {
                 return Err(CallError::from(Unavailable::Restarting).into());
             }
+        }
+    }
+
+    /// Returns the actor of a stream and starts one if there is none. The handle is a lease: the
+    /// actor is not passivated while a caller holds it.
+    pub(crate) async fn open(
+        &self,
+        name: &StreamName,
+        open: Open,
+    ) -> Result<Arc<Handle>, CallError> {
+        match self.slots.lookup(name) {
+            Lookup::Running(handle) => Ok(handle),
+            // Boxed, so that the rare case does not enlarge the future of every request.
+            _ => Box::pin(self.start_or_wait(name, open)).await,
+        }
+    }
+
+    /// Returns the actor of a stream if it is running.
+    pub(crate) fn running(&self, name: &StreamName) -> Option<Arc<Handle>> {
+        match self.slots.lookup(name) {
+            Lookup::Running(handle) => Some(handle),
+            _ => None,
         }
     }
 }

@@ -1,13 +1,16 @@
-//! The handle to a stream's actor. Private to the crate.
+//! The handle to a stream's actor, and the mailbox through which it sends. Private to the crate.
+//!
+//! The mailbox is unbounded: permits limit its requests. When the task ends, the remaining requests
+//! are dropped, so each sender learns that its request was not processed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use futures::channel::mpsc;
 use streamkeeper_protocol::Timestamp;
 use streamkeeper_supervisor::TaskRef;
 
 use super::gauge::Gauge;
-use super::mailbox::Mailbox;
 use super::message::{Message, Permits};
 use super::view::{Live, View};
 use super::views::LatestView;
@@ -111,5 +114,74 @@ impl Handle {
     /// Time of the last lookup of the stream.
     pub(crate) fn used(&self) -> u32 {
         self.used.load(Ordering::Relaxed)
+    }
+}
+
+/// The sending end of a mailbox. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(super) struct Mailbox(mpsc::UnboundedSender<Message>);
+
+/// The receiving end of a mailbox, for the stream's task.
+pub(super) type Inbox = mpsc::UnboundedReceiver<Message>;
+
+/// Creates an empty mailbox.
+pub(super) fn mailbox() -> (Mailbox, Inbox) {
+    let (sender, receiver) = mpsc::unbounded();
+    (Mailbox(sender), receiver)
+}
+
+impl Mailbox {
+    /// Sends a message; `false` if the mailbox is closed.
+    pub(super) fn cast(&self, message: Message) -> bool {
+        self.0.unbounded_send(message).is_ok()
+    }
+
+    /// Number of messages in the mailbox.
+    fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Closes the mailbox to new messages. Remaining ones are still processed.
+    pub(super) fn close(&self) {
+        self.0.close_channel();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    /// Every reply is sent or dropped, even if the mailbox has accepted the message too late, so no
+    /// sender waits forever.
+    #[test]
+    fn no_request_is_stranded_when_the_task_ends_while_others_send() {
+        for _ in 0..50 {
+            let (mailbox, inbox) = mailbox();
+            let senders: Vec<_> = (0..2)
+                .map(|_| {
+                    let mailbox = mailbox.clone();
+                    thread::spawn(move || {
+                        loop {
+                            let (reply, mut answer) = Reply::new();
+                            let sent = mailbox.cast(Message::Follow { reply });
+                            if !sent {
+                                return answer.try_recv();
+                            }
+                            if let Ok(answer) = answer.try_recv() {
+                                return Ok(answer);
+                            }
+                        }
+                    })
+                })
+                .collect();
+            thread::yield_now();
+            drop(inbox);
+            for sender in senders {
+                let answer = sender.join().expect("no panic").expect("an answer");
+                assert_eq!(answer.map(drop), Err(ReplyError::NotProcessed));
+            }
+        }
     }
 }

@@ -2,10 +2,11 @@
 
 use std::task::{Context, Poll};
 
+use futures::StreamExt;
 use streamkeeper_supervisor::{ChildFailure, TaskContext};
 
 use super::actor::State;
-use super::mailbox::Inbox;
+use super::handle::Inbox;
 use super::message::Message;
 
 /// Number of events that a stream processes before it yields to other tasks.
@@ -80,7 +81,7 @@ impl StreamTask {
         if self.state.poll_outcomes(context).is_ready() {
             return Poll::Ready(Event::Committed);
         }
-        if let Poll::Ready(message) = self.inbox.poll_next(context) {
+        if let Poll::Ready(message) = self.inbox.poll_next_unpin(context) {
             return Poll::Ready(message.map_or(Event::Over, Event::Message));
         }
         if self.state.poll_timer(context).is_ready() {

@@ -1,4 +1,4 @@
-//! Finds the actor of a stream, or starts one from storage.
+//! Starts the actor of a stream from storage, once for all callers that need it.
 
 use std::sync::Arc;
 
@@ -6,44 +6,20 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_supervisor::{ChildStartError, ExitReason};
 use tokio::time::{Instant, timeout_at};
 
-use super::call::CallError;
+use super::call::{CallError, Open};
 use super::slots::Lookup;
 use super::{Directory, child};
 use crate::error::Unavailable;
 use crate::runtime::SupervisionEvent;
 use crate::stream::{Handle, StreamKey};
 
-/// Whether the stream must exist to be opened.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Open {
-    Existing,
-    OrCreate,
-}
-
 impl Directory {
-    /// Returns the actor of a stream and starts one if there is none. The handle is a lease: the
-    /// actor is not passivated while a caller holds it.
-    pub(crate) async fn open(
+    /// Starts the actor of a stream, or waits for a start that is in progress.
+    pub(super) async fn start_or_wait(
         &self,
         name: &StreamName,
         open: Open,
     ) -> Result<Arc<Handle>, CallError> {
-        match self.slots.lookup(name) {
-            Lookup::Running(handle) => Ok(handle),
-            // Boxed, so that the rare case does not enlarge the future of every request.
-            _ => Box::pin(self.start_or_wait(name, open)).await,
-        }
-    }
-
-    /// Returns the actor of a stream if it is running.
-    pub(crate) fn running(&self, name: &StreamName) -> Option<Arc<Handle>> {
-        match self.slots.lookup(name) {
-            Lookup::Running(handle) => Some(handle),
-            _ => None,
-        }
-    }
-
-    async fn start_or_wait(&self, name: &StreamName, open: Open) -> Result<Arc<Handle>, CallError> {
         if name.is_reserved() {
             return Err(CallError::NotFound);
         }
