@@ -3,7 +3,6 @@
 mod actor;
 mod child;
 mod children;
-mod closing;
 mod error;
 mod message;
 mod restarts;
@@ -13,14 +12,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ractor::{Actor, ActorCell};
+use ractor::ActorCell;
 
-use self::actor::DynamicActor;
-use self::children::Arguments;
+use self::children::{Arguments, Children};
 pub use self::error::{ForgetError, LiftError, TerminateError};
 use self::message::Message;
-use crate::end_watch::end_watch;
 use crate::handle::Handle;
+use crate::life_cycle;
 use crate::{
     ChildCounts, ChildInfo, ChildRef, ChildSpec, ChildStartError, ExitReason, Key, Observer,
     ShutdownReport,
@@ -55,14 +53,8 @@ impl<K: Key> DynamicSupervisor<K> {
         seed: u64,
         parent: Option<ActorCell>,
     ) -> Result<Self, ChildStartError> {
-        let (reporter, end) = end_watch();
-        let arguments = Arguments { observer, seed, supervised: parent.is_some(), end: reporter };
-        let actor = DynamicActor::default();
-        let (actor, _) = match parent {
-            Some(parent) => Actor::spawn_linked(None, actor, arguments, parent).await?,
-            None => Actor::spawn(None, actor, arguments).await?,
-        };
-        Ok(Self { handle: Handle::new(actor, end) })
+        let arguments = Arguments { observer, seed };
+        Ok(Self { handle: life_cycle::start::<Children<K>>(arguments, parent).await? })
     }
 
     /// Returns the supervisor's actor, for the start function of a [`ChildSpec`].

@@ -1,11 +1,8 @@
 //! Reports how a supervisor ended to the holders of its handle.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-
 use tokio::sync::watch;
 
 use crate::ExitReason;
-use crate::panic_message::panic_message;
 
 /// Sender side. Part of the actor's state, so that every end, including a kill, drops it.
 #[derive(Debug)]
@@ -28,18 +25,6 @@ impl EndReporter {
     /// Records the exit reason. The first call wins.
     pub(crate) fn record(&mut self, reason: ExitReason) {
         self.reason.get_or_insert(reason);
-    }
-
-    /// Runs `step`. A panic is recorded as the exit reason and then resumed.
-    pub(crate) fn recording_panics<S, T>(
-        state: &mut S,
-        end: impl FnOnce(&mut S) -> &mut Self,
-        step: impl FnOnce(&mut S) -> T,
-    ) -> T {
-        catch_unwind(AssertUnwindSafe(|| step(state))).unwrap_or_else(|payload| {
-            end(state).record(ExitReason::Panicked(panic_message(payload.as_ref())));
-            resume_unwind(payload)
-        })
     }
 }
 

@@ -105,6 +105,7 @@ mod handle;
 mod history;
 mod intensity;
 mod key;
+mod life_cycle;
 mod panic_message;
 mod parent;
 mod partitioned;

@@ -1,7 +1,6 @@
 //! Handle to a static supervisor, which has a fixed, ordered list of children.
 
 mod actor;
-mod closing;
 mod flags;
 mod message;
 mod shutdown;
@@ -12,16 +11,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ractor::{Actor, ActorCell};
+use ractor::ActorCell;
 
-use self::actor::SupervisorActor;
 pub(crate) use self::flags::ShutdownOrder;
 pub use self::flags::SupervisorFlags;
 use self::message::Message;
-use self::slots::Arguments;
+use self::slots::{Arguments, Slots};
 pub use self::strategy::Strategy;
-use crate::end_watch::end_watch;
 use crate::handle::Handle;
+use crate::life_cycle;
 use crate::{ChildInfo, ChildSpec, ChildStartError, ExitReason, Observer, ShutdownReport};
 
 /// OTP's supervisor: starts its children in the order of the list and stops them in reverse.
@@ -65,14 +63,8 @@ impl Supervisor {
         observer: Arc<dyn Observer<String>>,
         parent: Option<ActorCell>,
     ) -> Result<Self, ChildStartError> {
-        let (reporter, end) = end_watch();
-        let supervised = parent.is_some();
-        let arguments = Arguments { flags, order, children, observer, supervised, end: reporter };
-        let (actor, _) = match parent {
-            Some(parent) => Actor::spawn_linked(None, SupervisorActor, arguments, parent).await?,
-            None => Actor::spawn(None, SupervisorActor, arguments).await?,
-        };
-        Ok(Self { handle: Handle::new(actor, end) })
+        let arguments = Arguments { flags, order, children, observer };
+        Ok(Self { handle: life_cycle::start::<Slots>(arguments, parent).await? })
     }
 
     /// Returns the supervisor's actor, for the start function of a [`ChildSpec`].

@@ -1,89 +1,31 @@
-//! The actor of a dynamic supervisor: ractor's callbacks.
+//! The actor of a dynamic supervisor: passes each event to its children.
 
-use std::marker::PhantomData;
-
-use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+use ractor::ActorRef;
 
 use super::children::{Arguments, Children};
 use super::message::Message;
-use crate::end_watch::EndReporter;
-use crate::{ChildFailure, ChildId, ExitReason, Key};
+use super::shutdown::Sweeps;
+use crate::life_cycle::{LifeCycle, Supervision};
+use crate::{ChildFailure, ChildId, ChildStartError, ExitReason, Key, ShutdownReport};
 
-pub(super) struct DynamicActor<K>(PhantomData<fn() -> K>);
-
-impl<K> Default for DynamicActor<K> {
-    fn default() -> Self {
-        Self(PhantomData)
-    }
-}
-
-impl<K: Key> Actor for DynamicActor<K> {
-    type Msg = Message<K>;
-    type State = Children<K>;
+impl<K: Key> Supervision for Children<K> {
+    type Message = Message<K>;
     type Arguments = Arguments<K>;
+    type Progress = Sweeps;
 
-    async fn pre_start(
-        &self,
+    async fn start(
         myself: ActorRef<Message<K>>,
+        life: LifeCycle<Sweeps>,
         arguments: Arguments<K>,
-    ) -> Result<Children<K>, ActorProcessingErr> {
-        Ok(Children::new(myself, arguments))
+    ) -> Result<Self, ChildStartError> {
+        Ok(Self::new(myself, life, arguments))
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Message<K>>,
-        message: Message<K>,
-        children: &mut Children<K>,
-    ) -> Result<(), ActorProcessingErr> {
-        Ok(recording_panics(children, |children| {
-            children.dispatch(message);
-            children.settle()
-        })?)
+    fn life(&mut self) -> &mut LifeCycle<Sweeps> {
+        &mut self.life
     }
 
-    async fn handle_supervisor_evt(
-        &self,
-        _: ActorRef<Message<K>>,
-        event: SupervisionEvent,
-        children: &mut Children<K>,
-    ) -> Result<(), ActorProcessingErr> {
-        let (Some(actor), Some(reason)) = (event.actor_id(), ExitReason::from_event(&event)) else {
-            return Ok(());
-        };
-        Ok(recording_panics(children, |children| {
-            children.exited(ChildId::Actor(actor), reason);
-            children.settle()
-        })?)
-    }
-
-    /// Runs when the supervisor is stopped or drained as an actor. Without this, ractor kills the
-    /// children.
-    async fn post_stop(
-        &self,
-        _: ActorRef<Message<K>>,
-        children: &mut Children<K>,
-    ) -> Result<(), ActorProcessingErr> {
-        children.close_now().await;
-        children.end.record(ExitReason::Shutdown);
-        Ok(())
-    }
-}
-
-/// Runs one step and records its panic or failure as the exit reason of the supervisor.
-fn recording_panics<K: Key>(
-    children: &mut Children<K>,
-    step: impl FnOnce(&mut Children<K>) -> Result<(), ChildFailure>,
-) -> Result<(), ChildFailure> {
-    let result = EndReporter::recording_panics(children, |children| &mut children.end, step);
-    if let Err(failure) = &result {
-        children.end.record(ExitReason::Failed(failure.to_string()));
-    }
-    result
-}
-
-impl<K: Key> Children<K> {
-    fn dispatch(&mut self, message: Message<K>) {
+    fn receive(&mut self, message: Message<K>) -> Result<(), ChildFailure> {
         match message {
             Message::StartChild { key, spec, reply } => self.start_child(key, spec, reply),
             Message::Terminate { key, reply } => self.terminate(&key, reply),
@@ -102,5 +44,15 @@ impl<K: Key> Children<K> {
             Message::Deadline => self.deadline(),
             Message::TaskExited { task, reason } => self.exited(ChildId::Task(task), reason),
         }
+        self.settle()
+    }
+
+    fn actor_exited(&mut self, actor: ChildId, reason: ExitReason) -> Result<(), ChildFailure> {
+        self.exited(actor, reason);
+        self.settle()
+    }
+
+    async fn stop_children(&mut self) -> ShutdownReport {
+        self.close_now().await
     }
 }

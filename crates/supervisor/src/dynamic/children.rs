@@ -21,13 +21,13 @@ use rand::rngs::StdRng;
 use tokio::time::Instant;
 
 use super::child::{Child, Phase, Purpose, terminated};
-use super::closing::Closing;
 use super::error::TerminateError;
 use super::message::{Message, StartReply, TerminateReply};
+use super::shutdown::Sweeps;
 use crate::early_exits::EarlyExits;
-use crate::end_watch::EndReporter;
 use crate::event::emit;
 use crate::history::History;
+use crate::life_cycle::LifeCycle;
 use crate::starting;
 use crate::stopping::{expected_exit, shutdown_timeout, stop_all};
 use crate::task::TaskLinks;
@@ -39,21 +39,17 @@ use crate::{
 pub(super) struct Arguments<K> {
     pub(super) observer: Arc<dyn Observer<K>>,
     pub(super) seed: u64,
-    pub(super) supervised: bool,
-    pub(super) end: EndReporter,
 }
 
 pub(super) struct Children<K: Key> {
     pub(super) myself: ActorRef<Message<K>>,
-    pub(super) supervised: bool,
+    pub(super) life: LifeCycle<Sweeps>,
     /// Boxed, because the capacity of a map can be twice its length.
     pub(super) by_key: HashMap<K, Box<Child>>,
-    pub(super) closing: Option<Closing>,
     pub(super) keys: HashMap<ChildId, K>,
     pub(super) links: TaskLinks,
     /// The supervisor's own short tasks: starts, timers, waits for exits.
     pub(super) background: TaskScope,
-    pub(super) end: EndReporter,
     early: EarlyExits,
     last_generation: u64,
     observer: Arc<dyn Observer<K>>,
@@ -62,7 +58,11 @@ pub(super) struct Children<K: Key> {
 }
 
 impl<K: Key> Children<K> {
-    pub(super) fn new(myself: ActorRef<Message<K>>, arguments: Arguments<K>) -> Self {
+    pub(super) fn new(
+        myself: ActorRef<Message<K>>,
+        life: LifeCycle<Sweeps>,
+        arguments: Arguments<K>,
+    ) -> Self {
         let mailbox = myself.clone();
         let links = TaskLinks::new(move |task, reason| {
             // Fails only if the supervisor has ended, which ended the child as well.
@@ -72,10 +72,8 @@ impl<K: Key> Children<K> {
             myself,
             links,
             background: TaskScope::new(|_| {}),
-            end: arguments.end,
-            supervised: arguments.supervised,
+            life,
             by_key: HashMap::new(),
-            closing: None,
             keys: HashMap::new(),
             early: EarlyExits::default(),
             last_generation: 0,
@@ -86,7 +84,7 @@ impl<K: Key> Children<K> {
     }
 
     pub(super) fn start_child(&mut self, key: K, spec: ChildSpec, reply: StartReply) {
-        let refusal = if self.closing.is_some() {
+        let refusal = if self.life.is_closing() {
             Some(ChildStartError::ShuttingDown)
         } else if self.by_key.contains_key(&key) {
             Some(ChildStartError::AlreadyStarted)
@@ -177,7 +175,7 @@ impl<K: Key> Children<K> {
         terminate: Vec<TerminateReply>,
     ) {
         let reason = ExitReason::StartFailed(error.to_string());
-        if self.closing.is_some() || !terminate.is_empty() {
+        if self.life.is_closing() || !terminate.is_empty() {
             self.remove(key);
             terminated(terminate);
             return;
@@ -195,7 +193,7 @@ impl<K: Key> Children<K> {
             return self.early.exited(id, reason);
         };
         let Some(child) = self.by_key.get(&key) else { return };
-        let expected = self.closing.is_some() || matches!(child.phase, Phase::Stopping { .. });
+        let expected = self.life.is_closing() || matches!(child.phase, Phase::Stopping { .. });
         let generation = child.generation;
         let reason = if expected { expected_exit(child.spec.shutdown, reason) } else { reason };
         self.emit(ChildEvent::Exited { key: key.clone(), generation, reason: reason.clone() });

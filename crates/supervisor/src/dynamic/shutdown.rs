@@ -8,19 +8,25 @@ use tokio::time::Instant;
 
 use super::child::Phase;
 use super::children::Children;
-use super::closing::Closing;
 use super::message::Message;
 use crate::stopping::{StopTarget, shutdown_timeout, stop_all};
 use crate::{ChildEvent, ChildFailure, ExitReason, Key, ShutdownReport};
 
+/// Progress of a shutdown.
+pub(super) struct Sweeps {
+    deadline: Instant,
+    /// Number of running tasks that wait for children to end.
+    running: usize,
+    report: ShutdownReport,
+}
+
 impl<K: Key> Children<K> {
     pub(super) fn shutdown(&mut self, deadline: Duration, reply: oneshot::Sender<ShutdownReport>) {
-        match &mut self.closing {
-            // The first deadline stays in effect.
-            Some(closing) if !closing.settled => closing.replies.push(reply),
-            Some(closing) => drop(reply.send(closing.report.clone())),
-            None => self.close(deadline, vec![reply], None),
+        // The first deadline stays in effect.
+        if !self.life.is_closing() {
+            self.close(deadline, None);
         }
+        self.life.reply_when_closed(reply);
     }
 
     /// Stops all children as their specs say and then fails, so that the parent decides.
@@ -28,24 +34,13 @@ impl<K: Key> Children<K> {
         self.emit(ChildEvent::Escalated { key: key.clone(), reason: reason.clone() });
         let failure = ChildFailure::new(format_args!("child {key} was escalated: {reason}"));
         self.remove(key);
-        self.close(self.shutdown_timeout(), Vec::new(), Some(failure));
+        self.close(self.shutdown_timeout(), Some(failure));
     }
 
-    fn close(
-        &mut self,
-        deadline: Duration,
-        replies: Vec<oneshot::Sender<ShutdownReport>>,
-        failure: Option<ChildFailure>,
-    ) {
+    fn close(&mut self, deadline: Duration, failure: Option<ChildFailure>) {
         let deadline = Instant::now() + deadline;
-        self.closing = Some(Closing {
-            deadline,
-            sweeps: 0,
-            report: ShutdownReport::default(),
-            replies,
-            failure,
-            settled: false,
-        });
+        self.life
+            .close(Sweeps { deadline, running: 0, report: ShutdownReport::default() }, failure);
         for key in
             self.keys_of(|phase| matches!(phase, Phase::Restarting | Phase::Quarantined { .. }))
         {
@@ -68,9 +63,9 @@ impl<K: Key> Children<K> {
     }
 
     fn sweep(&mut self, targets: Vec<StopTarget>) {
-        let Some(closing) = &mut self.closing else { return };
-        closing.sweeps += 1;
-        let (myself, stop) = (self.myself.clone(), stop_all(targets, closing.deadline));
+        let Some(sweeps) = self.life.progress() else { return };
+        sweeps.running += 1;
+        let (myself, stop) = (self.myself.clone(), stop_all(targets, sweeps.deadline));
         self.background.spawn_then("stop of children", stop, move |report| {
             let report = report.unwrap_or_default();
             let _ = myself.cast(Message::Swept { report });
@@ -78,9 +73,9 @@ impl<K: Key> Children<K> {
     }
 
     pub(super) fn swept(&mut self, report: ShutdownReport) {
-        if let Some(closing) = &mut self.closing {
-            closing.sweeps -= 1;
-            closing.report.merge(report);
+        if let Some(sweeps) = self.life.progress() {
+            sweeps.running -= 1;
+            sweeps.report.merge(report);
         }
     }
 
@@ -88,8 +83,8 @@ impl<K: Key> Children<K> {
     pub(super) fn deadline(&mut self) {
         for key in self.keys_of(|phase| matches!(phase, Phase::Starting { .. })) {
             self.remove(&key);
-            if let Some(closing) = &mut self.closing {
-                closing.report.killed.push(key.to_string());
+            if let Some(sweeps) = self.life.progress() {
+                sweeps.report.killed.push(key.to_string());
             }
         }
     }
@@ -98,36 +93,24 @@ impl<K: Key> Children<K> {
     pub(super) fn settle(&mut self) -> Result<(), ChildFailure> {
         // This runs at each exit, so check the counter of sweeps before iterating over the
         // children.
-        let waits = |closing: &Closing| closing.settled || closing.sweeps > 0;
-        if self.closing.as_ref().is_none_or(waits) || self.is_starting() {
+        let is_swept = self.life.progress().is_some_and(|sweeps| sweeps.running == 0);
+        if !is_swept || self.life.is_closed() || self.is_starting() {
             return Ok(());
-        }
-        let Some(closing) = &mut self.closing else { return Ok(()) };
-        closing.settled = true;
-        let report = &closing.report;
-        tracing::info!(
-            drained = report.drained,
-            stopped = report.stopped.len(),
-            killed = report.killed.len(),
-            "dynamic supervisor shut down"
-        );
-        for reply in mem::take(&mut closing.replies) {
-            let _ = reply.send(report.clone());
         }
         // Whatever is still linked was abandoned during its start.
         self.myself.get_children().iter().for_each(|stray| stray.kill());
         self.links.running().iter().for_each(|stray| stray.kill());
-        if let Some(failure) = closing.failure.take() {
-            return Err(failure);
-        }
-        if !self.supervised {
-            self.myself.stop(None);
-        }
-        Ok(())
+        let report = self.take_report();
+        self.life.closed(report)
+    }
+
+    /// Takes the report of the sweeps so far.
+    fn take_report(&mut self) -> ShutdownReport {
+        self.life.progress().map(|sweeps| mem::take(&mut sweeps.report)).unwrap_or_default()
     }
 
     /// Like `shutdown`, but without the mailbox, which is closed in `post_stop`.
-    pub(super) async fn close_now(&mut self) {
+    pub(super) async fn close_now(&mut self) -> ShutdownReport {
         for key in
             self.keys_of(|phase| !matches!(phase, Phase::Running { .. } | Phase::Stopping { .. }))
         {
@@ -136,11 +119,12 @@ impl<K: Key> Children<K> {
         let mut targets = self.targets();
         let strays = StopTarget::all_linked(&self.myself.get_cell(), &self.links);
         targets.extend(strays.filter(|stray| !self.keys.contains_key(&stray.child.id())));
-        let deadline = match &self.closing {
-            Some(closing) => closing.deadline,
+        let deadline = match self.life.progress() {
+            Some(sweeps) => sweeps.deadline,
             None => Instant::now() + self.shutdown_timeout(),
         };
-        let report = stop_all(targets, deadline).await;
+        let mut report = self.take_report();
+        report.merge(stop_all(targets, deadline).await);
         for key in self.keys_of(|_| true) {
             if let Some(child) = self.by_key.get(&key) {
                 let (generation, reason) = (child.generation, ExitReason::Shutdown);
@@ -148,12 +132,7 @@ impl<K: Key> Children<K> {
             }
             self.remove(&key);
         }
-        if let Some(mut closing) = self.closing.take() {
-            closing.report.merge(report);
-            for reply in closing.replies {
-                let _ = reply.send(closing.report.clone());
-            }
-        }
+        report
     }
 
     fn targets(&self) -> Vec<StopTarget> {

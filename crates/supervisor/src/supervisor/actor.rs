@@ -1,82 +1,35 @@
-//! The actor of a static supervisor: ractor's callbacks.
+//! The actor of a static supervisor: passes each event to its slots.
 
-use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+use ractor::ActorRef;
 
 use super::message::Message;
+use super::shutdown::Deadline;
 use super::slots::{Arguments, Slots};
-use crate::end_watch::EndReporter;
-use crate::{ChildFailure, ChildId, ExitReason};
+use crate::life_cycle::{LifeCycle, Supervision};
+use crate::{ChildFailure, ChildId, ChildStartError, ExitReason, ShutdownReport};
 
-pub(super) struct SupervisorActor;
-
-impl Actor for SupervisorActor {
-    type Msg = Message;
-    type State = Slots;
+impl Supervision for Slots {
+    type Message = Message;
     type Arguments = Arguments;
+    type Progress = Deadline;
 
     /// Starts the children: as in OTP, the supervisor is up once its children are. If this is
     /// interrupted, ractor kills the children linked so far.
-    async fn pre_start(
-        &self,
+    async fn start(
         myself: ActorRef<Message>,
+        life: LifeCycle<Deadline>,
         arguments: Arguments,
-    ) -> Result<Slots, ActorProcessingErr> {
-        let mut slots = Slots::new(myself, arguments)?;
+    ) -> Result<Self, ChildStartError> {
+        let mut slots = Self::new(myself, life, arguments)?;
         slots.start_all().await?;
         Ok(slots)
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Message>,
-        message: Message,
-        slots: &mut Slots,
-    ) -> Result<(), ActorProcessingErr> {
-        Ok(recording_panics(slots, |slots| slots.dispatch(message))?)
+    fn life(&mut self) -> &mut LifeCycle<Deadline> {
+        &mut self.life
     }
 
-    async fn handle_supervisor_evt(
-        &self,
-        _: ActorRef<Message>,
-        event: SupervisionEvent,
-        slots: &mut Slots,
-    ) -> Result<(), ActorProcessingErr> {
-        let (Some(actor), Some(reason)) = (event.actor_id(), ExitReason::from_event(&event)) else {
-            return Ok(());
-        };
-        Ok(recording_panics(slots, |slots| {
-            slots.exited(ChildId::Actor(actor), reason);
-            Ok(())
-        })?)
-    }
-
-    /// Runs when the supervisor is stopped or drained as an actor. Without this, ractor kills the
-    /// children.
-    async fn post_stop(
-        &self,
-        _: ActorRef<Message>,
-        slots: &mut Slots,
-    ) -> Result<(), ActorProcessingErr> {
-        slots.close_now().await;
-        slots.end.record(ExitReason::Shutdown);
-        Ok(())
-    }
-}
-
-/// Runs one step and records its panic or failure as the exit reason of the supervisor.
-fn recording_panics(
-    slots: &mut Slots,
-    step: impl FnOnce(&mut Slots) -> Result<(), ChildFailure>,
-) -> Result<(), ChildFailure> {
-    let result = EndReporter::recording_panics(slots, |slots| &mut slots.end, step);
-    if let Err(failure) = &result {
-        slots.end.record(ExitReason::Failed(failure.to_string()));
-    }
-    result
-}
-
-impl Slots {
-    fn dispatch(&mut self, message: Message) -> Result<(), ChildFailure> {
+    fn receive(&mut self, message: Message) -> Result<(), ChildFailure> {
         match message {
             Message::Which { reply } => {
                 // The caller may have dropped its receiver.
@@ -93,5 +46,14 @@ impl Slots {
             Message::TaskExited { task, reason } => self.exited(ChildId::Task(task), reason),
         }
         Ok(())
+    }
+
+    fn actor_exited(&mut self, actor: ChildId, reason: ExitReason) -> Result<(), ChildFailure> {
+        self.exited(actor, reason);
+        Ok(())
+    }
+
+    async fn stop_children(&mut self) -> ShutdownReport {
+        self.close_now().await
     }
 }

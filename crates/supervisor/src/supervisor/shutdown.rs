@@ -6,21 +6,22 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::closing::Closing;
 use super::flags::ShutdownOrder;
 use super::message::Message;
 use super::slots::{Phase, Slots};
 use crate::stopping::{StopTarget, shutdown_timeout, stop_all, stop_in_turn};
 use crate::{ChildEvent, ChildFailure, ExitReason, ShutdownReport, TaskRef};
 
+/// The common deadline of a shutdown. If `None`, only the children's own timeouts apply.
+pub(super) type Deadline = Option<Instant>;
+
 impl Slots {
     pub(super) fn shutdown(&mut self, deadline: Duration, reply: oneshot::Sender<ShutdownReport>) {
-        match &mut self.closing {
-            // The first deadline stays in effect.
-            Some(Closing { report: None, replies, .. }) => replies.push(reply),
-            Some(Closing { report: Some(report), .. }) => drop(reply.send(report.clone())),
-            None => self.close(Some(Instant::now() + deadline), vec![reply], None),
+        // The first deadline stays in effect.
+        if !self.life.is_closing() {
+            self.close(Some(Instant::now() + deadline), None);
         }
+        self.life.reply_when_closed(reply);
     }
 
     /// Stops the children in reverse order and then fails, so that the parent decides.
@@ -28,18 +29,13 @@ impl Slots {
         let key = self.slots[index].spec.id.clone();
         let failure = ChildFailure::new(format_args!("child {key} was escalated: {reason}"));
         self.emit(ChildEvent::Escalated { key, reason: reason.clone() });
-        self.close(None, Vec::new(), Some(failure));
+        self.close(None, Some(failure));
     }
 
     /// Begins the shutdown. Cancels the restart jobs first, so that the set of running children is
     /// known.
-    fn close(
-        &mut self,
-        deadline: Option<Instant>,
-        replies: Vec<oneshot::Sender<ShutdownReport>>,
-        failure: Option<ChildFailure>,
-    ) {
-        self.closing = Some(Closing { deadline, replies, failure, report: None });
+    fn close(&mut self, deadline: Deadline, failure: Option<ChildFailure>) {
+        self.life.close(deadline, failure);
         let (jobs, myself) = (mem::take(&mut self.jobs), self.myself.clone());
         self.background.spawn_then("end of restarts", end_all(jobs), move |_| {
             let _ = myself.cast(Message::JobsEnded);
@@ -53,7 +49,7 @@ impl Slots {
                 slot.phase = Phase::Stopping(child.clone());
             }
         }
-        let deadline = self.closing.as_ref().and_then(|closing| closing.deadline);
+        let deadline = self.life.progress().and_then(|deadline| *deadline);
         let (myself, stop) = (self.myself.clone(), stop(targets, self.order, deadline));
         self.background.spawn_then("stop of children", stop, move |report| {
             let report = report.unwrap_or_default();
@@ -63,38 +59,17 @@ impl Slots {
 
     pub(super) fn closed(&mut self, report: ShutdownReport) -> Result<(), ChildFailure> {
         self.report_stopped();
-        let Some(closing) = &mut self.closing else { return Ok(()) };
-        tracing::info!(
-            drained = report.drained,
-            stopped = report.stopped.len(),
-            killed = report.killed.len(),
-            "supervisor shut down"
-        );
-        for reply in mem::take(&mut closing.replies) {
-            let _ = reply.send(report.clone());
-        }
-        closing.report = Some(report);
-        if let Some(failure) = closing.failure.take() {
-            return Err(failure);
-        }
-        if !self.supervised {
-            self.myself.stop(None);
-        }
-        Ok(())
+        self.life.closed(report)
     }
 
     /// Like `shutdown`, but without the mailbox, which is not open before `pre_start` and after
     /// `post_stop`.
-    pub(super) async fn close_now(&mut self) {
+    pub(super) async fn close_now(&mut self) -> ShutdownReport {
         end_all(mem::take(&mut self.jobs)).await;
-        let deadline = self.closing.as_ref().and_then(|closing| closing.deadline);
+        let deadline = self.life.progress().and_then(|deadline| *deadline);
         let report = stop(self.targets(), self.order, deadline).await;
         self.report_stopped();
-        if let Some(closing) = self.closing.take() {
-            for reply in closing.replies {
-                let _ = reply.send(report.clone());
-            }
-        }
+        report
     }
 
     /// Returns the children that are up, in reverse order of the start.
@@ -139,7 +114,7 @@ async fn end_all(jobs: Vec<TaskRef>) {
 async fn stop(
     targets: Vec<StopTarget>,
     order: ShutdownOrder,
-    deadline: Option<Instant>,
+    deadline: Deadline,
 ) -> ShutdownReport {
     match order {
         ShutdownOrder::Reverse => stop_in_turn(targets, deadline).await,
