@@ -13,9 +13,8 @@ use streamkeeper::{StreamName, WantedStreams};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::feeds::{FeedId, Follow, News, ShardReport, TailQuestion};
-use crate::internal::{Question, Unanswered, read};
 use crate::node::Node;
+use crate::wire::{FeedId, Follow, News, Question, ShardReport, TailQuestion, Unanswered, read};
 
 /// Delay before a lost feed is restarted.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -48,7 +47,7 @@ impl Following {
 
     /// Subscribes a follower to these streams on another node.
     pub(crate) async fn follow(
-        &self,
+        self: &Arc<Self>,
         here: &Arc<Node>,
         node: &str,
         follower: u64,
@@ -65,7 +64,7 @@ impl Following {
     }
 
     /// Finds the peer, or adds it and starts to request its changes.
-    fn peer(&self, here: &Arc<Node>, node: &str) -> Arc<Peer> {
+    fn peer(self: &Arc<Self>, here: &Arc<Node>, node: &str) -> Arc<Peer> {
         let mut peers = self.0.lock();
         if let Some(peer) = peers.get(node) {
             return peer.clone();
@@ -75,9 +74,9 @@ impl Following {
         drop(peers);
         let (weak, name, asked) = (Arc::downgrade(here), node.to_owned(), peer.clone());
         let ask = listen(weak.clone(), name.clone(), peer.clone());
+        let following = self.clone();
         here.tasks.spawn_then("tail_feed", ask, move |_| {
             let Some(here) = weak.upgrade() else { return };
-            let following = here.storage.tails().following();
             if following.has(&name, &asked) {
                 following.0.lock().remove(&name);
             }

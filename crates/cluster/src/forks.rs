@@ -16,68 +16,12 @@
 //! A crash in between leaves a reference without a fork, see `lost_forks`.
 
 use axum::response::Response;
-use serde::{Deserialize, Serialize};
-use streamkeeper::protocol::stream::{Fork, ForkRejection, StreamId, SubOffsetRejection};
-use streamkeeper::storage::StorageError;
-use streamkeeper::{CreateError, ForkFrom, ForkSources, StreamName, Unavailable};
+use serde::Serialize;
+use streamkeeper::protocol::stream::StreamId;
+use streamkeeper::{CreateError, ForkSources};
 
-use crate::internal::{answered, ask_again};
 use crate::node::Node;
-
-/// Requests between nodes about forks.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum ForkQuestion {
-    /// Answered with a [`ForkPoint`](streamkeeper::ForkPoint) or a [`Refusal`].
-    Point(ForkFrom),
-    /// Answered with a [`ForkReference`](streamkeeper::ForkReference) or a [`Refusal`].
-    Refer(Fork),
-    /// Answered with nothing.
-    Release { source: StreamName, fork: StreamId },
-    /// Asked of every node, see `lost_forks`.
-    Unknown(Vec<StreamId>),
-}
-
-/// The reason why a fork is refused. Temporary failures are not sent as a response: the request is
-/// repeated.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Refusal {
-    Fork(ForkRejection),
-    SubOffset(SubOffsetRejection),
-    Quarantined(String),
-    Full,
-    Corrupt(String),
-}
-
-impl Refusal {
-    fn of(error: &CreateError) -> Option<Self> {
-        match error {
-            CreateError::Fork(rejection) => Some(Self::Fork(rejection.clone())),
-            CreateError::SubOffset(rejection) => Some(Self::SubOffset(*rejection)),
-            CreateError::Unavailable(Unavailable::Quarantined { reason }) => {
-                Some(Self::Quarantined(reason.to_string()))
-            }
-            CreateError::Unavailable(Unavailable::Storage(StorageError::Full)) => Some(Self::Full),
-            CreateError::Unavailable(Unavailable::Storage(StorageError::Corrupt(what))) => {
-                Some(Self::Corrupt(what.clone()))
-            }
-            _ => None,
-        }
-    }
-}
-
-impl From<Refusal> for CreateError {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::Fork(rejection) => rejection.into(),
-            Refusal::SubOffset(rejection) => rejection.into(),
-            Refusal::Quarantined(reason) => {
-                Unavailable::Quarantined { reason: reason.into() }.into()
-            }
-            Refusal::Full => Unavailable::Storage(StorageError::Full).into(),
-            Refusal::Corrupt(what) => Unavailable::Storage(StorageError::Corrupt(what)).into(),
-        }
-    }
-}
+use crate::wire::{ForkQuestion, Refusal, UnknownForks, answered, ask_again};
 
 /// Answers a request of another node, or of this one.
 pub(crate) async fn answer(node: &Node, question: ForkQuestion) -> Response {
@@ -100,5 +44,17 @@ fn decided(outcome: Result<impl Serialize, CreateError>) -> Response {
             Some(refusal) => answered(&Err::<(), _>(refusal)),
             None => ask_again(error),
         },
+    }
+}
+
+impl Node {
+    /// Selects the forks that are neither on this node nor about to be.
+    pub(crate) async fn unknown_forks(&self, forks: Vec<StreamId>) -> UnknownForks {
+        let before = self.terms();
+        let forks = self.keeper.lost(forks).await.unwrap_or_default();
+        let after = self.terms();
+        // The search is not valid for shards that moved in the meantime.
+        let stayed = before.into_iter().filter(|(shard, term)| after.get(shard) == Some(term));
+        UnknownForks { shards: stayed.collect(), forks: forks.into_iter().collect() }
     }
 }

@@ -53,7 +53,7 @@ mod feeds;
 mod following;
 mod forks;
 mod group;
-mod guarded;
+mod guarded_body;
 mod internal;
 mod listing;
 mod lost_forks;
@@ -68,13 +68,15 @@ mod state;
 mod storage;
 mod tails;
 mod trust;
+mod wire;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use streamkeeper::Streamkeeper;
+use streamkeeper::{StreamName, Streamkeeper};
+use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_supervisor::{
     ChildFailure, ChildSpec, ChildStartError, Intensity, NoObserver, StandardPolicy, Strategy,
     Supervisor, SupervisorFlags, TaskContext,
@@ -90,7 +92,7 @@ pub use streamkeeper_storage_jetstream::{ConnectError, JetStreamOptions, NatsOpt
 pub use trust::TrustError;
 
 use arrival::ClusterKey;
-use node::Node;
+use node::{Node, ShardedStorage};
 use relay::Relay;
 
 /// Time until the other nodes have learned that a shard has moved.
@@ -221,9 +223,9 @@ impl Cluster {
             return Err(JoinError::NameTaken { name, url });
         }
         let relay = Relay::new(ClusterKey::new(&bucket.secret().await?), ca).await?;
-        let node = Node::new(&name, url, lease, storage, keeper, bucket, relay);
-        node.storage.sources().join(&node);
-        node.storage.tails().join(&node);
+        let node = Node::new(&name, url, lease, Arc::new(storage.clone()), keeper, bucket, relay);
+        storage.sources().join(&node);
+        storage.tails().join(&node);
         let tree = start(&node).await?;
         Ok(Self { node, redirect, tree })
     }
@@ -290,6 +292,24 @@ impl Cluster {
                 without_owner: without_owner.map(|(shard, _)| shard).collect(),
             }
         })
+    }
+}
+
+impl ShardedStorage for ClusterStorage {
+    fn jetstream(&self) -> &JetStreamStorage {
+        self.jetstream()
+    }
+
+    fn shard_count(&self) -> u32 {
+        self.shard_count()
+    }
+
+    fn shard_of(&self, name: &StreamName) -> u32 {
+        self.shard_of(name)
+    }
+
+    fn set_open(&self, shard: u32, open: bool) {
+        self.set_open(shard, open);
     }
 }
 

@@ -6,36 +6,13 @@
 //! * all live nodes have answered: any of them may be creating the fork;
 //! * the answers cover every shard, each from its latest owner: an earlier owner can write no more.
 
-use std::collections::{BTreeMap, HashSet};
-
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
-use streamkeeper::ForkSources;
 use streamkeeper::protocol::stream::StreamId;
 
-use crate::forks::ForkQuestion;
-use crate::internal::{self, Question};
 use crate::node::Node;
-
-/// Forks that one node does not know.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct UnknownForks {
-    /// The shards that the node has searched, each with the term in which it owns it.
-    shards: BTreeMap<u32, u64>,
-    forks: HashSet<StreamId>,
-}
+use crate::wire::{self, ForkQuestion, Question, UnknownForks};
 
 impl Node {
-    /// Selects the forks that are neither on this node nor about to be.
-    pub(crate) async fn unknown_forks(&self, forks: Vec<StreamId>) -> UnknownForks {
-        let before = self.terms();
-        let forks = self.keeper.lost(forks).await.unwrap_or_default();
-        let after = self.terms();
-        // The search is not valid for shards that moved in the meantime.
-        let stayed = before.into_iter().filter(|(shard, term)| after.get(shard) == Some(term));
-        UnknownForks { shards: stayed.collect(), forks: forks.into_iter().collect() }
-    }
-
     /// Selects the forks that do not exist and will not; `None` if that is not known now.
     pub(crate) async fn lost_forks(&self, forks: &[StreamId]) -> Option<Vec<StreamId>> {
         let others: Vec<(String, String)> = self.state(|state, now| {
@@ -44,7 +21,7 @@ impl Node {
         });
         let question = &Question::Fork(ForkQuestion::Unknown(forks.to_vec()));
         let ask = |(node, url): (String, String)| async move {
-            internal::read::<UnknownForks>(self.ask(&node, &url, None, question).await).await
+            wire::read::<UnknownForks>(self.ask(&node, &url, None, question).await).await
         };
         let here = self.unknown_forks(forks.to_vec());
         let (here, there) = futures::join!(here, join_all(others.into_iter().map(ask)));

@@ -8,7 +8,8 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
-use streamkeeper::{StreamName, Streamkeeper};
+use streamkeeper::{StreamName, Streamkeeper, TailFeed};
+use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_supervisor::{ChildFailure, TaskContext, TaskScope};
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -17,11 +18,9 @@ use tokio_util::sync::CancellationToken;
 use crate::bucket::{BucketError, ClusterBucket, Contents};
 use crate::clock::LeaseClock;
 use crate::crashes::Crashes;
-use crate::feeds::Feeds;
 use crate::markers::Markers;
 use crate::relay::Relay;
 use crate::state::{OwnedShard, Route, State, Steps};
-use crate::storage::ClusterStorage;
 
 /// Number of heartbeats per lease. A node that is silent for a whole lease is considered dead.
 const HEARTBEATS_PER_LEASE: u32 = 4;
@@ -36,14 +35,28 @@ const PROOF_PAUSE: Duration = Duration::from_millis(50);
 /// change it then.
 const TICK: Duration = Duration::from_millis(250);
 
+/// The shards of a node's storage. A trait, because the storage itself also refers to the node,
+/// through which its streams reach forks and subscriptions on other nodes.
+pub(crate) trait ShardedStorage: Send + Sync {
+    fn jetstream(&self) -> &JetStreamStorage;
+
+    fn shard_count(&self) -> u32;
+
+    fn shard_of(&self, name: &StreamName) -> u32;
+
+    /// Allows or refuses to load the streams of a shard.
+    fn set_open(&self, shard: u32, open: bool);
+}
+
 /// The state that the processes and the requests of a node share.
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) lease: Duration,
-    pub(crate) storage: ClusterStorage,
+    pub(crate) storage: Arc<dyn ShardedStorage>,
     pub(crate) keeper: Streamkeeper,
     pub(crate) bucket: ClusterBucket,
-    pub(crate) feeds: Feeds,
+    /// The feeds to other nodes, by the name of the node, each with its id.
+    pub(crate) feeds: Mutex<BTreeMap<String, (u64, Arc<TailFeed>)>>,
     pub(crate) relay: Relay,
     state: Mutex<State>,
     clock: LeaseClock,
@@ -62,7 +75,7 @@ impl Node {
         name: &str,
         url: &str,
         lease: Duration,
-        storage: ClusterStorage,
+        storage: Arc<dyn ShardedStorage>,
         keeper: Streamkeeper,
         bucket: ClusterBucket,
         relay: Relay,
@@ -73,7 +86,7 @@ impl Node {
             storage,
             keeper,
             bucket,
-            feeds: Feeds::default(),
+            feeds: Mutex::default(),
             relay,
             state: Mutex::new(State::new(name, url, lease, rand::random())),
             clock: LeaseClock::default(),
@@ -188,7 +201,7 @@ impl Node {
             }
             before.difference(&live).for_each(|node| tracing::info!(node, "node left or failed"));
             live.difference(&before).for_each(|node| tracing::info!(node, "node joined"));
-            self.feeds.retain(&live);
+            self.feeds.lock().retain(|node, _| live.contains(node));
             self.silences.lock().retain(|node, silence| {
                 let lives = live.contains(node);
                 if !lives {

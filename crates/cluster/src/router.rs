@@ -1,14 +1,17 @@
-//! Routes of a node for an axum application.
+//! The routes of a node: the streams for an axum application, and the requests of other nodes.
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, to_bytes};
 use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use http::Request;
+use http::{HeaderMap, Request, StatusCode};
 use streamkeeper_http::StreamService;
 
 use crate::Cluster;
-use crate::internal::PATH;
+use crate::arrival::is_digest_of;
+use crate::state::Location;
+use crate::wire::{Envelope, MAX_BYTES, PATH, SIGNATURE, ask_again};
 
 impl Cluster {
     /// Routes to merge: the streams of all nodes at the path of `streams`, and the requests between
@@ -32,5 +35,37 @@ impl Cluster {
             async move { asked.answer(request).await }
         };
         served.route(PATH, post(answer))
+    }
+
+    /// Whether a request comes from another node. If not, answer it like any request for an unknown
+    /// path.
+    pub fn is_asked(&self, path: &str, headers: &HeaderMap) -> bool {
+        path == PATH && self.digest(headers).is_some()
+    }
+
+    fn digest(&self, headers: &HeaderMap) -> Option<Vec<u8>> {
+        self.node.relay.key.sealed(headers.get(SIGNATURE)?.to_str().ok()?)
+    }
+
+    /// Answers a request of another node.
+    pub async fn answer(&self, request: Request<Body>) -> Response {
+        let (parts, body) = request.into_parts();
+        let Ok(body) = to_bytes(body, MAX_BYTES).await else {
+            return StatusCode::BAD_REQUEST.into_response();
+        };
+        if !self.digest(&parts.headers).is_some_and(|digest| is_digest_of(&digest, &body)) {
+            return StatusCode::NOT_FOUND.into_response();
+        }
+        // A node of another version may send requests that this one does not know.
+        let Ok(Envelope { shard, question }) = serde_json::from_slice(&body) else {
+            return StatusCode::NOT_IMPLEMENTED.into_response();
+        };
+        let is_here = |shard| {
+            self.node.state(|s, now| matches!(s.location(shard, now), Some(Location::Here)))
+        };
+        match shard.is_none_or(is_here) {
+            true => self.node.answer(question).await,
+            false => ask_again("this node does not own the shard"),
+        }
     }
 }

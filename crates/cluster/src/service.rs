@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::Cluster;
 use crate::arrival::Arrival;
-use crate::guarded::GuardedBody;
+use crate::guarded_body::GuardedBody;
 use crate::listing::Listing;
 use crate::relay::{ForwardError, MAX_HOPS};
 use crate::roster::Owner;

@@ -12,9 +12,8 @@ use streamkeeper::{
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use crate::forks::{ForkQuestion, Refusal};
-use crate::internal::{Question, Unanswered};
 use crate::node::Node;
+use crate::wire::{ForkQuestion, Question, Refusal, Unanswered};
 
 /// Maximum time for a search for lost forks. After that, the search waits for the next start of
 /// their source.
