@@ -3,10 +3,8 @@
 use std::fs;
 use std::process::Output;
 
-mod kit;
-
-use kit::Server;
-use kit::client::{Recorder, command, succeeded, text};
+use crate::kit::Server;
+use crate::kit::client::{Recorder, command, succeeded, text};
 
 fn code_and_message(output: &Output) -> (Option<i32>, String) {
     (output.status.code(), text(&output.stderr))

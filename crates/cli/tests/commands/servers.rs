@@ -4,10 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-mod kit;
-
-use kit::Server;
-use kit::client::{Recorder, command, succeeded, text};
+use crate::kit::Server;
+use crate::kit::client::{Recorder, command, succeeded, text};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use tempfile::TempDir;
 

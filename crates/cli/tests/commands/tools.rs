@@ -8,9 +8,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-mod kit;
-
-use kit::{BINARY, Server};
+use crate::kit::{BINARY, Server};
 
 fn serve(dir: &Path) -> Server {
     Server::start(&["--storage", "log", "--data-dir", dir.to_str().expect("a path of UTF-8")])

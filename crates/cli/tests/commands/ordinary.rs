@@ -5,10 +5,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-mod kit;
-
-use kit::client::{Started, succeeded, text};
-use kit::{BINARY, Server};
+use crate::kit::client::{Started, succeeded, text};
+use crate::kit::{BINARY, Server};
 
 /// A text as Windows PowerShell saves it.
 fn utf16(text: &str) -> Vec<u8> {

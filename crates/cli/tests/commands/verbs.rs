@@ -5,10 +5,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
-mod kit;
-
-use kit::client::{Started, command, read_head, text};
-use kit::{BINARY, Server};
+use crate::kit::client::{Started, command, read_head, text};
+use crate::kit::{BINARY, Server};
 
 fn serve(arguments: &[&str]) -> Server {
     Server::in_memory(arguments)

@@ -6,10 +6,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-mod kit;
-
-use kit::client::{Recorder, Started, command, succeeded, text};
-use kit::{BINARY, Server};
+use crate::kit::client::{Recorder, Started, command, succeeded, text};
+use crate::kit::{BINARY, Server};
 
 #[test]
 fn commands_have_the_names_of_similar_tools() {

@@ -3,9 +3,7 @@
 
 use std::process::{Command, Output};
 
-mod kit;
-
-use kit::{BINARY, Server};
+use crate::kit::{BINARY, Server};
 
 fn run(args: &[&str]) -> Output {
     Command::new(BINARY).env_clear().args(args).output().unwrap()

@@ -3,10 +3,8 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{ChildStdin, Command, Stdio};
 
-mod kit;
-
-use kit::Server;
-use kit::client::{Started, text};
+use crate::kit::Server;
+use crate::kit::client::{Started, text};
 
 fn appending(server: &Server, arguments: &[&str]) -> (Started, ChildStdin) {
     let mut append = server.command(&[&["append", "--live"], arguments].concat());

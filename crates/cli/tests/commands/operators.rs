@@ -8,9 +8,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-mod kit;
-
-use kit::{BINARY, Server};
+use crate::kit::{BINARY, Server};
 
 /// Length of a message: four digits, one message per request.
 const DIGITS: usize = 4;
