@@ -1,6 +1,7 @@
-//! The streams of a system as one tower [`Service`], through which every request passes.
+//! The streams of a system as one tower [`Service`]: its construction, options and routers.
 
-mod gate;
+mod authorize;
+mod dispatch;
 mod locate;
 mod mount;
 mod response_future;
@@ -10,31 +11,23 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::Router;
-use axum::extract::OriginalUri;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::FutureExt;
-use http::Method;
 use http::request::Parts;
 use http_body::Body;
-use streamkeeper::{StreamName, Streamkeeper};
+use streamkeeper::Streamkeeper;
 use tower::Service;
 
 use self::mount::Mount;
 use crate::fairness::budget::Budget;
 use crate::read::compression::Compression;
 use crate::read::message_offsets::OffsetCache;
-use crate::read::{get, head, listing};
 use crate::request::authorization::Authorization;
-use crate::request::body::{self, Ticket};
-use crate::request::cors::{self, CorsPolicy};
-use crate::request::host::{self, Addressing};
-use crate::request::target::{Destination, Target};
+use crate::request::body;
+use crate::request::cors::CorsPolicy;
+use crate::request::host::Addressing;
 use crate::write::live::LiveAppends;
-use crate::write::{delete, live, post, put, trim};
-use crate::{
-    Action, Api, Authorizer, HttpConfig, LiveReaderLimits, Problem, Resource, subscriptions,
-};
+use crate::{Action, Api, Authorizer, HttpConfig, LiveReaderLimits, Problem, Resource};
 
 pub use self::locate::Located;
 pub use self::response_future::ResponseFuture;
@@ -191,7 +184,7 @@ impl StreamService {
     ///
     /// The error that a request to a stream would get.
     pub fn addressed(&self, request: &Parts) -> Result<(), Problem> {
-        admit(&self.api, request, Addressing::of(&request.headers))
+        dispatch::admit(&self.api, request, Addressing::of(&request.headers))
     }
 
     /// Checks a request for a page beside the streams: it must address this server, and the
@@ -214,21 +207,6 @@ impl StreamService {
                 Ok(authorization.authorize(action, resource, request).await?)
             }
             None => Ok(()),
-        }
-    }
-
-    /// Answers a request.
-    pub fn serve<B>(&self, mut request: http::Request<B>) -> ResponseFuture
-    where
-        B: Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
-    {
-        let length = match &self.mount {
-            Mount::Nested => Some(unnest(&mut request)),
-            mount => mount.length(request.uri().path()),
-        };
-        match length {
-            Some(length) => serve(self.api.clone(), length, request),
-            None => ResponseFuture::later(not_found()),
         }
     }
 }
@@ -262,213 +240,4 @@ pub async fn not_found() -> Response {
     let mut response = Problem::nothing_here().into_response();
     CorsPolicy::AnyOrigin.add_headers(response.headers_mut());
     response
-}
-
-/// Restores the full URL of a nested request. Returns the length of the mount path.
-fn unnest<B>(request: &mut http::Request<B>) -> usize {
-    let Some(OriginalUri(original)) = request.extensions_mut().remove::<OriginalUri>() else {
-        return 0;
-    };
-    let length = mount::nested(original.path(), request.uri().path());
-    *request.uri_mut() = original;
-    length
-}
-
-/// Answers a request for the stream whose name begins `mount` bytes into the path.
-fn serve<B>(api: Arc<Api>, mount: usize, request: http::Request<B>) -> ResponseFuture
-where
-    B: Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
-{
-    let (mut parts, body) = request.into_parts();
-    let known = parts.extensions.remove::<Authorization>();
-    let given = Addressing::of(&parts.headers);
-    let origins = &api.options.allowed_origins;
-    let cors_policy = match CorsPolicy::of(&parts, given.origin, origins, api.authorizer.is_some())
-    {
-        Ok(cors_policy) => cors_policy,
-        Err(problem) => return refuse(api, CorsPolicy::NoOrigin, parts, body, problem),
-    };
-    if let Err(problem) = admit(&api, &parts, given) {
-        return refuse(api, cors_policy, parts, body, problem);
-    }
-    if parts.method == Method::OPTIONS {
-        let preflight = cors::preflight(&parts.headers, &api.options);
-        return finish_now(cors_policy, preflight);
-    }
-    let authorization = match known {
-        Some(authorization) => Ok(authorization),
-        None => Authorization::try_authenticate(api.authorizer.as_ref(), &parts),
-    };
-    match authorization {
-        Ok(authorization) => enter(api, cors_policy, mount, parts, body, authorization),
-        Err(authorizer) => ResponseFuture::later(async move {
-            let answer = match Authorization::authenticate(authorizer, &parts).await {
-                Ok(authorization) => enter(api, cors_policy, mount, parts, body, authorization),
-                Err(problem) => refuse(api, cors_policy, parts, body, problem),
-            };
-            let Ok(response) = answer.await;
-            response
-        }),
-    }
-}
-
-/// Answers a request of an authenticated sender, if the sender may do it.
-fn enter<B>(
-    api: Arc<Api>,
-    cors_policy: CorsPolicy,
-    mount: usize,
-    request: Parts,
-    body: B,
-    authorization: Authorization,
-) -> ResponseFuture
-where
-    B: Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
-{
-    let (target, destination) = match Target::new(&api, request, mount, authorization) {
-        Ok(target) => target,
-        Err((request, problem)) => return refuse(api, cors_policy, request, body, problem),
-    };
-    if gate::allows(&target, &destination) {
-        return dispatch(api, cors_policy, target, destination, body);
-    }
-    ResponseFuture::later(async move {
-        let answer = match gate::check(&api, &target, &destination).await {
-            Ok(()) => dispatch(api, cors_policy, target, destination, body),
-            Err(problem) => refuse(api, cors_policy, target.request, body, problem),
-        };
-        let Ok(response) = answer.await;
-        response
-    })
-}
-
-/// Whether the request addresses this server.
-fn admit(api: &Api, request: &Parts, given: Addressing<'_>) -> Result<(), Problem> {
-    let HttpConfig { allowed_hosts, public_url, .. } = &api.options;
-    host::addressed(&request.uri, request.version, given, allowed_hosts, public_url.as_deref())
-}
-
-/// Passes an allowed request to its handler.
-///
-/// Each kind of request has its own boxed future. A single future for all kinds would be as large
-/// as the largest, and would store the request once for every function that it passes through.
-fn dispatch<B>(
-    api: Arc<Api>,
-    cors_policy: CorsPolicy,
-    target: Box<Target>,
-    destination: Destination,
-    body: B,
-) -> ResponseFuture
-where
-    B: Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
-{
-    match destination {
-        Destination::Stream(name) => dispatch_stream(api, cors_policy, target, name, body),
-        Destination::Listing(query) => {
-            finish(
-                cors_policy,
-                async move { api.respond(listing::handle(&api, &target, query).await) },
-            )
-        }
-        Destination::Control(route) => finish(cors_policy, async move {
-            let body = body::read(&api, &target.request, body, None);
-            subscriptions::answer(&api, &route, &target.request, &target.authorization, body).await
-        }),
-    }
-}
-
-fn dispatch_stream<B>(
-    api: Arc<Api>,
-    cors_policy: CorsPolicy,
-    mut target: Box<Target>,
-    name: StreamName,
-    body: B,
-) -> ResponseFuture
-where
-    B: Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
-{
-    // Kept until the request is answered.
-    let ticket = Ticket::take_from(&mut target.request);
-    match target.request.method {
-        Method::GET | Method::HEAD if ticket.is_some() => ResponseFuture::later(async move {
-            if let Some(ticket) = &ticket {
-                // If the wait times out, the read returns the data that is stored by then.
-                _ = ticket.wait(api.options.max_body_time).await;
-            }
-            let Ok(response) = dispatch_stream(api, cors_policy, target, name, body).await;
-            response
-        }),
-        Method::GET => match get::try_now(&api, target, &name) {
-            Ok(answer) => finish_now(cors_policy, api.respond(answer)),
-            Err(read) => {
-                finish(cors_policy, async move { api.respond(get::handle(&api, name, read).await) })
-            }
-        },
-        Method::HEAD => finish(cors_policy, async move {
-            let query = target.request.uri.query().unwrap_or_default();
-            api.respond(head::handle(&api, &name, query).await)
-        }),
-        Method::PUT | Method::POST if live::is_asked(&target.request) => {
-            finish(cors_policy, async move { live::handle(&api, target, name, body, ticket).await })
-        }
-        // The body is read before a refusal is sent, so that the client receives the response.
-        Method::PUT => finish(cors_policy, async move {
-            let body = body::read_in_turn(&api, &target.request, body, ticket.as_ref()).await;
-            api.respond(match body {
-                Ok(body) => put::handle(&api, target, name, body).await,
-                Err(problem) => Err(problem),
-            })
-        }),
-        Method::POST => finish(cors_policy, async move {
-            let body = body::read_in_turn(&api, &target.request, body, ticket.as_ref()).await;
-            api.respond(match body {
-                Ok(body) => post::handle(&api, target, name, body).await,
-                Err(problem) => Err(problem),
-            })
-        }),
-        Method::DELETE => finish(cors_policy, async move {
-            api.respond(delete::handle(&api, target, &name, ticket.as_ref()).await)
-        }),
-        Method::PATCH => finish(cors_policy, async move {
-            api.respond(trim::handle(&api, target, &name, ticket.as_ref()).await)
-        }),
-        _ => finish_now(cors_policy, Problem::method_not_allowed().into_response()),
-    }
-}
-
-/// Refuses a request. Later requests of its connection do not wait for its body.
-pub(crate) fn refuse<B>(
-    api: Arc<Api>,
-    cors_policy: CorsPolicy,
-    mut request: Parts,
-    body: B,
-    problem: Problem,
-) -> ResponseFuture
-where
-    B: Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
-{
-    drop(Ticket::take_from(&mut request));
-    if live::is_asked(&request) {
-        // Its body may never end.
-        return finish_now(cors_policy, live::refused(&api, &request, problem));
-    }
-    finish(
-        cors_policy,
-        async move { api.respond(body::refuse(&api, &request, body, problem).await) },
-    )
-}
-
-fn finish(
-    cors_policy: CorsPolicy,
-    answer: impl Future<Output = Response> + Send + 'static,
-) -> ResponseFuture {
-    // An async block would store the future of the answer twice.
-    ResponseFuture::later(answer.map(|mut response| {
-        cors_policy.add_headers(response.headers_mut());
-        response
-    }))
-}
-
-fn finish_now(cors_policy: CorsPolicy, mut response: Response) -> ResponseFuture {
-    cors_policy.add_headers(response.headers_mut());
-    ResponseFuture::ready(response)
 }

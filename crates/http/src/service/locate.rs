@@ -10,6 +10,7 @@ use http_body::Body as _;
 use streamkeeper::StreamName;
 use streamkeeper::protocol::subscription::SubscriptionId;
 
+use super::dispatch;
 use crate::read::{group, listing};
 use crate::request::authorization::Authorization;
 use crate::request::body::{self, HeldBack, Ticket};
@@ -18,7 +19,7 @@ use crate::request::cors::CorsPolicy;
 use crate::request::host::Addressing;
 use crate::request::list_query::ListQuery;
 use crate::request::target::{Destination, Target};
-use crate::{Problem, ResponseFuture, StreamService, service};
+use crate::{Problem, ResponseFuture, StreamService};
 
 /// The target of a request, as far as its head shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -137,7 +138,7 @@ impl StreamService {
         let origins = &api.options.allowed_origins;
         let cors_policy = CorsPolicy::of(&parts, origin, origins, api.authorizer.is_some());
         let cors_policy = cors_policy.unwrap_or(CorsPolicy::NoOrigin);
-        service::refuse(api, cors_policy, parts, body, problem)
+        dispatch::refuse(api, cors_policy, parts, body, problem)
     }
 }
 
