@@ -17,6 +17,17 @@ const NEVER_SAYS: &[(&str, &[&str], &[&str])] = &[
     ("crates/http/src", &["ractor::", "streamkeeper_supervisor", "Storage::"], &[]),
     ("crates/webhook/src", &["axum", "ractor", "env::var"], &[]),
     ("crates/server/src", &["ractor::", "streamkeeper_supervisor"], &[]),
+    // Writes that bypass hyper.
+    (
+        "crates/server/src/connection",
+        &["AsyncWriteExt", "sendfile("],
+        &[
+            "crates/server/src/connection/direct.rs",
+            "crates/server/src/connection/direct/events.rs",
+            "crates/server/src/connection/direct/refusal.rs",
+            "crates/server/src/connection/direct/sendfile.rs",
+        ],
+    ),
     ("crates/supervisor/src", &["streamkeeper_", "Offset", "Record"], &[]),
     (
         "crates",

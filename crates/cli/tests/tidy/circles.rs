@@ -1,4 +1,4 @@
-//! Checks that no import cycle crosses a folder.
+//! Checks that no import cycle crosses a folder, and that the cluster has none between files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +17,12 @@ fn no_circle_of_imports_crosses_a_folder() {
     }
     assert!(edges > 50, "only {edges} imports were found");
     report(wrong);
+}
+
+#[test]
+fn the_files_of_the_cluster_import_each_other_in_one_direction() {
+    let graph = imports("crates/cluster/src");
+    assert_eq!(circle_through(graph.keys(), &graph), None);
 }
 
 #[test]
@@ -108,7 +114,15 @@ fn roots<'a>(code: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a str> {
 /// Finds an import cycle that contains a folder.
 fn circle(source: &str, graph: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
     let folders = graph.keys().filter(|module| root().join(source).join(module).is_dir());
-    for start in folders {
+    circle_through(folders, graph)
+}
+
+/// Finds an import cycle that contains one of the modules.
+fn circle_through<'a>(
+    modules: impl Iterator<Item = &'a String>,
+    graph: &BTreeMap<String, BTreeSet<String>>,
+) -> Option<Vec<String>> {
+    for start in modules {
         let mut before: BTreeMap<&str, &str> = BTreeMap::new();
         let mut next = vec![start.as_str()];
         while let Some(module) = next.pop() {

@@ -19,7 +19,7 @@ fn the_http_page_lists_every_error_code_and_no_other() {
     let is_code = |word: &String| word.contains('_') && !word.starts_with("streamkeeper_");
     let codes = |file: &str| literals(&code(file)).into_iter().filter(is_code);
     made.extend(sources("crates/http/src").iter().flat_map(|file| codes(file)));
-    for file in ["refusal", "service"] {
+    for file in ["direct/refusal", "service"] {
         made.extend(codes(&format!("crates/server/src/connection/{file}.rs")));
     }
     report(difference("docs/http.md", "error code", &made, &listed));
