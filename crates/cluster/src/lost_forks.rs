@@ -48,6 +48,8 @@ fn covers(answers: &[UnknownForks], latest: &[u64]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashSet;
+
     use super::*;
 
     #[test]
