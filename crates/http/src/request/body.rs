@@ -86,7 +86,11 @@ where
 /// The producer of an append, if the headers are valid.
 pub(crate) fn producer(parts: &Parts) -> Option<ProducerId> {
     const PRODUCER_ID: HeaderName = HeaderName::from_static(header_name::PRODUCER_ID);
-    let id = parts.headers.get(PRODUCER_ID).filter(|_| parts.method == Method::POST)?;
+    // Most appends have no producer. Comparing the few names is faster than hashing this one.
+    if parts.method != Method::POST || !parts.headers.keys().any(|name| name == PRODUCER_ID) {
+        return None;
+    }
+    let id = parts.headers.get(PRODUCER_ID)?;
     ProducerId::parse(id.as_bytes()).ok()
 }
 

@@ -191,11 +191,14 @@ fn dispatch_stream<B: RequestBody>(
             })
         }),
         Method::POST => finish(cors_policy, async move {
-            let body = body::read_in_turn(&api, &target.request, body, ticket.as_ref()).await;
-            api.respond(match body {
-                Ok(body) => post::handle(&api, target, name, body).await,
-                Err(problem) => Err(problem),
-            })
+            // The early return keeps the result of reading out of this future. It then stays below
+            // 1 KiB, up to which the allocator of the binary has a fast path.
+            let body = match body::read_in_turn(&api, &target.request, body, ticket.as_ref()).await
+            {
+                Ok(body) => body,
+                Err(problem) => return api.respond(Err(problem)),
+            };
+            api.respond(post::handle(&api, target, name, body).await)
         }),
         Method::DELETE => finish(cors_policy, async move {
             api.respond(delete::handle(&api, target, &name, ticket.as_ref()).await)

@@ -126,8 +126,10 @@ fn serve(
         };
         return answer.boxed().into();
     }
+    let may_be_page = matches!(base.shared_with, Some(SharedRoutes::Pages))
+        && matches!(*request.method(), Method::GET | Method::HEAD);
     let answer = streams.serve(request);
-    if !matches!(base.shared_with, Some(SharedRoutes::Pages)) {
+    if !may_be_page {
         return answer;
     }
     let answer = async move {

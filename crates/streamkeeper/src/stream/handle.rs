@@ -50,15 +50,19 @@ impl Handle {
         request: impl FnOnce(Reply<T>) -> Result<Message, E>,
     ) -> Result<Result<T, ReplyError>, E> {
         let (reply, answer) = Reply::new();
-        let mut request = request(reply)?;
-        let guard = request.take_guard();
-        if !self.cast(request) {
+        if !self.submit(request(reply)?) {
             return Ok(Err(ReplyError::NotProcessed));
         }
-        // The request is in the mailbox, so the next one may be sent.
-        drop(guard);
         // A request that is dropped without an answer reports an error itself.
         Ok(answer.await.unwrap_or(Err(ReplyError::OutcomeUnknown)))
+    }
+
+    /// Sends a request; `false` if the actor has ended. Not a part of [`call`](Self::call), whose
+    /// future would otherwise keep space for the message.
+    fn submit(&self, mut request: Message) -> bool {
+        // Dropped when the request is in the mailbox, so that the next one may be sent.
+        let _guard = request.take_guard();
+        self.cast(request)
     }
 
     /// Sends a message; `false` if the actor has ended.
