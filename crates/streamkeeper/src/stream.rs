@@ -11,7 +11,6 @@ mod handle;
 mod hooks;
 mod key;
 mod last_access;
-mod mailbox;
 mod message;
 mod operations;
 mod pipeline;

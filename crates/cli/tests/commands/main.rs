@@ -2,7 +2,7 @@
 
 mod config;
 mod doctor;
-#[path = "../kit/mod.rs"]
+mod extensions;
 mod kit;
 mod live;
 mod mistakes;

@@ -16,5 +16,7 @@ mod redirecting;
 mod retrying;
 #[cfg(feature = "ractor")]
 mod supervising;
+#[cfg(feature = "webhooks")]
+mod webhooks;
 mod working;
 mod writing;

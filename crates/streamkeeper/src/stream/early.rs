@@ -110,22 +110,8 @@ pub(super) fn is_gap(rejection: &AppendRejection) -> bool {
 }
 
 impl State {
-    /// Processes an append, then the appends that have waited for it.
-    pub(super) fn append_in_order(&mut self, call: AppendCall) -> Result<(), ChildFailure> {
-        let mut next = Some(call);
-        while let Some(call) = next {
-            let producer = match (&self.early, &call.append.producer) {
-                (Some(_), Some(producer)) => Some(producer.clone()),
-                _ => None,
-            };
-            let is_accepted = self.append(call, true)?;
-            let accepted = producer.filter(|_| is_accepted);
-            next = accepted.and_then(|producer| self.take_successor(&producer));
-        }
-        Ok(())
-    }
-
-    fn take_successor(&mut self, of: &Producer) -> Option<AppendCall> {
+    /// Takes the waiting append that follows one of a producer.
+    pub(super) fn take_successor(&mut self, of: &Producer) -> Option<AppendCall> {
         let successor = self.early.as_mut()?.take_successor(of)?;
         count("closed");
         self.update_early();

@@ -47,6 +47,21 @@ impl State {
         }
     }
 
+    /// Processes an append, then the appends that have waited for it.
+    pub(super) fn append_in_order(&mut self, call: AppendCall) -> Result<(), ChildFailure> {
+        let mut next = Some(call);
+        while let Some(call) = next {
+            let producer = match (&self.early, &call.append.producer) {
+                (Some(_), Some(producer)) => Some(producer.clone()),
+                _ => None,
+            };
+            let is_accepted = self.append(call, true)?;
+            let accepted = producer.filter(|_| is_accepted);
+            next = accepted.and_then(|producer| self.take_successor(&producer));
+        }
+        Ok(())
+    }
+
     /// Processes an append and returns whether it was accepted. An append after a sequence gap
     /// waits if it may.
     pub(super) fn append(

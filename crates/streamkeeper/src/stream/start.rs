@@ -8,11 +8,10 @@ use streamkeeper_supervisor::{ChildStartError, Parent, TaskRef};
 
 use super::actor::State;
 use super::completions::CommitNotifier;
-use super::handle::Handle;
+use super::handle::{Handle, mailbox};
 use super::hooks::{Hooks, Host};
 use super::key::StreamKey;
 use super::last_access::LastAccessCell;
-use super::mailbox::mailbox;
 use super::task;
 use super::view::View;
 use super::views::Views;

@@ -4,10 +4,8 @@
 use std::io::{BufRead, BufReader};
 use std::process::{ChildStdout, Stdio};
 
-mod kit;
-
-use kit::Server;
-use kit::client::{Recorder, Started, command, text};
+use crate::kit::Server;
+use crate::kit::client::{Recorder, Started, command, text};
 
 /// The headers of a server that ignores parameters it does not know.
 const PLAIN_SERVER: &str = "200 OK\r\nContent-Type: application/json\r\nStream-Next-Offset: 7\r\n\

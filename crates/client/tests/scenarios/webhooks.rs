@@ -1,5 +1,4 @@
 //! Deliveries are only accepted with a recent signature by a key of the server.
-#![allow(clippy::unwrap_used, reason = "a failed test panics with the reason")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,3 +1,0 @@
-//! The mailbox of a stream, which is a part of its handle.
-
-pub(super) use super::handle::{Mailbox, mailbox};
