@@ -194,10 +194,13 @@ impl Eraser for MemoryStorage {
         let stream = self.stream(id).ok_or(StorageError::NotFound)?;
         let mut erasures = self.erasures.lock();
         let Stream { state, log, .. } = &mut *stream.lock();
-        let config = &state.as_ref().ok_or(StorageError::NotFound)?.config;
+        let state = state.as_ref().ok_or(StorageError::NotFound)?;
+        let erase = |message: &mut [u8]| blank::erase(message, &state.config);
+        // The first chunk may begin with dropped messages.
+        log.overwrite_before(state.kept(), erase);
         if !ranges.is_empty() {
             self.revision.set(Revision::new(*erasures, true));
-            log.overwrite(&ranges, |message| blank::erase(message, config));
+            log.overwrite(&ranges, erase);
             *erasures += 1;
             self.revision.set(Revision::new(*erasures, false));
         }

@@ -72,6 +72,14 @@ impl Log {
         }
     }
 
+    /// Changes the messages that end at or before a position.
+    pub(super) fn overwrite_before(&mut self, position: u64, overwrite: impl Fn(&mut [u8])) {
+        let messages = self.chunks.iter().flat_map(Chunk::messages);
+        if let Some((_, end)) = messages.take_while(|(_, end)| *end <= position).last() {
+            self.overwrite(std::slice::from_ref(&(0..end)), overwrite);
+        }
+    }
+
     /// Drops the chunks that lie entirely before a position. Returns their size in bytes.
     pub(super) fn truncate_before(&mut self, position: u64) -> u64 {
         // Fast path: every append calls this, and there is rarely anything to drop.

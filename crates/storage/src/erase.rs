@@ -15,9 +15,10 @@ pub trait Eraser: Send + Sync {
     /// Replaces the messages of an incarnation that begin in some ranges of positions by
     /// [blanks](streamkeeper_protocol::blank::erase). The ranges are sorted, and do not overlap.
     ///
-    /// Returns when the backend has no copy of these messages any more, also after a crash. After
-    /// an error or a crash each message is erased or unchanged, and the call can be repeated. A
-    /// dropped call may still be executed.
+    /// Returns when the backend has no copy of these messages any more, nor of those before
+    /// the [kept](streamkeeper_protocol::stream::StreamState::kept) position. After an error or a
+    /// crash each message is erased or unchanged, and the call can be repeated. A dropped call may
+    /// still be executed.
     async fn erase(&self, id: StreamId, ranges: Vec<Range<u64>>) -> Result<(), StorageError>;
 
     /// The current revision. Does not block.

@@ -1,4 +1,5 @@
-//! Erasing: the segments that contain some messages are rewritten with blanks in their place.
+//! Erasing: the segments that contain some messages are rewritten with blanks in their place. So
+//! are those with messages that the stream has dropped, which cannot be named any more.
 //!
 //! No record is written. Each rewrite replaces a file atomically, so after a crash a message is
 //! erased or unchanged. Only the thread that compacts may erase.
@@ -7,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-use streamkeeper_protocol::stream::{StreamConfig, StreamId};
+use streamkeeper_protocol::stream::{StreamConfig, StreamId, StreamState};
 use streamkeeper_storage::{IoFailure, StorageError};
 
 use super::{Engine, Filed};
-use crate::files::filed::Cover;
+use crate::files::filed::{Cover, FiledReader, FooterEntry};
 
 /// The messages to erase in one pass.
 #[derive(Default)]
@@ -24,6 +25,8 @@ pub(crate) struct Erasures {
 /// The messages to erase in one stream.
 pub(super) struct Erasure {
     pub(super) config: StreamConfig,
+    /// The position before which the stream has dropped its messages.
+    kept: u64,
     /// Sorted, and without overlaps.
     pub(super) ranges: Vec<Range<u64>>,
 }
@@ -68,9 +71,13 @@ impl Engine {
         ranges: Vec<Range<u64>>,
     ) -> Result<(), StorageError> {
         let stream = self.index.get(id).ok_or(StorageError::NotFound)?;
-        let config = stream.peek_if_alive(|slot| slot.state().map(|state| state.config.clone()));
-        let config = config.ok_or(StorageError::NotFound)??;
-        erasures.streams.entry(id).or_insert(Erasure { config, ranges: Vec::new() }).add(ranges);
+        let new = |state: &mut StreamState| Erasure {
+            config: state.config.clone(),
+            kept: state.kept(),
+            ranges: Vec::new(),
+        };
+        let new = stream.peek_if_alive(|slot| slot.state().map(new));
+        erasures.streams.entry(id).or_insert(new.ok_or(StorageError::NotFound)??).add(ranges);
         Ok(())
     }
 
@@ -83,18 +90,27 @@ impl Engine {
         }
         erasures.number = self.erasures() + 1;
         let _erasing = self.condition.begin_erasing();
-        self.clear_journal(&erasures)?;
-        for covers in self.to_rewrite(&erasures) {
+        let has_filed = self.clear_journal(&erasures)?;
+        let mut covers = self.with_messages(&erasures);
+        covers.extend(self.with_dropped_messages(&erasures)?);
+        let pair = self.small_newest_pair().filter(|_| has_filed);
+        covers.retain(|cover| pair.is_none_or(|pair| !pair.contains(cover)));
+        for covers in covers.into_iter().map(|cover| vec![cover]).chain(pair.map(Vec::from)) {
             self.with_reserve(|| self.merge_once(&covers, &erasures))?;
         }
         self.remove_replaced().map_err(|error| IoFailure::storage_error("erasing failed", &error))
     }
 
     /// Files the part of the journal that has any of the messages. Also removes the bytes of
-    /// earlier segments that reused files still have.
-    fn clear_journal(&self, erasures: &Erasures) -> Result<(), StorageError> {
+    /// earlier segments that reused files still have. Returns whether anything was filed.
+    fn clear_journal(&self, erasures: &Erasures) -> Result<bool, StorageError> {
+        let current = self.journal.lock().number();
         let last_segment = |(id, erasure): (&StreamId, &Erasure)| {
             self.index.get(*id)?.peek(|slot| {
+                // The locations of dropped records are not known.
+                if erasure.kept > 0 && slot.filed.is_empty() {
+                    return Some(current);
+                }
                 let mut records = slot.journal.iter().rev();
                 records.find(|at| erasure.touches(at.first, at.end)).map(|at| at.segment)
             })
@@ -105,11 +121,11 @@ impl Engine {
         while self.sealed().first().is_some_and(|oldest| Some(*oldest) <= last) {
             self.compact_oldest()?;
         }
-        Ok(())
+        Ok(last.is_some())
     }
 
-    /// The filed segments with any of the messages, in groups that each become one segment.
-    fn to_rewrite(&self, erasures: &Erasures) -> Vec<Vec<Cover>> {
+    /// The filed segments with any of the messages.
+    fn with_messages(&self, erasures: &Erasures) -> BTreeSet<Cover> {
         let mut covers = BTreeSet::new();
         for (id, erasure) in &erasures.streams {
             let Some(stream) = self.index.get(*id) else { continue };
@@ -118,9 +134,34 @@ impl Engine {
                 covers.extend(runs.map(|(cover, _)| *cover));
             });
         }
-        let pair = self.small_newest_pair().filter(|[_, newest]| covers.contains(newest));
-        covers.retain(|cover| pair.is_none_or(|pair| !pair.contains(cover)));
-        covers.into_iter().map(|cover| vec![cover]).chain(pair.map(Vec::from)).collect()
+        covers
+    }
+
+    /// The filed segments with messages that the streams have dropped. Only their footers still
+    /// list these.
+    fn with_dropped_messages(&self, erasures: &Erasures) -> Result<Vec<Cover>, StorageError> {
+        let mut covers = Vec::new();
+        if erasures.streams.values().all(|erasure| erasure.kept == 0) {
+            return Ok(covers);
+        }
+        let has_garbage = |filed: &&Filed| filed.dead.load(Ordering::Relaxed) > 0;
+        let readers: Vec<FiledReader> = self
+            .filed
+            .read()
+            .values()
+            .filter(has_garbage)
+            .map(|filed| filed.reader.clone())
+            .collect();
+        let has_dropped = |FooterEntry { id, live }: FooterEntry| {
+            let first = live.and_then(|(_, _, runs)| runs.first().map(|run| run.first));
+            erasures.of(id).zip(first).is_some_and(|(erasure, first)| first < erasure.kept)
+        };
+        for reader in readers {
+            if reader.footer()?.into_iter().any(has_dropped) {
+                covers.push(reader.cover);
+            }
+        }
+        Ok(covers)
     }
 
     /// The two newest filed segments, if the older one is small. Erasing seals the journal early,

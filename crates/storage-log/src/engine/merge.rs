@@ -91,7 +91,7 @@ impl Engine {
             for (reader, run) in runs {
                 self.each_chunk(reader, &run, kept, |chunk| {
                     let chunk = chunk.overwritten(&left_out, blank::leave_out).unwrap_or(chunk);
-                    let erased = erasures.of(*id).and_then(|Erasure { config, ranges }| {
+                    let erased = erasures.of(*id).and_then(|Erasure { config, ranges, .. }| {
                         chunk.overwritten(ranges, |message| blank::erase(message, config))
                     });
                     writer.add(&erased.unwrap_or(chunk)).map_err(failed)

@@ -148,6 +148,24 @@ async fn an_erasure_that_a_power_loss_interrupts_can_be_repeated() {
 }
 
 #[tokio::test]
+async fn an_erasure_also_removes_what_the_stream_has_dropped() {
+    for (count, dropped, reopens) in [(5, 2, false), (80, 3, false), (80, 3, true), (80, 78, true)]
+    {
+        let env = SimEnv::new(1);
+        let (mut log, mut stream) = filled(&env, count).await;
+        let before = position(dropped).start;
+        stream.commit(&log, Record::Truncated { before, messages: dropped }).await;
+        if reopens {
+            drop(log);
+            log = open(&env);
+        }
+        log.erase(Written::ID, Vec::new()).await.unwrap();
+        let left: Vec<u64> = (0..count).filter(|number| copies(&env, *number) > 0).collect();
+        assert_eq!(left, Vec::from_iter(dropped..count), "{dropped} of {count}");
+    }
+}
+
+#[tokio::test]
 async fn an_old_file_that_cannot_be_removed_fails_the_erasure() {
     let env = SimEnv::new(1);
     let (log, _) = filled(&env, 40).await;
