@@ -29,10 +29,10 @@ async fn the_named_messages_become_blanks() {
     let server = Shared::with(PATIENT);
     for (messages, count, left) in [
         ("message:1", 1, "a;  c;d;e;f;"),
-        (&*offset(4), 1, "a;b;  d;e;f;"),
-        (&*offset(5), 1, "a;b;  d;e;f;"),
+        (&*format!("{}+1", offset(4)), 1, "a;b;  d;e;f;"),
+        (&*format!("{}..{}", offset(5), offset(6)), 1, "a;b;  d;e;f;"),
         (&*format!("{}-1", offset(4)), 1, "a;  c;d;e;f;"),
-        ("now-1, -1", 2, "  b;c;d;e;  "),
+        ("now-1, message:0", 2, "  b;c;d;e;  "),
         ("message:1..message:3,message:2..message:4, message:3", 3, "a;      e;f;"),
         ("now-2..now", 2, "a;b;c;d;    "),
         ("message:4..message:99", 2, "a;b;c;d;    "),
@@ -60,6 +60,9 @@ async fn a_refused_request_erases_nothing() {
     for (messages, query, status, code) in [
         ("", "", 400, "invalid_offset"),
         ("message:1, 3", "", 400, "invalid_offset"),
+        (&*offset(4), "", 400, "invalid_offset"),
+        ("-1", "", 400, "invalid_offset"),
+        ("message:1+1", "", 400, "invalid_offset"),
         ("message:1,", "", 400, "invalid_offset"),
         ("message:1..", "", 400, "invalid_offset"),
         ("message:1, message:3..message:2", "", 400, "invalid_offset"),
@@ -76,7 +79,7 @@ async fn a_refused_request_erases_nothing() {
     stream.send(&trim.header("Stream-Erase", "now-1")).await.expect_problem(400, "erase_and_trim");
     assert_eq!(stream.text().await, "b;c;d;e;f;");
     let missing = Stream::fresh(server.address(), "text/plain");
-    erase(&missing, "-1", "").await.expect_problem(404, "stream_not_found");
+    erase(&missing, "now-1", "").await.expect_problem(404, "stream_not_found");
 }
 
 #[tokio::test]

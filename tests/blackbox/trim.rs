@@ -125,3 +125,15 @@ async fn pages_of_other_origins_may_trim() {
     assert!(lists("access-control-allow-methods", "PATCH"));
     assert!(lists("access-control-allow-headers", "stream-earliest-offset"));
 }
+
+#[tokio::test]
+async fn a_position_after_the_end_deletes_nothing() {
+    let server = Shared::with(PATIENT);
+    let stream = ten(&server).await;
+    for before in ["message:11", &*offset(41), "@2999-01-01T00:00:00Z"] {
+        trim(&stream, before).await.expect_problem(400, "no_message");
+    }
+    assert_eq!(stream.text().await.len(), 40);
+    trim(&stream, "message:10").await.expect(200);
+    assert_eq!(stream.text().await, "");
+}

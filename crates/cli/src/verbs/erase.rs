@@ -7,27 +7,37 @@ use streamkeeper_client::{Erased, RequestError, Stream, StreamError};
 use super::conditions::Conditions;
 use super::connection::{Connection, Format};
 use super::exit::Failure;
+use super::items::has_lines;
 use super::manage::print_object;
 use super::nearest::or_nearest;
 use super::output::note;
+use super::position::PAGE_SIZE;
 
 /// Erase messages: overwrite them on the server's disk, also in forks
 ///
 /// JSON becomes `null`, text spaces, and other data zeros. Offsets and message numbers stay.
-/// The lines that one request appended to a text stream are one message.
+/// Messages that were trimmed leave the disk, too.
 #[derive(Debug, Args)]
 pub(crate) struct Erase {
     /// Path of the stream, or its URL
     stream: String,
 
-    /// Messages to erase: `message:7`, an offset at which one begins, `now-1` for the last, or a
-    /// range without its end, such as `message:7..message:9`
-    #[arg(value_name = "MESSAGE", required_unless_present = "conditions")]
+    /// Messages to erase: `OFFSET-1` for one that `read` prints with this offset, `now-1` for the
+    /// last, `message:7` by number, or a range without its end, such as `message:7..message:9`
+    #[arg(value_name = "MESSAGE")]
     messages: Vec<String>,
 
     /// Erase the JSON messages that meet these conditions, such as 'user=ada'
     #[arg(long = "where", value_name = "CONDITIONS")]
     conditions: Option<Conditions>,
+
+    /// Erase all messages
+    #[arg(long, conflicts_with = "messages")]
+    all: bool,
+
+    /// Erase a message even if it has several lines, because they were appended together
+    #[arg(long)]
+    all_lines: bool,
 
     #[command(flatten)]
     connection: Connection,
@@ -43,13 +53,47 @@ const REFUSALS: [&str; 5] =
 
 impl Erase {
     pub(super) async fn run(self) -> Result<(), Failure> {
+        if self.messages.is_empty() && self.conditions.is_none() && !self.all {
+            return Err(Failure::usage(
+                "name the messages to erase, such as now-1 or message:7, or give --where 'user=ada' or --all",
+            ));
+        }
         let (client, path) = self.connection.locate(&self.stream)?;
         let stream = client.stream(&path);
+        for messages in self.messages.iter().filter(|_| !self.all_lines) {
+            expect_single_lines(&stream, messages).await?;
+        }
         let selected = self.conditions.map_or(stream.clone(), |only| only.select(&stream));
         let messages = if self.messages.is_empty() { vec![ALL.into()] } else { self.messages };
         let erased = selected.erase(messages).await.map_err(explained);
         let erased = or_nearest(&client, &path, erased).await?;
         report(&stream, erased, self.connection.output)
+    }
+}
+
+/// Refuses to erase more lines of a text stream than were named. `read` counts lines, but the
+/// server counts appends.
+async fn expect_single_lines(stream: &Stream, messages: &str) -> Result<(), Failure> {
+    let (from, is_range) =
+        messages.split_once("..").map_or((messages, false), |(from, _)| (from, true));
+    let counted = from.rsplit_once('-').filter(|(end, _)| !end.is_empty());
+    let (reader, count) = match counted.and_then(|(_, count)| count.parse().ok()) {
+        Some(count) => (stream.clone(), count),
+        None if is_range => return Ok(()),
+        None => (stream.clone().with_parameter(PAGE_SIZE, "1"), 1),
+    };
+    // The erasure reports a wrong position, and needs no permission to read.
+    let Ok(found) = stream.head().await else { return Ok(()) };
+    let Ok(page) = reader.read(from.strip_suffix("+1").unwrap_or(from)).await else {
+        return Ok(());
+    };
+    let lines = page.data.split_inclusive(|byte| *byte == b'\n').count();
+    match has_lines(&found.content_type) && lines > count {
+        false => Ok(()),
+        true => Err(Failure::usage(format!(
+            "{messages}: the lines that one request appended are one message, so this reaches {lines} lines. \
+             Nothing was erased. --all-lines erases whole messages."
+        ))),
     }
 }
 
@@ -60,7 +104,7 @@ fn explained(error: StreamError) -> Failure {
             if code == "invalid_offset" && !detail.contains("erased") =>
         {
             Failure::usage(
-                "name messages as message:7, message:7..message:9, now-1, or by their offsets. Nothing was erased.",
+                "name messages as OFFSET-1, now-1, message:7 or message:7..message:9. Nothing was erased.",
             )
         }
         StreamError::Request(RequestError::Server {

@@ -64,6 +64,13 @@ fn explained(error: StreamError, before: &str) -> Failure {
         {
             Failure::usage(format!("--before {before}: {POSITIONS}. Nothing was deleted."))
         }
+        StreamError::Request(RequestError::Server { code: Some(code), .. })
+            if code == "no_message" =>
+        {
+            Failure::usage(format!(
+                "--before {before} is after the end of the stream. Nothing was deleted. --before now deletes all messages."
+            ))
+        }
         StreamError::Request(RequestError::Server { context, status, .. })
             if status.as_u16() == 405 =>
         {

@@ -237,9 +237,25 @@ fn messages_are_erased_by_position_and_by_conditions() {
     assert_eq!(server.does(&["read", "chat"]), "null\n{\"user\":\"bob\"}\nnull\nnull\n");
     assert_eq!(offsets(), before);
 
-    refused(&server, &["erase", "chat"], 2, "MESSAGE");
-    refused(&server, &["erase", "chat", "1"], 2, "name messages as message:7");
+    refused(&server, &["erase", "chat"], 2, "--where");
+    refused(&server, &["erase", "chat", &before[1]], 2, "OFFSET-1 erases the one before it");
+    refused(&server, &["trim", "chat", "--before", "message:9"], 2, "Nothing was deleted");
+    refused(&server, &["erase", "chat", "1"], 2, "name messages as OFFSET-1");
     refused(&server, &["erase", "chat", "message:4"], 2, "there is no message at this position");
+}
+
+#[test]
+fn lines_that_were_appended_together_are_erased_only_on_request() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "log", "--data", "a\nb"]);
+    server.does(&["append", "log", "c"]);
+    for messages in ["message:0", "now-2", "now-2..now"] {
+        refused(&server, &["erase", "log", messages], 2, "--all-lines");
+    }
+    server.does(&["erase", "log", "now-1"]);
+    assert_eq!(server.does(&["read", "log"]), "a\nb\n \n");
+    server.does(&["erase", "log", "message:0", "--all-lines"]);
+    assert_eq!(server.does(&["read", "log"]), "   \n \n");
 }
 
 #[test]

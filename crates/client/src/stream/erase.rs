@@ -22,10 +22,10 @@ impl Stream {
     /// Replaces messages by blanks of the same length, also in forks of the stream. Returns when
     /// the server has no copy of them on its disk.
     ///
-    /// Each item is the position at which a read returns the message first, or a range
-    /// `FROM..UNTIL` without its end. With the [parameter](Self::with_parameter) `where`, only the
-    /// messages that match it are erased. An extension, as in Streamkeeper: other servers answer
-    /// with 405.
+    /// Each item is `message:7`, `OFFSET-1` or `OFFSET+1` for the message before or after an
+    /// offset, or a range `FROM..UNTIL` without its end. With the
+    /// [parameter](Self::with_parameter) `where`, only the messages that match it are erased. An
+    /// extension, as in Streamkeeper: other servers answer with 405.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -105,7 +105,12 @@ impl ReadQuery {
         let folds = match fold.as_deref() {
             None => false,
             Some("key") => true,
-            Some(_) => return Err(Problem::invalid("invalid_fold", "`fold` is key")),
+            Some(_) => {
+                return Err(Problem::invalid(
+                    "invalid_fold",
+                    "`fold` has only one value: fold=key",
+                ));
+            }
         };
         Ok(Self {
             mode,

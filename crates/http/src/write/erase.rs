@@ -21,7 +21,7 @@ impl Erasure {
     pub(super) fn of(value: &[u8], target: &Target) -> Result<Self, Problem> {
         let part = |text: &str| match text.split_once("..") {
             Some((from, until)) => Ok((Position::parse(from)?, Some(Position::parse(until)?))),
-            None => Ok((Position::parse(text)?, None)),
+            None => Ok((single(text)?, None)),
         };
         let list = std::str::from_utf8(value).unwrap_or_default();
         let parts = list.split(',').map(part).collect::<Result<_, Problem>>()?;
@@ -54,6 +54,21 @@ impl Erasure {
         }
         let erased = api.keeper.erase(name, request).await?;
         Ok(response::removed(erased.messages, erased.bytes))
+    }
+}
+
+/// Parses the position of a single message. An offset alone is refused: reads return the offset
+/// after a message, so most users would erase the next one.
+fn single(text: &str) -> Result<Position, Problem> {
+    let after = text.trim().strip_suffix("+1");
+    match (Position::parse(after.unwrap_or(text))?, after) {
+        (position @ Position::From(ReadFrom::At(_)), Some(_)) => Ok(position),
+        (Position::From(ReadFrom::At(_) | ReadFrom::Start), _) | (_, Some(_)) => {
+            let detail = "an offset lies between two messages: OFFSET-1 erases the one before it, which is the one that \
+                          a read shows with this offset, and OFFSET+1 the one after it; nothing was erased";
+            Err(Problem::invalid("invalid_offset", detail))
+        }
+        (position, None) => Ok(position),
     }
 }
 

@@ -1,5 +1,7 @@
 //! PATCH: delete the oldest messages of a stream, or erase some. Both are our extensions.
 
+use std::time::Duration;
+
 use axum::response::Response;
 use http::Method;
 use http::header::HeaderMap;
@@ -11,6 +13,9 @@ use crate::request::body::Ticket;
 use crate::request::singular;
 use crate::request::target::Target;
 use crate::{Api, Problem, header, response};
+
+/// Time by which a client's clock may be ahead.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(60);
 
 /// Whether a request deletes messages.
 pub(crate) fn is_asked(method: &Method, headers: &HeaderMap) -> bool {
@@ -38,6 +43,10 @@ pub(crate) async fn handle(
 }
 
 async fn trim(api: &Api, name: &StreamName, first_kept: Position) -> Result<Response, Problem> {
+    if is_beyond_end(api, name, first_kept).await? {
+        let detail = "the position is after the end of the stream, and `now` deletes all messages; nothing was deleted";
+        return Err(Problem::invalid("no_message", detail));
+    }
     let from = match first_kept.resolve(&api.keeper, name).await {
         // It was deleted already, with all messages before it.
         Err(ReadError::Trimmed(_)) => ReadFrom::Start,
@@ -49,6 +58,19 @@ async fn trim(api: &Api, name: &StreamName, first_kept: Position) -> Result<Resp
     headers.insert(header::STREAM_EARLIEST_OFFSET, header::offset(trimmed.earliest_offset));
     headers.insert(header::STREAM_NEXT_OFFSET, header::offset(trimmed.next_offset));
     Ok(response)
+}
+
+/// Whether a position is after the end of a stream. A typing error must not delete all messages.
+async fn is_beyond_end(api: &Api, name: &StreamName, position: Position) -> Result<bool, Problem> {
+    let end = api.keeper.metadata(name).await?.next_offset;
+    Ok(match position {
+        Position::Message(number) => number > api.keeper.message_number(name, end).await?,
+        Position::From(ReadFrom::Since(time)) => time.since(api.keeper.now()) > MAX_CLOCK_SKEW,
+        Position::From(ReadFrom::At(offset) | ReadFrom::Before(offset, _)) => {
+            offset.position() > end.position()
+        }
+        Position::From(_) => false,
+    })
 }
 
 /// The messages that a request removes.

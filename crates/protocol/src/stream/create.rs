@@ -65,7 +65,7 @@ pub enum Mismatch {
     #[error("its expiry")]
     Expiry,
     /// The retention limits differ, or only one of the two is a folded table.
-    #[error("its retention")]
+    #[error("its retention or Stream-Fold")]
     Retention,
     /// The size limits differ.
     #[error("its Stream-Max-Bytes")]

@@ -103,7 +103,9 @@ pub enum ForkRejection {
     },
     /// Retention has removed the data that the fork would inherit, or the source is a folded table,
     /// which can be forked only at its tail.
-    #[error("the fork offset lies before the source's earliest offset {earliest}")]
+    #[error(
+        "the source can be forked only from {earliest} on: its older messages were dropped, or it is a folded table"
+    )]
     BeforeEarliest {
         /// The earliest available offset.
         earliest: Offset,

@@ -30,7 +30,8 @@ impl EraseRequest {
         Self::default()
     }
 
-    /// Adds the message that a read from `at` returns first.
+    /// Adds the message that a read from `at` returns first. For a [`Message`](crate::Message),
+    /// that is its `start`, not its `offset`.
     #[must_use]
     pub fn message(mut self, at: impl Into<ReadFrom>) -> Self {
         self.parts.push((at.into(), None));
@@ -123,8 +124,9 @@ impl Streamkeeper {
     /// Replaces messages by [blanks](streamkeeper_protocol::blank::erase) of the same length, so
     /// that offsets and message numbers stay. Forks of the stream lose them, too.
     ///
-    /// Returns once the storage has no copy of them, for which the log rewrites files. Works for
-    /// closed streams, and does not renew the TTL.
+    /// Returns once the storage has no copy of them, nor of the messages that the stream has
+    /// dropped. The log rewrites files for that. Works for closed streams, and does not renew the
+    /// TTL.
     ///
     /// Not cancel safe: a dropped call may erase any of the messages. Repeating it is safe.
     ///
@@ -212,7 +214,7 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the sorted ranges of the next messages. The first result may be empty: the storage
-    /// may still have copies of changes that a folded table has left out.
+    /// may still have copies of messages that the stream has dropped.
     async fn next(&mut self) -> Result<Option<Vec<Range<u64>>>, EraseError> {
         let Some(mut left) = self.left.take() else { return Ok(None) };
         let mut ranges = Vec::new();
