@@ -30,7 +30,7 @@ pub(super) struct NewStream {
     #[arg(long, value_name = "TIME")]
     keep_for: Option<humantime::Duration>,
 
-    /// Maximum number of messages to keep
+    /// Maximum number of messages to keep. In a text stream, the lines of one request are one
     #[arg(long, value_name = "COUNT")]
     keep_messages: Option<u64>,
 
@@ -85,7 +85,8 @@ pub(crate) struct Create {
     #[arg(long, conflicts_with = "content_type")]
     json: bool,
 
-    /// Create a JSON table that drops the changes of a row that later ones replace
+    /// Create a JSON table that drops the changes of a row that later ones replace. Changes are
+    /// messages of the State Protocol, with type, key, value and headers.operation
     #[arg(long, conflicts_with_all = ["content_type", "keep_for", "keep_messages", "keep_bytes", "max_bytes"])]
     fold: bool,
 
@@ -219,7 +220,7 @@ fn report(stream: &Stream, created: &Created, format: Format) -> Result<(), Fail
     out.finish()
 }
 
-/// Show the metadata of a stream: content type, end, expiry, retention
+/// Show the metadata of a stream: content type, size, end, expiry, retention
 #[derive(Debug, Args)]
 pub(crate) struct Head {
     /// Path of the stream, or its URL
@@ -244,6 +245,10 @@ impl Head {
             "url": stream.url(),
             "contentType": found.content_type,
             "nextOffset": found.next_offset.as_str(),
+            "nextMessage": found.next_message,
+            "messages": found.message_count,
+            "bytes": found.bytes,
+            "createdAt": found.created_at,
             "closed": found.closed,
             "ttlSeconds": seconds(found.ttl),
             "expiresAt": found.expires_at,

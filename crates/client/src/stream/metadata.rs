@@ -45,6 +45,15 @@ pub struct Metadata {
     pub max_bytes: Option<u64>,
     /// Whether it is a [folded table](crate::Create::folded).
     pub folded: bool,
+    /// Number of messages, if the server reports it. A fork that inherits messages has none, and a
+    /// folded table counts all changes that were written.
+    pub message_count: Option<u64>,
+    /// Size of the messages in bytes, if the server reports it.
+    pub bytes: Option<u64>,
+    /// Creation time in the format of RFC 3339, if the server reports it.
+    pub created_at: Option<String>,
+    /// The number that the next message gets, counted from 0, if the server reports it.
+    pub next_message: Option<u64>,
     /// The entity tag, if the server sends one.
     pub etag: Option<String>,
     extensions: String,
@@ -106,6 +115,10 @@ impl Stream {
             },
             max_bytes: response.number(header_name::STREAM_MAX_BYTES),
             folded: response.header(header_name::STREAM_FOLD).is_some(),
+            message_count: response.number(header_name::STREAM_MESSAGE_COUNT),
+            bytes: response.number(header_name::STREAM_BYTES),
+            created_at: response.header(header_name::STREAM_CREATED_AT).map(str::to_owned),
+            next_message: response.number(header_name::STREAM_NEXT_MESSAGE),
             etag: response.header("etag").map(str::to_owned),
             extensions: response.header("stream-extensions").unwrap_or_default().to_owned(),
         })
