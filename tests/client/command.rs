@@ -104,7 +104,7 @@ async fn each_run_of_a_producer_appends_its_input() {
     for input in ["first\n", "second\n", "second\n", "a\nb\n"] {
         let said = ended(&bench.append(ALL, input, &["s", "--producer", "till"]).await, 0);
         let count = input.lines().count();
-        assert_eq!(said, format!("acknowledged: {count} of {count} messages\n"));
+        assert_eq!(said, format!("acknowledged: {count} of {count} lines\n"));
     }
     assert_eq!(bench.text("s").await, "first\nsecond\nsecond\na\nb\n");
 }
@@ -123,12 +123,13 @@ async fn a_run_that_has_failed_is_repeated_without_writing_twice() {
             for answered in [answered, 0] {
                 let said = ended(&bench.append(answered, lines, &arguments).await, 6);
                 assert!(
-                    said.contains("run again with the same input, no message is written twice"),
+                    said.contains("run again with the same input, nothing is written twice"),
                     "{said}"
                 );
             }
             let said = ended(&bench.append(ALL, lines, &arguments).await, 0);
-            assert!(said.contains("acknowledged: 5 of 5 messages"), "{said}");
+            let unit = if content_type == "text/plain" { "lines" } else { "messages" };
+            assert!(said.contains(&format!("acknowledged: 5 of 5 {unit}")), "{said}");
             assert_eq!(bench.text(&stream).await, once, "{answered}");
             // The next run is not a repetition, although its input is the same.
             ended(&bench.append(ALL, lines, &arguments).await, 0);
@@ -168,7 +169,7 @@ async fn an_epoch_that_was_used_is_an_error_that_says_what_to_do() {
     for epoch in ["3", "2"] {
         let arguments = [&arguments[..4], &[epoch]].concat();
         let said = ended(&bench.append(ALL, "second\n", &arguments).await, 4);
-        assert!(said.contains("acknowledged: 0 of 1 messages"), "{said}");
+        assert!(said.contains("acknowledged: 0 of 1 lines"), "{said}");
         assert!(said.contains("Leave --epoch out"), "{said}");
     }
     assert_eq!(bench.text("s").await, "first\n");

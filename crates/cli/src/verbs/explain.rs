@@ -277,7 +277,7 @@ impl From<ReadError> for Failure {
             ReadError::Gone { context, offset, earliest } => Self::new(
                 Code::NotFound,
                 format!(
-                    "{}: the data at {offset} was removed by retention. Read from {earliest}, or with --skip-ahead.",
+                    "{}: the data at {offset} was deleted, by `trim` or by retention. Read from {earliest}, or with --skip-ahead.",
                     context.url
                 ),
             ),
@@ -297,7 +297,7 @@ impl From<WriterError> for Failure {
             error => Self::general(error),
         };
         match doubt {
-            true => failure.after("the last messages may or may not have been written"),
+            true => failure.after("the last data may or may not have been written"),
             false => failure,
         }
     }

@@ -42,7 +42,7 @@ impl Form {
     pub(super) fn chosen(template: Option<&Template>, format: Format) -> Result<Self, Failure> {
         match (template, format) {
             (Some(_), Format::Json) => Err(Failure::usage(
-                "--format and --output json exclude each other: the first prints text, the second a JSON object for each message",
+                "--format and --output json exclude each other: the first prints text, the second JSON objects",
             )),
             (Some(template), Format::Text) => Ok(Self::Template(template.clone())),
             (None, Format::Json) => Ok(Self::Object { stream: None }),

@@ -1,11 +1,10 @@
-//! The input of `append`: one message a line, in any common encoding.
+//! The input of `append`: lines or pieces, in any common encoding.
 
 use std::collections::VecDeque;
 use std::io::{Cursor, ErrorKind};
 use std::path::Path;
 
 use bytes::Bytes;
-use futures::FutureExt;
 use serde::de::IgnoredAny;
 use serde_json::error::Category;
 use streamkeeper_client::WriterError;
@@ -34,7 +33,17 @@ pub(super) enum Content {
     Bytes,
 }
 
-/// Messages of a file or of standard input.
+/// The parts in which the input is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pieces {
+    Lines,
+    /// All of it as one message.
+    Whole,
+    /// The data of each read.
+    Live,
+}
+
+/// The data of a file or of standard input.
 pub(super) struct Input {
     from: Box<dyn AsyncBufRead + Send + Unpin>,
     /// The file, for messages.
@@ -94,10 +103,10 @@ pub(super) fn not_json(text: &[u8], is_line: bool) -> Option<Failure> {
 }
 
 impl Input {
-    /// Opens a file, or standard input for `-`. The whole input may be one message.
+    /// Opens a file, or standard input for `-`.
     pub(super) async fn open(
         path: &Path,
-        is_whole: bool,
+        pieces: Pieces,
         content: Content,
     ) -> Result<Self, Failure> {
         let name = format!("--input {}", path.display());
@@ -114,15 +123,16 @@ impl Input {
             Content::Bytes => Encoding::Utf8,
             Content::Json | Content::Text => loop {
                 // One read of a pipe may return only a part of the byte order mark.
+                let arrived = arrived(&mut from).await.map_err(unreadable)?;
+                start.extend_from_slice(&arrived);
+                // A first token such as `I` must not wait. In UTF-16 it comes with its zero.
+                let is_token = pieces == Pieces::Live
+                    && content == Content::Text
+                    && !matches!(start[..], [0xff | 0xfe | 0]);
                 match Encoding::of_start(&start) {
                     Some(encoding) => break encoding,
-                    None => match from.read_u8().await {
-                        Ok(byte) => start.push(byte),
-                        Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-                            break Encoding::Utf8;
-                        }
-                        Err(error) => return Err(unreadable(error)),
-                    },
+                    None if arrived.is_empty() || is_token => break Encoding::Utf8,
+                    None => {}
                 }
             },
         };
@@ -130,7 +140,7 @@ impl Input {
             note("the input is UTF-16 and is appended as UTF-8");
         }
         let from = Box::new(Cursor::new(start).chain(from));
-        let further = VecDeque::new();
+        let (is_whole, further) = (pieces == Pieces::Whole, VecDeque::new());
         Ok(Self { from, name, content, encoding, is_whole, line: 0, further, has_warned: false })
     }
 
@@ -169,7 +179,7 @@ impl Input {
     /// at the end.
     pub(super) async fn next_piece(&mut self) -> Result<Option<Bytes>, Failure> {
         if self.content != Content::Json && self.encoding == Encoding::Utf8 {
-            let piece = self.arrived().await;
+            let piece = arrived(&mut self.from).await;
             let piece = piece.map_err(|error| unreadable(&self.name, &error))?;
             return Ok((!piece.is_empty()).then_some(piece));
         }
@@ -179,19 +189,6 @@ impl Input {
             None if self.content == Content::Json => Ok(Some(with_line_end(message))),
             None => Ok(Some(message)),
         }
-    }
-
-    /// Waits for data, and takes what is there.
-    async fn arrived(&mut self) -> io::Result<Bytes> {
-        let mut arrived = self.from.fill_buf().await?.to_vec();
-        self.from.consume(arrived.len());
-        // The first bytes were read on their own, to recognize the encoding.
-        if let Some(Ok(more)) = self.from.fill_buf().now_or_never() {
-            let length = more.len();
-            arrived.extend_from_slice(more);
-            self.from.consume(length);
-        }
-        Ok(arrived.into())
     }
 
     /// The failure for a refused message of this input.
@@ -235,6 +232,13 @@ impl Input {
             ));
         }
     }
+}
+
+/// Waits for data, and takes what is there. Empty at the end.
+async fn arrived(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Bytes> {
+    let arrived = Bytes::copy_from_slice(from.fill_buf().await?);
+    from.consume(arrived.len());
+    Ok(arrived)
 }
 
 fn unreadable(name: &str, error: &io::Error) -> Failure {

@@ -1,4 +1,4 @@
-//! Splits stream data into messages: the values of a JSON stream, or lines. Pure.
+//! Splits stream data into items: the messages of a JSON stream, or lines. Pure.
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
@@ -131,7 +131,7 @@ pub(crate) fn is_json(content_type: &str) -> bool {
     essence(content_type) == "application/json"
 }
 
-/// Whether a content type is text, whose messages are lines.
+/// Whether a content type is text, which has lines.
 pub(super) fn has_lines(content_type: &str) -> bool {
     let lower = content_type.to_ascii_lowercase();
     // A line end has two or four bytes there.

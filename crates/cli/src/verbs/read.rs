@@ -27,10 +27,10 @@ const SMALL_PAGE: &str = "1048576";
 
 /// Read the data of a stream
 ///
-/// A message is a value of a JSON stream, a line of a text stream, or the data of one append to any
-/// other stream. Values are printed one a line, other data as it is. With --output json each
-/// message is an object: {"offset":"...","data":...}. Its offset is the position behind the
-/// message, where --from continues.
+/// A message is a value of a JSON stream, or the data of one request to any other stream. Values
+/// are printed one a line, other data as it is. With --output json each message, or each line of a
+/// text stream, is an object: {"offset":"...","data":...}. Its offset is the position behind it,
+/// where --from continues.
 ///
 /// The last such offset goes to standard error, also after a failure.
 #[derive(Debug, Args)]
@@ -38,9 +38,9 @@ pub(crate) struct Read {
     /// Path of the stream, or its URL
     stream: String,
 
-    /// Start position: an offset, `-1` (the beginning), `now`, `now-5` (the last 5 messages),
-    /// `message:5` (the message with this number, counted from 0 over the whole life of the stream)
-    /// or `@TIME`
+    /// Start position: an offset, `-1` (the beginning), `now`, `now-5` (the last 5 messages, or
+    /// lines of a text stream), `message:5` (the message with this number, counted from 0 over the
+    /// whole life of the stream) or `@TIME`
     #[arg(
         long,
         alias = "offset",
@@ -55,7 +55,7 @@ pub(crate) struct Read {
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     until: Option<String>,
 
-    /// Maximum number of messages
+    /// Maximum number of lines to print. A JSON message is one line
     #[arg(long, short = 'n', value_name = "COUNT")]
     messages: Option<usize>,
 
@@ -66,7 +66,7 @@ pub(crate) struct Read {
     #[command(flatten)]
     selected: Selected,
 
-    /// Template for each message, such as '{offset} {data}'
+    /// Template for each message, or line of a text stream, such as '{offset} {data}'
     #[arg(long, value_name = "TEMPLATE")]
     format: Option<Template>,
 
@@ -78,7 +78,7 @@ pub(crate) struct Read {
     #[arg(long, value_name = "MODE", default_value = "auto")]
     live: LiveMode,
 
-    /// Continue at the earliest data if retention has removed the requested data
+    /// Continue at the earliest data if `trim` or retention has deleted the requested data
     #[arg(long)]
     skip_ahead: bool,
 
@@ -137,6 +137,11 @@ impl Read {
         let bytes = self.bytes.map(|size| usize::try_from(size.as_u64()).unwrap_or(usize::MAX));
         let limit = Limit { items: self.messages, bytes };
         let out = Output::to(&self.out)?;
+        if let Some(name @ ("json" | "text")) = self.out.to_str() {
+            note(format_args!(
+                "-o {name} writes to a file named {name}; to choose the format, use --output {name}"
+            ));
+        }
         // The messages that are left out have offsets, too.
         let counts_bytes = counts_bytes && !self.selected.fold;
         let mut printer = Printer { out, items, form, is_json, counts_bytes, limit, end: None };
@@ -191,7 +196,7 @@ impl Read {
         let form = Form::chosen(self.format.as_ref(), self.connection.output)?;
         match self.bytes {
             Some(_) if form != Form::Plain => Err(Failure::usage(
-                "--bytes cuts messages, so it does not fit to --format and --output json; --messages does",
+                "--bytes cuts lines, so it does not fit to --format and --output json; -n does",
             )),
             _ => Ok(form),
         }

@@ -1,5 +1,6 @@
 //! `tail`: prints the last messages of streams, and follows them if asked to.
 
+mod backlog;
 mod each;
 mod many;
 
@@ -24,14 +25,13 @@ use super::selection;
 /// The extension by which a server counts messages backwards. Streamkeeper has it.
 const RELATIVE_OFFSETS: &str = "relative-offsets";
 
-/// Print the last messages of streams, and with -f new ones
+/// Print the last lines of streams, and with -f new ones
 ///
 /// With several streams, each line begins with the name of its stream, and objects of --output json
-/// have it as `stream`. A message is then what one request appended to a text stream.
+/// have it as `stream`.
 ///
-/// A message is a value of a JSON stream, or a line of any other one. A server that cannot count
-/// messages backwards (`relative-offsets` in Stream-Extensions) sends the whole stream, or the data
-/// after --from.
+/// Each message of a JSON stream is one line. A server that cannot count messages backwards
+/// (`relative-offsets` in Stream-Extensions) sends the whole stream, or the data after --from.
 #[derive(Debug, Args)]
 pub(crate) struct Tail {
     /// Path of the stream, or its URL. May be repeated, for up to 300 streams
@@ -42,7 +42,7 @@ pub(crate) struct Tail {
     #[arg(long)]
     prefix: Option<String>,
 
-    /// Number of messages
+    /// Number of lines of each stream
     #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 10)]
     messages: usize,
 
@@ -51,7 +51,7 @@ pub(crate) struct Tail {
     #[arg(long = "where", value_name = "CONDITIONS")]
     conditions: Option<Conditions>,
 
-    /// Template for each message, such as '{offset} {data}'
+    /// Template for each line, such as '{offset} {data}'
     #[arg(long, value_name = "TEMPLATE")]
     format: Option<Template>,
 
@@ -63,8 +63,8 @@ pub(crate) struct Tail {
     #[arg(long, value_name = "MODE", default_value = "auto")]
     live: LiveMode,
 
-    /// Leave out messages before this position: an offset, `now`, `@TIME`, or the `next offset` of
-    /// an earlier run. With several streams, -n has no effect then, and `-1` prints all messages
+    /// Leave out data before this position: an offset, `now`, `@TIME`, or the `next offset` of
+    /// an earlier run. With several streams, -n has no effect then, and `-1` prints everything
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     from: Option<String>,
 

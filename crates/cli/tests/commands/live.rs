@@ -26,6 +26,7 @@ fn each_piece_is_readable_at_once_and_the_end_closes_the_stream() {
     let server = Server::in_memory(&[]);
     for (name, content_type, pieces) in [
         ("text", "text/plain", [("Hel", "Hel"), ("lo\n", "lo\n")]),
+        ("one-byte", "text/plain", [("I", "I"), (" am", " am")]),
         (
             "events",
             "text/event-stream",

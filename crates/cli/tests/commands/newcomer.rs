@@ -68,7 +68,7 @@ fn retention_counts_the_lines_that_append_writes() {
     server.does(&["create", "ring", "--keep-messages", "10"]);
     let lines: String = (0..100).map(|number| format!("{number}\n")).collect();
     let said = server.takes(&["append", "ring"], lines.as_bytes());
-    assert!(said.contains("100 of 100 messages"), "{said}");
+    assert!(said.contains("100 of 100 lines"), "{said}");
     let messages = server.does(&["read", "ring", "--from", "now-3"]);
     assert_eq!(messages, "97\n98\n99\n");
 }
@@ -169,7 +169,7 @@ fn a_dash_is_standard_input() {
     let server = Server::in_memory(&[]);
     server.does(&["create", "room"]);
     let said = server.takes(&["append", "room", "-"], b"hello\n");
-    assert_eq!(said, "acknowledged: 1 of 1 messages\n");
+    assert_eq!(said, "acknowledged: 1 of 1 lines\n");
     server.does(&["append", "room", "-", "x"]);
     assert_eq!(server.does(&["read", "room"]), "hello\n- x\n");
 }

@@ -65,7 +65,7 @@ fn text_keeps_its_bytes_and_lines() {
     // Half of a character is no line end, although it has the same byte.
     server.does(&["create", "utf-16"]);
     let said = server.takes(&["append", "utf-16"], &utf16("\u{10a} one\r\n\u{a0a}\r\n"));
-    assert!(said.contains("UTF-16") && said.contains("2 of 2 messages"), "{said}");
+    assert!(said.contains("UTF-16") && said.contains("2 of 2 lines"), "{said}");
     assert_eq!(server.does(&["read", "utf-16"]), "\u{10a} one\r\n\u{a0a}\r\n");
     // Such text is not converted, because its charset is not known.
     server.does(&["create", "latin"]);

@@ -277,7 +277,7 @@ fn ctrl_c_sends_what_was_read_and_says_what_was_acknowledged() {
     interrupt(&append.0);
     let said = rest_of(&mut append.0);
     assert_eq!(append.0.wait().expect("it ends").code(), Some(130), "{said}");
-    assert!(said.contains("acknowledged: 1000 of 1000 messages"), "{said}");
+    assert!(said.contains("acknowledged: 1000 of 1000 lines"), "{said}");
     assert_eq!(server.does(&["read", "a"]), lines);
 }
 
@@ -308,7 +308,7 @@ fn a_second_ctrl_c_stops_at_once_and_says_what_is_in_doubt() {
     interrupt(&append.0);
     errors.read_to_string(&mut said).expect("text");
     assert_eq!(append.0.wait().expect("it ends").code(), Some(130), "{said}");
-    assert!(said.contains("acknowledged: 0 of 1 messages"), "{said}");
+    assert!(said.contains("acknowledged: 0 of 1 lines"), "{said}");
     assert!(said.contains("stopped before all was acknowledged"), "{said}");
 }
 

@@ -97,7 +97,7 @@ impl EarlierRun {
             Code::Conflict,
             format!(
                 "the last run of this command failed, and the producer {:?} was used elsewhere since, so it is not known \
-                 which messages of that run are in the stream. Nothing was written now. Read the stream; the next run of this command appends all of its input",
+                 how much of that run is in the stream. Nothing was written now. Read the stream; the next run of this command appends all of its input",
                 self.producer
             ),
         )

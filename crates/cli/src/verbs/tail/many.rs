@@ -6,8 +6,9 @@ use streamkeeper_client::{
 };
 
 use super::Tail;
+use super::backlog::Backlog;
 use crate::verbs::conditions::Conditions;
-use crate::verbs::exit::Failure;
+use crate::verbs::exit::{Code, Failure};
 use crate::verbs::form::Form;
 use crate::verbs::incoming::Incoming;
 use crate::verbs::items::{Item, Items, Split};
@@ -17,10 +18,13 @@ impl Tail {
     /// Prints the updates of all streams that the command line names.
     pub(super) async fn run_many(self) -> Result<(), Failure> {
         let form = Form::chosen(self.format.as_ref(), self.connection.output)?;
-        let mut updates = Incoming::new(self.updates()?.map_err(explain), true);
-        let conditions = self.conditions;
-        let mut printer =
-            Printer { out: Output::stdout(), form, conditions, follow: self.follow, open: None };
+        let (client, updates) = self.updates()?;
+        let mut updates = Incoming::new(updates.map_err(explain), true);
+        let counts_lines = self.from.is_none() && self.conditions.is_none() && self.messages > 0;
+        let mut backlog = Backlog::new(client.clone(), counts_lines.then_some(self.messages));
+        let mut unread = Vec::new();
+        let conditions = self.conditions.clone();
+        let mut printer = Printer { out: Output::stdout(), form, conditions, open: None };
         let mut end = None;
         // A misspelt prefix would look like streams without news.
         let mut is_silent = true;
@@ -31,10 +35,17 @@ impl Tail {
                 Err(failure) if failure.is_quiet() => return Err(failure),
                 Err(failure) => break Some(failure),
             };
-            batch.updates.iter().try_for_each(|update| printer.print(update))?;
-            printer.out.flush()?;
-            end = Some(batch.next_offset);
             is_silent &= batch.updates.is_empty();
+            for update in backlog.pass(batch.updates, batch.up_to_date).await {
+                match !self.follow && is_unread(&update) {
+                    true => unread.push(update),
+                    false => printer.print(&update)?,
+                }
+            }
+            printer.out.flush()?;
+            if backlog.is_empty() {
+                end = Some(batch.next_offset);
+            }
             if batch.up_to_date && std::mem::take(&mut is_silent) {
                 note(if self.follow {
                     "waiting for new messages"
@@ -46,26 +57,49 @@ impl Tail {
                 break None;
             }
         };
+        if failed.is_none() {
+            let rest = backlog.pass(Vec::new(), true).await;
+            rest.iter().try_for_each(|update| printer.print(update))?;
+        }
+        if !unread.is_empty() {
+            printer.end_line()?;
+        }
         printer.out.finish()?;
         if let (Some(_), Some(offset)) = (&failed, end) {
             note(format_args!("next offset: {offset}"));
         }
-        failed.map_or(Ok(()), Err)
+        match failed {
+            Some(failure) => Err(failure),
+            None => self.report_unread(&client, &unread).await,
+        }
     }
 
-    fn updates(&self) -> Result<FollowMany, Failure> {
+    /// Reports each stream that was not read, and ends as `tail` of the first one alone does.
+    async fn report_unread(&self, client: &Client, unread: &[StreamUpdate]) -> Result<(), Failure> {
+        let mut ended = Ok(());
+        for StreamUpdate { stream, .. } in unread {
+            let failure = self.find(client, stream).await.err().unwrap_or_else(|| {
+                let what = "the stream could not be read. Try again.";
+                Failure::new(Code::Unavailable, format!("{stream}: {what}"))
+            });
+            ended = ended.and(Err(failure.reported()));
+        }
+        ended
+    }
+
+    fn updates(&self) -> Result<(Client, FollowMany), Failure> {
         let (client, prefix, streams) = self.selected()?;
-        let client = if self.follow { self.connection.lasting(&client)? } else { client };
+        let lasting = if self.follow { self.connection.lasting(&client)? } else { client.clone() };
         let from = match (&self.from, self.messages) {
             (Some(from), _) => from.as_str().into(),
             (None, 0) => StreamOffset::now(),
             (None, count) => StreamOffset::last(u32::try_from(count).unwrap_or(u32::MAX)),
         };
-        let mut updates = client.follow_many(from);
+        let mut updates = lasting.follow_many(from);
         if let Some(prefix) = prefix {
             updates = updates.prefix(prefix);
         }
-        Ok(streams.into_iter().fold(updates, FollowMany::stream))
+        Ok((client, streams.into_iter().fold(updates, FollowMany::stream)))
     }
 
     /// The server, the prefix and the names of the streams, all of which may come from URLs.
@@ -84,6 +118,12 @@ impl Tail {
     }
 }
 
+/// Whether an update reports a stream that cannot be read.
+fn is_unread(update: &StreamUpdate) -> bool {
+    use StreamStatus::{Forbidden, Missing, Unavailable};
+    update.data.is_empty() && matches!(update.status, Some(Missing | Forbidden | Unavailable))
+}
+
 /// The failure of a request. Other servers do not understand one for several streams.
 fn explain(error: RequestError) -> Failure {
     match error {
@@ -100,7 +140,6 @@ struct Printer {
     out: Output,
     form: Form,
     conditions: Option<Conditions>,
-    follow: bool,
     /// The stream whose last line has no line end yet.
     open: Option<String>,
 }
@@ -150,17 +189,16 @@ impl Printer {
     fn status(&mut self, stream: &str, status: &StreamStatus) -> Result<(), Failure> {
         self.end_line()?;
         self.out.flush()?;
-        note(format_args!("{stream}: {}", explained(status, self.follow)));
+        note(format_args!("{stream}: {}", explained(status)));
         Ok(())
     }
 }
 
-fn explained(status: &StreamStatus, follow: bool) -> String {
+fn explained(status: &StreamStatus) -> String {
     let text = match status {
         StreamStatus::Closed => "the stream is closed",
         StreamStatus::Deleted => "the stream was deleted",
-        StreamStatus::Missing if follow => "the stream does not exist yet",
-        StreamStatus::Missing => "the stream does not exist; -f waits for it",
+        StreamStatus::Missing => "the stream does not exist yet",
         StreamStatus::Forbidden => "the token may not read the stream",
         StreamStatus::Trimmed => "messages were deleted before they could be printed",
         StreamStatus::Unavailable => "the stream cannot be read at the moment",
