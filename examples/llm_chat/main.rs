@@ -36,6 +36,15 @@ use streamkeeper::{Streamkeeper, SupervisionEvent};
 use streamkeeper_http::{Access, Authorizer, Denied, HttpConfig, StreamService};
 use tokio::net::TcpListener;
 
+const USAGE: &str = "A chat whose answers survive a page reload, a crash and kill -9.
+
+Usage: llm_chat [ADDRESS [DIRECTORY]]
+
+  ADDRESS    Host and port [default: localhost:4000]
+  DIRECTORY  Directory of the streams [default: llm-chat-data]
+
+A script answers, unless ANTHROPIC_API_KEY or OPENAI_API_KEY is set.";
+
 /// Lets browsers read streams but not write them.
 struct ReadOnly;
 
@@ -51,7 +60,15 @@ impl Authorizer for ReadOnly {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
-    let mut arguments = std::env::args().skip(1);
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if arguments.iter().any(|argument| argument == "-h" || argument == "--help") {
+        println!("{USAGE}");
+        return Ok(());
+    }
+    if arguments.len() > 2 || arguments.iter().any(|argument| argument.starts_with('-')) {
+        return Err("expected llm_chat [ADDRESS [DIRECTORY]]; see --help".into());
+    }
+    let mut arguments = arguments.into_iter();
     let address = arguments.next().unwrap_or_else(|| "localhost:4000".to_owned());
     let data = arguments.next().unwrap_or_else(|| "llm-chat-data".to_owned());
     let keeper = Streamkeeper::builder().log(&data).start().await?;

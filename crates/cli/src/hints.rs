@@ -11,17 +11,40 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["start", "run", "server", "up"], "streamkeeper serve"),
     (&["new", "touch"], "streamkeeper create STREAM"),
     (
-        &["write", "push", "publish", "produce", "send", "put", "add"],
+        &["write", "push", "publish", "produce", "send", "put", "add", "xadd"],
         "streamkeeper append STREAM TEXT",
     ),
-    (&["get", "print", "consume"], "streamkeeper read STREAM"),
+    (&["get", "print", "consume", "xrange", "xread"], "streamkeeper read STREAM"),
+    (&["xrevrange"], "streamkeeper tail STREAM"),
     (&["follow", "watch", "listen", "subscribe"], "streamkeeper tail -f STREAM"),
-    (&["show", "stat", "describe", "inspect"], "streamkeeper head STREAM"),
+    (
+        &["show", "stat", "describe", "inspect", "xlen", "xinfo", "len", "count"],
+        "streamkeeper head STREAM",
+    ),
     (&["remove", "del", "destroy", "drop"], "streamkeeper delete STREAM"),
     (&["purge", "truncate"], "streamkeeper trim STREAM --before now"),
+    (&["xtrim"], "streamkeeper trim STREAM --before now-50"),
+    (&["xgroup", "xreadgroup"], "streamkeeper sub"),
     (&["redact", "scrub", "xdel"], "streamkeeper erase STREAM message:7"),
     (&["status", "health"], "streamkeeper doctor http://localhost:4437"),
     (&["keys", "auth", "login", "token"], "streamkeeper key"),
+];
+
+/// Commands that cannot be undone. A similar spelling is no reason to suggest one.
+const DESTRUCTIVE: &[&str] = &["erase", "trim", "delete", "rm", "remove", "revoke", "close"];
+
+/// Commands, and the hint for a word after their last argument.
+const SURPLUS: &[(&[&str], &str)] = &[
+    (
+        &["read", "cat"],
+        "it takes one stream; `streamkeeper tail A B` prints several, and --from sets the start",
+    ),
+    (
+        &["trim"],
+        "it takes one stream; --before now-50 keeps the last 50 messages, or lines of text",
+    ),
+    (&["create"], "it takes one stream; --data TEXT gives it its first data"),
+    (&["head", "info", "close"], "it takes one stream"),
 ];
 
 /// Commands, the flags that errors about them name, and the hint. Without commands, the hint is for
@@ -29,20 +52,34 @@ const COMMANDS: &[(&[&str], &str)] = &[
 const FLAGS: &[(&[&str], &[&str], &str)] = &[
     (
         &["trim"],
-        &["--before <OFFSET>", "--keep", "--last", "--messages", "-n"],
-        "--before now-50 keeps the last 50 messages",
+        &[
+            "--before <OFFSET>",
+            "--keep",
+            "--last",
+            "--messages",
+            "-n",
+            "--maxlen",
+            "--max-len",
+            "--keep-messages",
+            "--minid",
+        ],
+        "--before now-50 keeps the last 50 messages, or lines of text",
     ),
     (
         &["read", "cat", "tail"],
         &["--messages <COUNT>", "--limit", "--count", "--lines", "--n"],
-        "to choose a number of messages, use -n 5",
+        "to choose a number of lines, use -n 5",
     ),
     (
         &["read", "cat", "tail"],
         &["--where <CONDITIONS>", "--filter", "--grep"],
         "put the conditions in quotes, with commas between them: --where 'level=error,ms>=10'",
     ),
-    (&["read", "cat"], &["--tail", "--last"], "--from now-5 begins with the last 5 messages"),
+    (
+        &["read", "cat"],
+        &["--tail", "--last"],
+        "--from now-5 begins with the last 5 messages, or lines of text",
+    ),
     (&["read", "cat"], &["--prefix"], "to read several streams, use `streamkeeper tail --prefix`"),
     (&["read", "cat"], &["--output <FORMAT>"], "to write to a file, use --out FILE"),
     (&["read", "cat", "tail"], &["--since"], "--from @2026-01-31T12:00:00Z begins at a time"),
@@ -73,7 +110,7 @@ const FLAGS: &[(&[&str], &[&str], &str)] = &[
         &["<--wake-stream <STREAM>|--webhook <URL>>"],
         "streamkeeper sub create mail --pattern 'orders/*' --wake-stream wakes",
     ),
-    (&["serve", ""], &["--port", "-p"], "to choose a port, use --listen 127.0.0.1:4438"),
+    (&["serve", ""], &["--port", "-p"], "to choose a port, use --listen 127.0.0.1:4440"),
     (
         &["serve", ""],
         &["--host", "--bind", "--address", "--addr"],
@@ -103,6 +140,7 @@ pub(crate) fn with_hint(mut error: clap::Error, command: &str) -> clap::Error {
             error.remove(ContextKind::SuggestedSubcommand);
             suggest(&mut error, hint);
         }
+        without_destructive(&mut error);
         return error;
     }
     let flags = match error.get(ContextKind::InvalidArg) {
@@ -125,9 +163,14 @@ pub(crate) fn with_hint(mut error: clap::Error, command: &str) -> clap::Error {
         return error;
     } else if let Some(hint) = of_server(flag).filter(|_| command == "serve") {
         hint
-    } else if let Some(count) = flag.strip_prefix('-').filter(|count| count.parse::<u32>().is_ok())
+    } else if let Some((_, hint)) =
+        SURPLUS.iter().find(|(commands, _)| is_for(commands) && !flag.starts_with('-'))
     {
-        format!("to choose a number of messages, use -n {count}")
+        (*hint).to_owned()
+    } else if let Some(count) = flag.strip_prefix('-').filter(|count| count.parse::<u32>().is_ok())
+        && is_for(&["read", "cat", "tail"])
+    {
+        format!("to choose a number of lines, use -n {count}")
     } else if let Some(owner) = owner(flag).filter(|_| command.is_empty()) {
         // The usage text belongs to the wrong command.
         error.remove(ContextKind::Usage);
@@ -145,6 +188,18 @@ pub(crate) fn with_hint(mut error: clap::Error, command: &str) -> clap::Error {
     }
     suggest(&mut error, hint);
     error
+}
+
+/// Removes destructive commands from the similar ones that clap suggests.
+fn without_destructive(error: &mut clap::Error) {
+    let Some(ContextValue::Strings(mut names)) = error.remove(ContextKind::SuggestedSubcommand)
+    else {
+        return;
+    };
+    names.retain(|name| !DESTRUCTIVE.contains(&name.as_str()));
+    if !names.is_empty() {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(names));
+    }
 }
 
 /// The flag of the server for a port, an address or a directory that was given without one.

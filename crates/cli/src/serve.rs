@@ -40,7 +40,7 @@ fn explained(error: &RunError) -> Failure {
             let (shown, holder) = (dir.display(), holder::name(dir));
             Failure::general(format!(
                 "the data directory {shown} is in use by {holder}. To run a second server, give it a directory and a port \
-                 of its own: --data-dir DIR --listen 127.0.0.1:4438"
+                 of its own: --data-dir DIR --listen 127.0.0.1:4440"
             ))
         }
         RunError::Start(ServerStartError::Listen { flag, source, .. })

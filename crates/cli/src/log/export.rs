@@ -14,7 +14,7 @@ use crate::progress;
 use crate::verbs;
 use crate::verbs::connection::Access;
 use crate::verbs::exit::Failure;
-use crate::verbs::output::note;
+use crate::verbs::output::{for_shell, note};
 
 /// Write the streams of a log or a server as lines of JSON
 ///
@@ -136,6 +136,14 @@ fn write_log(dir: &Path, prefix: &str, output: &mut impl Write) -> Result<Summar
     bar.finish_and_clear();
     match done {
         Ok(ExportReport { streams, bytes, ancestors }) => Ok(Summary { streams, bytes, ancestors }),
+        Err(ExportError::Open(error)) if !dir.exists() => {
+            let name = dir.to_string_lossy();
+            let name = for_shell(&name);
+            Err(Failure::general(refused(dir, &error)).then(format!(
+                "The source is a data directory or a URL. For streams of a running server, use \
+                 `streamkeeper log export http://localhost:4437 --prefix {name}`; `streamkeeper read {name}` prints the data of one"
+            )))
+        }
         Err(ExportError::Open(error)) => Err(Failure::general(refused(dir, &error))),
         Err(ExportError::Write(error)) => Err(error.into()),
         Err(error) => Err(Failure::general(format!("{}: {error}", dir.display()))),

@@ -3,7 +3,9 @@
 mod config;
 mod doctor;
 mod extensions;
+mod hints;
 mod kit;
+mod lines;
 mod live;
 mod mistakes;
 mod newcomer;

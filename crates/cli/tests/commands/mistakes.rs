@@ -21,7 +21,7 @@ fn a_second_server_names_the_process_and_both_flags() {
     assert_eq!(code, Some(1), "{said}");
     let id = format!("process {}", first.process.id());
     let holder = if cfg!(target_os = "linux") { id.as_str() } else { "another process" };
-    for part in [data, "is in use by", holder, "--data-dir DIR", "--listen 127.0.0.1:4438"] {
+    for part in [data, "is in use by", holder, "--data-dir DIR", "--listen 127.0.0.1:4440"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     let port = first.url.trim_start_matches("http://");
