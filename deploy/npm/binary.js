@@ -16,6 +16,12 @@ function binaryPath() {
   try {
     return require.resolve(`${name}/bin/streamkeeper`)
   } catch {
+    if (!("optionalDependencies" in require("./package.json"))) {
+      throw new Error(
+        "this package was made from a clone, so it has no binary. Run `cargo build --release` in the clone, and " +
+          "set STREAMKEEPER_BIN to the path of target/release/streamkeeper",
+      )
+    }
     throw new Error(
       `the package ${name} is not installed. Either there is no binary for ${platform}, or npm was told to ` +
         "leave out optional dependencies. Reinstall with `npm install streamkeeper --include=optional`, or name a " +

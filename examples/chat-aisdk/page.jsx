@@ -2,7 +2,8 @@ import { useChat } from "@ai-sdk/react"
 import { createRoot } from "react-dom/client"
 
 const id = location.pathname.slice(1)
-const saved = await (await fetch(`/api/chat/${id}`)).json()
+const response = await fetch(`/api/chat/${id}`)
+const [saved, loadError] = response.ok ? [await response.json()] : [[], await response.text()]
 
 function Chat() {
   const { messages, sendMessage, status, error } = useChat({ id, messages: saved, resume: true })
@@ -18,7 +19,7 @@ function Chat() {
   return (
     <form onSubmit={submit}>
       {messages.map(({ id, role, parts }) => <p key={id} className={role}>{parts.map((part) => part.text)}</p>)}
-      <p role="alert">{error?.message}</p>
+      <p role="alert">{error?.message ?? loadError}</p>
       <input name="text" aria-label="Your message" autoFocus />
       <button>{isBusy ? "Stop" : "Send"}</button>
     </form>

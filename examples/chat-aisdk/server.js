@@ -39,6 +39,12 @@ app.post("/api/chat/:id/stop", (c) => stop(c.req.param("id")))
 app.get("/page.js", (c) => c.body(outputFiles[0].text, 200, { "Content-Type": "text/javascript" }))
 app.get("/", (c) => c.redirect(`/${generateId()}`))
 app.get("/:id", (c) => c.html(page))
+// The page shows the text of a response that has failed.
+app.onError((error, c) => {
+  console.error(error)
+  if (error.message !== "fetch failed") return c.text("The request failed. The terminal of the chat shows why.", 500)
+  return c.text("Streamkeeper does not answer. Start it, or check STREAM_URL, and reload this page.", 503)
+})
 serve({ fetch: app.fetch, hostname: "127.0.0.1", port: Number(process.env.PORT ?? 3000) }, ({ port }) => {
   console.log(`listening on http://127.0.0.1:${port}`)
 })

@@ -60,6 +60,21 @@ test("an answer goes on after a reload and in a second tab, and is shown once", 
   assert.deepEqual([...page.wrong, ...second.wrong], [])
 })
 
+test("the page says that the server of the streams does not answer, also after a reload", async () => {
+  const page = await open(chat.url, { expected: /503/ })
+  await page.getByLabel("Your message").fill("Anyone there?")
+  await streams.kill()
+  try {
+    await page.keyboard.press("Enter")
+    await page.getByRole("alert").getByText("Streamkeeper does not answer").waitFor()
+    await page.reload()
+    await page.getByRole("alert").getByText("Streamkeeper does not answer").waitFor()
+    await page.getByLabel("Your message").waitFor()
+  } finally {
+    await streams.start()
+  }
+})
+
 test("leaving does not stop an answer, and the button stops it for every tab", async () => {
   const page = await open(slow.url)
   await ask(page, "Do you go on without me?")
