@@ -90,6 +90,50 @@ test("JSON is shown as it was sent, live, and appended by the form", async () =>
   await page.getByText("Closed", { exact: true }).waitFor()
 })
 
+test("erased messages, filters without a match, offsets and forks explain themselves", async () => {
+  const stream = new Stream(server, "people")
+  await stream.create("application/json", '[{"user":"ada"},12,null,{"user":"bob"}]')
+  await fetch(stream.url, { method: "PATCH", headers: { "stream-erase": "message:0..message:2" } })
+  const page = await open(stream.page, { permissions: ["clipboard-read", "clipboard-write"] })
+  await until(page, "erased messages", () => page.locator(".message .erased").count(), 2)
+  await page.locator(".message button.copy").last().click()
+  await page.getByRole("button", { name: "copied" }).waitFor()
+  const offset = await page.evaluate(() => navigator.clipboard.readText())
+  assert.equal(Program.run("read", stream.url, "--from", offset), '{"user":"bob"}\n')
+  await everyLook(page, "stream-erased")
+  await page.getByLabel("Filter").fill("eve")
+  await page.getByText("No message on this page matches").waitFor()
+  await stream.append('{"user":"eve"}')
+  await page.getByText("No message on this page matches").waitFor({ state: "hidden" })
+
+  Program.run("fork", stream.url, "people-2", "--url", server.url)
+  await page.goto(server.url)
+  await page.getByRole("row", { name: /^people-2 fork / }).waitFor()
+})
+
+test("a folded table says that it is folded, and has no offsets", async () => {
+  const stream = new Stream(server, "table")
+  Program.run("create", stream.url, "--fold")
+  stream.type = "application/json"
+  const change = (n) => JSON.stringify({ type: "t", key: "k", value: { n }, headers: { operation: "upsert" } })
+  for (const n of [1, 2, 3]) await stream.append(change(n))
+  const page = await open(stream.page)
+  await until(page, "messages", () => page.locator(".message").count(), 1)
+  await page.getByText("This is a folded table").waitFor()
+  await page.getByText(/^3 messages written, /).waitFor()
+  assert.equal(await page.locator(".legend, .offset").count(), 0)
+  await everyLook(page, "stream-folded")
+})
+
+test("the hex view fits on a phone", async () => {
+  const stream = new Stream(server, "bytes")
+  await stream.create("application/octet-stream", Buffer.from(Array.from({ length: 70 }, (_, at) => at + 20)))
+  const page = await open(stream.page, { viewport: { width: 390, height: 844 } })
+  await page.getByText("14 15 16").waitFor()
+  assert.ok(await page.locator(".hex").evaluate((hex) => hex.scrollWidth <= hex.clientWidth))
+  await everyLook(page, "stream-hex")
+})
+
 test("text is the same byte for byte: split characters, a reload, a second tab, a pause", async () => {
   const stream = new Stream(server, "poem")
   await stream.create("text/plain; charset=utf-8")

@@ -1,6 +1,7 @@
 // Keeps a page of the observer fresh while its tab is visible, and shows its feed of events.
 
 import "./chart.js"
+import "./offsets.js"
 import { coloured, pretty } from "./json.js"
 
 const by = (id) => document.getElementById(id)

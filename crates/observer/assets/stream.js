@@ -2,12 +2,15 @@
 // neither a large message nor a long stream stops the page.
 
 import "./append.js"
+import "./offsets.js"
+import { hex, hexColumns } from "./hex.js"
 import { Values, coloured, pretty } from "./json.js"
 
 const page = document.getElementById("stream")
 const { url, type, mode, query } = page.dataset
 const by = (id) => document.getElementById(id)
 const messages = by("messages")
+const isFolded = "folded" in page.dataset
 
 /** The stream with the credentials of this page. */
 const target = query ? `${url}?${query}` : url
@@ -72,8 +75,12 @@ function element(name, className, text = "") {
   return made
 }
 
+/** The server overwrites an erased JSON message with one of these values, and fills it up with spaces. */
+const ERASED = /^(null|0) +$/
+
 /** A JSON message as one line, which opens on a click. */
 function jsonMessage(text) {
+  if (ERASED.test(text)) return element("span", "erased", "erased")
   const message = element("details", "json")
   const line = element("summary", "line")
   line.append(coloured(text.slice(0, LINE)), text.length > LINE ? " …" : "")
@@ -87,16 +94,24 @@ function jsonMessage(text) {
   return message
 }
 
-/** A message with its offset as a link. */
-function row({ token, className, text, cut }) {
-  const row = element("article", "message")
+/** The offset at which a message begins: a link, and a button that copies it. */
+function beginning(token) {
   const link = element("a", "offset", token.split("_")[1].replace(/^0+(?=.)/, ""))
   link.href = here(token)
   link.title = `Offset ${token}`
+  const copy = element("button", "copy", "copy")
+  Object.assign(copy, { type: "button", value: token, title: `Copy the offset ${token}` })
+  const both = element("span", "beginning")
+  both.append(link, copy)
+  return both
+}
+
+function row({ token, className, text, start, cut }) {
+  const row = element("article", "message")
   // Offsets are counted from the lengths of the messages, and a folded table has gaps between them.
-  if ("folded" in page.dataset) link.style.visibility = "hidden"
+  if (!isFolded) row.append(beginning(token))
   row.text = text()
-  row.append(link, className === "json" ? jsonMessage(row.text) : element("pre", className, row.text))
+  row.append(className === "json" ? jsonMessage(row.text) : hexColumns(row.text, start))
   row.hidden = !matchesFilter(row)
   if (cut > 0) {
     const more = element("a", "cut", `${cut.toLocaleString("en")} more bytes: open from here`)
@@ -122,28 +137,23 @@ function showRows(rows) {
       sizes.shift()
     }
   })
+  showNoMatch()
 }
 
 const filter = by("filter")
 const matchesFilter = (row) => !filter?.value || row.text.toLowerCase().includes(filter.value.toLowerCase())
 filter?.addEventListener("input", () => {
   for (const row of messages.querySelectorAll(".message")) row.hidden = !matchesFilter(row)
+  showNoMatch()
 })
+
+function showNoMatch() {
+  if (filter) by("no-match").hidden = !filter.value || messages.querySelector(".message:not([hidden])") !== null
+}
 
 function removeRows() {
   messages.replaceChildren()
   sizes.length = 0
-}
-
-function hex(bytes, start) {
-  const lines = []
-  for (let row = 0; row < bytes.length; row += 16) {
-    const part = [...bytes.subarray(row, row + 16)]
-    const digits = part.map((byte) => byte.toString(16).padStart(2, "0")).join(" ").padEnd(47)
-    const text = part.map((byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : ".")).join("")
-    lines.push(`${String(start + BigInt(row)).padStart(10)}  ${digits}  ${text}`)
-  }
-  return lines.join("\n")
 }
 
 /** The views of a stream. `begin` takes the position of the first byte, `add` the bytes in order. */
@@ -244,8 +254,8 @@ const views = {
       add(piece) {
         const shown = piece.subarray(0, SHOWN_BYTES)
         const start = next
-        const text = () => hex(shown, start)
-        showRows([{ token: at(offset, next), className: "hex", text, cut: piece.length - shown.length }])
+        const text = () => hex(shown)
+        showRows([{ token: at(offset, next), className: "hex", text, start, cut: piece.length - shown.length }])
         next += BigInt(piece.length)
       },
       isFull: () => rowsAreFull(MOST_MESSAGES),
@@ -258,7 +268,10 @@ const view = views[mode]()
 
 // ---- The head of the page follows the stream, too.
 
-const plural = (count) => `${count.toLocaleString("en").replaceAll(",", "\u202f")} message${count === 1 ? "" : "s"}`
+function plural(count) {
+  const counted = `${count.toLocaleString("en").replaceAll(",", "\u202f")} message${count === 1 ? "" : "s"}`
+  return isFolded ? `${counted} written` : counted
+}
 
 function readable(bytes) {
   const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
@@ -374,7 +387,7 @@ async function refused(response) {
   const problem = await response.json().catch(() => ({}))
   const earliest = response.headers.get("stream-earliest-offset")
   if (response.status === 410 && earliest) {
-    messages.append(element("p", "notice", `Retention has removed the messages before ${earliest}`))
+    messages.append(element("p", "notice", `The messages before ${earliest} were deleted, by a trim or by retention`))
     offset = earliest
     return
   }

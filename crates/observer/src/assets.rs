@@ -18,6 +18,8 @@ const FILES: &[(&str, &str, &str)] = &[
     ("observer.js", "text/javascript; charset=utf-8", include_str!("../assets/observer.js")),
     ("chart.js", "text/javascript; charset=utf-8", include_str!("../assets/chart.js")),
     ("json.js", "text/javascript; charset=utf-8", include_str!("../assets/json.js")),
+    ("offsets.js", "text/javascript; charset=utf-8", include_str!("../assets/offsets.js")),
+    ("hex.js", "text/javascript; charset=utf-8", include_str!("../assets/hex.js")),
     ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
 ];
 

@@ -100,11 +100,21 @@ pub(crate) fn message(path: &str, title: &str, content: Markup) -> Response {
     Page { root: &root, title, script: None, navigation: html! {}, content }.render()
 }
 
+/// Renders a number of messages. The messages of a fork that inherits some are not counted.
+pub(crate) fn message_count(count: Option<u64>) -> Markup {
+    html! {
+        @match count {
+            Some(count) => (crate::format::count(count)),
+            None => span.muted title="The messages of a fork are not counted" { "fork" },
+        }
+    }
+}
+
 /// Renders the headings of the columns of messages.
 pub(crate) fn legend() -> Markup {
     html! {
         div.legend aria-hidden="true" {
-            span title="Position in bytes, and a link to the messages from there on" { "Offset" }
+            span title="The byte at which the message begins. The button copies its whole offset" { "Begins at" }
             span { "Message" }
         }
     }

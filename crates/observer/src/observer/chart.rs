@@ -18,18 +18,23 @@ pub(super) struct Chart<'a> {
     pub(super) cause: &'a str,
     /// The unit of the values, such as `ms`.
     pub(super) unit: &'a str,
+    /// The text instead of the newest values if all of them are zero, which is no duration.
+    pub(super) idle: Option<&'a str>,
     /// The name and the values of each line, oldest first.
     pub(super) lines: &'a [(&'a str, Vec<f64>)],
 }
 
 impl Chart<'_> {
     pub(super) fn render(&self) -> Markup {
-        let Self { title, cause, unit, lines } = self;
+        let Self { title, cause, unit, lines, .. } = self;
         let top = ceiling(lines.iter().flat_map(|(_, values)| values).copied().fold(0.0, f64::max));
         let now = self.now();
         html! {
             figure.chart {
                 figcaption { a href=(cause) { (title) } " " strong { (now) } }
+                @if lines.len() > 1 {
+                    div.swatches { @for (name, _) in *lines { span data-name=(name) { (name) } } }
+                }
                 div.plot tabindex="0" role="img" aria-label={ (title) ": now " (now) ", scale up to " (short(top)) " " (unit) } data-unit=(unit) {
                     div.scale aria-hidden="true" { span { (short(top)) } span { (short(top / 2.0)) } span { "0" } }
                     svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
@@ -50,6 +55,11 @@ impl Chart<'_> {
 
     /// Returns the newest value of each line: `12 per second`, `median 2.1 ms, p99 8 ms`.
     fn now(&self) -> String {
+        let is_idle =
+            self.lines.iter().filter_map(|(_, values)| values.last()).all(|now| *now == 0.0);
+        if let Some(idle) = self.idle.filter(|_| is_idle) {
+            return idle.to_owned();
+        }
         let values = self.lines.iter().map(|(name, values)| {
             let value = short(values.last().copied().unwrap_or_default());
             let name = if name.is_empty() { String::new() } else { format!("{name} ") };
@@ -129,13 +139,21 @@ mod tests {
 
     #[test]
     fn a_chart_has_a_line_for_each_value_and_says_what_it_shows() {
-        let chart = |lines| Chart { title: "Reads", cause: "streams", unit: "ms", lines };
+        let chart = |lines| Chart {
+            title: "Reads",
+            cause: "streams",
+            unit: "ms",
+            idle: Some("no reads"),
+            lines,
+        };
         let empty = [("", Vec::new())];
         let empty = chart(&empty).render().into_string();
         assert!(!empty.contains("class=\"line\""), "{empty}");
+        assert!(empty.contains("Reads: now no reads,"), "{empty}");
         let full = [("median", vec![0.1, 0.2]), ("p99", vec![0.4, 8.0])];
         let full = chart(&full).render().into_string();
         assert!(full.contains("Reads: now median 0.2 ms, p99 8 ms, scale up to 10 ms"), "{full}");
+        assert!(full.contains("<span data-name=\"p99\">p99</span>"), "{full}");
         assert_eq!(full.matches("path class=\"line\"").count(), 2, "{full}");
     }
 }

@@ -66,20 +66,20 @@ fn charts(state: &ObserverState) -> Markup {
     let values = |value: fn(&Point) -> f64| points.iter().map(value).collect::<Vec<f64>>();
     let rate = |title, cause, value| {
         let lines = [("", values(value))];
-        Chart { title, cause, unit: "per second", lines: &lines }.render()
+        Chart { title, cause, unit: "per second", idle: None, lines: &lines }.render()
     };
-    let times = |title, median, p99| {
+    let times = |title, idle, median, p99| {
         let lines = [("median", values(median)), ("p99", values(p99))];
-        Chart { title, cause: "storage", unit: "ms", lines: &lines }.render()
+        Chart { title, cause: "storage", unit: "ms", idle: Some(idle), lines: &lines }.render()
     };
     html! {
         div.charts {
             (rate("Writes", "streams?sort=used&descending=1", |at| at.writes))
             (rate("Reads", "streams?sort=used&descending=1", |at| at.reads))
             (rate("Live reads", "streams?sort=readers&descending=1", |at| at.live_reads))
-            (rate("Failed requests", "log", |at| at.failures))
-            (times("Write time", |at| at.write_times.median, |at| at.write_times.p99))
-            (times("Read time", |at| at.read_times.median, |at| at.read_times.p99))
+            (rate("Failed requests (status 5xx)", "log", |at| at.failures))
+            (times("Write time", "no writes", |at| at.write_times.median, |at| at.write_times.p99))
+            (times("Read time", "no reads", |at| at.read_times.median, |at| at.read_times.p99))
         }
     }
 }

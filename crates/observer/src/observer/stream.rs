@@ -105,7 +105,7 @@ fn facts(state: &ObserverState, stream: &Metadata, details: &StreamDetails) -> M
         dl.facts {
             div { dt { "Type" } dd { (stream.content_type) } }
             div { dt { "Size" } dd { (format::bytes(stream.bytes)) @if let Some(limit) = stream.size_limit { " of at most " (format::bytes(limit.get())) } } }
-            @if let Some(count) = stream.message_count { div { dt { "Messages" } dd { (format::count(count)) } } }
+            div { dt { "Messages" } dd { (layout::message_count(stream.message_count)) @if stream.folded { " written" } } }
             div { dt { "Accepts messages" } dd { @if stream.closed { "no, it is closed" } @else { "yes" } } }
             div { dt { "Keeps" } dd { @if stream.folded { "the newest changes of each row" } @else { (keeps(&stream.retention)) } } }
             div { dt { "Expires" } dd { (ends) } }
@@ -216,26 +216,37 @@ fn row(message: &Message, is_json: bool) -> Markup {
     let start = message.start.position();
     html! {
         article.message {
-            a.offset href={ "?offset=" (message.start) } { (start) }
+            span.beginning {
+                a.offset href={ "?offset=" (message.start) } { (start) }
+                button.copy type="button" value=(message.start) title={ "Copy the offset " (message.start) } { "copy" }
+            }
             @match text {
+                Some(text) if is_json && is_erased(&text) => span.erased { "erased" },
                 Some(text) if is_json => details id={ "message-" (start) } {
                     summary.json { (text.chars().take(LINE).collect::<String>()) @if text.len() > LINE { " …" } }
                     pre.json { (text) }
                 },
                 Some(text) => pre { (text) },
-                None => pre.hex { (hex(shown)) },
+                None => (hex(shown)),
             }
             @if cut > 0 { span.cut { (format::bytes(cut as u64)) " more" } }
         }
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    let lines = bytes.chunks(16).map(|row| {
-        let digits: Vec<String> = row.iter().map(|byte| format!("{byte:02x}")).collect();
-        let text =
-            row.iter().map(|byte| if (32..127).contains(byte) { char::from(*byte) } else { '.' });
-        format!("{:<47}  {}", digits.join(" "), text.collect::<String>())
-    });
-    lines.collect::<Vec<_>>().join("\n")
+/// Whether a JSON message is the blank of an erased one: `null` or `0`, filled up with spaces.
+fn is_erased(text: &str) -> bool {
+    text.ends_with(' ') && ["null", "0"].contains(&text.trim_end())
+}
+
+/// Renders 16 bytes a line, in two columns that can wrap on a narrow screen.
+fn hex(bytes: &[u8]) -> Markup {
+    let column = |show: fn(&u8) -> String, between: &str| {
+        let line = |row: &[u8]| row.iter().map(show).collect::<Vec<_>>().join(between);
+        bytes.chunks(16).map(line).collect::<Vec<_>>().join("\n")
+    };
+    let digits = column(|byte| format!("{byte:02x}"), " ");
+    let characters =
+        column(|byte| if (32..127).contains(byte) { char::from(*byte) } else { '.' }.into(), "");
+    html! { div.hex { pre.digits { (digits) } pre.characters { (characters) } } }
 }

@@ -9,7 +9,7 @@ use streamkeeper::{StreamName, StreamProcess, Timestamp};
 
 use super::{Mounted, ObserverState, parameter, tree, unavailable};
 use crate::table::{self, Column};
-use crate::{ProcessOrder, ProcessQuery, ProcessTable, format};
+use crate::{ProcessOrder, ProcessQuery, ProcessTable, format, layout};
 
 /// The number of rows on a page.
 const ROWS: usize = 100;
@@ -81,7 +81,7 @@ fn row(stream: &StreamProcess, now: Timestamp) -> Vec<Markup> {
         html! { a href={ "streams/" (format::path(&stream.name)) } { (stream.name) } },
         tree::badge(&stream.state),
         html! { @if let Some(bytes) = stream.bytes { (format::bytes(bytes)) } },
-        html! { @if let Some(messages) = stream.messages { (format::count(messages)) } },
+        html! { @if stream.bytes.is_some() { (layout::message_count(stream.messages)) } },
         html! { @if let Some(at) = stream.last_used { (format::duration(now.since(at))) " ago" } },
         count(stream.readers() as u64),
         count(stream.mailbox),

@@ -184,10 +184,9 @@ fn table(site: &Site, streams: &Streams) -> Markup {
         Column::number("Created"),
     ];
     let row = |(name, stream): &(StreamName, Option<Metadata>)| {
-        let count = stream.as_ref().and_then(|stream| stream.message_count);
         vec![
             html! { a href={ "streams/" (format::path(name)) } { (name) } },
-            html! { @if let Some(count) = count { (format::count(count)) } },
+            html! { @if let Some(stream) = stream { (layout::message_count(stream.message_count)) @if stream.folded { " written" } } },
             html! { @if let Some(stream) = stream { (format::bytes(stream.bytes)) } },
             html! { @if let Some(stream) = stream { (format::duration(now.since(stream.created_at))) " ago" } },
         ]

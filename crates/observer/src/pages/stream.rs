@@ -162,7 +162,10 @@ impl View<'_> {
                 noscript { p.notice { "This page needs JavaScript to follow the stream; the raw stream does not." } }
                 // Where new messages appear.
                 @if mode != "text" { (self.append_form()) }
-                @if ["json", "hex"].contains(&mode) { (layout::legend()) }
+                @if stream.folded {
+                    p.muted id="folded" { "This is a folded table: changes of a row that later ones replace are left out." }
+                } @else if ["json", "hex"].contains(&mode) { (layout::legend()) }
+                @if mode == "json" { p.notice id="no-match" role="status" hidden { "No message on this page matches the filter." } }
                 div.messages id="messages" role="log" aria-label="Messages" aria-live="off" tabindex="0" {}
                 @if newest_first { (self.older()) }
                 @if mode == "text" { (self.append_form()) }
@@ -290,9 +293,11 @@ impl View<'_> {
 /// Formats the size: `3 messages, 78 B`. The messages of a fork are not counted.
 fn size(stream: &Metadata) -> String {
     let bytes = format::bytes(stream.bytes);
+    // A folded table counts the changes that it no longer has, too.
+    let written = if stream.folded { " written" } else { "" };
     match stream.message_count {
-        Some(1) => format!("1 message, {bytes}"),
-        Some(count) => format!("{} messages, {bytes}", format::count(count)),
+        Some(1) => format!("1 message{written}, {bytes}"),
+        Some(count) => format!("{} messages{written}, {bytes}", format::count(count)),
         None => bytes,
     }
 }
