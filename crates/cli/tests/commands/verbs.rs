@@ -73,7 +73,9 @@ const NAMES: [&str; 4] = ["text", "orders", "kept", "forks/text"];
 /// The content and metadata of a stream, without its URL and its incarnation.
 fn seen(server: &Server, name: &str) -> String {
     let head = server.does(&["head", name]);
-    let is_same = |line: &&str| !line.starts_with("url:") && !line.starts_with("nextOffset:");
+    // A fork has no number of messages, but its copy has one.
+    let own = ["url:", "nextOffset:", "createdAt:", "messages:", "nextMessage:"];
+    let is_same = |line: &&str| !own.iter().any(|name| line.starts_with(name));
     let head = head.lines().filter(is_same).collect::<Vec<_>>().join("\n");
     format!("{head}\n{}", server.does(&["read", name]))
 }
