@@ -73,7 +73,9 @@ const NAMES: [&str; 4] = ["text", "orders", "kept", "forks/text"];
 /// The content and metadata of a stream, without its URL and its incarnation.
 fn seen(server: &Server, name: &str) -> String {
     let head = server.does(&["head", name]);
-    let is_same = |line: &&str| !line.starts_with("url:") && !line.starts_with("nextOffset:");
+    // A fork has no number of messages, but its copy has one.
+    let own = ["url:", "nextOffset:", "createdAt:", "messages:", "nextMessage:"];
+    let is_same = |line: &&str| !own.iter().any(|name| line.starts_with(name));
     let head = head.lines().filter(is_same).collect::<Vec<_>>().join("\n");
     format!("{head}\n{}", server.does(&["read", name]))
 }
@@ -277,7 +279,7 @@ fn ctrl_c_sends_what_was_read_and_says_what_was_acknowledged() {
     interrupt(&append.0);
     let said = rest_of(&mut append.0);
     assert_eq!(append.0.wait().expect("it ends").code(), Some(130), "{said}");
-    assert!(said.contains("acknowledged: 1000 of 1000 messages"), "{said}");
+    assert!(said.contains("acknowledged: 1000 of 1000 lines"), "{said}");
     assert_eq!(server.does(&["read", "a"]), lines);
 }
 
@@ -308,7 +310,7 @@ fn a_second_ctrl_c_stops_at_once_and_says_what_is_in_doubt() {
     interrupt(&append.0);
     errors.read_to_string(&mut said).expect("text");
     assert_eq!(append.0.wait().expect("it ends").code(), Some(130), "{said}");
-    assert!(said.contains("acknowledged: 0 of 1 messages"), "{said}");
+    assert!(said.contains("acknowledged: 0 of 1 lines"), "{said}");
     assert!(said.contains("stopped before all was acknowledged"), "{said}");
 }
 
