@@ -9,7 +9,6 @@
 use std::error::Error;
 use std::time::Duration;
 
-use streamkeeper::EraseRequest;
 use streamkeeper::prelude::*;
 use streamkeeper::protocol::{Producer, ProducerId};
 

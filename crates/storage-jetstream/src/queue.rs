@@ -14,6 +14,7 @@ const MAX_COMMITS: usize = 800;
 pub(crate) type Barrier = oneshot::Sender<Result<(), StorageError>>;
 
 /// A request. Requests are processed in order.
+#[expect(clippy::large_enum_variant, reason = "most are commits, and a box would be an allocation")]
 pub(crate) enum Request {
     Commit(Entry, Completer),
     Barrier(Barrier),

@@ -22,8 +22,8 @@ pub(crate) struct Trim {
     /// Path of the stream, or its URL
     stream: String,
 
-    /// Position of the first message to keep: an offset, `now-50` (keeps the last 50), `now` (keeps
-    /// none), `message:50` or `@TIME`
+    /// Position of the first message to keep: an offset, `now-50` (keeps the last 50 messages, or
+    /// lines of text), `now` (keeps none), `message:50` or `@TIME`
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     before: String,
 

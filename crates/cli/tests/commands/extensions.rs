@@ -176,7 +176,7 @@ fn many_streams_are_printed_with_their_names() {
     assert_eq!(sorted(server.does(&["tail", "--prefix", "chat/"])), chat);
     assert_eq!(sorted(server.does(&["tail", "chat/1", "chat/2"])), chat);
     let both = server.does(&["tail", "other", "--prefix", "chat/", "-n", "1"]);
-    assert_eq!(sorted(both), ["chat/1: [2]", "chat/2: a", "chat/2: b", "other: other"]);
+    assert_eq!(sorted(both), ["chat/1: [2]", "chat/2: b", "other: other"]);
     let formatted = ["tail", "--prefix", "chat/", "--format", "{stream}|{data}", "--where", "n=1"];
     assert_eq!(server.does(&formatted), "chat/1|{\"say\":\"one\",\"n\":1.0}\n");
     refused(&server, &["tail"], 2, "STREAM");
@@ -185,7 +185,7 @@ fn many_streams_are_printed_with_their_names() {
     refused(&server, &["tail", "-f", "later"], 3, "tail -f --prefix later` waits for it");
 
     let missing = server.run(&["tail", "chat/2", "chat/9"]);
-    let said = "chat/9: the stream does not exist; -f waits for it";
+    let said = "chat/9: the stream does not exist.";
     assert!(text(&missing.stderr).contains(said), "{missing:?}");
 
     // The offset of each message is one of its stream.

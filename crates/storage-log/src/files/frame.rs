@@ -56,6 +56,7 @@ impl RecordFrame {
 
 /// The decoded body of a frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "most are records, and a box would be an allocation")]
 pub(crate) enum Frame {
     /// A mark: everything before this offset was durable when it was written.
     Mark(u64),
