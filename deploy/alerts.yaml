@@ -25,3 +25,11 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }}: the archive has no complete list of files since {{ $value }} s"
+      - alert: StreamkeeperArchiveStalled
+        expr: streamkeeper_archive_stalled_jobs > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: the archive or the disk grows, because a job of the archive fails"
+          description: "/readyz names the reason in the warning archive_stalled."

@@ -129,9 +129,9 @@ async fn upload_filed(
 ) -> Result<Vec<FiledObject>, ArchiveError> {
     let known = previous.into_iter().flat_map(|cut| &cut.filed);
     let known: HashMap<FiledName, FiledObject> = known.map(|filed| (filed.name, *filed)).collect();
-    let first = FiledName { first: 0, last: 0, generation: 0, salt: 0 };
     // Interrupted backups have left objects that no cut names.
-    let stored: HashMap<Name, u64> = bucket.list(Name::Filed(first)).await?.into_iter().collect();
+    let stored = bucket.list(Name::Filed(FiledName::FIRST)).await?;
+    let stored: HashMap<Name, u64> = stored.into_iter().collect();
     let mut all = Vec::new();
     for HeldFiled { first, last, generation, salt, file, .. } in segments {
         let (filed, size) = (FiledName { first, last, generation, salt }, file.length());

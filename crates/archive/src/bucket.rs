@@ -5,6 +5,7 @@
 
 mod client;
 mod error;
+mod listing;
 mod location;
 mod refusal;
 mod upload;
@@ -14,7 +15,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
 use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutOptions};
@@ -115,7 +115,12 @@ impl Bucket {
 
     /// Reads an object that another one names. It is an error if it does not exist.
     pub async fn expect(&self, name: Name) -> Result<Bytes, StoreError> {
-        self.get(name).await?.ok_or_else(|| StoreError::missing(self.locate(name)))
+        self.get(name).await?.ok_or_else(|| self.missing(name))
+    }
+
+    /// The error for an object that does not exist, although another one names it.
+    pub(crate) fn missing(&self, name: Name) -> StoreError {
+        StoreError::missing(self.locate(name))
     }
 
     /// Reads a part of an object.
@@ -166,26 +171,6 @@ impl Bucket {
     pub async fn put(&self, name: Name, object: Bytes) -> Result<(), StoreError> {
         let put = self.store.put(&self.path(name), object.into()).await;
         put.map(drop).map_err(|error| self.failed(name, error))
-    }
-
-    /// Lists the objects of a folder from `first` on, with their sizes, in their order. Leaves out
-    /// objects with other names.
-    pub async fn list(&self, first: Name) -> Result<Vec<(Name, u64)>, StoreError> {
-        let path = self.path(first);
-        let (folder, _) = path.as_ref().rsplit_once('/').unwrap_or_default();
-        let folder = Path::parse(folder).unwrap_or_default();
-        // Stores list what follows a name. The shorter name precedes the first one, and few others.
-        let before = path.as_ref().get(..path.as_ref().len() - 1);
-        let before = Path::parse(before.unwrap_or_default()).unwrap_or_default();
-        let found = self.store.list_with_offset(Some(&folder), &before);
-        let found: Vec<_> = found.try_collect().await.map_err(|error| self.failed(first, error))?;
-        let own = found.iter().filter_map(|object| {
-            let name = object.location.as_ref().strip_prefix(self.prefix.as_ref())?;
-            Some((Name::parse(name.trim_start_matches('/'))?, object.size))
-        });
-        let mut own: Vec<_> = own.filter(|(name, _)| *name >= first).collect();
-        own.sort_unstable();
-        Ok(own)
     }
 
     fn path(&self, name: Name) -> Path {

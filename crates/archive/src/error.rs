@@ -32,12 +32,12 @@ pub enum ArchiveError {
     /// No backup to the archive has ever been completed.
     #[error("{0}: the archive has no complete backup yet")]
     Incomplete(String),
-    /// All backups are younger than the requested time.
-    #[error("{url}: the oldest backup is of {}, after the requested time", oldest.to_rfc3339())]
+    /// All states are younger than the requested time.
+    #[error("{url}: the oldest state in the archive is of {}, after the requested time", oldest.to_rfc3339())]
     TooEarly {
         /// URL of the archive.
         url: String,
-        /// The time of the oldest backup.
+        /// The time of the oldest state.
         oldest: Timestamp,
     },
     /// The store ignores the condition that a name is free.

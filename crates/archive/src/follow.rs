@@ -1,21 +1,25 @@
 //! Continuous archive: sends the journal of a running server to object storage.
 //!
 //! Two loops share the state of a `Writer`: one sends a step for each interval in which something
-//! became durable, the other one filed segments and cuts. The decisions are pure functions: `start`
-//! (whether the server may write), `machine` (what follows from success and failure), `journal`
-//! (what a step contains) and `settled` (which filed segments a cut names).
+//! became durable, the other one (`upkeep`) sends filed segments and cuts, and deletes garbage. The
+//! decisions are pure functions: `start` (whether the server may write), `machine` (what follows
+//! from success and failure), `journal` (what a step contains), `settled` (which filed segments a
+//! cut names) and `needed` (which objects are garbage).
 
 mod claim;
 mod cuts;
 mod directory;
+mod garbage;
 mod journal;
 mod machine;
+mod needed;
 mod restore;
 mod settled;
 mod start;
 mod status;
 mod steps;
 mod trouble;
+mod upkeep;
 mod writer;
 
 use std::panic::AssertUnwindSafe;
@@ -61,6 +65,9 @@ pub struct ArchiveOptions {
     pub settled_bytes: u64,
     /// Whether to send the private keys of webhooks. Default: `true`.
     pub keys: bool,
+    /// Time for which earlier states can be restored. Objects that only older states need are
+    /// deleted. Default: one day.
+    pub history: Duration,
 }
 
 impl Default for ArchiveOptions {
@@ -71,6 +78,7 @@ impl Default for ArchiveOptions {
             max_replay: 1 << 30,
             settled_bytes: (1280 << 20) / 3,
             keys: true,
+            history: Duration::from_secs(86_400),
         }
     }
 }
@@ -163,7 +171,7 @@ async fn supervise(writer: Arc<Writer>, stopping: watch::Receiver<bool>) {
         let run = async {
             tokio::select! {
                 () = writer.send_steps(stopping.clone()) => {}
-                () = writer.send_cuts() => {}
+                () = writer.keep_up() => {}
             }
         };
         if AssertUnwindSafe(run).catch_unwind().await.is_ok() {

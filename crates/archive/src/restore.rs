@@ -15,7 +15,7 @@ use self::files::{Files, PARALLEL};
 use self::journal::Journal;
 use crate::ArchiveError;
 use crate::bucket::{Bucket, PART_BYTES};
-use crate::format::{Keys, LogCut, LogObject, Name, Step};
+use crate::format::{Keys, LogCut, LogObject, Name};
 use crate::head::{read_cut, read_step};
 
 /// Number of steps that are read at a time. Each has at most 8 MiB, and most are small.
@@ -29,8 +29,8 @@ pub struct Restore {
     pub cut: LogCut,
     /// The steps to read, with their sizes.
     steps: Vec<(u64, u64)>,
-    /// No later step is used.
-    at: Option<Timestamp>,
+    /// The time of the newest data.
+    pub time: Timestamp,
 }
 
 /// The result of restoring.
@@ -55,43 +55,37 @@ impl Restore {
         let none = || ArchiveError::None(bucket.url().to_owned());
         let log = bucket.get(Name::Log).await?.ok_or_else(none)?;
         LogObject::decode(&log).map_err(ArchiveError::object(bucket, Name::Log))?;
-        let mut oldest = None;
-        let mut found = None;
-        for (name, _) in bucket.list(Name::Cut(0)).await?.into_iter().rev() {
-            let Name::Cut(number) = name else { continue };
-            let cut = read_cut(bucket, number).await?;
-            if at.is_none_or(|at| cut.time <= at) {
-                found = Some(cut);
-                break;
-            }
-            oldest = Some(cut.time);
+        let (cut, later) = newest_cut(bucket, at).await?;
+        // The step that was on its way while the later cut was written can be older than that cut.
+        let end = later.map(|later| Name::Step(later.next_step + 1));
+        let steps = bucket.list_until(Name::Step(cut.first_step), end).await?;
+        let steps = steps.into_iter().filter_map(|(name, size)| Some((name.number()?, size)));
+        let mut found = Self { time: cut.time, cut, steps: steps.collect() };
+        found.drop_other_steps(bucket, at).await?;
+        // A missing end of a journal segment would not be noticed otherwise.
+        let mut expected = (found.cut.first_step..).zip(&found.steps);
+        if let Some((missing, _)) = expected.find(|(number, step)| *number != step.0) {
+            return Err(bucket.missing(Name::Step(missing)).into());
         }
-        let url = || bucket.url().to_owned();
-        let Some(cut) = found else {
-            return Err(match oldest {
-                Some(oldest) => ArchiveError::TooEarly { url: url(), oldest },
-                None => ArchiveError::Incomplete(url()),
-            });
-        };
-        let steps = bucket.list(Name::Step(cut.first_step)).await?;
-        let steps = steps.into_iter().filter_map(|(name, size)| match name {
-            Name::Step(number) => Some((number, size)),
-            _ => None,
-        });
-        let mut found = Self { cut, steps: steps.collect(), at };
-        found.drop_other_steps(bucket).await?;
         Ok(found)
     }
 
-    /// Removes the steps after the cut from the list if they are of another writer, such as an
-    /// interrupted backup.
-    async fn drop_other_steps(&mut self, bucket: &Bucket) -> Result<(), ArchiveError> {
-        let next = self.cut.next_step;
-        let Some(at) = self.steps.iter().position(|(number, _)| *number >= next) else {
-            return Ok(());
-        };
-        if !self.is_continued_by(&read_step(bucket, self.steps[at].0).await?) {
-            self.steps.truncate(at);
+    /// Removes the steps after a time from the list, and those of later writers, such as an
+    /// interrupted backup. Terms and times ascend, so this is a binary search.
+    async fn drop_other_steps(
+        &mut self,
+        bucket: &Bucket,
+        at: Option<Timestamp>,
+    ) -> Result<(), ArchiveError> {
+        let mut used = self.steps.partition_point(|(number, _)| *number < self.cut.next_step);
+        while used < self.steps.len() {
+            let middle = used.midpoint(self.steps.len());
+            let step = read_step(bucket, self.steps[middle].0).await?;
+            if step.term == self.cut.term && at.is_none_or(|at| step.time <= at) {
+                (used, self.time) = (middle + 1, self.time.max(step.time));
+            } else {
+                self.steps.truncate(middle);
+            }
         }
         Ok(())
     }
@@ -125,7 +119,7 @@ impl Restore {
     ) -> Result<Restored, ArchiveError> {
         let total = self.bytes();
         let files = Files::create(dir, &self.cut)?;
-        let mut restored = Restored { time: self.cut.time, read_bytes: 0, kept_bytes: 0 };
+        let mut restored = Restored { time: self.time, read_bytes: 0, kept_bytes: 0 };
         let mut note = |read: u64, kept: u64| {
             restored.read_bytes += read;
             restored.kept_bytes += kept;
@@ -134,39 +128,32 @@ impl Restore {
         for filed in &self.cut.filed {
             files.restore_filed(bucket, filed, &mut note).await?;
         }
-        let time = self.write_journal(bucket, &files, &mut note).await?;
+        self.write_journal(bucket, &files, &mut note).await?;
         if let Some(hash) = self.cut.keys {
             let object = bucket.expect(Name::Keys(hash)).await?;
             let keys = Keys::decode(&object);
             files.write_keys(&keys.map_err(ArchiveError::object(bucket, Name::Keys(hash)))?)?;
         }
         files.finish(self.cut.log_format)?;
-        Ok(Restored { time, ..restored })
+        Ok(restored)
     }
 
-    /// Writes the journal from the steps. Returns the time of the last one that was used.
+    /// Writes the journal from the steps.
     async fn write_journal(
         &self,
         bucket: &Bucket,
         files: &Files,
         note: &mut (dyn FnMut(u64, u64) + Send),
-    ) -> Result<Timestamp, ArchiveError> {
+    ) -> Result<(), ArchiveError> {
         let mut journal = Journal::new(&self.cut, files);
-        let mut time = self.cut.time;
         let numbers = stream::iter(self.steps.iter().map(|(number, _)| *number));
         let steps = numbers
             .map(async |number| Ok::<_, ArchiveError>((number, read_step(bucket, number).await?)));
         let mut steps = std::pin::pin!(steps.buffered(STEPS));
         let mut is_verified = false;
         while let Some((number, step)) = steps.try_next().await? {
-            if number >= self.cut.next_step {
-                if !std::mem::replace(&mut is_verified, true) {
-                    journal.verify(bucket)?;
-                }
-                if !self.is_continued_by(&step) {
-                    break;
-                }
-                time = time.max(step.time);
+            if number >= self.cut.next_step && !std::mem::replace(&mut is_verified, true) {
+                journal.verify(bucket)?;
             }
             let parts = stream::iter(journal.select(number, step.parts));
             let parts = parts.map(async |part| {
@@ -181,12 +168,27 @@ impl Restore {
         if !is_verified {
             journal.verify(bucket)?;
         }
-        journal.finish()?;
-        Ok(time)
+        journal.finish()
     }
+}
 
-    /// Whether a step after the cut continues its log, up to the requested time.
-    fn is_continued_by(&self, step: &Step) -> bool {
-        step.term == self.cut.term && self.at.is_none_or(|at| step.time <= at)
+/// Finds the newest cut, or the newest one at a time. Also returns the cut after it.
+async fn newest_cut(
+    bucket: &Bucket,
+    at: Option<Timestamp>,
+) -> Result<(LogCut, Option<LogCut>), ArchiveError> {
+    let cuts = bucket.list(Name::Cut(0)).await?;
+    let mut later = None;
+    for number in cuts.into_iter().rev().filter_map(|(name, _)| name.number()) {
+        let cut = read_cut(bucket, number).await?;
+        if at.is_none_or(|at| cut.time <= at) {
+            return Ok((cut, later));
+        }
+        later = Some(cut);
     }
+    let url = bucket.url().to_owned();
+    Err(match later {
+        Some(oldest) => ArchiveError::TooEarly { url, oldest: oldest.time },
+        None => ArchiveError::Incomplete(url),
+    })
 }

@@ -121,6 +121,17 @@ impl S3Server {
         self.state.lock().faults.push(fault);
     }
 
+    /// Ends all faults.
+    pub fn heal(&self) {
+        self.state.lock().faults.clear();
+    }
+
+    /// Whether any object contains a text.
+    pub fn contains(&self, text: &str) -> bool {
+        let objects: Vec<Bytes> = self.state.lock().objects.stored.values().cloned().collect();
+        objects.iter().any(|object| String::from_utf8_lossy(object).contains(text))
+    }
+
     /// The names of all objects, sorted.
     pub fn names(&self) -> Vec<String> {
         self.state.lock().objects.stored.keys().cloned().collect()
@@ -196,6 +207,10 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> io::Res
         Some(Effect::Delay(pause)) => {
             tokio::time::sleep(pause).await;
             Ok(work())
+        }
+        Some(Effect::Hang) => {
+            work();
+            std::future::pending().await
         }
     }
 }

@@ -19,20 +19,20 @@ use crate::verbs::output::note;
 
 /// Restore a log from object storage
 ///
-/// Creates the data directory DIR from the newest backup at URL, and checks it like `log check`.
+/// Creates the data directory DIR from the newest state at URL, and checks it like `log check`.
 /// Then start a server with --data-dir DIR.
 ///
 /// An interrupted restore leaves DIR.partial. The next one continues it.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// URL of the backup, such as s3://BUCKET/PREFIX
+    /// URL of the archive or the backups, such as s3://BUCKET/PREFIX
     url: String,
 
     /// Data directory to create
     #[arg(value_name = "DIR")]
     target: PathBuf,
 
-    /// Restore the newest backup up to this time, such as 2026-06-01T12:00:00Z
+    /// Restore the newest state up to this time, such as 2026-06-01T12:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time)]
     at: Option<Timestamp>,
 
@@ -76,7 +76,7 @@ impl Restore {
             let state = State::find(&bucket, self.at).await.map_err(Failure::general)?;
             let (bytes, requests) = (ByteSize::b(state.bytes()), state.requests());
             if self.dry_run {
-                let time = state.cut.time.to_rfc3339();
+                let time = state.time.to_rfc3339();
                 writeln!(io::stdout(), "{time}: {bytes} in about {requests} requests")?;
                 return Ok(None);
             }

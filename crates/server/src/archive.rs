@@ -83,6 +83,7 @@ impl Archive {
         let mut options = ArchiveOptions::default();
         options.interval = flags.archive_interval;
         options.max_replay = flags.archive_replay;
+        options.history = flags.archive_history;
         options.keys = !flags.archive_without_keys;
         options.takes_over = flags.archive_take_over;
         let log = FollowedLog::new(config.storage.data_dir.clone(), log, follower);
@@ -116,6 +117,11 @@ impl Archive {
     pub(crate) fn warning(&self) -> Option<String> {
         let status = self.archiver.status();
         (status.phase == ArchivePhase::Behind).then(|| behind(&status))
+    }
+
+    /// A warning for each job of the archive that fails, such as the deletion of old objects.
+    pub(crate) fn stalled(&self) -> Vec<String> {
+        self.archiver.status().stalled
     }
 }
 

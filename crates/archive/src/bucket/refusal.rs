@@ -33,7 +33,7 @@ pub enum Refusal {
     /// The credentials are valid, but not sufficient.
     #[error(
         "access denied ({0}). The credentials need the permissions to list, read and write objects \
-         there"
+         there, and a server also the one to delete them"
     )]
     Denied(String),
 }

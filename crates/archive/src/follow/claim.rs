@@ -1,5 +1,7 @@
 //! Claims: how a server begins to write to an archive.
 
+use std::sync::Arc;
+
 use streamkeeper_storage_log::{JournalFollower, JournalPosition};
 
 use super::journal::ArchivedJournal;
@@ -87,21 +89,21 @@ impl Writer {
             return Ok(Event::Claimed { is_new_term: true });
         }
         // The journal is the whole log, so the steps alone are a complete copy.
-        let keys = self.send_keys().await?;
+        let keys = self.send_keys(self.keys().await?).await?;
         let has_copy = self.write_cut(0, Vec::new(), keys).await?;
         Ok(Event::Claimed { is_new_term: !has_copy })
     }
 
     /// Sets the state at the beginning of the next step.
     fn go_on(&self, term: u64, head: &Head, next_step: u64, end: JournalPosition) {
-        let filed = head.cut.as_ref().map(|(_, cut)| cut.filed.clone()).unwrap_or_default();
+        let cut = head.cut.as_ref().map(|(_, cut)| cut.clone()).unwrap_or_default();
         self.progress.send_modify(|progress| {
             (progress.term, progress.next_step) = (term, next_step);
             progress.next_cut = head.next_cut();
-            progress.cut = filed.iter().map(|filed| filed.name).collect();
             // What this process has sent is there, too, even if no cut names it.
-            progress.filed.retain(|known| !filed.iter().any(|other| other.name == known.name));
-            progress.filed.extend(filed);
+            progress.filed.retain(|known| !cut.filed.contains(known));
+            progress.filed.extend(&cut.filed);
+            progress.cut = Arc::new(cut);
             progress.journal = ArchivedJournal::new(end);
             progress.takes_over = false;
         });

@@ -1,21 +1,21 @@
-//! The loop that sends filed segments, and cuts that name them.
+//! Sends filed segments, and cuts that name them.
 //!
 //! Steps are sent in the meantime. A cut follows when the archive has the journal up to the end
 //! that the log had after the filed segments were chosen, because their states can know it.
 
+use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
 use streamkeeper_storage_log::FiledFile;
-use tokio::time::sleep;
 
-use super::machine::Event;
 use super::settled::{self, Candidate};
-use super::status::count;
+use super::status::{count, set_time};
 use super::trouble::Trouble;
-use super::writer::{Progress, Writer, blocking};
+use super::upkeep::Wait;
+use super::writer::{Progress, Writer, blocking, cover};
 use crate::bucket::{Creation, UploadSource};
 use crate::format::{FiledName, FiledObject, LogCut, Name};
 
@@ -23,8 +23,6 @@ use crate::format::{FiledName, FiledObject, LogCut, Name};
 const MAX_STEPS: u64 = 1000;
 /// Number of bytes that are read at a time for a checksum.
 const CHUNK: usize = 1 << 20;
-/// Offset of the salt in a filed segment.
-const SALT_OFFSET: u64 = 32;
 
 impl UploadSource for FiledFile {
     fn length(&self) -> u64 {
@@ -37,53 +35,42 @@ impl UploadSource for FiledFile {
 }
 
 impl Writer {
-    /// Sends cuts when they are due. Never returns.
-    pub(super) async fn send_cuts(&self) {
-        let mut failures = 0;
-        loop {
-            match self.cut().await {
-                Ok(true) => {
-                    failures = 0;
-                    self.apply(Ok(Event::Copied));
-                }
-                Ok(false) => {}
-                Err(trouble) => {
-                    // The loop of the steps reports a store that does not answer.
-                    tracing::debug!(%trouble, "no cut");
-                    failures += 1;
-                }
-            }
-            sleep(self.options.interval * 2u32.pow(failures.min(6))).await;
-        }
-    }
-
     /// Sends the filed segments that the archive lacks and a cut, if one is due.
-    async fn cut(&self) -> Result<bool, Trouble> {
+    pub(super) async fn cut(&self) -> Result<(), Trouble> {
         let before = self.progress.borrow().clone();
         if before.machine.needs_claim() {
-            return Ok(false);
+            return Ok(());
         }
+        let keys = self.keys().await?;
         let mut files = self.log.filed();
         let end = self.log.end();
-        let Some(number) = self.choose(&before, &files) else { return Ok(false) };
+        let hash = keys.as_ref().map(|(hash, _)| *hash);
+        let Some(number) = self.choose(&before, &files, hash) else { return Ok(()) };
         files.truncate(number);
         let files = named(files).await?;
         let next_segment = files.last().map_or(0, |(name, _)| name.last + 1);
 
+        let known: HashMap<_, _> = before.filed.iter().map(|filed| (filed.name, *filed)).collect();
         let mut filed = Vec::new();
         for (name, file) in files {
-            filed.push(self.send_filed(name, file).await?);
+            filed.push(match known.get(&name) {
+                Some(known) => *known,
+                None => self.send_filed(name, file).await?,
+            });
         }
-        let keys = self.send_keys().await?;
-        let is_over = |now: &Progress| now.machine.needs_claim() || now.term != before.term;
+        let keys = self.send_keys(keys).await?;
+        let has_ended = |now: &Progress| now.machine.needs_claim() || now.term != before.term;
         let mut progress = self.progress.subscribe();
         // The sender lives as long as the writer.
-        let _ = progress.wait_for(|now| is_over(now) || now.journal.end >= end).await;
+        let _ = progress.wait_for(|now| has_ended(now) || now.journal.end >= end).await;
 
-        if is_over(&self.progress.borrow()) {
-            return Ok(false);
+        if has_ended(&self.progress.borrow()) {
+            return Ok(());
         }
-        self.write_cut(next_segment, filed, keys).await
+        if self.write_cut(next_segment, filed, keys).await? {
+            self.note_copy(before.term);
+        }
+        Ok(())
     }
 
     /// Writes a cut with filed segments, and the journal from a segment on. Returns `false` if
@@ -118,40 +105,41 @@ impl Writer {
             progress.next_cut = now.next_cut + 1;
             if is_stored && progress.term == term {
                 progress.journal.cut(next_segment);
-                progress.cut = cut.filed.iter().map(|filed| filed.name).collect();
-                progress.filed = cut.filed;
+                progress.filed.clone_from(&cut.filed);
+                progress.cut = Arc::new(cut);
             }
         });
         if is_stored {
-            #[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
-            let seconds = time.as_millis() as f64 / 1000.0;
-            metrics::gauge!("streamkeeper_archive_last_cut_timestamp_seconds").set(seconds);
+            set_time("streamkeeper_archive_last_cut_timestamp_seconds", time);
         }
         Ok(is_stored)
     }
 
     /// The number of filed segments in the next cut, if one is due.
-    fn choose(&self, progress: &Progress, files: &[FiledFile]) -> Option<usize> {
+    fn choose(
+        &self,
+        progress: &Progress,
+        files: &[FiledFile],
+        keys: Option<u128>,
+    ) -> Option<usize> {
         let Progress { journal, cut, machine, .. } = progress;
+        let in_cut = progress.in_cut();
         let candidate = |file: &FiledFile| {
-            let cover = (file.first, file.last, file.generation);
-            let is_in_cut =
-                cut.iter().any(|name| (name.first, name.last, name.generation) == cover);
+            let is_in_cut = in_cut.contains_key(&cover(file));
             Candidate { last: file.last, size: file.size, is_in_cut }
         };
         let candidates: Vec<Candidate> = files.iter().map(candidate).collect();
         let is_long = journal.steps >= MAX_STEPS || journal.bytes >= self.options.max_replay;
-        let needs_cut = !machine.has_copy() || is_long;
-        let complete_from = journal.complete_from();
-        settled::choose(&candidates, complete_from, self.options.settled_bytes, needs_cut)
+        // The last cut keeps replaced files in the archive, and the journal that is filed by now.
+        let is_old = Wait { since: cut.time, length: self.period() }.has_ended((self.clock)());
+        let is_stale = is_old && candidates.iter().any(|candidate| !candidate.is_in_cut);
+        let needs_cut = !machine.has_copy() || is_long || is_stale || keys != cut.keys;
+        let settled_bytes = self.options.settled_bytes.min(self.log.max_filed_bytes() / 3);
+        settled::choose(&candidates, journal.complete_from(), settled_bytes, needs_cut)
     }
 
     /// Sends a filed segment, unless the archive has it.
     async fn send_filed(&self, name: FiledName, file: FiledFile) -> Result<FiledObject, Trouble> {
-        let known = self.progress.borrow().filed.iter().find(|filed| filed.name == name).copied();
-        if let Some(known) = known {
-            return Ok(known);
-        }
         let size = file.size;
         let checksum = if self.bucket.size(Name::Filed(name)).await? == Some(size) {
             // A copy that was interrupted has left it.
@@ -167,14 +155,22 @@ impl Writer {
         Ok(object)
     }
 
-    /// Sends the private keys of webhooks, if there are any. Returns their hash.
-    pub(super) async fn send_keys(&self) -> Result<Option<u128>, Trouble> {
+    /// Reads the private keys of webhooks, if the archive gets any. Returns their hash and their
+    /// object.
+    pub(super) async fn keys(&self) -> Result<Option<(u128, Bytes)>, Trouble> {
         if !self.options.keys {
             return Ok(None);
         }
         let dir = self.dir.clone();
-        let Some(keys) = blocking("keys", move || dir.keys()).await? else { return Ok(None) };
-        let (hash, object) = keys.encode();
+        Ok(blocking("keys", move || dir.keys()).await?.map(|keys| keys.encode()))
+    }
+
+    /// Sends the object with the keys, if there is one. Returns their hash.
+    pub(super) async fn send_keys(
+        &self,
+        keys: Option<(u128, Bytes)>,
+    ) -> Result<Option<u128>, Trouble> {
+        let Some((hash, object)) = keys else { return Ok(None) };
         let size = object.len();
         let put = self.bucket.put(Name::Keys(hash), object).await;
         count("keys", put.is_ok(), size);
@@ -194,11 +190,10 @@ fn checksum(file: &FiledFile) -> Result<u64, Trouble> {
 }
 
 /// Adds the names that files have in the archive.
-async fn named(files: Vec<FiledFile>) -> Result<Vec<(FiledName, FiledFile)>, Trouble> {
+pub(super) async fn named(files: Vec<FiledFile>) -> Result<Vec<(FiledName, FiledFile)>, Trouble> {
     let name = |file: FiledFile| {
-        let salt = file.file.read(SALT_OFFSET, 8).map_err(Trouble::disk(&file.name))?;
-        let salt = salt.try_into().map(u64::from_le_bytes).unwrap_or_default();
-        let (first, last, generation) = (file.first, file.last, file.generation);
+        let salt = file.salt().map_err(Trouble::disk(&file.name))?;
+        let (first, last, generation) = cover(&file);
         Ok((FiledName { first, last, generation, salt }, file))
     };
     blocking("filed", move || files.into_iter().map(name).collect()).await

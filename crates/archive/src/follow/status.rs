@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use streamkeeper_protocol::Timestamp;
 use tokio::time::Instant;
 
 use super::machine::ArchivePhase;
@@ -21,6 +22,8 @@ pub struct ArchiveStatus {
     pub backlog_bytes: u64,
     /// The reason of the last failure, until a request succeeds.
     pub problem: Option<String>,
+    /// The failures of jobs beside the upload of the journal, such as the deletion of old objects.
+    pub stalled: Vec<String>,
 }
 
 impl Writer {
@@ -38,6 +41,7 @@ impl Writer {
             lag_bytes: waiting.iter().flatten().map(|range| range.bytes()).sum(),
             backlog_bytes: self.log.backlog(),
             problem: progress.problem.clone(),
+            stalled: progress.stalled.values().cloned().collect(),
         }
     }
 
@@ -49,6 +53,7 @@ impl Writer {
         metrics::gauge!("streamkeeper_archive_lag_bytes").set(status.lag_bytes as f64);
         metrics::gauge!("streamkeeper_archive_backlog_bytes").set(status.backlog_bytes as f64);
         let replay = self.progress.borrow().journal.bytes;
+        metrics::gauge!("streamkeeper_archive_stalled_jobs").set(status.stalled.len() as f64);
         metrics::gauge!("streamkeeper_archive_replay_bytes").set(replay as f64);
     }
 }
@@ -76,6 +81,12 @@ pub(super) fn log_change(
         }
         _ => tracing::info!(phase = ?after, "archive"),
     }
+}
+
+/// Sets a gauge to a time.
+#[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
+pub(super) fn set_time(gauge: &'static str, time: Timestamp) {
+    metrics::gauge!(gauge).set(time.as_millis() as f64 / 1000.0);
 }
 
 /// Counts a request, and the bytes that it has sent.

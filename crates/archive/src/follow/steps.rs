@@ -171,7 +171,12 @@ impl Writer {
         ranges: Vec<JournalRange>,
         has_objects: bool,
     ) -> Result<Option<Vec<Part>>, Trouble> {
-        let parts = stream::iter(ranges).map(|range| self.read_part(range, has_objects));
+        // A step is kept as long as its last segment is needed. The bytes of earlier segments must
+        // not stay with it, because they may be those of deleted streams.
+        let last = ranges.last().map(|range| range.segment);
+        let read =
+            |range: JournalRange| self.read_part(range, has_objects || Some(range.segment) != last);
+        let parts = stream::iter(ranges).map(read);
         let parts: Vec<Option<Part>> = parts.buffered(PARALLEL_PARTS).try_collect().await?;
         Ok(parts.into_iter().collect())
     }
@@ -179,7 +184,7 @@ impl Writer {
     async fn read_part(
         &self,
         range: JournalRange,
-        has_objects: bool,
+        is_object: bool,
     ) -> Result<Option<Part>, Trouble> {
         let JournalRange { segment, salt, from, .. } = range;
         let log = self.log.clone();
@@ -187,7 +192,7 @@ impl Writer {
         let Some(bytes) = blocking("the journal", read).await? else {
             return Ok(None);
         };
-        if !has_objects {
+        if !is_object {
             return Ok(Some(Part::inline(segment, salt, from, bytes.into())));
         }
         let part = Part::object(segment, salt, from, &bytes);

@@ -1,6 +1,7 @@
 //! Tests of the archiver with a real log and an S3 server with faults.
 
 mod faults;
+mod history;
 mod kit;
 mod owners;
 
@@ -51,6 +52,7 @@ async fn an_idle_log_sends_nothing() {
 #[tokio::test]
 async fn a_restart_goes_on_without_a_new_copy() {
     let store = S3Server::start();
+    let is_journal = |name: &str| name.contains("/steps/") || name.contains("/journal/");
     let options = || ArchiveOptions { max_replay: 1 << 30, settled_bytes: 1 << 30, ..quick() };
     let mut kit = Kit::start(store.bucket("a"), options()).await.unwrap();
     for _ in 0..3 {
@@ -64,7 +66,7 @@ async fn a_restart_goes_on_without_a_new_copy() {
         let new = store.names().len() - before.len();
         let added: Vec<_> =
             store.names().into_iter().filter(|name| !before.contains(name)).collect();
-        assert!(new <= 2 && added.iter().all(|name| name.contains("/steps/")), "{added:?}");
+        assert!(new <= 3 && added.iter().all(|name| is_journal(name)), "{added:?}");
         assert_eq!(restored(&store.bucket("a")).await, kit.contents().await);
     }
 }

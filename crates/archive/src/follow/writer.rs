@@ -1,10 +1,11 @@
 //! The state that the two loops of the archiver share: one sends steps, the other one cuts.
 
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use streamkeeper_protocol::Timestamp;
-use streamkeeper_storage_log::{JournalFollower, LogStorage};
+use streamkeeper_storage_log::{FiledFile, JournalFollower, LogStorage};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -14,8 +15,9 @@ use super::journal::ArchivedJournal;
 use super::machine::{Event, Machine};
 use super::status::log_change;
 use super::trouble::Trouble;
+use super::upkeep::Job;
 use crate::bucket::Bucket;
-use crate::format::{FiledName, FiledObject};
+use crate::format::{FiledName, FiledObject, LogCut};
 
 /// A clock for the times in the archive, which are for people.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
@@ -43,8 +45,8 @@ pub(super) struct Progress {
     pub(super) journal: ArchivedJournal,
     /// Filed segments that are known to be stored.
     pub(super) filed: Vec<FiledObject>,
-    /// The filed segments of the last cut.
-    pub(super) cut: Vec<FiledName>,
+    /// The last cut; an empty one if there is none.
+    pub(super) cut: Arc<LogCut>,
     /// Everything that was durable at this time was sent.
     pub(super) sent: Instant,
     /// Everything that was durable at this time is in a restored copy.
@@ -52,6 +54,8 @@ pub(super) struct Progress {
     /// The time of the last successful request.
     pub(super) contact: Instant,
     pub(super) problem: Option<String>,
+    /// The jobs whose last attempt has failed, with the reason.
+    pub(super) stalled: BTreeMap<Job, String>,
     /// The server may take the archive from another one, once.
     pub(super) takes_over: bool,
 }
@@ -67,13 +71,23 @@ impl Progress {
             next_cut: 0,
             journal: ArchivedJournal::default(),
             filed: Vec::new(),
-            cut: Vec::new(),
+            cut: Arc::default(),
             sent: restorable,
             restorable,
             contact: Instant::now(),
             problem: None,
+            stalled: BTreeMap::new(),
             takes_over,
         }
+    }
+
+    /// The filed segments of the last cut, by their [`cover`].
+    pub(super) fn in_cut(&self) -> HashMap<(u64, u64, u64), FiledObject> {
+        let entry = |filed: &FiledObject| {
+            let FiledName { first, last, generation, .. } = filed.name;
+            ((first, last, generation), *filed)
+        };
+        self.cut.filed.iter().map(entry).collect()
     }
 
     /// Notes that everything that was durable at a time is in the archive.
@@ -85,7 +99,23 @@ impl Progress {
     }
 }
 
+/// The first and the last journal segment of a filed one, and its generation.
+pub(super) fn cover(file: &FiledFile) -> (u64, u64, u64) {
+    (file.first, file.last, file.generation)
+}
+
 impl Writer {
+    /// Notes that a cut of a term is stored. It is no copy of a term that has begun since.
+    pub(super) fn note_copy(&self, term: u64) {
+        let is_current = {
+            let progress = self.progress.borrow();
+            progress.term == term && !progress.machine.needs_claim()
+        };
+        if is_current {
+            self.apply(Ok(Event::Copied));
+        }
+    }
+
     /// Applies the outcome of a request to the state.
     pub(super) fn apply(&self, outcome: Result<Event, Trouble>) {
         self.progress.send_modify(|progress| {
@@ -128,6 +158,6 @@ pub(super) async fn blocking<T: Send + 'static>(
     done.unwrap_or_else(|panic| Err(Trouble::disk(path)(std::io::Error::other(panic))))
 }
 
-/// The longest time without contact after which a writer trusts what it knows. Later, its next
-/// names may have been deleted and be free again.
+/// The longest time without contact after which a writer trusts what it knows. Later, it reads
+/// the state of the archive again.
 pub(super) const MAX_SILENCE: Duration = Duration::from_secs(3600);

@@ -63,6 +63,11 @@ pub struct FiledObject {
 }
 
 impl LogCut {
+    /// The first journal segment that no filed segment covers.
+    pub(crate) fn first_segment(&self) -> u64 {
+        self.filed.iter().map(|filed| filed.name.last + 1).max().unwrap_or(0)
+    }
+
     /// Encodes the object.
     pub fn encode(&self) -> Bytes {
         let mut body = Vec::with_capacity(64 + 64 * (self.filed.len() + self.journal.len()));

@@ -48,7 +48,17 @@ pub struct FiledName {
     pub salt: u64,
 }
 
+impl JournalName {
+    /// The lowest name of a segment's objects.
+    pub(crate) fn first_of(segment: u64) -> Self {
+        Self { segment, from: 0, checksum: 0 }
+    }
+}
+
 impl FiledName {
+    /// The lowest name.
+    pub(crate) const FIRST: Self = Self { first: 0, last: 0, generation: 0, salt: 0 };
+
     /// The name of the file in the directory `filed` of a log.
     pub fn file(&self) -> String {
         format!("{:016x}-{:016x}-{:04x}.filed", self.first, self.last, self.generation)
@@ -61,6 +71,26 @@ impl FiledName {
 }
 
 impl Name {
+    /// The number of a step or a cut.
+    pub(crate) fn number(&self) -> Option<u64> {
+        match self {
+            Self::Step(number) | Self::Cut(number) => Some(*number),
+            _ => None,
+        }
+    }
+
+    /// The kind of the object, as a label of metrics.
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Self::Log => "log",
+            Self::Step(_) => "step",
+            Self::Cut(_) => "cut",
+            Self::Journal(_) => "journal",
+            Self::Filed(_) => "filed",
+            Self::Keys(_) => "keys",
+        }
+    }
+
     /// Parses a name; `None` if it is not the name of an object of this format.
     pub fn parse(text: &str) -> Option<Self> {
         let (folder, rest) = text.split_once('/').unwrap_or((text, ""));

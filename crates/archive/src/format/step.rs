@@ -91,6 +91,9 @@ impl Part {
 }
 
 impl Step {
+    /// Maximum size in bytes of a step without parts. A step with a record is larger.
+    pub(crate) const MAX_CLAIM_BYTES: u64 = 48;
+
     /// A step without bytes.
     pub fn new(term: u64, nonce: u64, writer: WriterKind, time: Timestamp) -> Self {
         Self { term, nonce, writer, time, parts: Vec::new() }
@@ -195,6 +198,12 @@ mod tests {
         #[test]
         fn steps_are_read_as_they_were_written(step in step()) {
             prop_assert_eq!(Step::decode(&step.encode()), Ok(step));
+        }
+
+        #[test]
+        fn claims_are_recognized_by_their_size(step in step()) {
+            let claim = Step { parts: Vec::new(), ..step };
+            prop_assert!(claim.encode().len() as u64 <= Step::MAX_CLAIM_BYTES);
         }
 
         #[test]

@@ -28,6 +28,8 @@ pub enum Effect {
     CutAfterwards,
     /// The response comes late.
     Delay(Duration),
+    /// The request is carried out, but there is never a response.
+    Hang,
 }
 
 impl Fault {

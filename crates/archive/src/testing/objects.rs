@@ -37,6 +37,7 @@ impl Objects {
         match (&request.method, upload) {
             (&Method::GET, _) if key.is_empty() => self.list(&query),
             (&Method::GET | &Method::HEAD, _) => self.read(&key, request),
+            (&Method::POST, None) if query.contains_key("delete") => self.delete_all(&body),
             (&Method::POST, None) => self.begin(),
             (&Method::PUT, Some(upload)) => {
                 let number = query.get("partNumber").and_then(|number| number.parse().ok());
@@ -103,6 +104,16 @@ impl Objects {
             body += &format!("<NextContinuationToken>{last}</NextContinuationToken>");
         }
         reply(200, &[], body + "</ListBucketResult>")
+    }
+
+    fn delete_all(&mut self, request: &Bytes) -> Reply {
+        let request = String::from_utf8_lossy(request);
+        let mut body = String::from("<DeleteResult>");
+        for (key, _) in request.split("<Key>").skip(1).filter_map(|rest| rest.split_once('<')) {
+            self.stored.remove(key);
+            body += &format!("<Deleted><Key>{key}</Key></Deleted>");
+        }
+        reply(200, &[], body + "</DeleteResult>")
     }
 
     fn begin(&mut self) -> Reply {

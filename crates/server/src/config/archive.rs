@@ -12,6 +12,8 @@ use super::{StorageConfig, StorageKind};
 
 /// Minimum interval of steps. With a shorter one, a step would begin before the last one ends.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
+/// Minimum history. The journal is sealed eight times in it.
+const MIN_HISTORY: Duration = Duration::from_secs(1);
 /// Minimum size of the limits. With less, the journal would never be complete in the archive.
 const MIN_BYTES: u64 = 1 << 20;
 
@@ -53,6 +55,16 @@ pub struct ArchiveConfig {
         value_parser = value::bytes(MIN_BYTES, value::LARGEST)
     )]
     pub archive_replay: u64,
+
+    /// Time for which `restore --at` can restore earlier states. Objects that only older states
+    /// need are deleted, and with them the data of deleted streams
+    #[arg(
+        long,
+        default_value = "1d",
+        value_name = "TIME",
+        value_parser = value::duration(MIN_HISTORY)
+    )]
+    pub archive_history: Duration,
 
     /// Delay of the archive beyond which /readyz returns 503, 0s for no limit. Without a limit,
     /// /readyz only warns

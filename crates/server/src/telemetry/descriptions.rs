@@ -56,6 +56,12 @@ const METRICS: &[(&str, &str)] = &[
         "streamkeeper_archive_last_cut_timestamp_seconds",
         "Time of the newest complete list of files in the archive",
     ),
+    (
+        "streamkeeper_archive_oldest_cut_timestamp_seconds",
+        "Earliest time that can be restored from the archive (--archive-history)",
+    ),
+    ("streamkeeper_archive_deleted_objects_total", "Objects deleted from the archive, by kind"),
+    ("streamkeeper_archive_stalled_jobs", "Jobs of the archive that fail, as listed by /readyz"),
     ("streamkeeper_webhook_deliveries_total", "Webhook calls, by result"),
     ("streamkeeper_pending_bytes", "Bytes of pending requests"),
     ("streamkeeper_pending_bytes_limit", "The limit of pending requests (--max-pending)"),

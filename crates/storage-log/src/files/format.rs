@@ -12,7 +12,7 @@ use std::path::Path;
 
 use streamkeeper_protocol::StreamName;
 
-use super::{filed, journal};
+use super::{crc32c, filed, journal};
 use crate::env::{Env, File, RealEnv};
 use crate::files::journal::Scan;
 use crate::{OpenError, codec};
@@ -25,6 +25,10 @@ const OLDEST: u64 = 1;
 pub(crate) const CURRENT: u64 = 3;
 /// No version writes a longer file.
 const MAX_BYTES: usize = 64;
+/// Offset of the two copies of a filed segment's salt. Each has 16 bytes with its checksum.
+const SALTS: u64 = 32;
+/// Bytes at both ends of a filed segment without a salt that identify it.
+const ENDS: u64 = 64 << 10;
 
 /// Content of the file `FORMAT` in a directory that this build can read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -122,6 +126,19 @@ pub fn check_format(dir: &Path) -> Result<Option<u64>, OpenError> {
         Format::Known(version) => Ok(Some(version)),
         Format::Missing | Format::Damaged(_) => Ok(None),
     }
+}
+
+/// Reads the salt of a filed segment, in any version of the format.
+pub(crate) fn filed_salt(file: &dyn File) -> io::Result<u64> {
+    let salts = file.read(SALTS, 32)?;
+    let copies = salts.split_at_checked(16).filter(|(first, second)| first == second);
+    if let Some(salt) = copies.and_then(|(first, _)| first.first_chunk()) {
+        return Ok(u64::from_le_bytes(*salt));
+    }
+    // An older version has written it without a salt, or the salt is damaged.
+    let begin = file.read(0, ENDS as usize)?;
+    let end = file.read(file.len()?.saturating_sub(ENDS), ENDS as usize)?;
+    Ok(u64::from(crc32c::of(&begin)) << 32 | u64::from(crc32c::of(&end)))
 }
 
 fn text_of(version: u64) -> String {

@@ -2,7 +2,6 @@
 
 use super::kit::{Kit, MAX_BACKLOG, quick, restored, wait_for};
 use super::*;
-use crate::format::Name;
 use crate::testing::{Effect, Fault, S3Server};
 
 const EFFECTS: [Effect; 6] = [
@@ -14,13 +13,8 @@ const EFFECTS: [Effect; 6] = [
     Effect::Delay(Duration::from_millis(200)),
 ];
 
-/// Number of failing requests: more than the archiver sends in a minute.
-const DOWN: u32 = 200;
-
-/// Uses up the failing requests.
-async fn end_outage(store: &S3Server) {
-    while store.bucket("a").get(Name::Log).await.is_err() {}
-}
+/// Number of failing requests in an outage.
+const DOWN: u32 = u32::MAX;
 
 /// Each request fails several times, more often than the store's client repeats it.
 #[tokio::test]
@@ -50,8 +44,8 @@ async fn appends_do_not_wait_for_a_store_that_is_down() {
     wait_for("the failure", is_behind).await;
     let status = kit.archiver().status();
     assert!(status.lag > Duration::ZERO && status.lag_bytes > 4000, "{status:?}");
-    assert!(status.problem.is_some_and(|problem| problem.contains("steps")));
-    end_outage(&store).await;
+    assert!(status.problem.is_some_and(|problem| problem.contains("does not respond properly")));
+    store.heal();
     kit.caught_up().await;
     assert_eq!(restored(&store.bucket("a")).await, kit.contents().await);
 }
@@ -71,8 +65,49 @@ async fn a_long_outage_ends_with_a_new_copy() {
         kit.storage().settle();
         assert!(kit.archiver().status().backlog_bytes <= MAX_BACKLOG);
     }
-    end_outage(&store).await;
+    store.heal();
     kit.caught_up().await;
     assert_eq!(restored(&store.bucket("a")).await, kit.contents().await);
     assert_eq!(kit.archiver().writer.progress.borrow().term, 2);
+}
+
+/// Ends all waits of the archiver that are shorter than a time.
+async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn a_step_that_is_stored_but_never_answered_times_out() {
+    let store = S3Server::start();
+    let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();
+    kit.append(1).await;
+    kit.caught_up().await;
+    store.inject(Fault::new("PUT /bucket/a/steps", 1, Effect::Hang));
+    let objects = store.names().len();
+    kit.append(1).await;
+    wait_for("the step", async || store.names().len() > objects).await;
+    assert!(!kit.archiver().status().lag.is_zero());
+    skip(Duration::from_secs(40)).await;
+    kit.caught_up().await;
+    assert_eq!(kit.archiver().writer.progress.borrow().term, 1);
+    assert_eq!(restored(&store.bucket("a")).await, kit.contents().await);
+}
+
+#[tokio::test]
+async fn expired_credentials_are_reported_until_they_are_renewed() {
+    let store = S3Server::start();
+    let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();
+    store.inject(Fault::new("/bucket", DOWN, Effect::Refuse(400, "ExpiredToken")));
+    kit.append(10).await;
+    let problem = || kit.archiver().status().problem.unwrap_or_default();
+    wait_for("the refusal", async || problem().contains("credentials have expired")).await;
+    store.heal();
+    wait_for("the archive", async || {
+        skip(Duration::from_secs(1)).await;
+        kit.archiver().status().lag.is_zero()
+    })
+    .await;
+    assert_eq!(restored(&store.bucket("a")).await, kit.contents().await);
 }

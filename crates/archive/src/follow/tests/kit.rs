@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId};
@@ -15,7 +15,9 @@ use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError, Repair, check}
 use super::super::*;
 use crate::Restore;
 
-const STREAMS: u128 = 5;
+pub(super) const STREAMS: u128 = 5;
+/// The time between two collections of garbage, with the default history.
+pub(super) const PERIOD: Duration = Duration::from_secs(3600);
 /// Maximum size of the journal that the log keeps for the archive.
 pub(super) const MAX_BACKLOG: u64 = 96 << 10;
 
@@ -42,9 +44,33 @@ pub(super) struct Kit {
     appended: u64,
     /// The next step panics.
     panics: Arc<AtomicBool>,
+    /// The time of the archiver, in milliseconds.
+    now: Arc<AtomicI64>,
 }
 
 impl Kit {
+    /// Sets the clock forward. Returns the time before that.
+    pub(super) fn pass(&self, time: Duration) -> Timestamp {
+        Timestamp::from_millis(self.now.fetch_add(time.as_millis() as i64, Ordering::Relaxed))
+    }
+
+    /// Lets periods pass until a condition holds.
+    pub(super) async fn pass_until(&self, what: &str, mut done: impl FnMut() -> bool) {
+        wait_for(what, async || {
+            self.pass(PERIOD);
+            done()
+        })
+        .await;
+    }
+
+    /// Deletes the stream with a number.
+    pub(super) async fn delete(&mut self, number: u128) {
+        let id: StreamId = format!("{:032x}", number + 1).parse().unwrap();
+        let name = StreamName::new(&number.to_string()).unwrap();
+        let follows = self.versions.remove(&number).unwrap();
+        self.storage().commit(Entry { name, id, follows, record: Record::Deleted }).await.unwrap();
+    }
+
     pub(super) fn panic_once(&self) {
         self.panics.store(true, Ordering::Relaxed);
     }
@@ -63,7 +89,8 @@ impl Kit {
         options: ArchiveOptions,
     ) -> Result<Self, Trouble> {
         let (versions, panics) = (BTreeMap::new(), Arc::default());
-        let mut kit = Self { dir, running: None, versions, appended: 0, panics };
+        let mut kit =
+            Self { dir, running: None, versions, appended: 0, panics, now: Arc::default() };
         kit.restart(bucket, options).await?;
         for (name, (version, _)) in kit.contents().await {
             kit.versions.insert(name.parse().unwrap(), version);
@@ -83,10 +110,10 @@ impl Kit {
         let (log, follower, _) = when_closed(open).await;
         let log = Arc::new(log);
         let followed = FollowedLog::new(dir.to_owned(), log.clone(), follower);
-        let panics = self.panics.clone();
+        let (panics, now) = (self.panics.clone(), self.now.clone());
         let clock = Arc::new(move || {
             assert!(!panics.swap(false, Ordering::Relaxed), "the panic of a test");
-            Timestamp::from_millis(1)
+            Timestamp::from_millis(now.load(Ordering::Relaxed))
         });
         let archiver = Archiver::start(followed, bucket, options, clock).await?;
         self.running = Some((log, archiver));
@@ -212,8 +239,13 @@ pub(super) async fn wait_for(what: &str, mut done: impl AsyncFnMut() -> bool) {
 
 /// The contents of the newest state in an archive, without damage.
 pub(super) async fn restored(bucket: &Bucket) -> Contents {
+    restored_at(bucket, None).await
+}
+
+/// The same for the newest state at a time.
+pub(super) async fn restored_at(bucket: &Bucket, at: Option<Timestamp>) -> Contents {
     let dir = tempfile::tempdir().unwrap();
-    let restore = Restore::find(bucket, None).await.unwrap();
+    let restore = Restore::find(bucket, at).await.unwrap();
     restore.write(bucket, dir.path(), &mut |_, _| {}).await.unwrap();
     let report = check(dir.path(), Repair::Nothing, &mut |_, _| {}).unwrap();
     assert!(report.findings.is_empty(), "{report:?}");

@@ -10,11 +10,13 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::LogStorage;
+use super::compaction::Job;
 use crate::OpenError;
 use crate::engine::{CurrentSegment, Engine, LogOptions, OpenReport};
 use crate::env::{Env, File, RealEnv};
 use crate::files::filed::Cover;
-use crate::files::journal::{JournalPosition, JournalRange};
+use crate::files::format::filed_salt;
+use crate::files::journal::{JournalPosition, JournalRange, SEGMENT_HEADER_BYTES};
 
 /// The part of the log's files that may stay open only for the follower.
 const FILES_PART: usize = 4;
@@ -79,6 +81,18 @@ impl LogStorage {
     pub fn follow(&self, max_backlog: u64) -> Option<JournalFollower> {
         JournalFollower::start(&self.engine, max_backlog)
     }
+
+    /// Seals the current journal segment regardless of its size, so that it is filed. Then a copy
+    /// of the log no longer needs its bytes, which may be those of deleted streams. Blocks on the
+    /// disk.
+    pub fn seal_for_follower(&self) {
+        self.engine.condition.set_unsealed(Some("the journal is about to be sealed".to_owned()));
+        self.engine.seal_overdue();
+        if let Some(jobs) = &self.jobs {
+            // The thread has ended only if the log is closing.
+            let _ = jobs.send(Job::Sealed);
+        }
+    }
 }
 
 impl JournalFollower {
@@ -91,6 +105,18 @@ impl JournalFollower {
     #[must_use]
     pub fn end(&self) -> JournalPosition {
         *self.end.borrow()
+    }
+
+    /// Whether the current journal segment contains records.
+    #[must_use]
+    pub fn has_unsealed_records(&self) -> bool {
+        self.end().offset > SEGMENT_HEADER_BYTES
+    }
+
+    /// The size up to which the log merges filed segments, in bytes. It is lower on a small disk.
+    #[must_use]
+    pub fn max_filed_bytes(&self) -> u64 {
+        self.engine.options.max_filed_bytes
     }
 
     /// Waits until the durable end is after a position.
@@ -203,8 +229,10 @@ impl Engine {
     /// The filed segments that no intact other one supersedes.
     pub(crate) fn filed_files(&self) -> Vec<FiledFile> {
         let filed = self.filed.read();
+        // Comparing all pairs is slow, and only needed while a merge is installed or after damage.
+        let overlap = filed.keys().zip(filed.keys().skip(1)).any(|(a, b)| a.last >= b.first);
         let is_superseded = |cover: &Cover| {
-            filed.iter().any(|(other, by)| !by.is_damaged() && other.supersedes(cover))
+            overlap && filed.iter().any(|(other, by)| !by.is_damaged() && other.supersedes(cover))
         };
         let files = filed.iter().filter(|(cover, _)| !is_superseded(cover));
         files.map(|(cover, filed)| FiledFile::new(*cover, filed.size, &filed.reader.file)).collect()
@@ -212,6 +240,16 @@ impl Engine {
 }
 
 impl FiledFile {
+    /// Reads the number that distinguishes the segment from others of the same name. Blocks on the
+    /// disk.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read.
+    pub fn salt(&self) -> io::Result<u64> {
+        filed_salt(&*self.file)
+    }
+
     fn new(cover: Cover, size: u64, file: &Arc<dyn File>) -> Self {
         let name = cover.path(Path::new("")).to_string_lossy().into_owned();
         let file = file.clone();

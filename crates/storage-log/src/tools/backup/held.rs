@@ -6,15 +6,9 @@ use std::sync::Arc;
 
 use super::{BackupError, FILED, JOURNAL, KEYS, format_of, snapshot};
 use crate::env::{Env, File, RealEnv};
-use crate::files::crc32c;
 use crate::files::filed::Cover;
-use crate::files::format::Format;
+use crate::files::format::{Format, filed_salt};
 use crate::files::journal;
-
-/// Offsets of the two copies of a filed segment's salt, each followed by its checksum.
-const SALTS: [usize; 2] = [32, 48];
-/// Bytes at both ends of a filed segment without a salt that identify it.
-const ENDS: u64 = 64 << 10;
 
 /// The files of a log at one moment. Together they contain everything that was acknowledged before
 /// that, and they stay readable while a server writes to the log. As long as they are held, the
@@ -123,17 +117,7 @@ pub fn hold(log: &Path) -> Result<HeldLog, BackupError> {
 }
 
 fn held_filed(cover: Cover, file: &Arc<dyn File>) -> io::Result<HeldFiled> {
-    let length = file.len()?;
-    let begin = file.read(0, ENDS as usize)?;
-    let [first, second] = SALTS.map(|at| begin.get(at..at + 16));
-    let salt = match first.filter(|first| Some(*first) == second).and_then(<[u8]>::first_chunk) {
-        Some(salt) => u64::from_le_bytes(*salt),
-        // An older version has written it without a salt, or the salt is damaged.
-        None => {
-            let end = file.read(length.saturating_sub(ENDS), ENDS as usize)?;
-            u64::from(crc32c::of(&begin)) << 32 | u64::from(crc32c::of(&end))
-        }
-    };
+    let (length, salt) = (file.len()?, filed_salt(&**file)?);
     let Cover { first, last, generation } = cover;
     let file = HeldFile { file: file.clone(), length };
     Ok(HeldFiled { first, last, generation, salt, file })

@@ -1,0 +1,121 @@
+//! The objects that an archive needs for its history. All others are garbage.
+
+use std::collections::HashSet;
+
+use crate::format::{FiledName, LogCut, Name, Step};
+
+/// The objects that the kept cuts and the log need.
+#[derive(Debug)]
+pub(super) struct Needed {
+    /// The term of the owner.
+    term: u64,
+    first_cut: u64,
+    pub(super) first_step: u64,
+    pub(super) first_segment: u64,
+    /// Whether a kept cut is of an earlier term, whose journal can have any segments.
+    has_other_term: bool,
+    /// The segment that the log is writing.
+    last_segment: u64,
+    filed: HashSet<FiledName>,
+    keys: HashSet<u128>,
+}
+
+impl Needed {
+    /// Begins with the newest cut, which is always kept.
+    pub(super) fn new(number: u64, newest: &LogCut) -> Self {
+        let mut needed = Self {
+            term: newest.term,
+            first_cut: number,
+            // The next writer finds the end of the archive by this step.
+            first_step: newest.next_step.saturating_sub(1),
+            first_segment: u64::MAX,
+            has_other_term: false,
+            last_segment: u64::MAX,
+            filed: HashSet::new(),
+            keys: HashSet::new(),
+        };
+        needed.keep_cut(number, newest);
+        needed
+    }
+
+    /// Keeps a cut, and the steps that continue it.
+    pub(super) fn keep_cut(&mut self, number: u64, cut: &LogCut) {
+        self.first_cut = self.first_cut.min(number);
+        self.first_step = self.first_step.min(cut.first_step);
+        self.first_segment = self.first_segment.min(cut.first_segment());
+        self.has_other_term |= cut.term != self.term;
+        self.filed.extend(cut.filed.iter().map(|filed| filed.name));
+        self.keys.extend(cut.keys);
+    }
+
+    /// Keeps the filed segments of the log, and its journal up to a segment. A cut or a step that
+    /// names them may be on its way.
+    pub(super) fn keep_log(&mut self, filed: impl Iterator<Item = FiledName>, last_segment: u64) {
+        self.filed.extend(filed);
+        self.last_segment = last_segment;
+    }
+
+    /// Whether an object of this name and size can be deleted.
+    pub(super) fn is_garbage(&self, name: Name, size: u64) -> bool {
+        match name {
+            Name::Log => false,
+            Name::Cut(number) => number < self.first_cut,
+            // A claim has the name of the previous writer's next step, so it fences that writer for
+            // as long as it exists.
+            Name::Step(number) => number < self.first_step && size > Step::MAX_CLAIM_BYTES,
+            Name::Journal(name) => {
+                // Later segments are those of a log that was given up.
+                let is_foreign = name.segment > self.last_segment && !self.has_other_term;
+                name.segment < self.first_segment || is_foreign
+            }
+            Name::Filed(name) => !self.filed.contains(&name),
+            Name::Keys(hash) => !self.keys.contains(&hash),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::{FiledObject, JournalName};
+
+    fn filed(last: u64, generation: u64) -> FiledName {
+        FiledName { first: 0, last, generation, salt: 7 }
+    }
+
+    fn cut(term: u64, first_step: u64, name: FiledName, keys: u128) -> LogCut {
+        let filed = vec![FiledObject { name, size: 100, checksum: 0 }];
+        let (next_step, keys) = (first_step + 5, Some(keys));
+        LogCut { term, first_step, next_step, filed, keys, ..LogCut::default() }
+    }
+
+    fn journal(segment: u64) -> Name {
+        Name::Journal(JournalName::first_of(segment))
+    }
+
+    #[test]
+    fn only_objects_that_nothing_needs_are_garbage() {
+        let mut needed = Needed::new(9, &cut(2, 50, filed(6, 2), 22));
+        needed.keep_cut(8, &cut(2, 40, filed(4, 1), 21));
+        needed.keep_log([filed(6, 3)].into_iter(), 10);
+        for (kept, garbage) in [
+            (Name::Cut(8), Name::Cut(7)),
+            (Name::Step(40), Name::Step(39)),
+            (journal(5), journal(4)),
+            (journal(10), journal(11)),
+            (Name::Filed(filed(4, 1)), Name::Filed(filed(4, 0))),
+            (Name::Filed(filed(6, 2)), Name::Filed(filed(6, 1))),
+            (Name::Filed(filed(6, 3)), Name::Filed(FiledName { salt: 8, ..filed(6, 3) })),
+            (Name::Keys(21), Name::Keys(20)),
+        ] {
+            assert!(!needed.is_garbage(kept, 100), "{kept}");
+            assert!(needed.is_garbage(garbage, 100), "{garbage}");
+        }
+        assert!(!needed.is_garbage(Name::Log, 100));
+        assert!(!needed.is_garbage(Name::Step(0), Step::MAX_CLAIM_BYTES));
+
+        // The log of an earlier term may have been longer.
+        needed.keep_cut(7, &cut(1, 30, filed(20, 1), 20));
+        assert!(!needed.is_garbage(journal(21), 100));
+    }
+}

@@ -1,0 +1,111 @@
+//! The loop beside the steps: sends cuts, seals the journal, and collects garbage.
+//!
+//! Deleted data leaves the archive in three stages, each within one period: the journal is sealed
+//! and filed, a cut names the new files, and the older cuts are deleted after the history.
+
+use std::time::Duration;
+
+use streamkeeper_protocol::Timestamp;
+use tokio::time::sleep;
+
+use super::machine::ArchivePhase;
+use super::trouble::Trouble;
+use super::writer::{Writer, blocking};
+
+/// The period is this part of the history.
+const PERIODS: u32 = 8;
+/// Maximum period.
+const MAX_PERIOD: Duration = Duration::from_secs(3600);
+/// Maximum time until the first collection of garbage, and until a failed one is repeated.
+const SOON: Duration = Duration::from_secs(60);
+
+/// A job of the loop. Each can fail while the others succeed, for example for lack of a permission.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Job {
+    Cut,
+    Garbage,
+}
+
+impl Job {
+    /// The consequence of a failure.
+    fn failure(self) -> &'static str {
+        match self {
+            Self::Cut => "compacted files are not uploaded",
+            Self::Garbage => "old objects are not deleted",
+        }
+    }
+}
+
+/// A wait on the clock of the archive.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Wait {
+    pub(super) since: Timestamp,
+    pub(super) length: Duration,
+}
+
+impl Wait {
+    /// Whether the wait has ended. A clock that was set back ends it, too.
+    pub(super) fn has_ended(&self, now: Timestamp) -> bool {
+        now < self.since || now.since(self.since) >= self.length
+    }
+}
+
+impl Writer {
+    /// The time between two seals of the journal, and between two collections of garbage.
+    pub(super) fn period(&self) -> Duration {
+        MAX_PERIOD.min(self.options.history / PERIODS)
+    }
+
+    /// Does each job when it is due. Never returns.
+    pub(super) async fn keep_up(&self) {
+        let wait = |length| Wait { since: (self.clock)(), length };
+        let (period, soon) = (self.period(), self.period().min(SOON));
+        let (mut seal, mut garbage) = (wait(period), wait(soon));
+        let mut failures = 0;
+        loop {
+            let is_done = self.report(Job::Cut, self.cut().await);
+            failures = if is_done { 0 } else { failures + 1 };
+            let is_following = self.progress.borrow().machine.phase() == ArchivePhase::Following;
+            if is_following && seal.has_ended((self.clock)()) {
+                self.seal().await;
+                seal = wait(period);
+            }
+            if is_following && garbage.has_ended((self.clock)()) {
+                let (next, retry) = (wait(period), wait(soon));
+                let is_done = self.report(Job::Garbage, self.collect_garbage().await);
+                garbage = if is_done { next } else { retry };
+            }
+            sleep(self.options.interval * 2u32.pow(failures.min(6))).await;
+        }
+    }
+
+    /// Seals the journal, unless it is empty. The steps of a quiet log would be needed for ever.
+    async fn seal(&self) {
+        // No cut can list a segment whose beginning was sent before the last claim.
+        let blocks_cuts = self.progress.borrow().journal.complete_from() > self.log.end().segment;
+        if self.log.has_unsealed_records() || blocks_cuts {
+            let storage = self.storage.clone();
+            let seal = move || {
+                storage.seal_for_follower();
+                Ok(())
+            };
+            // The log reports its own failures.
+            drop(blocking("the journal", seal).await);
+        }
+    }
+
+    /// Records the outcome of a job, and logs the first of consecutive failures. Returns whether it
+    /// has succeeded.
+    fn report(&self, job: Job, outcome: Result<(), Trouble>) -> bool {
+        let problem = outcome.err().map(|trouble| format!("{}: {trouble}", job.failure()));
+        self.progress.send_modify(|progress| match &problem {
+            None => drop(progress.stalled.remove(&job)),
+            Some(problem) => {
+                if progress.stalled.insert(job, problem.clone()).is_none() {
+                    tracing::warn!(problem, "a job of the archive has failed; trying again");
+                }
+            }
+        });
+        problem.is_none()
+    }
+}
