@@ -33,3 +33,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the archive or the disk grows, because a job of the archive fails"
           description: "/readyz names the reason in the warning archive_stalled."
+      - alert: StreamkeeperArchiveReadsFail
+        expr: rate(streamkeeper_archive_read_failures_total[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: reads of older history get 503 ({{ $labels.cause }})"
+          description: "busy: raise --archive-reads. Otherwise the log has the error of the store."

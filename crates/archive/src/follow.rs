@@ -13,6 +13,7 @@ mod garbage;
 mod journal;
 mod machine;
 mod needed;
+mod offload;
 mod restore;
 mod settled;
 mod start;
@@ -68,6 +69,9 @@ pub struct ArchiveOptions {
     /// Time for which earlier states can be restored. Objects that only older states need are
     /// deleted. Default: one day.
     pub history: Duration,
+    /// Maximum size of the filed segments on the disk, in bytes. Older ones are only in the
+    /// archive. The log must be opened in a [`Tier`](crate::tier::Tier). Default: no limit.
+    pub local_bytes: Option<u64>,
 }
 
 impl Default for ArchiveOptions {
@@ -79,6 +83,7 @@ impl Default for ArchiveOptions {
             settled_bytes: (1280 << 20) / 3,
             keys: true,
             history: Duration::from_secs(86_400),
+            local_bytes: None,
         }
     }
 }

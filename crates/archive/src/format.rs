@@ -6,6 +6,7 @@ mod keys;
 mod log;
 mod name;
 mod step;
+mod stub;
 
 pub use cut::{FiledObject, JournalEnd, LogCut};
 pub use envelope::{Unreadable, checksum};
@@ -13,3 +14,4 @@ pub use keys::{Keys, StoredKey};
 pub use log::{ArchiveId, LogObject};
 pub use name::{FiledName, JournalName, Name};
 pub use step::{Content, Part, Step, WriterKind};
+pub(crate) use stub::Stub;

@@ -11,6 +11,7 @@ mod restore;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub mod tier;
 
 pub use backup::{Uploaded, back_up};
 pub use error::ArchiveError;

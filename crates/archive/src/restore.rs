@@ -15,8 +15,9 @@ use self::files::{Files, PARALLEL};
 use self::journal::Journal;
 use crate::ArchiveError;
 use crate::bucket::{Bucket, PART_BYTES};
-use crate::format::{Keys, LogCut, LogObject, Name};
+use crate::format::{FiledObject, Keys, LogCut, LogObject, Name};
 use crate::head::{read_cut, read_step};
+use crate::tier::transfer::write_stub;
 
 /// Number of steps that are read at a time. Each has at most 8 MiB, and most are small.
 const STEPS: usize = 16;
@@ -31,6 +32,8 @@ pub struct Restore {
     steps: Vec<(u64, u64)>,
     /// The time of the newest data.
     pub time: Timestamp,
+    /// Number of the oldest filed segments that get only a stub.
+    stubs: usize,
 }
 
 /// The result of restoring.
@@ -60,7 +63,7 @@ impl Restore {
         let end = later.map(|later| Name::Step(later.next_step + 1));
         let steps = bucket.list_until(Name::Step(cut.first_step), end).await?;
         let steps = steps.into_iter().filter_map(|(name, size)| Some((name.number()?, size)));
-        let mut found = Self { time: cut.time, cut, steps: steps.collect() };
+        let mut found = Self { time: cut.time, cut, steps: steps.collect(), stubs: 0 };
         found.drop_other_steps(bucket, at).await?;
         // A missing end of a journal segment would not be noticed otherwise.
         let mut expected = (found.cut.first_step..).zip(&found.steps);
@@ -90,9 +93,27 @@ impl Restore {
         Ok(())
     }
 
+    /// Restores only the newest filed segments that fit into a limit, and stubs of the others. Such
+    /// a log is opened in a [`Tier`](crate::tier::Tier).
+    #[must_use]
+    pub fn with_local_bytes(self, limit: Option<u64>) -> Self {
+        let mut bytes = 0;
+        let exceeds = |filed: &FiledObject| {
+            bytes += filed.size;
+            limit.is_some_and(|limit| bytes > limit)
+        };
+        let stubs = self.cut.filed.iter().rposition(exceeds).map_or(0, |last| last + 1);
+        Self { stubs, ..self }
+    }
+
+    /// The filed segments that are restored completely.
+    fn whole(&self) -> &[FiledObject] {
+        &self.cut.filed[self.stubs..]
+    }
+
     /// Number of bytes to read, without the parts of the journal that later steps name.
     pub fn bytes(&self) -> u64 {
-        let filed: u64 = self.cut.filed.iter().map(|filed| filed.size).sum();
+        let filed: u64 = self.whole().iter().map(|filed| filed.size).sum();
         let journal: u64 = self.cut.journal.iter().map(|segment| segment.end).sum();
         let later = self.steps.iter().filter(|(number, _)| *number >= self.cut.next_step);
         filed + journal + later.map(|(_, size)| size).sum::<u64>()
@@ -100,7 +121,7 @@ impl Restore {
 
     /// Approximate number of requests.
     pub fn requests(&self) -> u64 {
-        let filed = self.cut.filed.iter().map(|filed| filed.size.div_ceil(PART_BYTES));
+        let filed = self.whole().iter().map(|filed| filed.size.div_ceil(PART_BYTES));
         let journal = self.cut.journal.iter().map(|segment| segment.end / PART_BYTES);
         filed.sum::<u64>() + journal.sum::<u64>() + self.steps.len() as u64
     }
@@ -125,7 +146,10 @@ impl Restore {
             restored.kept_bytes += kept;
             progress((restored.read_bytes + restored.kept_bytes).min(total), total);
         };
-        for filed in &self.cut.filed {
+        for filed in &self.cut.filed[..self.stubs] {
+            write_stub(bucket, *filed, &files.filed(filed)).await?;
+        }
+        for filed in self.whole() {
             files.restore_filed(bucket, filed, &mut note).await?;
         }
         self.write_journal(bucket, &files, &mut note).await?;

@@ -8,6 +8,7 @@ use streamkeeper_archive::bucket::{Bucket, RetryConfig};
 use streamkeeper_archive::follow::{
     self, ArchiveOptions, ArchivePhase, ArchiveStatus, Archiver, FollowedLog,
 };
+use streamkeeper_archive::tier::{Tier, TierOptions};
 use streamkeeper_storage_log::{JournalFollower, LogStorage};
 use tokio::time::Instant;
 
@@ -22,6 +23,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// An open log, and the place of its archive.
 pub(crate) struct ArchivedLog {
     pub(crate) bucket: Bucket,
+    pub(crate) tier: Tier,
     pub(crate) log: Arc<LogStorage>,
     pub(crate) follower: JournalFollower,
 }
@@ -29,6 +31,7 @@ pub(crate) struct ArchivedLog {
 /// The running archive.
 pub(crate) struct Archive {
     archiver: Archiver,
+    tier: Tier,
     /// The delay beyond which the server reports that it is not ready.
     max_lag: Option<Duration>,
 }
@@ -65,8 +68,17 @@ pub(crate) async fn prepare(config: &ServerConfig) -> Result<Option<Bucket>, Ser
         )));
     }
     tracing::info!(url, dir = %dir.display(), "restoring the log from its archive");
-    follow::restore(&bucket, dir).await.map_err(failed)?;
+    follow::restore(&bucket, dir, config.archive.local_bytes).await.map_err(failed)?;
     Ok(Some(bucket))
+}
+
+/// The file system of a log with an archive. Also without `--local-bytes`, an earlier server may
+/// have left history there.
+pub(crate) fn tier(bucket: &Bucket, flags: &ArchiveConfig) -> Tier {
+    let mut options = TierOptions::default();
+    options.cache_bytes = flags.archive_cache;
+    options.max_reads = flags.archive_reads;
+    Tier::new(bucket.clone(), options)
 }
 
 impl Archive {
@@ -77,25 +89,27 @@ impl Archive {
     /// Another server or another log has the archive.
     pub(crate) async fn start(
         config: &ServerConfig,
-        ArchivedLog { bucket, log, follower }: ArchivedLog,
+        ArchivedLog { bucket, tier, log, follower }: ArchivedLog,
     ) -> Result<Self, ServerStartError> {
         let flags = &config.archive;
         let mut options = ArchiveOptions::default();
         options.interval = flags.archive_interval;
         options.max_replay = flags.archive_replay;
         options.history = flags.archive_history;
+        options.local_bytes = flags.local_bytes;
         options.keys = !flags.archive_without_keys;
         options.takes_over = flags.archive_take_over;
         let log = FollowedLog::new(config.storage.data_dir.clone(), log, follower);
         let clock = Arc::new(|| SystemClock.now());
         let archiver = Archiver::start(log, bucket, options, clock).await.map_err(failed)?;
         let max_lag = Some(flags.archive_max_lag).filter(|limit| !limit.is_zero());
-        Ok(Self { archiver, max_lag })
+        Ok(Self { archiver, tier, max_lag })
     }
 
     /// Updates the metrics.
     pub(crate) fn measure(&self) {
         self.archiver.measure();
+        self.tier.measure();
     }
 
     /// Sends what is left after the last commit.

@@ -42,11 +42,13 @@ pub(crate) async fn open(config: &ServerConfig) -> Result<Opened, ServerStartErr
         StorageKind::Log => match archive::prepare(config).await? {
             Some(bucket) => {
                 let max_backlog = config.archive.archive_backlog;
+                let tier = archive::tier(&bucket, &config.archive);
                 let (log, follower) = open_log(&config.storage, |dir, options| {
-                    let opened = LogStorage::open_followed(dir, options, max_backlog);
+                    let env = Arc::new(tier.clone());
+                    let opened = LogStorage::open_followed_in(env, dir, options, max_backlog);
                     opened.map(|(log, follower, report)| ((Arc::new(log), follower), report))
                 })?;
-                let archived = ArchivedLog { bucket, log: log.clone(), follower };
+                let archived = ArchivedLog { bucket, tier, log: log.clone(), follower };
                 Ok(Opened { storage: log, shared: None, archived: Some(archived) })
             }
             None => {

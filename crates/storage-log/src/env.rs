@@ -77,6 +77,23 @@ pub struct DiskSpace {
     pub free: u64,
 }
 
+/// The first bytes of a stub: a file that takes the place of a filed segment whose messages are in
+/// object storage. Only an [`Env`] that opens it as the whole segment can use such a log.
+pub const STUB_MAGIC: &[u8; 7] = b"SKSTUB\0";
+
+/// A filed segment whose messages are in object storage.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Offloaded {
+    /// The salt of the segment.
+    pub salt: u64,
+    /// The checksum of its object.
+    pub checksum: u64,
+    /// Size of its stub in bytes.
+    pub local_bytes: u64,
+    /// Whether a read from the store has failed recently.
+    pub is_failing: bool,
+}
+
 /// An open file. Reads and writes take an offset, so there is no shared cursor.
 pub trait File: Send + Sync {
     /// Reads up to `buffer.len()` bytes at an offset; fewer only at the end of the file.
@@ -166,6 +183,11 @@ pub trait File: Send + Sync {
     /// [`io::ErrorKind::WouldBlock`] if that is about to happen.
     fn hold(&self) -> io::Result<()> {
         Ok(())
+    }
+
+    /// Describes the file if it is a [stub](STUB_MAGIC). Then reads may wait for the network.
+    fn offloaded(&self) -> Option<Offloaded> {
+        None
     }
 
     /// The length of the file in bytes.

@@ -17,6 +17,13 @@ impl Writer {
     /// Finds out whether this server may write, and where it continues.
     pub(super) async fn claim(&self) -> Result<Event, Trouble> {
         let head = Head::read(&self.bucket).await?;
+        let dir = self.dir.clone();
+        let owner = blocking("ARCHIVE", move || dir.owner()).await?;
+        let last_owner =
+            head.as_ref().map(|head| Owner { id: head.id, term: head.next_term() - 1 });
+        if owner.is_none() || owner != last_owner {
+            self.expect_offloaded().await?;
+        }
         let Some(head) = head else {
             let log = LogObject::new(ArchiveId(rand::random()));
             return match self.bucket.create(Name::Log, log.encode()).await? {
@@ -32,8 +39,6 @@ impl Writer {
             // A server has ended before it wrote anything.
             return self.begin_term(head, term).await;
         }
-        let dir = self.dir.clone();
-        let owner = blocking("ARCHIVE", move || dir.owner()).await?;
         let last = head.step.as_ref().map(|(_, step)| step);
         let writer = LastWriter {
             id: head.id,

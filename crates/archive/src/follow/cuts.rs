@@ -133,7 +133,9 @@ impl Writer {
         // The last cut keeps replaced files in the archive, and the journal that is filed by now.
         let is_old = Wait { since: cut.time, length: self.period() }.has_ended((self.clock)());
         let is_stale = is_old && candidates.iter().any(|candidate| !candidate.is_in_cut);
-        let needs_cut = !machine.has_copy() || is_long || is_stale || keys != cut.keys;
+        let frees_disk = self.excess(files).is_some_and(|file| !in_cut.contains_key(&cover(file)));
+        let needs_cut =
+            !machine.has_copy() || is_long || is_stale || frees_disk || keys != cut.keys;
         let settled_bytes = self.options.settled_bytes.min(self.log.max_filed_bytes() / 3);
         settled::choose(&candidates, journal.complete_from(), settled_bytes, needs_cut)
     }
@@ -141,7 +143,9 @@ impl Writer {
     /// Sends a filed segment, unless the archive has it.
     async fn send_filed(&self, name: FiledName, file: FiledFile) -> Result<FiledObject, Trouble> {
         let size = file.size;
-        let checksum = if self.bucket.size(Name::Filed(name)).await? == Some(size) {
+        let checksum = if let Some(offloaded) = file.file.offloaded() {
+            offloaded.checksum
+        } else if self.bucket.size(Name::Filed(name)).await? == Some(size) {
             // A copy that was interrupted has left it.
             blocking("filed", move || checksum(&file)).await?
         } else {
@@ -180,7 +184,7 @@ impl Writer {
 }
 
 /// Computes the checksum of a file.
-fn checksum(file: &FiledFile) -> Result<u64, Trouble> {
+pub(super) fn checksum(file: &FiledFile) -> Result<u64, Trouble> {
     let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
     for offset in (0..file.size).step_by(CHUNK) {
         let bytes = file.file.read(offset, CHUNK).map_err(Trouble::disk(&file.name))?;

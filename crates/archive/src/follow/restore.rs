@@ -10,8 +10,9 @@ use std::path::Path;
 use super::directory::Directory;
 use super::start::Owner;
 use super::trouble::Trouble;
-use crate::bucket::Bucket;
-use crate::{Head, Restore};
+use crate::bucket::{Bucket, Creation};
+use crate::format::{Name, Step, WriterKind};
+use crate::{ArchiveError, Head, Restore};
 
 /// The directory in which the log is restored.
 const STAGE: &str = "restoring";
@@ -37,16 +38,18 @@ pub fn has_log(dir: &Path) -> io::Result<bool> {
     Ok(!fs::exists(dir.join(STAGE))? && (is_filled(FOLDERS[0])? || is_filled(FOLDERS[1])?))
 }
 
-/// Restores the newest log of an archive into a directory without a log. The server that opens it
-/// takes over the archive. An interrupted attempt is continued.
+/// Fences the writer of an archive, and restores its log into a directory without one. The server
+/// that opens it takes over the archive. An interrupted attempt is continued. Filed segments beyond
+/// `local_bytes` stay in the archive, see [`Restore::with_local_bytes`].
 ///
 /// # Errors
 ///
 /// The archive is incomplete or damaged, or the disk fails.
-pub async fn restore(bucket: &Bucket, dir: &Path) -> Result<(), Trouble> {
+pub async fn restore(bucket: &Bucket, dir: &Path, local_bytes: Option<u64>) -> Result<(), Trouble> {
     let stage = dir.join(STAGE);
     if !fs::exists(stage.join(FORMAT)).map_err(Trouble::disk(&stage))? {
-        let restore = Restore::find(bucket, None).await?;
+        fence(bucket).await?;
+        let restore = Restore::find(bucket, None).await?.with_local_bytes(local_bytes);
         restore.write(bucket, &stage, &mut |_, _| {}).await?;
     }
     if let Some(head) = Head::read(bucket).await? {
@@ -55,6 +58,23 @@ pub async fn restore(bucket: &Bucket, dir: &Path) -> Result<(), Trouble> {
         Directory(dir.to_owned()).set_owner(Some(owner))?;
     }
     move_log(&stage, dir).map_err(Trouble::disk(dir))
+}
+
+/// Ends the term of the present writer, by a claim. It would otherwise archive data during the
+/// restore, which the restored log lacks.
+async fn fence(bucket: &Bucket) -> Result<(), ArchiveError> {
+    let Some(head) = Head::read(bucket).await? else { return Ok(()) };
+    let (mut number, mut term) = (head.next_step(), head.next_term());
+    let time = head.step.map(|(_, step)| step.time).unwrap_or_default();
+    loop {
+        let name = Name::Step(number);
+        let claim = Step::new(term, rand::random(), WriterKind::Server, time);
+        let Creation::Taken(found) = bucket.create(name, claim.encode()).await? else {
+            return Ok(());
+        };
+        let found = Step::decode(&found).map_err(ArchiveError::object(bucket, name))?;
+        (number, term) = (number + 1, term.max(found.term + 1));
+    }
 }
 
 fn move_log(stage: &Path, dir: &Path) -> io::Result<()> {

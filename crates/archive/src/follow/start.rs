@@ -56,6 +56,13 @@ pub enum ArchiveRefusal {
          --archive-take-over once to go on without that data"
     )]
     Older,
+    /// The log has stubs, and the archive lacks their segments.
+    #[error(
+        "the older history of this log is only in object storage (--local-bytes), and this archive \
+         lacks it. Give the URL that the log had before, or restore its archive into an empty \
+         directory"
+    )]
+    Elsewhere,
 }
 
 /// Decides how a log continues an archive.

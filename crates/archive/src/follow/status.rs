@@ -6,6 +6,7 @@ use streamkeeper_protocol::Timestamp;
 use tokio::time::Instant;
 
 use super::machine::ArchivePhase;
+use super::offload::local_bytes;
 use super::writer::Writer;
 
 /// The state of a continuous archive.
@@ -52,6 +53,11 @@ impl Writer {
         metrics::gauge!("streamkeeper_archive_lag_seconds").set(status.lag.as_secs_f64());
         metrics::gauge!("streamkeeper_archive_lag_bytes").set(status.lag_bytes as f64);
         metrics::gauge!("streamkeeper_archive_backlog_bytes").set(status.backlog_bytes as f64);
+        let files = self.log.filed();
+        metrics::gauge!("streamkeeper_archive_local_bytes").set(local_bytes(&files) as f64);
+        let offloaded = files.iter().filter(|file| file.file.offloaded().is_some());
+        let offloaded: u64 = offloaded.map(|file| file.size).sum();
+        metrics::gauge!("streamkeeper_archive_offloaded_bytes").set(offloaded as f64);
         let replay = self.progress.borrow().journal.bytes;
         metrics::gauge!("streamkeeper_archive_stalled_jobs").set(status.stalled.len() as f64);
         metrics::gauge!("streamkeeper_archive_replay_bytes").set(replay as f64);

@@ -4,6 +4,7 @@ mod faults;
 mod history;
 mod kit;
 mod owners;
+mod tiering;
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The loop beside the steps: sends cuts, seals the journal, and collects garbage.
+//! The loop beside the steps: sends cuts, frees the disk, seals the journal, and collects garbage.
 //!
 //! Deleted data leaves the archive in three stages, each within one period: the journal is sealed
 //! and filed, a cut names the new files, and the older cuts are deleted after the history.
@@ -23,6 +23,7 @@ const SOON: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Job {
     Cut,
+    Offload,
     Garbage,
 }
 
@@ -31,6 +32,7 @@ impl Job {
     fn failure(self) -> &'static str {
         match self {
             Self::Cut => "compacted files are not uploaded",
+            Self::Offload => "old files stay on the disk",
             Self::Garbage => "old objects are not deleted",
         }
     }
@@ -64,7 +66,8 @@ impl Writer {
         let mut failures = 0;
         loop {
             let is_done = self.report(Job::Cut, self.cut().await);
-            failures = if is_done { 0 } else { failures + 1 };
+            let is_free = self.report(Job::Offload, self.offload().await);
+            failures = if is_done && is_free { 0 } else { failures + 1 };
             let is_following = self.progress.borrow().machine.phase() == ArchivePhase::Following;
             if is_following && seal.has_ended((self.clock)()) {
                 self.seal().await;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use crc_fast::{CrcAlgorithm, Digest};
@@ -31,14 +31,21 @@ impl Files {
     /// of the cut.
     pub(super) fn create(dir: &Path, cut: &LogCut) -> Result<Self, ArchiveError> {
         let filed = dir.join("filed");
-        fs::create_dir_all(&filed).map_err(ArchiveError::disk(&filed))?;
+        // As in a log that a server has created, only the owner may read the streams.
+        let mut private = fs::DirBuilder::new();
+        private.recursive(true).mode(OWNER_DIR);
+        private.create(&filed).map_err(ArchiveError::disk(&filed))?;
         let names: HashSet<OsString> =
             cut.filed.iter().map(|filed| filed.name.file().into()).collect();
         remove_except(dir, &["filed".into()].into()).map_err(ArchiveError::disk(dir))?;
         remove_except(&filed, &names).map_err(ArchiveError::disk(&filed))?;
         let journal = dir.join("journal");
-        fs::create_dir(&journal).map_err(ArchiveError::disk(&journal))?;
+        private.create(&journal).map_err(ArchiveError::disk(&journal))?;
         Ok(Self { dir: dir.to_owned() })
+    }
+
+    pub(super) fn filed(&self, filed: &FiledObject) -> PathBuf {
+        self.dir.join("filed").join(filed.name.file())
     }
 
     pub(super) fn journal(&self, segment: u64) -> PathBuf {
@@ -52,7 +59,7 @@ impl Files {
         filed: &FiledObject,
         note: &mut (dyn FnMut(u64, u64) + Send),
     ) -> Result<(), ArchiveError> {
-        let path = self.dir.join("filed").join(filed.name.file());
+        let path = self.filed(filed);
         let failed = ArchiveError::disk(&path);
         if is_complete(&path, filed).map_err(&failed)? {
             note(0, filed.size);

@@ -16,6 +16,10 @@ const MIN_INTERVAL: Duration = Duration::from_millis(100);
 const MIN_HISTORY: Duration = Duration::from_secs(1);
 /// Minimum size of the limits. With less, the journal would never be complete in the archive.
 const MIN_BYTES: u64 = 1 << 20;
+/// Minimum size of the cache. A smaller one would drop what is read ahead before it is used.
+const MIN_CACHE_BYTES: u64 = 8 << 20;
+/// Maximum limit of waiting reads: half of the threads that also serve reads from the disk.
+const MAX_READS: usize = 256;
 
 /// The archive of the log.
 #[derive(Debug, Clone, Args)]
@@ -76,6 +80,24 @@ pub struct ArchiveConfig {
     )]
     pub archive_max_lag: Duration,
 
+    /// Maximum size of the compacted history on the disk. Older history is only in the archive, and
+    /// is read from there. Default: no limit
+    #[arg(long, value_name = "SIZE", value_parser = value::bytes(MIN_BYTES, value::LARGEST))]
+    pub local_bytes: Option<u64>,
+
+    /// Memory for history that is read from the archive
+    #[arg(
+        long,
+        default_value = "64MiB",
+        value_name = "SIZE",
+        value_parser = value::bytes(MIN_CACHE_BYTES, value::LARGEST)
+    )]
+    pub archive_cache: u64,
+
+    /// Maximum number of reads that wait for the archive; more get 503
+    #[arg(long, default_value = "64", value_name = "N", value_parser = value::count(1, MAX_READS))]
+    pub archive_reads: usize,
+
     /// If the data directory is empty, restore it from the archive at the start, and take over the
     /// archive
     #[arg(long, value_parser = BoolishValueParser::new())]
@@ -99,6 +121,7 @@ impl ArchiveConfig {
             (Some(_), _) => Some("--archive copies the log, so it needs --storage log"),
             (None, _) if self.archive_restore => Some("--archive-restore needs --archive"),
             (None, _) if self.archive_take_over => Some("--archive-take-over needs --archive"),
+            (None, _) if self.local_bytes.is_some() => Some("--local-bytes needs --archive"),
             (None, _) => None,
         }
     }
@@ -135,6 +158,9 @@ mod tests {
         }
         let mut config = ServerConfig::default();
         config.archive.archive_restore = true;
+        assert!(config.check().is_err());
+        let mut config = ServerConfig::default();
+        config.archive.local_bytes = Some(MIN_BYTES);
         assert!(config.check().is_err());
     }
 }

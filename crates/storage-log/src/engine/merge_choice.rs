@@ -22,6 +22,11 @@ impl Filed {
         self.damaged.load(Ordering::Relaxed)
     }
 
+    /// Whether its messages are on the disk, not in object storage.
+    fn is_local(&self) -> bool {
+        self.reader.file.offloaded().is_none()
+    }
+
     fn is_mostly_garbage(&self) -> bool {
         let dead = self.dead.load(Ordering::Relaxed);
         !self.is_damaged() && dead > self.runs.bytes / 2 && self.frees() > MIN_GARBAGE_BYTES
@@ -56,7 +61,8 @@ impl Engine {
         let alike = |width: usize| all.windows(width).filter(|group| self.are_alike(group));
         let group = alike(width).find(|group| !has_long_runs(group));
         let group = group.or_else(|| alike(width * LONG_WIDTH_FACTOR).next());
-        let group = group.or_else(|| all.chunks(1).find(|alone| alone[0].1.is_mostly_garbage()));
+        let is_due = |filed: &Filed| filed.is_mostly_garbage() && self.can_fetch(filed);
+        let group = group.or_else(|| all.chunks(1).find(|alone| is_due(alone[0].1)));
         group.map(|group| group.iter().map(|(cover, _)| *cover).collect())
     }
 
@@ -71,7 +77,7 @@ impl Engine {
         let room = self.reserve.lendable().saturating_add(free);
         let live = |filed: &Filed| {
             let worth = MIN_GARBAGE_BYTES.min(filed.size / MIN_GARBAGE_PART);
-            let frees = !filed.is_damaged() && filed.frees() > worth;
+            let frees = filed.is_local() && !filed.is_damaged() && filed.frees() > worth;
             let live = filed.size.saturating_sub(filed.frees());
             (frees && live <= room).then_some(live)
         };
@@ -80,8 +86,16 @@ impl Engine {
         candidates.min().map(|(_, cover)| vec![cover])
     }
 
-    /// Whether segments are undamaged, have a similar size, and are not too large together, and no
-    /// file between them is missing.
+    /// Whether a segment can be rewritten now. One in object storage must neither fill the disk,
+    /// nor hold up other merges while the store fails.
+    fn can_fetch(&self, filed: &Filed) -> bool {
+        let Some(offloaded) = filed.reader.file.offloaded() else { return true };
+        let free = self.env.space(&self.dir).map_or(u64::MAX, |disk| disk.free);
+        !offloaded.is_failing && filed.size.saturating_sub(filed.frees()) <= free / 2
+    }
+
+    /// Whether segments are local and undamaged, have a similar size, and are not too large
+    /// together, and no file between them is missing.
     fn are_alike(&self, group: &[(Cover, &Filed)]) -> bool {
         let (Some((first, _)), Some((last, _))) = (group.first(), group.last()) else {
             return false;
@@ -93,7 +107,9 @@ impl Engine {
         let total: u64 = group.iter().map(|(_, filed)| filed.size).sum();
         let alike = |filed: &Filed| filed.size.saturating_mul(LIKE_SIZE_FACTOR) >= largest;
         total <= self.options.max_filed_bytes
-            && group.iter().all(|(_, filed)| alike(filed) && !filed.is_damaged())
+            && group
+                .iter()
+                .all(|(_, filed)| alike(filed) && !filed.is_damaged() && filed.is_local())
     }
 }
 

@@ -6,6 +6,9 @@
 //!
 //! A directory of a higher version is refused before any of its files is changed, by the repair
 //! too. Segments carry a version of their own, so a missing or damaged `FORMAT` does not hide it.
+//!
+//! A directory with stubs is refused in the same way, unless the [`Env`] opens them as segments. So
+//! no tool takes a stub for a damaged file.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -13,7 +16,8 @@ use std::path::Path;
 use streamkeeper_protocol::StreamName;
 
 use super::{crc32c, filed, journal};
-use crate::env::{Env, File, RealEnv};
+use crate::env::{Env, File, RealEnv, STUB_MAGIC};
+use crate::files::filed::Cover;
 use crate::files::journal::Scan;
 use crate::{OpenError, codec};
 
@@ -30,6 +34,8 @@ const SALTS: u64 = 32;
 /// Bytes at both ends of a filed segment without a salt that identify it.
 const ENDS: u64 = 64 << 10;
 
+type SegmentCheck = fn(&dyn File, &Path) -> Result<(), OpenError>;
+
 /// Content of the file `FORMAT` in a directory that this build can read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -41,13 +47,19 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    /// Reads the format of a directory. Fails if a newer build wrote the file or a segment.
+    /// Reads the format of a directory. Fails if a newer build wrote the file or a segment, or if a
+    /// segment is a stub.
     pub(crate) fn read(env: &dyn Env, dir: &Path) -> Result<Self, OpenError> {
+        Self::read_with(env, dir, expect_whole)
+    }
+
+    /// Reads the format, and passes each segment to `check`.
+    fn read_with(env: &dyn Env, dir: &Path, check: SegmentCheck) -> Result<Self, OpenError> {
         let format = match env.list(dir)?.iter().any(|name| name == FORMAT) {
             true => Self::parse(&env.open_to_read(&dir.join(FORMAT))?.read(0, MAX_BYTES)?)?,
             false => Self::Missing,
         };
-        expect_known_segments(env, dir)?;
+        expect_known_segments(env, dir, check)?;
         Ok(format)
     }
 
@@ -122,7 +134,7 @@ impl Format {
 /// [`OpenError::Format`] if a newer version wrote it or the file `FORMAT` is damaged; the text says
 /// what to do.
 pub fn check_format(dir: &Path) -> Result<Option<u64>, OpenError> {
-    match Format::read(&RealEnv, dir)?.intact()? {
+    match Format::read_with(&RealEnv, dir, |_, _| Ok(()))?.intact()? {
         Format::Known(version) => Ok(Some(version)),
         Format::Missing | Format::Damaged(_) => Ok(None),
     }
@@ -130,6 +142,9 @@ pub fn check_format(dir: &Path) -> Result<Option<u64>, OpenError> {
 
 /// Reads the salt of a filed segment, in any version of the format.
 pub(crate) fn filed_salt(file: &dyn File) -> io::Result<u64> {
+    if let Some(offloaded) = file.offloaded() {
+        return Ok(offloaded.salt);
+    }
     let salts = file.read(SALTS, 32)?;
     let copies = salts.split_at_checked(16).filter(|(first, second)| first == second);
     if let Some(salt) = copies.and_then(|(first, _)| first.first_chunk()) {
@@ -174,8 +189,22 @@ pub(crate) fn expect_known_records(number: u64, scan: &Scan) -> Result<(), OpenE
     }
 }
 
+/// Fails if the file at a path is the stub of a filed segment.
+pub(crate) fn expect_whole(file: &dyn File, path: &Path) -> Result<(), OpenError> {
+    let is_filed = path.file_name().and_then(|name| Cover::parse(name.to_str()?)).is_some();
+    if !is_filed || file.read(0, STUB_MAGIC.len())? != STUB_MAGIC {
+        return Ok(());
+    }
+    Err(OpenError::Format(
+        "the older history of this log is only in its archive in object storage (--local-bytes). \
+         No data was changed. A server needs the --archive URL of this log. To check, export or \
+         copy the log, make a complete directory with `streamkeeper restore URL DIR`"
+            .to_owned(),
+    ))
+}
+
 /// Fails if the header of a segment has a version that this build does not read.
-fn expect_known_segments(env: &dyn Env, dir: &Path) -> Result<(), OpenError> {
+fn expect_known_segments(env: &dyn Env, dir: &Path, check: SegmentCheck) -> Result<(), OpenError> {
     type Version = fn(&dyn File) -> io::Result<Option<u8>>;
     for (folder, version) in
         [("journal", journal::unknown_version as Version), ("filed", filed::unknown_version)]
@@ -192,6 +221,7 @@ fn expect_known_segments(env: &dyn Env, dir: &Path) -> Result<(), OpenError> {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 file => file?,
             };
+            check(&*file, &path)?;
             if let Some(version) = version(&*file)? {
                 return Err(newer(&format!("{} has the version {version}", path.display())));
             }

@@ -43,7 +43,8 @@ pub enum BackupError {
     /// There is no log.
     #[error("{}: there is no log: it has no file {FORMAT}", .0.display())]
     NoLog(PathBuf),
-    /// The log was not opened: a newer version wrote it, or the file `FORMAT` is damaged.
+    /// The log was not opened: a newer version wrote it, the file `FORMAT` is damaged, or a part of
+    /// the log is in object storage.
     #[error("{}: {source}", path.display())]
     Unreadable {
         /// The directory.

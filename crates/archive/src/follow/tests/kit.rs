@@ -14,6 +14,7 @@ use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError, Repair, check}
 
 use super::super::*;
 use crate::Restore;
+use crate::tier::{Tier, TierOptions};
 
 pub(super) const STREAMS: u128 = 5;
 /// The time between two collections of garbage, with the default history.
@@ -32,7 +33,12 @@ pub(super) fn quick() -> ArchiveOptions {
 }
 
 fn log_options() -> LogOptions {
-    LogOptions { segment_bytes: 8 << 10, has_reserve: false, ..LogOptions::default() }
+    LogOptions {
+        segment_bytes: 8 << 10,
+        has_reserve: false,
+        cache_bytes: 0,
+        ..LogOptions::default()
+    }
 }
 
 /// A log in a temporary directory, with its archiver.
@@ -106,7 +112,10 @@ impl Kit {
     ) -> Result<(), Trouble> {
         self.running = None;
         let dir = self.dir.path();
-        let open = || LogStorage::open_followed(dir, log_options(), MAX_BACKLOG);
+        // Without a cache, each read of a stub is a request.
+        let limits = TierOptions { cache_bytes: 0, ..TierOptions::default() };
+        let tier = Arc::new(Tier::new(bucket.clone(), limits));
+        let open = || LogStorage::open_followed_in(tier.clone(), dir, log_options(), MAX_BACKLOG);
         let (log, follower, _) = when_closed(open).await;
         let log = Arc::new(log);
         let followed = FollowedLog::new(dir.to_owned(), log.clone(), follower);

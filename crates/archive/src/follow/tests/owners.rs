@@ -26,16 +26,17 @@ async fn a_second_server_takes_over_only_if_it_is_told_to() {
     assert_eq!(refusal(Kit::start(store.bucket("a"), quick()).await), Some(ArchiveRefusal::Taken));
 
     let dir = tempfile::tempdir().unwrap();
-    restore(&store.bucket("a"), dir.path()).await.unwrap();
-    let mut second = Kit::start_in(dir, store.bucket("a"), quick()).await.unwrap();
-    assert_eq!(second.contents().await, first.contents().await);
-    // The first server notices it with its next step.
+    restore(&store.bucket("a"), dir.path(), None).await.unwrap();
+    let contents = first.contents().await;
+    // The first server notices it with its next step, even before the second one has started.
     let log = first.storage_handle();
     wait_for("the fence", async || first.try_append(&log).await.is_err()).await;
     assert_eq!(first.archiver().status().phase, ArchivePhase::Fenced);
     let problem = log.health().problems()[0].kind.as_str();
     assert_eq!(problem, "storage_fenced");
 
+    let mut second = Kit::start_in(dir, store.bucket("a"), quick()).await.unwrap();
+    assert_eq!(second.contents().await, contents);
     second.append(20).await;
     second.caught_up().await;
     assert_eq!(restored(&store.bucket("a")).await, second.contents().await);

@@ -3,6 +3,8 @@
 //! The follower reads from the files, mostly from the page cache. The log never waits for it: it
 //! keeps segments that were not copied yet up to a limit, and releases them beyond it.
 
+mod stub;
+
 use std::io;
 use std::path::Path;
 use std::sync::Arc;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::{BackupError, FILED, JOURNAL, remove};
 use crate::env::{Env, File, RealEnv};
 use crate::files::filed::Cover;
+use crate::files::format::expect_whole;
 use crate::files::journal::{self, Opened};
 
 /// Maximum number of attempts. Compaction can interrupt each one, but files segments only about
@@ -65,6 +66,12 @@ fn try_to_take(
             // The links are on another file system, or links are not supported.
             _ => Some(RealEnv.open_to_read(&path)?),
         };
+        // The server may have replaced the file by a stub since the format was read.
+        let taken = match &open {
+            Some(file) => file.clone(),
+            None => RealEnv.open_to_read(&links.unwrap_or(filed).join(name))?,
+        };
+        expect_whole(&*taken, &path).map_err(io::Error::other)?;
         snapshot.filed.push((name.clone(), open));
     }
     for number in journal::list(&RealEnv, journal)? {

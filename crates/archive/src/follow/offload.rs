@@ -1,0 +1,89 @@
+//! Frees the disk: replaces the oldest filed segments by stubs, until the others fit the limit.
+//!
+//! A segment is replaced only if the last cut names it, and its object was read and compared.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use streamkeeper_storage_log::FiledFile;
+use tokio::time::Instant;
+
+use super::cuts::{checksum, named};
+use super::start::ArchiveRefusal;
+use super::trouble::Trouble;
+use super::writer::{Writer, blocking, cover};
+use crate::ArchiveError;
+use crate::format::{FiledName, FiledObject, Name, Unreadable};
+use crate::tier::transfer::{is_intact, write_stub};
+
+/// A stub while it is written. Opening the log removes it.
+const TEMPORARY: &str = "filed/stub.tmp";
+/// Number of intervals after which cuts and garbage collection get their turn.
+const TURN: u32 = 10;
+
+/// The space that filed segments and stubs take on the disk, in bytes.
+pub(super) fn local_bytes(files: &[FiledFile]) -> u64 {
+    files.iter().map(|file| file.file.offloaded().map_or(file.size, |stub| stub.local_bytes)).sum()
+}
+
+impl Writer {
+    /// The segment that has to leave the disk next, if any.
+    pub(super) fn excess<'a>(&self, files: &'a [FiledFile]) -> Option<&'a FiledFile> {
+        self.options.local_bytes.filter(|limit| local_bytes(files) > *limit)?;
+        files.iter().find(|file| file.file.offloaded().is_none())
+    }
+
+    /// Replaces segments by stubs, as far as the last cut names them.
+    pub(super) async fn offload(&self) -> Result<(), Trouble> {
+        let begun = Instant::now();
+        while begun.elapsed() < self.options.interval * TURN {
+            let Some(file) = self.excess(&self.log.filed()).cloned() else { break };
+            let object = {
+                let progress = self.progress.borrow();
+                // Otherwise the cut may be of another log.
+                let in_cut = progress.machine.has_copy().then(|| progress.in_cut());
+                in_cut.and_then(|in_cut| in_cut.get(&cover(&file)).copied())
+            };
+            let Some(object) = object else { break };
+            self.replace(file, object).await?;
+        }
+        Ok(())
+    }
+
+    async fn replace(&self, file: FiledFile, object: FiledObject) -> Result<(), Trouble> {
+        let name = Name::Filed(object.name);
+        let damaged = |what| ArchiveError::object(&self.bucket, name)(Unreadable::Damaged(what));
+        if named(vec![file.clone()]).await?.iter().any(|(name, _)| *name != object.name) {
+            return Err(damaged("the disk has another file of this name").into());
+        }
+        if !is_intact(&self.bucket, object).await? {
+            let local = file.clone();
+            if blocking("filed", move || checksum(&local)).await? != object.checksum {
+                return Err(damaged("checksum mismatch, also of the file on the disk").into());
+            }
+            self.bucket.upload(name, Arc::new(file), drop).await?;
+            return Err(damaged("it differed from its file, which was uploaded again").into());
+        }
+        let (log, stub) = (self.log.clone(), self.dir.0.join(TEMPORARY));
+        write_stub(&self.bucket, object, &stub).await?;
+        let replace = move || log.replace_by_stub(&file, &stub).map_err(Trouble::disk(&file.name));
+        blocking("filed", replace).await
+    }
+
+    /// Fails if the archive lacks a segment of which the log has only a stub.
+    pub(super) async fn expect_offloaded(&self) -> Result<(), Trouble> {
+        let mut files = self.log.filed();
+        files.retain(|file| file.file.offloaded().is_some());
+        if files.is_empty() {
+            return Ok(());
+        }
+        let stored = self.bucket.list(Name::Filed(FiledName::FIRST)).await?;
+        let stored: HashMap<Name, u64> = stored.into_iter().collect();
+        let files = named(files).await?;
+        if files.iter().all(|(name, file)| stored.get(&Name::Filed(*name)) == Some(&file.size)) {
+            return Ok(());
+        }
+        let url = self.bucket.url().to_owned();
+        Err(Trouble::Refused { url, reason: ArchiveRefusal::Elsewhere })
+    }
+}

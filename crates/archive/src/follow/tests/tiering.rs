@@ -1,0 +1,176 @@
+//! A log whose older segments are only in the archive.
+
+use std::fs;
+
+use streamkeeper_storage::{Range, Storage, StorageError};
+use streamkeeper_storage_log::{LogOptions, Repair, backup, check, check_format, export, hold};
+
+use super::kit::{Kit, STREAMS, quick, restored, wait_for};
+use super::*;
+use crate::testing::{Effect, Fault, S3Server};
+
+fn tiered() -> ArchiveOptions {
+    ArchiveOptions { local_bytes: Some(0), ..quick() }
+}
+
+/// A log with messages, whose filed segments are merged first, and then leave the disk.
+async fn offloaded_log(store: &S3Server, messages: u64) -> Kit {
+    let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();
+    kit.append(messages).await;
+    settle(&kit).await;
+    kit.stop().await;
+    kit.restart(store.bucket("a"), tiered()).await.unwrap();
+    all_offloaded(&kit).await;
+    kit
+}
+
+/// Waits for merges, which may need the runtime for their requests.
+async fn settle(kit: &Kit) {
+    let log = kit.storage_handle();
+    tokio::task::spawn_blocking(move || log.settle()).await.unwrap();
+}
+
+async fn all_offloaded(kit: &Kit) {
+    settle(kit).await;
+    let writer = &kit.archiver().writer;
+    wait_for("the stubs", async || writer.excess(&writer.log.filed()).is_none()).await;
+}
+
+fn filed_bytes(kit: &Kit) -> u64 {
+    let files = fs::read_dir(kit.dir.path().join("filed")).unwrap();
+    files.map(|file| file.unwrap().metadata().unwrap().len()).sum()
+}
+
+async fn read_first(kit: &Kit) -> Result<(), StorageError> {
+    let id = format!("{:032x}", 1).parse().unwrap();
+    let range = Range { name: None, id, from: 0, until: u64::MAX, max_bytes: 1 };
+    kit.storage().read(range).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_history_stays_readable_after_it_has_left_the_disk() {
+    let store = S3Server::start();
+    let mut kit = offloaded_log(&store, 100).await;
+    assert!(filed_bytes(&kit) < 10_000, "{} of 50,000 bytes", filed_bytes(&kit));
+    // Stubs replace segments while others are filed and merged.
+    kit.append(100).await;
+    all_offloaded(&kit).await;
+    // The objects outlast the history, and the cuts that named them first.
+    let cuts = || store.names().iter().filter(|name| name.contains("/cuts/")).count();
+    kit.pass_until("the deletion", || cuts() == 1).await;
+    let contents = kit.contents().await;
+    assert_eq!(contents.values().map(|(version, _)| version).sum::<u64>(), 200);
+    kit.stop().await;
+    assert_eq!(restored(&store.bucket("a")).await, contents);
+
+    // Another machine continues, without reading the history.
+    let dir = tempfile::tempdir().unwrap();
+    restore(&store.bucket("a"), dir.path(), Some(0)).await.unwrap();
+    let next = Kit::start_in(dir, store.bucket("a"), tiered()).await.unwrap();
+    next.caught_up().await;
+    all_offloaded(&next).await;
+    assert!(filed_bytes(&next) < 50_000, "{} of 100,000 bytes", filed_bytes(&next));
+    assert_eq!(next.contents().await, contents);
+    assert_eq!(restored(&store.bucket("a")).await, contents);
+}
+
+#[tokio::test]
+async fn a_failing_store_fails_only_reads_of_the_history() {
+    let store = S3Server::start();
+    let mut kit = offloaded_log(&store, 50).await;
+    let effects = [
+        Effect::Refuse(500, "InternalError"),
+        Effect::Refuse(503, "SlowDown"),
+        Effect::Refuse(400, "ExpiredToken"),
+        Effect::Refuse(404, "NoSuchKey"),
+        Effect::Cut,
+    ];
+    for effect in effects {
+        store.inject(Fault::new("GET /bucket/a/filed", u32::MAX, effect));
+        let read = read_first(&kit).await;
+        assert!(matches!(read, Err(StorageError::Unavailable(_))), "{effect:?}: {read:?}");
+        kit.append(1).await;
+        store.heal();
+        read_first(&kit).await.unwrap();
+    }
+    // The start needs nothing from the store.
+    kit.stop().await;
+    store.inject(Fault::new("/bucket", u32::MAX, Effect::Cut));
+    kit.restart(store.bucket("a"), tiered()).await.unwrap();
+    kit.append(1).await;
+    assert_eq!(kit.storage().health().problems(), []);
+    store.heal();
+    read_first(&kit).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_segment_in_the_archive_is_rewritten_without_deleted_streams() {
+    let store = S3Server::start();
+    let mut kit = offloaded_log(&store, 1000).await;
+    store.inject(Fault::new("GET /bucket/a/filed", u32::MAX, Effect::Cut));
+    for stream in 1..STREAMS {
+        kit.delete(stream).await;
+    }
+    // The first attempt fails, and is not repeated while the store fails.
+    settle(&kit).await;
+    settle(&kit).await;
+    assert_eq!(kit.storage().health().problems(), []);
+    store.heal();
+    let contents = kit.contents().await;
+    all_offloaded(&kit).await;
+    kit.pass_until("the deletion", || !store.contains("1/0 1/0 ")).await;
+    assert_eq!(kit.contents().await, contents);
+    kit.caught_up().await;
+    assert_eq!(restored(&store.bucket("a")).await, contents);
+}
+
+#[tokio::test]
+async fn a_file_stays_until_its_object_is_intact() {
+    let store = S3Server::start();
+    let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();
+    kit.append(200).await;
+    settle(&kit).await;
+    let (contents, writer) = (kit.contents().await, kit.archiver().writer.clone());
+    let has_all = || writer.progress.borrow().cut.filed.len() == writer.log.filed().len();
+    kit.pass_until("the cut", has_all).await;
+    drop(writer);
+    kit.stop().await;
+    for name in store.names().iter().filter(|name| name.contains("/filed/")) {
+        let mut damaged = store.object(name).unwrap().to_vec();
+        damaged[100] ^= 1;
+        store.replace(name, Some(damaged.into()));
+    }
+    kit.restart(store.bucket("a"), tiered()).await.unwrap();
+    all_offloaded(&kit).await;
+    assert_eq!(kit.contents().await, contents);
+}
+
+#[tokio::test]
+async fn a_log_with_stubs_is_refused_without_its_archive() {
+    let store = S3Server::start();
+    let mut kit = offloaded_log(&store, 50).await;
+    let contents = kit.contents().await;
+    kit.stop().await;
+    let taking_over = ArchiveOptions { takes_over: true, ..tiered() };
+    let refused = kit.restart(store.bucket("other"), taking_over).await;
+    assert!(matches!(refused, Err(Trouble::Refused { reason: ArchiveRefusal::Elsewhere, .. })));
+    assert!(!store.names().iter().any(|name| name.starts_with("other/")));
+
+    let dir = kit.dir.path();
+    let errors = [
+        LogStorage::open(dir, LogOptions::default()).err().unwrap().to_string(),
+        check(dir, Repair::Nothing, &mut |_, _| {}).unwrap_err().to_string(),
+        check(dir, Repair::Drop, &mut |_, _| {}).unwrap_err().to_string(),
+        export(dir, "", &mut Vec::new(), &mut |_, _| {}).unwrap_err().to_string(),
+        backup(dir, &dir.join("copy")).unwrap_err().to_string(),
+        hold(dir).unwrap_err().to_string(),
+    ];
+    for error in errors {
+        assert!(error.contains("only in its archive"), "{error}");
+    }
+    assert_eq!(check_format(dir).unwrap(), Some(3));
+    // An interrupted stub does no harm, and a server without a limit reads the stubs.
+    fs::write(dir.join("filed/stub.tmp"), b"SKSTUB\0").unwrap();
+    kit.restart(store.bucket("a"), quick()).await.unwrap();
+    assert_eq!(kit.contents().await, contents);
+}
