@@ -1,9 +1,9 @@
 //! Watches the delay that a server reports for its archive.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
+use std::{fs, thread};
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -20,9 +20,8 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    /// Watches a server with this log file.
-    pub(crate) fn watch(log: &Path) -> Self {
-        let address = operators(log);
+    /// Watches the server with this address for operators.
+    pub(crate) fn watch(address: SocketAddr) -> Self {
         let (report, safe) = watch::channel(None);
         let task = tokio::spawn(async move {
             let mut client = Client::new(address);
@@ -54,9 +53,15 @@ impl Drop for Lag {
 }
 
 /// The address of `--admin-listen`, from the log of a server that has started.
-fn operators(log: &Path) -> SocketAddr {
-    let text = fs::read_to_string(log).expect("a log");
-    let line = text.lines().find(|line| line.contains("(--admin-listen)")).expect("an address");
+pub(crate) fn operators(log: &Path) -> SocketAddr {
+    // A thread of the server writes the log, so the line can follow the announcement of the start.
+    let mut lines = (0..1000).filter_map(|attempt| {
+        thread::sleep(Duration::from_millis(attempt.min(20)));
+        let text = fs::read_to_string(log).expect("a log");
+        let mut lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        lines.find(|line| line.contains("(--admin-listen)")).map(str::to_owned)
+    });
+    let line = lines.next().expect("an address");
     let address = line.split("\"address\":\"").nth(1).and_then(|rest| rest.split('"').next());
     address.and_then(|address| address.parse().ok()).expect("an address")
 }

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::client::{Client, Request, offset};
+use crate::client::{Client, Request};
+use crate::place::read_all;
 
 const WRITERS: usize = 8;
 
@@ -85,17 +86,7 @@ impl Written {
         let created = client.send(&create).await.expect("a response");
         assert!(matches!(created.status, 200 | 201), "{}", created.summary());
 
-        let mut served = Vec::new();
-        loop {
-            let target = format!("{}?offset={}", name(writer), offset(served.len() as u64));
-            let page = client.send(&Request::get(&target)).await.expect("a page");
-            assert_eq!(page.status, 200, "{}", page.summary());
-            served.extend_from_slice(&page.body);
-            assert_eq!(page.next_offset(), Some(served.len() as u64));
-            if page.is_up_to_date() {
-                break;
-            }
-        }
+        let served = read_all(&mut client, &name(writer)).await;
         let acknowledged = self.appends.len();
         let (mut number, mut end) = (0, 0);
         while end < served.len() {

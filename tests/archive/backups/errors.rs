@@ -1,13 +1,7 @@
 //! Errors say what to do next, and leave nothing behind that is not announced.
 
 use super::*;
-
-/// The message of a command that must fail.
-fn fails(store: &S3Server, arguments: &[&str]) -> String {
-    let output = run(store, arguments);
-    assert!(!output.status.success(), "{arguments:?}");
-    String::from_utf8(output.stderr).unwrap()
-}
+use crate::place::{fails, program};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_refusal_names_the_setting_to_change() {
@@ -35,10 +29,8 @@ async fn each_refusal_names_the_setting_to_change() {
     assert!(fails(&store, &["restore", URL, copy_path]).contains("is there already"));
 
     // Nothing listens at the address of the service for credentials.
-    let variables = store.environment();
-    let kept = variables.iter().filter(|(name, _)| !name.contains("KEY"));
-    let mut command = Command::new(binary::path().unwrap());
-    command.env_clear().envs(kept.map(|(name, value)| (name, value))).args(backup);
+    let mut command = program(&store);
+    command.env_remove("AWS_ACCESS_KEY_ID").env_remove("AWS_SECRET_ACCESS_KEY").args(backup);
     let said = String::from_utf8(command.output().unwrap().stderr).unwrap();
     assert!(said.contains("no credentials. Set AWS_ACCESS_KEY_ID"), "{said}");
 }

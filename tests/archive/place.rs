@@ -1,0 +1,148 @@
+//! Runs the program beside a store, as a server or as a command.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use streamkeeper_archive::testing::S3Server;
+use streamkeeper_conformance::binary;
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+
+use crate::client::{Client, Request, Response, offset};
+use crate::lag::operators;
+use crate::server::Server;
+
+pub(crate) const URL: &str = "s3://bucket/archive";
+
+/// The program with the store of a test and nothing else in its environment.
+pub(crate) fn program(store: &S3Server) -> Command {
+    let mut command = Command::new(binary::path().expect("the server is built"));
+    command.env_clear().envs(store.environment());
+    command
+}
+
+fn run(store: &S3Server, arguments: &[&str]) -> Output {
+    program(store).args(arguments).output().unwrap()
+}
+
+/// The messages of a command that must succeed.
+pub(crate) fn succeeds(store: &S3Server, arguments: &[&str]) -> String {
+    let output = run(store, arguments);
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success(), "{arguments:?}: {said}");
+    said
+}
+
+/// The message of a command that must fail.
+pub(crate) fn fails(store: &S3Server, arguments: &[&str]) -> String {
+    let output = run(store, arguments);
+    assert!(!output.status.success(), "{arguments:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+/// A temporary directory for data directories and their log files.
+pub(crate) struct Place(TempDir);
+
+impl Place {
+    pub(crate) fn new() -> Self {
+        Self(TempDir::new().expect("a directory"))
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// The path as an argument.
+    pub(crate) fn text(&self, name: &str) -> String {
+        self.path(name).to_str().unwrap().to_owned()
+    }
+
+    /// Starts a server with an archive on the data directory `name`. Its segments are small, and
+    /// its steps frequent.
+    pub(crate) fn start(
+        &self,
+        name: &str,
+        store: &S3Server,
+        flags: &[&str],
+    ) -> Result<Server, String> {
+        let quick = ["--archive-interval", "100ms", "--journal-segment-size", "64KiB"];
+        self.start_plain(name, store, &[&["--archive", URL], &quick[..], flags].concat())
+    }
+
+    /// Starts a server with these flags only.
+    pub(crate) fn start_plain(
+        &self,
+        name: &str,
+        store: &S3Server,
+        flags: &[&str],
+    ) -> Result<Server, String> {
+        let mut command = program(store);
+        command.arg("--data-dir").arg(self.path(name)).args(["--admin-listen", "127.0.0.1:0"]);
+        Server::spawn(command.args(flags), self.log(name)).map_err(|error| error.to_string())
+    }
+
+    /// The address of the metrics of the server on a data directory.
+    pub(crate) fn operators(&self, name: &str) -> SocketAddr {
+        operators(&self.log(name))
+    }
+
+    /// The sum of a metric over its labels.
+    pub(crate) async fn metric(&self, name: &str, metric: &str) -> f64 {
+        let metrics = Client::new(self.operators(name)).send(&Request::at("/metrics")).await;
+        let text = String::from_utf8(metrics.expect("metrics").body).unwrap();
+        let lines = text.lines().filter(|line| line.starts_with(metric));
+        lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+    }
+
+    /// Waits until the archive has everything that the server on a data directory has.
+    pub(crate) async fn caught_up(&self, name: &str) {
+        let lag = "streamkeeper_archive_lag_seconds";
+        until("the archive", async || self.metric(name, lag).await == 0.0).await;
+    }
+
+    fn log(&self, name: &str) -> PathBuf {
+        self.path(&format!("{name}.log"))
+    }
+}
+
+/// The size of the files in a directory.
+pub(crate) fn bytes_in(dir: &Path) -> u64 {
+    let files = std::fs::read_dir(dir).unwrap();
+    files.filter_map(|file| file.ok()?.metadata().ok()).map(|file| file.len()).sum()
+}
+
+pub(crate) async fn send(server: &Server, request: Request) -> Response {
+    Client::new(server.address).send(&request).await.expect("a response")
+}
+
+/// Appends to a stream, which is created if necessary.
+pub(crate) async fn append(server: &Server, stream: &str, body: impl Into<Vec<u8>>) -> Response {
+    send(server, Request::new("PUT", stream).body(false, "")).await;
+    send(server, Request::new("POST", stream).body(false, body)).await
+}
+
+/// Reads all pages of a stream.
+pub(crate) async fn read_all(client: &mut Client, stream: &str) -> Vec<u8> {
+    let mut served = Vec::new();
+    loop {
+        let target = format!("{stream}?offset={}", offset(served.len() as u64));
+        let page = client.send(&Request::get(&target)).await.expect("a page");
+        assert_eq!(page.status, 200, "{}", page.summary());
+        served.extend_from_slice(&page.body);
+        assert_eq!(page.next_offset(), Some(served.len() as u64));
+        if page.is_up_to_date() {
+            return served;
+        }
+    }
+}
+
+/// Waits for a condition that must become true, even on a slow machine.
+pub(crate) async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
+    let end = Instant::now() + Duration::from_secs(180);
+    while !done().await {
+        assert!(Instant::now() < end, "in vain: {what}");
+        sleep(Duration::from_millis(20)).await;
+    }
+}

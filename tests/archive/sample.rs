@@ -1,0 +1,43 @@
+//! A stored archive of version 1 of the format, which every later version must restore.
+//!
+//! A server wrote `samples/1` with `--journal-segment-size 4KiB`. It has objects of every kind, and
+//! its key of webhooks was made for this test. Never change it; add a sample for a new version.
+
+use std::fs;
+use std::path::Path;
+
+use streamkeeper_archive::testing::S3Server;
+
+use crate::client::{Client, Request};
+use crate::place::{Place, read_all, send};
+
+/// Puts the files of a directory into the store.
+fn upload(dir: &Path, prefix: &str, store: &S3Server) {
+    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+        let name = format!("{prefix}/{}", entry.file_name().to_str().unwrap());
+        match entry.path().is_dir() {
+            true => upload(&entry.path(), &name, store),
+            false => store.replace(&name, Some(fs::read(entry.path()).unwrap().into())),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_continues_an_archive_of_version_1() {
+    let (store, place) = (S3Server::start(), Place::new());
+    upload(&Path::new(env!("CARGO_MANIFEST_DIR")).join("archive/samples/1"), "archive", &store);
+    let server = place.start("data", &store, &["--archive-restore"]).expect("a restored server");
+    let lines: String = (0..20).map(|number| format!("{number:0499}\n")).collect();
+    assert!(read_all(&mut Client::new(server.address), "lines").await == lines.as_bytes());
+    let append = |seq| Request::new("POST", "lines").body(false, "more").producer("p", 0, seq);
+    assert_eq!(send(&server, append(19)).await.status, 204, "a duplicate");
+    assert_eq!(send(&server, append(20)).await.status, 200);
+    assert_eq!(send(&server, Request::get("deleted?offset=-1")).await.status, 404);
+    let keys = send(&server, Request::get("__ds/jwks.json")).await;
+    assert!(
+        String::from_utf8_lossy(&keys.body).contains("ds_5LkTIF_cfjV0F0mz"),
+        "{}",
+        keys.summary()
+    );
+    server.terminate().expect("a clean end");
+}

@@ -1,0 +1,88 @@
+//! A server whose history is larger than `--local-bytes`.
+
+use streamkeeper_archive::testing::{Effect, Fault, S3Server};
+
+use crate::client::{Client, Request, offset};
+use crate::place::{Place, URL, append, bytes_in, fails, read_all, send, succeeds, until};
+
+const LIMIT: u64 = 1 << 20;
+const TIERED: &str = "--local-bytes=1MiB";
+
+/// Leaves the data directory `data` with a stream of three times the limit. Returns its content.
+async fn write_history(store: &S3Server, place: &Place) -> Vec<u8> {
+    let server = place.start("data", store, &[TIERED]).expect("a server");
+    let messages: Vec<_> = (0..48).map(|number| vec![number; 64 << 10]).collect();
+    for message in &messages {
+        assert_eq!(append(&server, "long", message.clone()).await.status, 204);
+    }
+    until("the limit", async || {
+        let offloaded = place.metric("data", "streamkeeper_archive_offloaded_bytes").await;
+        let local = place.metric("data", "streamkeeper_archive_local_bytes").await;
+        offloaded >= (2 * LIMIT) as f64 && local <= LIMIT as f64
+    })
+    .await;
+    server.terminate().expect("a clean end");
+    messages.concat()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_server_serves_more_history_than_it_restores() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let content = write_history(&store, &place).await;
+    let server = place.start("new", &store, &[TIERED, "--archive-restore"]).expect("a server");
+    assert!(read_all(&mut Client::new(server.address), "long").await == content);
+    assert!(bytes_in(&place.path("new/filed")) < 2 * LIMIT);
+    assert!(place.metric("new", "streamkeeper_archive_cache_bytes").await > 0.0);
+    server.terminate().expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reads_of_the_history_get_503_and_delay_nothing_else() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let tail = offset(write_history(&store, &place).await.len() as u64);
+    let server = place.start("data", &store, &["--archive-reads=1"]).expect("a server");
+    let is_refused = async || {
+        let read = send(&server, Request::get("long?offset=-1")).await;
+        assert_eq!((read.status, read.header("retry-after")), (503, Some("1")));
+        assert!(read.summary().contains("storage_unavailable"), "{}", read.summary());
+    };
+    store.inject(Fault::new("GET /bucket/archive/filed", u32::MAX, Effect::Cut));
+    is_refused().await;
+
+    store.heal();
+    store.inject(Fault::new("GET /bucket/archive/filed", u32::MAX, Effect::Hang));
+    let mut client = Client::new(server.address);
+    let waiting = tokio::spawn(async move { client.send(&Request::get("long?offset=-1")).await });
+    let reads = "streamkeeper_archive_reads_waiting";
+    until("the first read", async || place.metric("data", reads).await == 1.0).await;
+    is_refused().await;
+    let busy = "streamkeeper_archive_read_failures_total{cause=\"busy\"}";
+    assert_eq!(place.metric("data", busy).await, 1.0);
+    assert_eq!(append(&server, "long", "new").await.status, 204);
+    assert_eq!(send(&server, Request::get(&format!("long?offset={tail}"))).await.body, b"new");
+    assert_eq!(send(&server, Request::at("/readyz")).await.status, 200);
+    waiting.abort();
+    server.kill().expect("no damage");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tools_refuse_the_directory_and_name_the_way_to_a_complete_one() {
+    let (store, place) = (S3Server::start(), Place::new());
+    write_history(&store, &place).await;
+    let (data, copy) = (place.text("data"), place.text("copy"));
+    for said in [
+        place.start_plain("data", &store, &[]).expect_err("a server without the archive"),
+        fails(&store, &["log", "check", &data]),
+        fails(&store, &["log", "check", &data, "--repair"]),
+        fails(&store, &["log", "export", &data]),
+        fails(&store, &["backup", &data, &copy]),
+        fails(&store, &["backup", &data, "s3://bucket/other"]),
+    ] {
+        assert!(said.contains("only in its archive") && said.contains("restore URL DIR"), "{said}");
+    }
+    let other = ["--archive", "s3://bucket/other", "--archive-take-over"];
+    let said = place.start_plain("data", &store, &other).expect_err("another archive");
+    assert!(said.contains("this archive lacks it"), "{said}");
+    let said = succeeds(&store, &["restore", URL, &copy]);
+    assert!(said.contains("48 messages: clean"), "{said}");
+}
