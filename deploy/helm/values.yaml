@@ -21,7 +21,15 @@ service:
   type: ClusterIP
   port: 4437
 
+# Secret with environment variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION for config.archive.
+envSecretName: ""
+# Service account of the pod, for example one with a role that may use the bucket. Default: that of the namespace.
+serviceAccountName: ""
+
 storage:
+  # false: no volume. The data is on the disk of the node, and each new pod restores it from config.archive. See
+  # values-without-volume.yaml.
+  persistent: true
   size: 10Gi
   # Default: that of the cluster.
   className: ""

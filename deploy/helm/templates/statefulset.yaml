@@ -1,3 +1,6 @@
+{{- if not (or .Values.storage.persistent .Values.config.archive) }}
+{{- fail "storage.persistent=false needs config.archive: each new pod would begin without streams" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -27,6 +30,9 @@ spec:
     spec:
       # Longer than --drain-delay and --shutdown-timeout.
       terminationGracePeriodSeconds: 30
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ . }}
+      {{- end }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -44,6 +50,14 @@ spec:
             - --admin-listen={{ .Values.adminListen }}
             - --data-dir=/data/streams
             - --drain-delay=5s
+            {{- if not .Values.storage.persistent }}
+            - --archive-restore
+            {{- end }}
+          {{- with .Values.envSecretName }}
+          envFrom:
+            - secretRef:
+                name: {{ . }}
+          {{- end }}
           ports:
             - name: streams
               containerPort: 4437
@@ -77,6 +91,11 @@ spec:
               readOnly: true
             {{- end }}
       volumes:
+        {{- if not .Values.storage.persistent }}
+        - name: data
+          emptyDir:
+            sizeLimit: {{ .Values.storage.size }}
+        {{- end }}
         - name: config
           configMap:
             name: {{ .Release.Name }}-config
@@ -94,6 +113,7 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+  {{- if .Values.storage.persistent }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -105,3 +125,4 @@ spec:
         resources:
           requests:
             storage: {{ .Values.storage.size }}
+  {{- end }}
