@@ -13,12 +13,11 @@ use crate::place::{Place, URL, until};
 use crate::server::Server;
 use crate::variable;
 
-/// Number of connections of a load.
-const WRITERS: u64 = 10;
-
 /// Messages of one size, at a constant rate.
 struct Load {
     name: &'static str,
+    /// Number of connections.
+    writers: u64,
     per_second: u64,
     bytes: u64,
     /// Whether each message begins a new stream. Otherwise each writer has one, as a producer.
@@ -28,7 +27,7 @@ struct Load {
 impl Load {
     async fn write(&self, server: &Server, writer: u64, messages: u64) {
         let mut client = Client::new(server.address);
-        let mut pace = interval(Duration::from_secs(WRITERS) / self.per_second as u32);
+        let mut pace = interval(Duration::from_secs(self.writers) / self.per_second as u32);
         for number in 0..messages {
             pace.tick().await;
             let request = match (self.creates, number) {
@@ -51,7 +50,10 @@ impl Load {
         place.caught_up("data").await;
         store.take_requests();
         let begun = Instant::now();
-        join_all((0..WRITERS).map(|writer| self.write(&server, writer, messages / WRITERS))).await;
+        join_all(
+            (0..self.writers).map(|writer| self.write(&server, writer, messages / self.writers)),
+        )
+        .await;
         place.caught_up("data").await;
         let (seconds, requests) = (begun.elapsed().as_secs(), store.take_requests());
         let (name, bytes, objects) = (self.name, messages * self.bytes, store.names().len());
@@ -98,15 +100,21 @@ fn stored(store: &S3Server) -> BTreeMap<String, usize> {
 async fn typical_loads_cause_about_one_request_a_second() {
     let seconds = variable("STREAMKEEPER_ARCHIVE_SECONDS", 1);
     let loads = [
-        Load { name: "chats", per_second: 300, bytes: 100, creates: false },
-        Load { name: "new streams", per_second: 100, bytes: 200, creates: true },
-        Load { name: "events", per_second: 100, bytes: 50_000, creates: false },
+        Load { name: "chats", writers: 10, per_second: 300, bytes: 100, creates: false },
+        Load { name: "new streams", writers: 10, per_second: 100, bytes: 200, creates: true },
+        Load { name: "events", writers: 10, per_second: 100, bytes: 50_000, creates: false },
     ];
     join_all(loads.iter().map(|load| load.measure(seconds * load.per_second))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_small_streams_cause_few_objects() {
-    let load = Load { name: "small streams", per_second: 1_000_000, bytes: 200, creates: true };
+    let load = Load {
+        name: "small streams",
+        writers: 100,
+        per_second: 1_000_000,
+        bytes: 200,
+        creates: true,
+    };
     load.measure(variable("STREAMKEEPER_ARCHIVE_STREAMS", 1000)).await;
 }
