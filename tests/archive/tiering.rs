@@ -66,6 +66,35 @@ async fn reads_of_the_history_get_503_and_delay_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_erasure_reaches_the_archive_and_its_history() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let mut content = write_history(&store, &place).await;
+    let server = place.start("data", &store, &[TIERED]).expect("a server");
+    // One of the messages is only in the archive, and the other one is in the journal.
+    append(&server, "long", "a secret").await;
+    let erase = || Request::new("PATCH", "long").header("Stream-Erase", "message:1, message:48");
+    store.inject(Fault::new("GET /bucket/archive/filed", u32::MAX, Effect::Cut));
+    assert_eq!(send(&server, erase()).await.status, 503);
+    store.heal();
+    store.inject(Fault::new("PUT /bucket/archive/cuts", u32::MAX, Effect::Cut));
+    assert_eq!(send(&server, erase()).await.status, 200);
+    let bytes = "streamkeeper_archive_lag_bytes";
+    until("the journal", async || place.metric("data", bytes).await == 0.0).await;
+    assert!(place.metric("data", "streamkeeper_archive_lag_seconds").await > 0.0);
+    store.heal();
+    place.caught_up("data").await;
+    drop(server);
+
+    let flags = [TIERED, "--archive-restore", "--archive-history=1s"];
+    let server = place.start("new", &store, &flags).expect("a server");
+    content[64 << 10..128 << 10].fill(0);
+    content.extend([0; 8]);
+    assert!(read_all(&mut Client::new(server.address), "long").await == content);
+    let erased = "\u{1}".repeat(1000);
+    until("the deletion", async || !store.contains("a secret") && !store.contains(&erased)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tools_refuse_the_directory_and_name_the_way_to_a_complete_one() {
     let (store, place) = (S3Server::start(), Place::new());
     write_history(&store, &place).await;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use streamkeeper_storage_log::{JournalFollower, JournalPosition};
+use streamkeeper_storage_log::{FiledFile, JournalFollower, JournalPosition};
 
 use super::journal::ArchivedJournal;
 use super::machine::Event;
@@ -108,6 +108,8 @@ impl Writer {
             // What this process has sent is there, too, even if no cut names it.
             progress.filed.retain(|known| !cut.filed.contains(known));
             progress.filed.extend(&cut.filed);
+            let generation = cut.filed.iter().map(|filed| filed.name.generation).max();
+            progress.erasures = generation.map_or(0, FiledFile::erasures_in);
             progress.cut = Arc::new(cut);
             progress.journal = ArchivedJournal::new(end);
             progress.takes_over = false;

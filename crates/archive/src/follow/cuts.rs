@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
 use streamkeeper_storage_log::FiledFile;
+use tokio::time::Instant;
 
 use super::settled::{self, Candidate};
 use super::status::{count, set_time};
@@ -42,10 +43,12 @@ impl Writer {
             return Ok(());
         }
         let keys = self.keys().await?;
+        let (at, erasures) = (Instant::now(), self.log.finished_erasures());
         let mut files = self.log.filed();
         let end = self.log.end();
         let hash = keys.as_ref().map(|(hash, _)| *hash);
         let Some(number) = self.choose(&before, &files, hash) else { return Ok(()) };
+        let whole = (number == files.len()).then_some((at, erasures));
         files.truncate(number);
         let files = named(files).await?;
         let next_segment = files.last().map_or(0, |(name, _)| name.last + 1);
@@ -68,7 +71,7 @@ impl Writer {
             return Ok(());
         }
         if self.write_cut(next_segment, filed, keys).await? {
-            self.note_copy(before.term);
+            self.note_copy(before.term, whole);
         }
         Ok(())
     }
@@ -134,8 +137,8 @@ impl Writer {
         let is_old = Wait { since: cut.time, length: self.period() }.has_ended((self.clock)());
         let is_stale = is_old && candidates.iter().any(|candidate| !candidate.is_in_cut);
         let frees_disk = self.excess(files).is_some_and(|file| !in_cut.contains_key(&cover(file)));
-        let needs_cut =
-            !machine.has_copy() || is_long || is_stale || frees_disk || keys != cut.keys;
+        let lacks_data = !machine.has_copy() || self.lacks_erasure(progress) || keys != cut.keys;
+        let needs_cut = lacks_data || is_long || is_stale || frees_disk;
         let settled_bytes = self.options.settled_bytes.min(self.log.max_filed_bytes() / 3);
         settled::choose(&candidates, journal.complete_from(), settled_bytes, needs_cut)
     }

@@ -15,7 +15,7 @@ use super::writer::Writer;
 pub struct ArchiveStatus {
     /// The current activity.
     pub phase: ArchivePhase,
-    /// Age of the oldest acknowledged data that a restore would lack. Zero if there is none.
+    /// Age of the oldest acknowledged change that a restore would lack. Zero if there is none.
     pub lag: Duration,
     /// Bytes of the journal that the archive lacks.
     pub lag_bytes: u64,
@@ -33,8 +33,9 @@ impl Writer {
         let progress = self.progress.borrow();
         let phase = progress.machine.phase();
         let waiting = self.log.ranges_after(progress.journal.end).ok().flatten();
-        let is_complete =
-            waiting.as_ref().is_some_and(Vec::is_empty) && progress.machine.has_copy();
+        let is_complete = waiting.as_ref().is_some_and(Vec::is_empty)
+            && progress.machine.has_copy()
+            && !self.lacks_erasure(&progress);
         ArchiveStatus {
             phase,
             lag: if is_complete { Duration::ZERO } else { progress.restorable.elapsed() },

@@ -93,7 +93,7 @@ impl Writer {
             if self.log.end() > end {
                 return;
             }
-            self.progress.send_modify(|progress| progress.note_complete(at));
+            self.progress.send_modify(|progress| self.note_sent(progress, at));
             // An error means that the log has not grown, which is noted again.
             let _ = timeout(self.options.interval, self.log.grown_beyond(end)).await;
         }

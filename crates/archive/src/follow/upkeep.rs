@@ -69,7 +69,8 @@ impl Writer {
             let is_free = self.report(Job::Offload, self.offload().await);
             failures = if is_done && is_free { 0 } else { failures + 1 };
             let is_following = self.progress.borrow().machine.phase() == ArchivePhase::Following;
-            if is_following && seal.has_ended((self.clock)()) {
+            let is_urgent = self.blocks_cuts() && self.lacks_erasure(&self.progress.borrow());
+            if is_following && (is_urgent || seal.has_ended((self.clock)())) {
                 self.seal().await;
                 seal = wait(period);
             }
@@ -82,11 +83,15 @@ impl Writer {
         }
     }
 
+    /// Whether no cut can list the current segment, because its beginning was sent before the last
+    /// claim.
+    fn blocks_cuts(&self) -> bool {
+        self.progress.borrow().journal.complete_from() > self.log.end().segment
+    }
+
     /// Seals the journal, unless it is empty. The steps of a quiet log would be needed for ever.
     async fn seal(&self) {
-        // No cut can list a segment whose beginning was sent before the last claim.
-        let blocks_cuts = self.progress.borrow().journal.complete_from() > self.log.end().segment;
-        if self.log.has_unsealed_records() || blocks_cuts {
+        if self.log.has_unsealed_records() || self.blocks_cuts() {
             let storage = self.storage.clone();
             let seal = move || {
                 storage.seal_for_follower();

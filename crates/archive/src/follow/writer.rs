@@ -47,6 +47,8 @@ pub(super) struct Progress {
     pub(super) filed: Vec<FiledObject>,
     /// The last cut; an empty one if there is none.
     pub(super) cut: Arc<LogCut>,
+    /// Number of the log's erasures that the last cut contains completely.
+    pub(super) erasures: u64,
     /// Everything that was durable at this time was sent.
     pub(super) sent: Instant,
     /// Everything that was durable at this time is in a restored copy.
@@ -72,6 +74,7 @@ impl Progress {
             journal: ArchivedJournal::default(),
             filed: Vec::new(),
             cut: Arc::default(),
+            erasures: 0,
             sent: restorable,
             restorable,
             contact: Instant::now(),
@@ -89,14 +92,6 @@ impl Progress {
         };
         self.cut.filed.iter().map(entry).collect()
     }
-
-    /// Notes that everything that was durable at a time is in the archive.
-    pub(super) fn note_complete(&mut self, at: Instant) {
-        self.sent = at;
-        if self.machine.has_copy() {
-            self.restorable = at;
-        }
-    }
 }
 
 /// The first and the last journal segment of a filed one, and its generation.
@@ -105,12 +100,31 @@ pub(super) fn cover(file: &FiledFile) -> (u64, u64, u64) {
 }
 
 impl Writer {
-    /// Notes that a cut of a term is stored. It is no copy of a term that has begun since.
-    pub(super) fn note_copy(&self, term: u64) {
-        let is_current = {
-            let progress = self.progress.borrow();
-            progress.term == term && !progress.machine.needs_claim()
-        };
+    /// Whether the archive lacks an erasure. Only a cut can add it.
+    pub(super) fn lacks_erasure(&self, progress: &Progress) -> bool {
+        self.log.erasures() > progress.erasures
+    }
+
+    /// Notes that the journal is sent as far as it was durable at a time.
+    pub(super) fn note_sent(&self, progress: &mut Progress, at: Instant) {
+        progress.sent = at;
+        if progress.machine.has_copy() && !self.lacks_erasure(progress) {
+            progress.restorable = progress.restorable.max(at);
+        }
+    }
+
+    /// Notes that a cut of a term is stored. It is no copy of a term that has begun since. `whole`
+    /// is given if it names all filed segments: the time before they were chosen, and the number of
+    /// erasures that had finished.
+    pub(super) fn note_copy(&self, term: u64, whole: Option<(Instant, u64)>) {
+        let is_current = self.progress.send_if_modified(|progress| {
+            let is_current = progress.term == term && !progress.machine.needs_claim();
+            if let Some((at, erasures)) = whole.filter(|_| is_current) {
+                progress.restorable = progress.restorable.max(at);
+                progress.erasures = erasures;
+            }
+            is_current
+        });
         if is_current {
             self.apply(Ok(Event::Copied));
         }
@@ -135,9 +149,7 @@ impl Writer {
                 }
             };
             progress.machine = progress.machine.on(event);
-            if progress.machine.has_copy() {
-                progress.restorable = progress.sent;
-            }
+            self.note_sent(progress, progress.sent);
             let after = progress.machine.phase();
             log_change(before, after, progress.problem.as_deref(), restorable);
             match event {

@@ -88,8 +88,9 @@ impl LogStorage {
     /// of the log no longer needs its bytes, which may be those of deleted streams. Blocks on the
     /// disk.
     pub fn seal_for_follower(&self) {
-        self.engine.condition.set_unsealed(Some("the journal is about to be sealed".to_owned()));
-        self.engine.seal_overdue();
+        let current = self.engine.journal.lock().number();
+        // The log reports the failure in its health, and tries again.
+        drop(self.engine.end_journal(Some(current)));
         if let Some(jobs) = &self.jobs {
             // The thread has ended only if the log is closing.
             let _ = jobs.send(Job::Sealed);
@@ -113,6 +114,20 @@ impl JournalFollower {
     #[must_use]
     pub fn has_unsealed_records(&self) -> bool {
         self.end().offset > SEGMENT_HEADER_BYTES
+    }
+
+    /// Number of erasures that have changed the filed segments. Erasing writes nothing to the
+    /// journal, so a copy of the log has an erasure only with the segments that it has rewritten.
+    #[must_use]
+    pub fn erasures(&self) -> u64 {
+        self.engine.erasures()
+    }
+
+    /// Like [`erasures`](Self::erasures), without one that may have more segments to rewrite.
+    #[must_use]
+    pub fn finished_erasures(&self) -> u64 {
+        let erasures = self.engine.erasures();
+        erasures.saturating_sub(self.engine.condition.is_erasing().into())
     }
 
     /// The size up to which the log merges filed segments, in bytes. It is lower on a small disk.
@@ -242,6 +257,13 @@ impl Engine {
 }
 
 impl FiledFile {
+    /// Number of [erasures](JournalFollower::erasures) up to the last one that changed a segment of
+    /// this generation.
+    #[must_use]
+    pub fn erasures_in(generation: u64) -> u64 {
+        Cover { first: 0, last: 0, generation }.erasures()
+    }
+
     /// Reads the number that distinguishes the segment from others of the same name. Blocks on the
     /// disk.
     ///
