@@ -1,6 +1,8 @@
 //! Claims: how a server begins to write to an archive.
 
-use streamkeeper_storage_log::{JournalFollower, JournalPosition};
+use std::sync::Arc;
+
+use streamkeeper_storage_log::{FiledFile, JournalFollower, JournalPosition};
 
 use super::journal::ArchivedJournal;
 use super::machine::Event;
@@ -15,6 +17,13 @@ impl Writer {
     /// Finds out whether this server may write, and where it continues.
     pub(super) async fn claim(&self) -> Result<Event, Trouble> {
         let head = Head::read(&self.bucket).await?;
+        let dir = self.dir.clone();
+        let owner = blocking("ARCHIVE", move || dir.owner()).await?;
+        let last_owner =
+            head.as_ref().map(|head| Owner { id: head.id, term: head.next_term() - 1 });
+        if owner.is_none() || owner != last_owner {
+            self.expect_offloaded().await?;
+        }
         let Some(head) = head else {
             let log = LogObject::new(ArchiveId(rand::random()));
             return match self.bucket.create(Name::Log, log.encode()).await? {
@@ -30,8 +39,6 @@ impl Writer {
             // A server has ended before it wrote anything.
             return self.begin_term(head, term).await;
         }
-        let dir = self.dir.clone();
-        let owner = blocking("ARCHIVE", move || dir.owner()).await?;
         let last = head.step.as_ref().map(|(_, step)| step);
         let writer = LastWriter {
             id: head.id,
@@ -87,21 +94,23 @@ impl Writer {
             return Ok(Event::Claimed { is_new_term: true });
         }
         // The journal is the whole log, so the steps alone are a complete copy.
-        let keys = self.send_keys().await?;
+        let keys = self.send_keys(self.keys().await?).await?;
         let has_copy = self.write_cut(0, Vec::new(), keys).await?;
         Ok(Event::Claimed { is_new_term: !has_copy })
     }
 
     /// Sets the state at the beginning of the next step.
     fn go_on(&self, term: u64, head: &Head, next_step: u64, end: JournalPosition) {
-        let filed = head.cut.as_ref().map(|(_, cut)| cut.filed.clone()).unwrap_or_default();
+        let cut = head.cut.as_ref().map(|(_, cut)| cut.clone()).unwrap_or_default();
         self.progress.send_modify(|progress| {
             (progress.term, progress.next_step) = (term, next_step);
             progress.next_cut = head.next_cut();
-            progress.cut = filed.iter().map(|filed| filed.name).collect();
             // What this process has sent is there, too, even if no cut names it.
-            progress.filed.retain(|known| !filed.iter().any(|other| other.name == known.name));
-            progress.filed.extend(filed);
+            progress.filed.retain(|known| !cut.filed.contains(known));
+            progress.filed.extend(&cut.filed);
+            let generation = cut.filed.iter().map(|filed| filed.name.generation).max();
+            progress.erasures = generation.map_or(0, FiledFile::erasures_in);
+            progress.cut = Arc::new(cut);
             progress.journal = ArchivedJournal::new(end);
             progress.takes_over = false;
         });

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use streamkeeper_protocol::Timestamp;
 use tokio::time::Instant;
 
 use super::machine::ArchivePhase;
+use super::offload::local_bytes;
 use super::writer::Writer;
 
 /// The state of a continuous archive.
@@ -13,7 +15,7 @@ use super::writer::Writer;
 pub struct ArchiveStatus {
     /// The current activity.
     pub phase: ArchivePhase,
-    /// Age of the oldest acknowledged data that a restore would lack. Zero if there is none.
+    /// Age of the oldest acknowledged change that a restore would lack. Zero if there is none.
     pub lag: Duration,
     /// Bytes of the journal that the archive lacks.
     pub lag_bytes: u64,
@@ -21,6 +23,8 @@ pub struct ArchiveStatus {
     pub backlog_bytes: u64,
     /// The reason of the last failure, until a request succeeds.
     pub problem: Option<String>,
+    /// The failures of jobs beside the upload of the journal, such as the deletion of old objects.
+    pub stalled: Vec<String>,
 }
 
 impl Writer {
@@ -29,8 +33,9 @@ impl Writer {
         let progress = self.progress.borrow();
         let phase = progress.machine.phase();
         let waiting = self.log.ranges_after(progress.journal.end).ok().flatten();
-        let is_complete =
-            waiting.as_ref().is_some_and(Vec::is_empty) && progress.machine.has_copy();
+        let is_complete = waiting.as_ref().is_some_and(Vec::is_empty)
+            && progress.machine.has_copy()
+            && !self.lacks_erasure(&progress);
         ArchiveStatus {
             phase,
             lag: if is_complete { Duration::ZERO } else { progress.restorable.elapsed() },
@@ -38,6 +43,7 @@ impl Writer {
             lag_bytes: waiting.iter().flatten().map(|range| range.bytes()).sum(),
             backlog_bytes: self.log.backlog(),
             problem: progress.problem.clone(),
+            stalled: progress.stalled.values().cloned().collect(),
         }
     }
 
@@ -48,7 +54,13 @@ impl Writer {
         metrics::gauge!("streamkeeper_archive_lag_seconds").set(status.lag.as_secs_f64());
         metrics::gauge!("streamkeeper_archive_lag_bytes").set(status.lag_bytes as f64);
         metrics::gauge!("streamkeeper_archive_backlog_bytes").set(status.backlog_bytes as f64);
+        let files = self.log.filed();
+        metrics::gauge!("streamkeeper_archive_local_bytes").set(local_bytes(&files) as f64);
+        let offloaded = files.iter().filter(|file| file.file.offloaded().is_some());
+        let offloaded: u64 = offloaded.map(|file| file.size).sum();
+        metrics::gauge!("streamkeeper_archive_offloaded_bytes").set(offloaded as f64);
         let replay = self.progress.borrow().journal.bytes;
+        metrics::gauge!("streamkeeper_archive_stalled_jobs").set(status.stalled.len() as f64);
         metrics::gauge!("streamkeeper_archive_replay_bytes").set(replay as f64);
     }
 }
@@ -76,6 +88,12 @@ pub(super) fn log_change(
         }
         _ => tracing::info!(phase = ?after, "archive"),
     }
+}
+
+/// Sets a gauge to a time.
+#[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
+pub(super) fn set_time(gauge: &'static str, time: Timestamp) {
+    metrics::gauge!(gauge).set(time.as_millis() as f64 / 1000.0);
 }
 
 /// Counts a request, and the bytes that it has sent.
