@@ -88,6 +88,7 @@ const METRICS: &[(&str, &str)] = &[
     ("streamkeeper_auth_failures_total", "Requests that were refused by authentication, by reason"),
     ("streamkeeper_requests_limited_total", "Requests beyond --max-request-rate"),
     ("streamkeeper_appends_limited_total", "Appends beyond --max-append-rate"),
+    ("streamkeeper_erased_messages_total", "Messages that were erased"),
     (
         "streamkeeper_quota_refusals_total",
         "Requests beyond --quota or --max-stream-bytes, by exceeded limit",
