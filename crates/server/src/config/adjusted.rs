@@ -53,7 +53,8 @@ fn in_effect(matches: &ArgMatches, id: &str, written: &str) -> Option<String> {
 /// The variables that look like those of a flag but belong to none, each as a sentence with the
 /// nearest one.
 ///
-/// Kubernetes makes variables of the names of services, which are left out.
+/// Kubernetes makes variables of the names of services, which are left out. So is
+/// `STREAMKEEPER_BIN`, by which the npm package finds this program.
 pub fn unknown_variables(
     command: &Command,
     variables: impl IntoIterator<Item = (String, String)>,
@@ -64,7 +65,8 @@ pub fn unknown_variables(
         is_address || ["_SERVICE_", "_TCP", "_UDP"].iter().any(|part| name.contains(part))
     };
     let variables = variables.into_iter().filter(|(name, value)| {
-        name.starts_with(PREFIX) && !known.contains(name) && !is_of_service(name, value)
+        let is_of_others = is_of_service(name, value) || name == "STREAMKEEPER_BIN";
+        name.starts_with(PREFIX) && !known.contains(name) && !is_of_others
     });
     let warning = |(name, _): (String, String)| {
         let near = nearest(&name, known.iter().map(String::as_str));
@@ -127,6 +129,7 @@ mod tests {
             ("STREAMKEEPER_SERVICE_HOST", "10.0.0.1"),
             ("STREAMKEEPER_PORT_4437_TCP_ADDR", "10.0.0.1"),
             ("STREAMKEEPER_SOMETHING_ELSE", "1"),
+            ("STREAMKEEPER_BIN", "target/release/streamkeeper"),
             ("HOME", "/root"),
         ];
         let set = set.map(|(name, value)| (name.to_owned(), value.to_owned()));
