@@ -94,6 +94,10 @@ test("leaving does not stop an answer, and the button stops it for every tab", a
   assert.equal(await text(second), stopped)
   assert.deepEqual([...page.wrong, ...second.wrong], [])
 
+  // The application learns of the stop with the model's next word, and saves the answer then.
+  const saved = async () => (await (await fetch(`${slow.url}/api/chat${new URL(url).pathname}`)).json()).length
+  await until(page, "the saved answer", saved, 2)
+
   // All of the chat is in streams, so another server goes on with it.
   const other = await open(chat.url + new URL(url).pathname)
   await shows(other, "Do you go on without me?", stopped)
