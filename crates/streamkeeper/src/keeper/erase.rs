@@ -69,9 +69,9 @@ pub enum EraseError {
     /// The stream or a position cannot be read, or the storage has failed.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A single message was named at or after the end of the stream.
+    /// A single message was named outside of the stream.
     #[error(
-        "there is no message at this position, because the stream ends before; nothing was erased"
+        "there is no message at this position, because it is outside of the stream; nothing was erased"
     )]
     NoMessage,
     /// A range ends before it begins.
@@ -199,7 +199,9 @@ impl<'a> Search<'a> {
         for (from, until) in &request.parts {
             let start = position(*from).await?;
             let end = match until {
-                None if start == live.tail => return Err(EraseError::NoMessage),
+                None if !Self::names_message(keeper, live, *from, start).await? => {
+                    return Err(EraseError::NoMessage);
+                }
                 None => start + 1,
                 Some(until) => position(*until).await?,
             };
@@ -211,6 +213,23 @@ impl<'a> Search<'a> {
         left.sort_by_key(|range| std::cmp::Reverse(range.start));
         let (filter, found) = (request.filter.as_ref(), EraseReport::default());
         Ok(Self { keeper, live, filter, left: Some(left), at: 0, found })
+    }
+
+    /// Whether a position names the message at `start`. Reads move a position outside of the stream
+    /// to the nearest message, which must not be erased instead.
+    async fn names_message(
+        keeper: &Streamkeeper,
+        live: &Live,
+        position: ReadFrom,
+        start: u64,
+    ) -> Result<bool, ReadError> {
+        let next = match position {
+            ReadFrom::Last(count) => ReadFrom::Last(count.saturating_sub(1)),
+            ReadFrom::Before(end, _) if end.position() > live.tail => return Ok(false),
+            ReadFrom::Before(end, count) => ReadFrom::Before(end, count.saturating_sub(1)),
+            _ => return Ok(start < live.tail),
+        };
+        Ok(start < keeper.beginning(live, next).await?)
     }
 
     /// Returns the sorted ranges of the next messages. The first result may be empty: the storage
