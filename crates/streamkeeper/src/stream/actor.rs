@@ -31,7 +31,6 @@ use super::view::{Incarnation, View};
 use super::views::Views;
 use super::waiters::Waiters;
 use crate::runtime::{Runtime, SupervisionEvent};
-use crate::trace_parent::TraceContext;
 
 /// Time for which an actor that was started to create a stream waits for the creation request.
 const CREATION_PATIENCE: Duration = Duration::from_secs(5);
@@ -257,8 +256,7 @@ impl State {
             Ok(Ok(())) if self.pipeline.is_empty() => {
                 self.storage_works();
                 let effect = self.apply(record);
-                self.publish(effect, answer.trace());
-                answer.send();
+                self.publish(effect, answer);
             }
             Ok(Err(error)) => return self.refused(error, answer),
             Ok(Ok(())) => {
@@ -359,36 +357,39 @@ impl State {
                 "storage reported an outcome without a commit in flight",
             ));
         };
-        self.publish(effect, answer.trace());
-        answer.send();
+        self.publish(effect, answer);
         self.pipeline.send_answers();
         Ok(())
     }
 
-    /// Publishes a durable change to readers. `trace` is that of the request that caused it.
-    pub(super) fn publish(&mut self, effect: Effect, trace: Option<&Arc<TraceContext>>) {
-        if let Some(view) = effect.view {
-            if let (Some(chunk), View::Live(live)) = (effect.chunk, &*view) {
-                live.remember(chunk);
+    /// Publishes a durable change to readers, and answers the request that caused it.
+    pub(super) fn publish(&mut self, effect: Effect, answer: PendingReply) {
+        if let Some(view) = &effect.view {
+            if let (Some(chunk), View::Live(live)) = (effect.chunk, &**view) {
+                live.remember(chunk, self.views.gauge().followers() + self.waiters.len() > 0);
             }
-            self.hooks.published(&view, trace);
-            if let (View::SoftDeleted, Some(state)) = (&*view, &self.pending)
+            self.hooks.published(view, answer.trace());
+            if let (View::SoftDeleted, Some(state)) = (&**view, &self.pending)
                 && self.views.latest().live().is_some()
             {
                 self.host.check_forks(&self.key.name, state);
             }
             self.views.publish(view.clone());
-            if self.views.gauge().followers() > 0 {
-                self.views.notify();
-            }
-            self.waiters.wake(&view);
-            if let (true, View::Live(live)) = (effect.truncates, &*view) {
+            if let (true, View::Live(live)) = (effect.truncates, &**view) {
                 live.recent.truncate_before(live.earliest);
             }
             self.notify_retention();
         }
         if let Some((origin, id)) = effect.released {
             self.host.ended(*origin, id);
+        }
+        answer.send();
+        // Readers are woken last, because tokio runs the task first that was woken last.
+        if let Some(view) = &effect.view {
+            if self.views.gauge().followers() > 0 {
+                self.views.notify();
+            }
+            self.waiters.wake(view);
         }
     }
 

@@ -162,7 +162,7 @@ impl State {
         let ended = self.perhaps_ended.take();
         let released = ended.filter(|(_, id)| self.pending.as_ref().is_none_or(|s| s.id != *id));
         let effect = Effect { chunk: None, view: Some(view), truncates: false, released };
-        self.publish(effect, None);
+        self.publish(effect, PendingReply::None);
         if let Some(state) = &self.pending {
             self.host.check_forks(&self.key.name, state);
         }

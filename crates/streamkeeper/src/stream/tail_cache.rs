@@ -2,6 +2,9 @@
 //!
 //! Each cache has a small limit, and all caches of a system share a budget (`CacheBudget`). Beyond
 //! it, the caches of streams without readers at the tail are emptied first.
+//!
+//! A stream that is only written keeps very few chunks. Their memory is then reused while it is in
+//! the processor's cache.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,6 +18,9 @@ use crate::runtime::{CacheBudget, Evict, Runtime};
 
 /// Maximum number of chunks in a cache, regardless of their size.
 const MAX_CHUNKS: usize = 256;
+
+/// Number of chunks in a cache that had no reader during the last [`MAX_CHUNKS`] appends.
+const UNREAD_CHUNKS: usize = 4;
 
 /// Memory overhead of a chunk, in bytes.
 const CHUNK_OVERHEAD: u64 = 256;
@@ -34,6 +40,8 @@ pub(crate) struct TailCache {
 struct CachedChunks {
     queue: VecDeque<Arc<SharedChunk>>,
     bytes: u64,
+    /// Number of chunks that were added since there was a reader.
+    unread: u16,
     /// Whether the cache is registered with the shared budget.
     listed: bool,
 }
@@ -56,7 +64,7 @@ impl TailCache {
     /// Adds the chunk that ends at the tail and drops the oldest chunks beyond the limits. A chunk
     /// that is larger than the stream's limit is kept alone. `owner` receives the eviction requests
     /// of the shared budget.
-    pub(crate) fn push<O: Evict + 'static>(&self, chunk: Chunk, owner: &Arc<O>) {
+    pub(crate) fn push<O: Evict + 'static>(&self, chunk: Chunk, has_readers: bool, owner: &Arc<O>) {
         let Some(budget) = &self.budget else { return };
         let size = chunk.batch.size();
         let Some(charge) = budget.charge(chunk.batch.memory() + CHUNK_OVERHEAD) else {
@@ -69,7 +77,8 @@ impl TailCache {
             let mut cached = self.cached.lock();
             cached.bytes += size;
             cached.queue.push_back(shared);
-            while cached.queue.len() > MAX_CHUNKS
+            cached.unread = if has_readers { 0 } else { cached.unread.saturating_add(1) };
+            while cached.queue.len() > cached.max_chunks()
                 || (cached.bytes > self.max_bytes && cached.queue.len() > 1)
             {
                 cached.pop();
@@ -102,7 +111,8 @@ impl TailCache {
         until: u64,
         max_bytes: u64,
     ) -> Option<Vec<Arc<SharedChunk>>> {
-        let cached = self.cached.lock();
+        let mut cached = self.cached.lock();
+        cached.unread = 0;
         let newest = &cached.queue.back()?.chunk;
         // Fast path: a reader at the tail gets exactly the newest chunk.
         if newest.position == from && newest.end() <= until && newest.batch.size() <= max_bytes {
@@ -173,6 +183,10 @@ impl Evict for TailCache {
 }
 
 impl CachedChunks {
+    fn max_chunks(&self) -> usize {
+        if usize::from(self.unread) > MAX_CHUNKS { UNREAD_CHUNKS } else { MAX_CHUNKS }
+    }
+
     fn pop(&mut self) {
         if let Some(oldest) = self.queue.pop_front() {
             self.bytes -= oldest.chunk.batch.size();
@@ -191,7 +205,7 @@ mod tests {
     }
 
     fn push(cache: &Arc<TailCache>, chunk: Chunk) {
-        cache.push(chunk, cache);
+        cache.push(chunk, false, cache);
     }
 
     fn chunk(position: u64, text: &'static str) -> Chunk {
@@ -217,6 +231,24 @@ mod tests {
         assert_eq!(read(&recent, 4, 1).as_deref(), Some("bbbb"));
         assert_eq!(read(&recent, 8, 99).as_deref(), Some("cccc"));
         assert_eq!(read(&recent, 12, 99), None);
+    }
+
+    #[test]
+    fn a_stream_without_readers_keeps_few_chunks_until_it_has_one() {
+        let recent = cache(1 << 10);
+        let append = |positions: std::ops::Range<u64>, has_readers| {
+            positions.for_each(|position| recent.push(chunk(position, "a"), has_readers, &recent));
+        };
+        let kept = || recent.cached.lock().queue.len();
+        append(0..256, false);
+        assert_eq!(kept(), MAX_CHUNKS, "a short stream is kept whole");
+        append(256..257, false);
+        assert_eq!(kept(), UNREAD_CHUNKS);
+        assert_eq!(read(&recent, 0, 99), None);
+        append(257..357, false);
+        assert_eq!(kept(), UNREAD_CHUNKS + 100, "a miss counts as a reader");
+        append(357..1000, true);
+        assert_eq!(kept(), MAX_CHUNKS);
     }
 
     #[test]
