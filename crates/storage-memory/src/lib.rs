@@ -110,7 +110,10 @@ impl MemoryStorage {
         }
         self.reserve(&entry.record)?;
         let released = stream.apply(entry.record);
-        self.used.fetch_sub(released, Ordering::Relaxed);
+        // All cores share the counter, and most appends release nothing.
+        if released > 0 {
+            self.used.fetch_sub(released, Ordering::Relaxed);
+        }
         if stream.state.is_none() {
             self.streams.remove(&entry.id);
             if let Slot::Occupied(name) = self.names.entry(entry.name)

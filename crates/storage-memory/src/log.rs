@@ -9,8 +9,8 @@ use streamkeeper_storage::Chunk;
 /// block instead of one per message.
 const BLOCK_BYTES: u64 = 64 * 1024;
 
-/// Number of unmerged chunks at which a read merges them: each chunk costs every reader more than
-/// its copy.
+/// Number of small chunks at which they are merged: each chunk costs every reader more than its
+/// copy, and its memory can be reused while it is still in the processor's cache.
 const MANY_CHUNKS: usize = 64;
 
 /// Chunks in order of position, without gaps.
@@ -21,8 +21,10 @@ pub(super) struct Log {
     numbers: Vec<u64>,
     /// Number of all messages, including dropped ones.
     messages: u64,
-    /// Number and total bytes of the unmerged chunks at the end.
+    /// Number and total bytes of the chunks at the end that do not fill a block yet.
     loose: (usize, u64),
+    /// Number of loose chunks at the end that were never merged.
+    fresh: usize,
 }
 
 impl Log {
@@ -33,21 +35,23 @@ impl Log {
         self.messages += chunk.batch.count();
         self.chunks.push(chunk);
         if size >= BLOCK_BYTES {
-            self.loose = (0, 0);
+            (self.loose, self.fresh) = ((0, 0), 0);
             return;
         }
         self.loose = (self.loose.0 + 1, self.loose.1 + size);
+        self.fresh += 1;
         if self.loose.1 >= BLOCK_BYTES {
-            self.merge_loose();
+            self.merge_last(self.loose.0);
+            self.loose = (0, 0);
+        } else if self.fresh >= MANY_CHUNKS {
+            self.merge_last(self.fresh);
         }
     }
 
     /// Reads like [`crate::Storage::read`].
     pub(super) fn read(&mut self, from: u64, until: u64, max_bytes: u64) -> Vec<Chunk> {
         if self.loose.0 >= MANY_CHUNKS {
-            let bytes = self.loose.1;
-            self.merge_loose();
-            self.loose = (1, bytes);
+            self.merge_last(self.loose.0);
         }
         Chunk::page(&self.chunks, from, until, max_bytes)
     }
@@ -92,16 +96,19 @@ impl Log {
         let loose = self.loose.0.min(self.chunks.len());
         let left = &self.chunks[self.chunks.len() - loose..];
         self.loose = (loose, left.iter().map(|chunk| chunk.batch.size()).sum());
+        self.fresh = self.fresh.min(loose);
         bytes
     }
 
-    fn merge_loose(&mut self) {
-        let (count, _) = std::mem::take(&mut self.loose);
-        let loose = self.chunks.len() - count;
-        if let Some(joined) = Chunk::join(&self.chunks[loose..]) {
-            self.chunks.truncate(loose);
+    /// Merges the last loose chunks into one.
+    fn merge_last(&mut self, count: usize) {
+        let first = self.chunks.len() - count;
+        if let Some(joined) = Chunk::join(&self.chunks[first..]) {
+            self.chunks.truncate(first);
             self.chunks.push(joined);
-            self.numbers.truncate(loose + 1);
+            self.numbers.truncate(first + 1);
+            self.loose.0 -= count - 1;
+            self.fresh = 0;
         }
     }
 }
