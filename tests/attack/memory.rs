@@ -28,6 +28,19 @@ async fn a_full_memory_refuses_and_a_deletion_makes_room() {
     server.survived().await;
 }
 
+#[tokio::test]
+async fn an_idle_server_returns_the_memory_of_a_deleted_stream() {
+    let server = Victim::start(None, 1024, &[]);
+    let stream = Stream::create(server.address(), "application/octet-stream").await;
+    for _ in 0..200 {
+        stream.append(vec![b'x'; MIB]).await;
+    }
+    let full = server.resident();
+    stream.delete().await.expect(204);
+    eventually("memory is returned", async || server.resident() < full - (150 << 20)).await;
+    server.survived().await;
+}
+
 /// All streams are in use, and their newest messages are far larger than the tail cache of a
 /// stream. Some streams have live readers that do not receive data.
 #[tokio::test]

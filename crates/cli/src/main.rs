@@ -1,5 +1,6 @@
 //! The `streamkeeper` binary: a Durable Streams server, its tools, and a client of any server.
 
+mod allocator;
 mod backup;
 mod cli;
 mod cluster;
@@ -27,10 +28,6 @@ use streamkeeper_server::logging;
 use cli::Command;
 use config::Invocation;
 use verbs::exit::Failure;
-
-/// A request takes many small allocations; this allocator makes them cheaper than the system's.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let Invocation { cli, matches, file } = Invocation::read();

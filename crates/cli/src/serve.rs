@@ -8,9 +8,9 @@ use streamkeeper_server::config::Settings;
 use streamkeeper_server::{RunError, ServerStartError, logging};
 use streamkeeper_storage_log::OpenError;
 
-use crate::config;
 use crate::log::holder;
 use crate::verbs::exit::Failure;
+use crate::{allocator, config};
 
 /// Time limit for blocking work of other tasks after the server has stopped.
 const LINGER: Duration = Duration::from_millis(500);
@@ -24,7 +24,12 @@ pub(crate) fn run(settings: Settings, warnings: &[String]) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return Failure::general(error).report(),
     };
-    let ended = runtime.block_on(streamkeeper_server::run(settings, config::settings));
+    let ended = runtime.block_on(async {
+        tokio::select! {
+            ended = streamkeeper_server::run(settings, config::settings) => ended,
+            never = allocator::return_free_memory() => match never {},
+        }
+    });
     // Dropping the runtime would wait for blocking work without a time limit.
     runtime.shutdown_timeout(LINGER);
     match ended {
