@@ -47,6 +47,7 @@ mod pull_wake;
 mod raw_reads;
 mod relative_offsets;
 mod reloading;
+mod repeated_loads;
 mod request_ids;
 mod request_order;
 mod retention;

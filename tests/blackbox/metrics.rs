@@ -99,3 +99,15 @@ async fn with_keys_metrics_need_the_permission_of_operators() {
     assert!(shown.text().contains("streamkeeper_auth_failures_total{reason=\"forbidden\"} 1"));
     connection.send(&Request::new("GET", "/readyz")).await.expect(200);
 }
+
+#[tokio::test]
+async fn reads_from_the_cache_of_pages_are_counted() {
+    let server = binary::start(&["--admin-listen", "127.0.0.1:0"]);
+    let stream = Stream::create(binary::address_of(&server), "text/plain").await;
+    stream.append("x".repeat(100_000)).await;
+    for _ in 0..10 {
+        assert_eq!(stream.bytes().await.len(), 100_000);
+    }
+    let text = scrape(&operators_of(&server).await).await;
+    assert_eq!(value(&text, "streamkeeper_page_cache_hits_total"), 6.0);
+}

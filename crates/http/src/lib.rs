@@ -50,6 +50,7 @@ use streamkeeper::Streamkeeper;
 use fairness::budget::Budget;
 use read::compression::Compression;
 use read::message_offsets::OffsetCache;
+use read::page_cache::PageCache;
 use request::body::ArrivingPool;
 use write::live::LiveAppends;
 
@@ -57,7 +58,7 @@ pub use access::{Access, Action, Authorizer, Caller, Denied, Resource};
 pub use config::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
 pub use fairness::OthersFirst;
 pub use problem::Problem;
-pub use read::{FilePage, LiveReaderLimits, PagePiece, PagePieces};
+pub use read::{FileCopy, FilePage, LiveReaderLimits, PagePiece, PagePieces};
 pub use request::body::ConnectionBodies;
 pub use request_context::{RequestContext, RequestId};
 pub use service::{Located, ResponseFuture, StreamService, not_found};
@@ -71,6 +72,7 @@ pub(crate) struct Api {
     pub(crate) budget: Budget,
     pub(crate) compression: Compression,
     pub(crate) offset_cache: OffsetCache,
+    pub(crate) page_cache: Arc<PageCache>,
     /// Memory for bodies that are still arriving.
     pub(crate) arriving: Arc<ArrivingPool>,
     pub(crate) live_readers: LiveReaderLimits,

@@ -12,6 +12,7 @@ mod long_poll;
 pub(crate) mod message_offsets;
 mod numbered;
 mod page_body;
+pub(crate) mod page_cache;
 mod raw;
 mod selected_page;
 pub(crate) mod selection;
@@ -20,3 +21,4 @@ mod table_cache;
 
 pub use self::file_page::{FilePage, PagePiece, PagePieces};
 pub use self::live_readers::LiveReaderLimits;
+pub use self::page_cache::FileCopy;

@@ -22,6 +22,7 @@ use self::mount::Mount;
 use crate::fairness::budget::Budget;
 use crate::read::compression::Compression;
 use crate::read::message_offsets::OffsetCache;
+use crate::read::page_cache::PageCache;
 use crate::request::authorization::Authorization;
 use crate::request::body;
 use crate::request::cors::CorsPolicy;
@@ -67,12 +68,14 @@ impl StreamService {
         let compression = Compression::new(options.compressed_page_bytes);
         let live_readers = LiveReaderLimits::new(&options);
         let live_appends = Arc::new(LiveAppends::new(&options));
+        let page_cache = Arc::new(PageCache::new(options.outgoing_bytes));
         let api = Api {
             keeper,
             options,
             budget,
             compression,
             offset_cache: OffsetCache::new(),
+            page_cache,
             arriving,
             live_readers,
             live_appends,

@@ -26,6 +26,8 @@ const NEVER_SAYS: &[(&str, &[&str], &[&str])] = &[
             "crates/server/src/connection/direct/events.rs",
             "crates/server/src/connection/direct/refusal.rs",
             "crates/server/src/connection/direct/sendfile.rs",
+            // It writes only what hyper passes to it.
+            "crates/server/src/connection/socket.rs",
         ],
     ),
     ("crates/supervisor/src", &["streamkeeper_", "Offset", "Record"], &[]),

@@ -10,6 +10,7 @@ use streamkeeper_storage::Revision;
 use crate::fairness::budget::SMALL_BYTES;
 use crate::read::compression::{self, GZIP, Gzip, GzipBody};
 use crate::read::page_body::{self, PageBody};
+use crate::read::page_cache::{FileCopy, PageKey};
 use crate::read::selection::Selection;
 use crate::read::{long_poll, numbered, raw, selected_page, sse};
 use crate::request::condition::Conditions;
@@ -120,7 +121,7 @@ async fn catch_up(
         Some(selection) => selected(selection).await?,
         None => match api.keeper.open_page(&name, query.from, most).await? {
             reader if reader.is_folded() => selected(Selection::of_folded(&query)).await?,
-            reader => OpenPage::read(api, reader, query.message_offsets, revision).await?,
+            reader => OpenPage::read(api, reader, &target, query.message_offsets, revision).await?,
         },
     };
     let caching = match open.page.up_to_date {
@@ -140,6 +141,7 @@ struct OpenPage {
     bytes: u64,
     /// Whether some messages between the beginning and the end are left out.
     is_selected: bool,
+    file_copy: Option<FileCopy>,
 }
 
 impl OpenPage {
@@ -152,19 +154,47 @@ impl OpenPage {
     async fn read(
         api: &Api,
         reader: PageReader,
+        target: &Target,
         with_offsets: bool,
         revision: Revision,
     ) -> Result<Self, Problem> {
         if reader.left() <= SMALL_BYTES {
             return Ok(Self::whole(api, reader.whole().await?, with_offsets, revision));
         }
+        // Compressed pages have a cache of their own.
+        let is_plain = |page: &Page| {
+            !api.compression.may_apply(&page.content_type, reader.left())
+                || !compression::is_accepted(target.headers())
+        };
+        let key_of = |page: &Page| PageKey::of(page, with_offsets, revision);
+        let expected = reader.to_tail().filter(is_plain);
+        let key = expected.as_ref().and_then(key_of);
+        if let Some(kept) =
+            expected.zip(key.as_ref()).and_then(|(page, key)| Self::kept(api, page, key))
+        {
+            return Ok(kept);
+        }
         let (page, rest) = page_body::open(api, reader, with_offsets, revision).await?;
+        // The page begins earlier than expected if the offset is inside a message.
+        if let Some(key) = key.filter(|key| key_of(&page).as_ref() == Some(key))
+            && let Some(body) = rest.in_memory()
+        {
+            api.page_cache.loaded(key, body);
+        }
         Ok(Self::new(page, Some(rest)))
+    }
+
+    /// A page from the cache; `None` if it is not there, or if it would have to wait for memory.
+    fn kept(api: &Api, page: Page, key: &PageKey) -> Option<Self> {
+        let kept = api.page_cache.get(key)?;
+        let permit = api.budget.try_reserve(kept.body.len() as u64)?;
+        let body = PageBody::of(permit.attach_to([kept.body.clone()]), api.budget.clone());
+        Some(Self { file_copy: Some(FileCopy::of(&kept)), ..Self::new(page, Some(body)) })
     }
 
     fn new(page: Page, large: Option<PageBody>) -> Self {
         let bytes = page.next_offset.position() - page.start.position();
-        Self { page, large, bytes, is_selected: false }
+        Self { page, large, bytes, is_selected: false, file_copy: None }
     }
 
     async fn selected(
@@ -183,7 +213,7 @@ impl OpenPage {
         };
         let large = Some(PageBody::of(pieces, api.budget.clone()));
         let page = Page { chunks: Vec::new(), ..page };
-        Ok(Self { page, large, bytes, is_selected: true })
+        Ok(Self { page, large, bytes, is_selected: true, file_copy: None })
     }
 }
 
@@ -191,7 +221,7 @@ fn respond(
     api: &Api,
     target: Box<Target>,
     query: &ReadQuery,
-    OpenPage { page, large, bytes, is_selected }: OpenPage,
+    OpenPage { page, large, bytes, is_selected, file_copy }: OpenPage,
     caching: Caching,
     revision: Revision,
 ) -> Result<Response, Problem> {
@@ -216,6 +246,9 @@ fn respond(
         response.headers_mut().append(VARY, HeaderValue::from_static("Accept-Encoding"));
     }
     response::start(response.headers_mut(), query.from, page.start);
+    if let Some(file_copy) = file_copy {
+        response.extensions_mut().insert(file_copy);
+    }
     Ok(response)
 }
 

@@ -196,6 +196,11 @@ impl PageBody {
         Self { rest: None, pieces: pieces.into(), reading: None, shares, left: Some(left) }
     }
 
+    /// The whole body if it is in memory. Call it before anything is sent.
+    pub(crate) fn in_memory(&self) -> Option<impl Iterator<Item = &Bytes>> {
+        self.rest.is_none().then(|| self.pieces.iter())
+    }
+
     /// Returns the body, and the same page for connections that can send files.
     pub(crate) fn into_stored(self) -> (Body, Option<FilePage>) {
         match self.rest.is_some() && self.left.is_some() {

@@ -12,6 +12,7 @@ const METRICS: &[(&str, &str)] = &[
     ),
     ("streamkeeper_received_bytes_total", "Bytes read from the sockets of clients"),
     ("streamkeeper_sent_bytes_total", "Bytes written to the sockets of clients"),
+    ("streamkeeper_page_cache_hits_total", "Reads that found their page in the cache of pages"),
     ("streamkeeper_connections", "Open connections"),
     (
         "streamkeeper_live_readers",

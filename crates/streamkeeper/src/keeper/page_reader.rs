@@ -8,6 +8,7 @@ use streamkeeper_storage::{FilePart, StorageError};
 
 use super::Streamkeeper;
 use super::page_request::PageRequest;
+use super::read::page_of;
 use crate::stream::{Live, find_in_files, read_through};
 use crate::{Page, ReadError, SharedChunk};
 
@@ -95,6 +96,15 @@ impl PageReader {
     /// have the [blanks](streamkeeper_protocol::blank) of changes that were dropped.
     pub fn is_folded(&self) -> bool {
         self.live.config.folded
+    }
+
+    /// Returns the page without its messages if it reaches the tail. Reads nothing, so its start is
+    /// the requested position, which may be inside a message.
+    #[doc(hidden)]
+    pub fn to_tail(&self) -> Option<Page> {
+        let Self { live, start, .. } = self;
+        let page = || Page { start: live.offset(*start), ..page_of(live, live.tail, Vec::new()) };
+        (live.tail - start <= self.max_bytes).then(page)
     }
 
     /// Reads the whole page at once, with its messages. Use this for small pages. Cancel safe.

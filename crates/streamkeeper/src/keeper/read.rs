@@ -313,7 +313,7 @@ fn read_cached(live: &Live, start: u64, max_bytes: u64) -> Option<Vec<Arc<Shared
 }
 
 /// Builds a page from chunks.
-fn page_of(live: &Live, start: u64, chunks: Vec<Arc<SharedChunk>>) -> Page {
+pub(super) fn page_of(live: &Live, start: u64, chunks: Vec<Arc<SharedChunk>>) -> Page {
     let first = chunks.first().map_or(start, |shared| shared.chunk.position);
     let end = chunks.last().map_or(start, |shared| shared.chunk.end());
     let up_to_date = end == live.tail;

@@ -38,11 +38,8 @@ fn read(part: &FilePart) -> io::Result<Vec<u8>> {
 /// Sends as much as the socket accepts. Returns 0 if the data is not cached.
 #[cfg(target_os = "linux")]
 async fn send_cached(socket: &WatchedSocket, part: &FilePart) -> io::Result<usize> {
-    let length = usize::try_from(part.length).unwrap_or(usize::MAX);
     let send = |stream: &tokio::net::TcpStream| match is_cached(part) {
-        true => {
-            Ok(rustix::fs::sendfile(stream, &part.file, Some(&mut part.offset.clone()), length)?)
-        }
+        true => crate::connection::socket::send_file(stream, part),
         false => Ok(0),
     };
     std::future::poll_fn(|context| socket.poll_send(context, send)).await

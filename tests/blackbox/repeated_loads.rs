@@ -1,0 +1,117 @@
+//! Pages that are loaded again and again come from a cache. Clients cannot see a difference.
+
+use streamkeeper_testkit::binary::{PATIENT, Shared};
+use streamkeeper_testkit::stream::offset;
+use streamkeeper_testkit::{Connection, Request, Response, Stream};
+
+/// Enough loads for a page to be kept and served from the cache.
+const LOADS: usize = 8;
+
+/// The size of a message.
+const MESSAGE: usize = 50_000;
+
+fn message(letter: char) -> String {
+    letter.to_string().repeat(MESSAGE)
+}
+
+/// Creates a text stream with one message for each letter.
+async fn letters(server: &Shared, letters: &str) -> Stream {
+    let stream = Stream::create(server.address(), "text/plain").await;
+    for letter in letters.chars() {
+        stream.append(message(letter)).await;
+    }
+    stream
+}
+
+/// Loads a page several times, and checks that the responses agree. Returns the last one.
+async fn load(stream: &Stream, query: &str) -> Response {
+    let mut last = stream.read(query).await.expect(200);
+    for _ in 1..LOADS {
+        let next = stream.read(query).await.expect(200);
+        assert!(next.body == last.body, "the body of ?{query} has changed");
+        for name in ["etag", "stream-next-offset", "stream-up-to-date", "stream-closed"] {
+            assert_eq!(next.header(name), last.header(name), "{name} of ?{query}");
+        }
+        last = next;
+    }
+    last
+}
+
+/// Loads a page several times, and returns the first letter of each message.
+async fn initials(stream: &Stream, query: &str) -> String {
+    load(stream, query).await.text().chars().step_by(MESSAGE).collect()
+}
+
+#[tokio::test]
+async fn every_change_of_the_stream_is_seen() {
+    let server = Shared::with(PATIENT);
+    let stream = letters(&server, "abc").await;
+    let patch = async |name, value| {
+        stream.send(&Request::new("PATCH", &stream.path).header(name, value)).await.expect(200)
+    };
+    assert_eq!(initials(&stream, "").await, "abc");
+    stream.append(message('d')).await;
+    assert_eq!(initials(&stream, "").await, "abcd");
+    patch("Stream-Erase", "message:2").await;
+    assert_eq!(initials(&stream, "").await, "ab d");
+    patch("Stream-Earliest-Offset", "message:1").await;
+    assert_eq!(initials(&stream, "").await, "b d");
+    stream.close().await;
+    assert_eq!(load(&stream, "").await.header("stream-closed"), Some("true"));
+    stream.delete().await;
+    stream.send(&stream.put()).await.expect(201);
+    stream.append("e".repeat(4 * MESSAGE)).await;
+    assert_eq!(initials(&stream, "").await, "eeee");
+}
+
+#[tokio::test]
+async fn each_query_gets_its_own_page() {
+    let server = Shared::with(PATIENT);
+    let stream = letters(&server, "abcd").await;
+    for _ in 0..2 {
+        for (query, expected) in [
+            (String::new(), "abcd"),
+            (format!("offset={}", offset(MESSAGE)), "bcd"),
+            (format!("offset={}", offset(MESSAGE + 7)), "bcd"),
+            ("offset=now-2".to_owned(), "cd"),
+            (format!("page-size={}", 3 * MESSAGE), "abc"),
+        ] {
+            assert_eq!(initials(&stream, &query).await, expected, "{query}");
+        }
+    }
+    let compressed = stream.send(&stream.get("").header("accept-encoding", "gzip")).await;
+    assert_eq!(compressed.expect(200).header("content-encoding"), Some("gzip"));
+}
+
+#[tokio::test]
+async fn messages_have_offsets_only_for_clients_that_want_them() {
+    let server = Shared::with(PATIENT);
+    let stream = Stream::create(server.address(), "application/json").await;
+    let change = |key| {
+        let value = message('v');
+        format!(
+            r#"{{"type":"t","key":"{key}","value":"{value}","headers":{{"operation":"insert"}}}}"#
+        )
+    };
+    let changes = format!("[{},{}]", change(1), change(2));
+    stream.append(changes.clone()).await;
+    for _ in 0..2 {
+        assert_eq!(load(&stream, "").await.text().matches("\"offset\"").count(), 2);
+        assert!(load(&stream, "message-offsets=false").await.text() == changes);
+    }
+}
+
+/// The responses exceed the buffers of the sockets, so writes end in the middle of a page.
+#[tokio::test]
+async fn a_client_that_reads_late_gets_whole_pages() {
+    let server = Shared::with(PATIENT);
+    let streams = [letters(&server, "abcdefghij").await, letters(&server, "klmnopq").await];
+    let pages = [load(&streams[0], "").await.body, load(&streams[1], "").await.body];
+    let mut connection = Connection::open(server.address()).await;
+    let both = streams.each_ref().map(|stream| stream.get("").encode()).concat();
+    connection.write(&both.repeat(30)).await;
+    load(&streams[0], "").await;
+    for page in pages.iter().cycle().take(60) {
+        assert!(connection.response("GET").await.expect(200).body == *page);
+    }
+}
