@@ -39,6 +39,12 @@ pub(crate) fn resident_mib(pid: u32) -> f64 {
     memory_mib(pid, "VmRSS")
 }
 
+/// Returns the resident memory of a process without its program and other mapped files, in MiB; 0
+/// if unknown.
+pub(crate) fn anonymous_mib(pid: u32) -> f64 {
+    memory_mib(pid, "RssAnon")
+}
+
 /// Returns the peak resident memory of a process, in MiB; 0 if unknown.
 pub(crate) fn peak_mib(pid: u32) -> f64 {
     memory_mib(pid, "VmHWM")

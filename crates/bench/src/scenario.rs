@@ -6,6 +6,7 @@ mod create;
 mod fan_out;
 mod get;
 mod history;
+mod idle_memory;
 mod kind;
 mod list;
 mod memory;

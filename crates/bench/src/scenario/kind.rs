@@ -7,7 +7,7 @@ use super::append::{self, Body};
 use super::attack::{self, Attack};
 use super::settings::Settings;
 use super::{
-    create, fan_out, get, history, memory, mixed, replay, retention, round_trip, seek,
+    create, fan_out, get, history, idle_memory, memory, mixed, replay, retention, round_trip, seek,
     subscriptions, table, tokens,
 };
 use crate::load::Sample;
@@ -59,6 +59,7 @@ pub(super) enum Kind {
     Replay { json: bool, readers: usize },
     Mixed,
     Memory,
+    IdleMemory,
     History,
     Subscriptions,
     Retention,
@@ -93,6 +94,7 @@ impl Scenario {
             Kind::Replay { json, readers } => replay::run(server, settings, json, readers).await,
             Kind::Mixed => mixed::run(server, settings).await,
             Kind::Memory => memory::run(server, settings).await,
+            Kind::IdleMemory => idle_memory::run(server, settings).await,
             Kind::History => history::run(server, settings).await,
             Kind::Subscriptions => subscriptions::run(server, settings).await,
             Kind::Retention => retention::run(server, settings).await,

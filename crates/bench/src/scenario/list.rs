@@ -138,6 +138,12 @@ pub(crate) const ALL: &[Scenario] = &[
         kind: Kind::Memory,
     },
     Scenario {
+        name: "memory-idle",
+        about: "resident memory after appends, a replay, live readers and a pause",
+        unit: Unit::Bytes,
+        kind: Kind::IdleMemory,
+    },
+    Scenario {
         name: "history",
         about: "p50 of an append to a stream with a long history, beside one to a stream with 1 KiB",
         unit: Unit::Factor,
