@@ -12,8 +12,11 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use streamkeeper_conformance::Server;
 use streamkeeper_testkit::binary::{PATIENT, Shared, address_of, start};
+use streamkeeper_testkit::faulty::Pace;
 use streamkeeper_testkit::request::chunk_of;
-use streamkeeper_testkit::{Connection, Request, Response, Stream, eventually, within};
+use streamkeeper_testkit::{
+    Connection, InProcess, Request, Response, Setup, Stream, eventually, within,
+};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
@@ -365,4 +368,34 @@ async fn live_appends_work_over_http_2_and_hold_up_no_other_request() {
     late.headers_mut().insert("stream-append", "live".parse().unwrap());
     let response = within("a refusal", client.send_request(late)).await.unwrap();
     assert_eq!(response.status(), 409);
+}
+
+/// Starts a live append of 500 events, each in a chunk of its own, to a storage with slow commits.
+async fn many_chunks(server: &InProcess) -> (Stream, Writer, String) {
+    let stream = Stream::create(server.address, EVENTS).await;
+    server.storage.pace(Pace::After(Duration::from_millis(50)));
+    let events: Vec<String> = (0..500).map(|i| format!("data: {i}\n\n")).collect();
+    let mut writer = Writer::post(&stream).await;
+    let chunks: Vec<u8> = events.iter().flat_map(|event| chunk_of(event.as_bytes())).collect();
+    writer.connection.write(&chunks).await;
+    (stream, writer, events.concat())
+}
+
+#[tokio::test]
+async fn chunks_that_arrive_during_a_commit_share_the_next_one() {
+    let server = Setup::default().start().await;
+    let (stream, writer, events) = many_chunks(&server).await;
+    writer.finish().await.expect(204);
+    assert_eq!(stream.text().await, events);
+    assert_eq!(stream.head().await.header("stream-message-count"), Some("500"));
+    let commits = server.storage.journal().len();
+    assert!(commits < 100, "{commits} commits");
+}
+
+#[tokio::test]
+async fn chunks_that_arrived_before_a_lost_connection_are_stored() {
+    let server = Setup::default().start().await;
+    let (stream, writer, events) = many_chunks(&server).await;
+    drop(writer);
+    becomes(&stream, &events).await;
 }

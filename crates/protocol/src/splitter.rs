@@ -109,7 +109,7 @@ impl MessageSplitter {
     fn take(&mut self, length: usize) -> Bytes {
         if length < self.rest.len() {
             let taken = Bytes::copy_from_slice(&self.rest[..length]);
-            self.rest.drain(..length);
+            self.rest = self.rest[length..].to_vec();
             return taken;
         }
         let mut taken = std::mem::take(&mut self.rest);

@@ -8,11 +8,13 @@ use streamkeeper::server::ServerExt;
 use streamkeeper::{StreamName, Timestamp};
 use tokio::time::{Instant, timeout};
 
+use super::body::PIECE_BYTES;
 use crate::request::authorization::Authorization;
 use crate::request::target::Target;
 use crate::{Action, Api, Denied, Problem};
 
-/// Maximum time for which a writer is slowed down to its rate. Then it is refused.
+/// Maximum time for which a small piece waits for its writer's rate. Then it is refused. Larger
+/// pieces wait longer in proportion.
 const RATE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The sender of a live append.
@@ -47,7 +49,7 @@ impl Admission {
             Ok(()) => return Ok(()),
             Err(denied) => denied,
         };
-        let deadline = Instant::now() + RATE_PATIENCE;
+        let deadline = Instant::now() + RATE_PATIENCE * bytes.div_ceil(PIECE_BYTES).max(1) as u32;
         while let Denied::TooMany { retry_after, .. } = denied
             && Instant::now() + retry_after < deadline
         {

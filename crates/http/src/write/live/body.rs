@@ -1,26 +1,27 @@
 //! The pieces of an endless body, as they arrive.
 
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::FutureExt;
 use http::StatusCode;
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
 use streamkeeper::Timestamp;
 use streamkeeper::server::ServerExt;
+use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 
 use crate::config::MAX_WAIT;
 use crate::request::body::Arriving;
 use crate::{Api, Denied, Problem};
 
-/// Data that has arrived already is joined to pieces of about this size, which are stored in one
-/// step.
-const PIECE_BYTES: usize = 64 << 10;
-
-/// Smaller pieces are copied out of the connection's read buffer.
-const MIN_SHARED_BYTES: usize = 4096;
+/// Data that has arrived is joined to pieces of about this size, which are stored in one step. The
+/// number of live appends limits their memory.
+pub(super) const PIECE_BYTES: usize = 16 << 10;
 
 /// Incomplete messages of at most this size are not counted. The number of live appends limits
 /// them.
@@ -37,6 +38,10 @@ pub(super) struct LiveBody<'a, B> {
     expires_at: Option<Instant>,
     /// The memory for an incomplete message.
     reserved: Option<Arriving<'a>>,
+    /// The data for the next piece.
+    arrived: Vec<u8>,
+    /// The permission to collect a large piece.
+    large_piece: Option<SemaphorePermit<'a>>,
     /// The error after the last piece.
     error: Option<Problem>,
     has_ended: bool,
@@ -55,6 +60,8 @@ where
             body,
             expires_at,
             reserved: None,
+            arrived: Vec::new(),
+            large_piece: None,
             error: None,
             has_ended: false,
             since_yield: 0,
@@ -67,20 +74,43 @@ where
     ///
     /// The connection was lost, there was no data for too long, or the server shuts down.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
-        if let Some(error) = self.error.take() {
+        if let Some(error) = self.error.take_if(|_| self.arrived.is_empty()) {
             return Err(error);
         }
         if self.api.keeper.live_requests_end().now_or_never().is_some() {
             return Err(shutting_down());
         }
+        // A fast writer never has to wait, so the deadline of the wait does not end it.
+        if self.expires_at.is_some_and(|expires_at| expires_at <= Instant::now()) {
+            return Err(expired());
+        }
         if self.since_yield >= SHARE_BYTES {
             self.since_yield = 0;
             self.api.budget.yield_now().await;
         }
-        let Some(first) = self.data().await? else { return Ok(None) };
-        let piece = self.join(first);
+        if self.arrived.is_empty() {
+            let Some(first) = self.data().await? else { return Ok(None) };
+            self.arrived.extend_from_slice(&first);
+        }
+        self.collect(&mut Context::from_waker(Waker::noop()));
+        self.large_piece = None;
+        let piece = std::mem::take(&mut self.arrived).into_boxed_slice();
         self.since_yield += piece.len();
-        Ok(Some(piece))
+        Ok(Some(piece.into()))
+    }
+
+    /// Collects the next piece while the last one is stored. Otherwise each chunk of an HTTP/1.1
+    /// body would wait for a sync of its own, because hyper reads only one ahead.
+    pub(super) async fn collect_during<T>(&mut self, storing: impl Future<Output = T>) -> T {
+        let mut storing = pin!(storing);
+        poll_fn(|context| {
+            let stored = storing.as_mut().poll(context);
+            if stored.is_pending() {
+                self.collect(context);
+            }
+            stored
+        })
+        .await
     }
 
     /// Counts the memory for an incomplete message of this size.
@@ -135,35 +165,32 @@ where
         }
     }
 
-    /// Adds what has arrived behind the first data.
-    fn join(&mut self, first: Bytes) -> Bytes {
-        let mut joined = BytesMut::new();
-        while first.len() + joined.len() < PIECE_BYTES
-            && let Some(frame) = self.body.frame().now_or_never()
+    /// Adds the data that has arrived to the next piece, until that is full.
+    fn collect(&mut self, context: &mut Context<'_>) {
+        while !self.has_ended
+            && self.has_room()
+            && let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context)
         {
-            match frame.transpose().map(|frame| frame.map(Frame::into_data)) {
-                Ok(None) => {
-                    self.has_ended = true;
-                    break;
+            match frame.transpose() {
+                // Trailers have no data.
+                Ok(Some(frame)) => {
+                    self.arrived.extend(frame.data_ref().map_or(&[][..], |data| data))
                 }
-                Ok(Some(Ok(data))) => {
-                    if joined.is_empty() {
-                        joined.extend_from_slice(&first);
-                    }
-                    joined.extend_from_slice(&data);
-                }
-                Ok(Some(Err(_))) => {}
-                Err(error) => {
-                    self.error = Some(incomplete(error));
-                    break;
-                }
+                Ok(None) => self.has_ended = true,
+                Err(error) => (self.has_ended, self.error) = (true, Some(incomplete(error))),
             }
         }
-        match joined.is_empty() {
-            true if first.len() < MIN_SHARED_BYTES => Bytes::copy_from_slice(&first),
-            true => first,
-            false => joined.freeze(),
+    }
+
+    /// Whether the next piece may grow.
+    fn has_room(&mut self) -> bool {
+        if self.arrived.len() < PIECE_BYTES {
+            return true;
         }
+        let live_appends = &self.api.live_appends;
+        self.large_piece =
+            self.large_piece.take().or_else(|| live_appends.large_pieces.try_acquire().ok());
+        self.large_piece.is_some() && self.arrived.len() < live_appends.large_piece_bytes
     }
 }
 

@@ -3,11 +3,18 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::StatusCode;
+use tokio::sync::Semaphore;
 
 use crate::request::body::ConnectionBodies;
 use crate::{HttpConfig, Problem};
 
-/// The number of live appends, and the memory for their incomplete messages.
+/// Size of a large piece. A fast writer gets one sync for each.
+const LARGE_PIECE_BYTES: usize = 512 << 10;
+
+/// Divisor: large pieces may take an eighth as much memory as bodies that are arriving.
+const ARRIVING_PART: usize = 8;
+
+/// The number of live appends, and the memory for their data that is not stored yet.
 #[derive(Debug)]
 pub(crate) struct LiveAppends {
     /// Zero: unlimited.
@@ -16,6 +23,9 @@ pub(crate) struct LiveAppends {
     /// A part of the memory for bodies that are arriving, so that paused writers leave some to
     /// others.
     pub(super) incomplete: ConnectionBodies,
+    /// One permit for each large piece that may be collected at a time.
+    pub(super) large_pieces: Semaphore,
+    pub(super) large_piece_bytes: usize,
 }
 
 /// A slot for one live append, released on drop.
@@ -29,6 +39,11 @@ impl LiveAppends {
             most: options.max_live_appends,
             open: AtomicUsize::new(0),
             incomplete: ConnectionBodies::new(incomplete),
+            large_pieces: Semaphore::new(
+                options.max_arriving_bytes / ARRIVING_PART / LARGE_PIECE_BYTES,
+            ),
+            // A piece has to fit into the limits for pending appends, as the largest body does.
+            large_piece_bytes: LARGE_PIECE_BYTES.min(options.max_body_bytes / 4),
         }
     }
 
