@@ -64,10 +64,9 @@ impl Commit {
     /// Calls back with the outcome: immediately if it is known, otherwise from the backend's
     /// thread, which the callback must not block.
     pub fn on_outcome(self, callback: impl FnOnce(Outcome) + Send + 'static) {
-        match self.try_outcome() {
-            Ok(outcome) => callback(outcome),
-            Err(Self(Inner::Ready(outcome))) => callback(outcome),
-            Err(Self(Inner::Pending(state))) => {
+        match self.0 {
+            Inner::Ready(outcome) => callback(outcome),
+            Inner::Pending(state) => {
                 let mut guard = state.lock();
                 match take_done(&mut guard) {
                     Some(outcome) => {
@@ -139,9 +138,11 @@ impl Completer {
 
 impl Drop for Completer {
     fn drop(&mut self) {
-        self.finish(Err(StorageError::Unavailable(
-            "the storage dropped the commit without an outcome".into(),
-        )));
+        // Checked here, so that a completed commit does not allocate the text.
+        if self.0.is_some() {
+            let reason = "the storage dropped the commit without an outcome";
+            self.finish(Err(StorageError::Unavailable(reason.into())));
+        }
     }
 }
 
