@@ -82,8 +82,9 @@ test("offline and back, and a crash of the actor, lose and repeat nothing", asyn
   await page.getByRole("button", { name: "Go online" }).click()
   await page.getByText(/connected again, continues at \d{16}_\d{16}/).last().waitFor()
   for (let crash = 0; crash < 3; crash++) {
-    const before = await length(page, 1)
     await page.getByRole("button", { name: "Crash the stream" }).click()
+    // Measured after the click, because two crashes at the same position get one mark.
+    const before = await length(page, 1)
     await until(page, "restarts", () => page.getByText(/supervisor restarts it \(restart/).count(), crash + 1)
     await longerThan(page, 1, before)
   }
