@@ -94,6 +94,10 @@ impl RawBody {
 
     async fn next(&mut self) -> Result<Option<Bytes>, EndReason> {
         while !self.has_ended {
+            // Checked before each page, because a reader that is behind never waits.
+            if self.expires_at.is_some_and(|end| end <= Instant::now()) {
+                return Err(EndReason::Expired);
+            }
             match self.wait().await {
                 Waited::Page(Ok(Some(page))) => {
                     let Some(piece) = self.take(page) else { continue };
@@ -105,9 +109,6 @@ impl RawBody {
                 Waited::Page(Ok(None)) => return Err(EndReason::ShuttingDown),
                 Waited::Page(Err(error)) => return Err(error.into()),
                 Waited::Time => {
-                    if self.expires_at.is_some_and(|end| end <= Instant::now()) {
-                        return Err(EndReason::Expired);
-                    }
                     if self.comments.as_mut().is_some_and(Comments::are_due) {
                         return Ok(Some(KEEP_ALIVE));
                     }
