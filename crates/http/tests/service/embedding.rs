@@ -1,23 +1,18 @@
 //! The service within other programs: nested in an app with state, with tenants, and with an
 //! authorizer.
 
-use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
-use futures::{FutureExt, StreamExt};
 use http::{Method, Request, Response};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
-use streamkeeper::{CreateRequest, StreamName, Streamkeeper, Timestamp};
-use streamkeeper_http::{
-    Access, Action, Authorizer, Caller, Denied, HttpConfig, Resource, StreamService,
-};
+use streamkeeper::{CreateRequest, StreamName, Streamkeeper};
+use streamkeeper_http::{Access, Action, Authorizer, Denied, HttpConfig, Resource, StreamService};
 use tower::ServiceExt;
 
 async fn keeper() -> Streamkeeper {
@@ -253,36 +248,4 @@ async fn a_fork_needs_the_permission_to_read_its_source() {
     assert_eq!(send(&app, fork("")).await.status(), 201);
     let asked = recorder.0.lock();
     assert!(asked.contains(&(Action::Fork, "secret".to_owned())));
-}
-
-/// Gives every caller a credential that expires at this time.
-struct Expiring(Timestamp);
-
-#[async_trait]
-impl Authorizer for Expiring {
-    async fn authenticate(&self, _: &http::request::Parts) -> Result<Caller, Denied> {
-        Ok(Caller::default().expires_at(Some(self.0)))
-    }
-
-    async fn authorize(&self, _: Access<'_>) -> Result<(), Denied> {
-        Ok(())
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_live_append_that_never_pauses_ends_with_its_credential() {
-    let keeper = keeper().await;
-    keeper.create("a", CreateRequest::text()).await.unwrap();
-    let authorizer = Expiring(keeper.now().plus(Duration::from_secs(60)));
-    let service = StreamService::new(keeper, HttpConfig::default()).at("/s");
-    // Each chunk is ready at once, and moves the clock by a second.
-    let chunks = futures::stream::iter(0..200).map(|_| {
-        tokio::time::advance(Duration::from_secs(1)).now_or_never();
-        Ok::<_, Infallible>("x".repeat(64 << 10))
-    });
-    let append = request("POST", "/s/a").header("stream-append", "live");
-    let append = append.body(Body::from_stream(chunks)).unwrap();
-    let response = send(&service.authorizer(authorizer).routes(), append).await;
-    assert_eq!(response.status(), 401);
-    assert!(text(response).await.contains("expired during the live append"));
 }

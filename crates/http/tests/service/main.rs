@@ -3,4 +3,5 @@
 
 mod embedding;
 mod order;
+mod pipes;
 mod turns;

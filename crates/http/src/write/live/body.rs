@@ -42,6 +42,8 @@ pub(super) struct LiveBody<'a, B> {
     arrived: Vec<u8>,
     /// The permission to collect a large piece.
     large_piece: Option<SemaphorePermit<'a>>,
+    /// The same for the last piece, which may wait long for its rate or its stream.
+    unstored_piece: Option<SemaphorePermit<'a>>,
     /// The error after the last piece.
     error: Option<Problem>,
     has_ended: bool,
@@ -62,6 +64,7 @@ where
             reserved: None,
             arrived: Vec::new(),
             large_piece: None,
+            unstored_piece: None,
             error: None,
             has_ended: false,
             since_yield: 0,
@@ -93,7 +96,7 @@ where
             self.arrived.extend_from_slice(&first);
         }
         self.collect(&mut Context::from_waker(Waker::noop()));
-        self.large_piece = None;
+        self.unstored_piece = self.large_piece.take();
         let piece = std::mem::take(&mut self.arrived).into_boxed_slice();
         self.since_yield += piece.len();
         Ok(Some(piece.into()))
@@ -103,6 +106,7 @@ where
     /// body would wait for a sync of its own, because hyper reads only one ahead.
     pub(super) async fn collect_during<T>(&mut self, storing: impl Future<Output = T>) -> T {
         let mut storing = pin!(storing);
+        let _permit = self.unstored_piece.take();
         poll_fn(|context| {
             let stored = storing.as_mut().poll(context);
             if stored.is_pending() {
