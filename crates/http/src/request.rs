@@ -9,5 +9,5 @@ pub(crate) mod host;
 pub(crate) mod list_query;
 pub(crate) mod origin;
 pub(crate) mod read_query;
-pub(crate) mod singular;
+pub(crate) mod strict_headers;
 pub(crate) mod target;

@@ -40,7 +40,7 @@ use self::forks::Forks;
 use self::observer::SlotObserver;
 pub(crate) use self::passivation::Passivation;
 pub(crate) use self::policies::Policies;
-use self::slots::{Lookup, Slots};
+use self::slots::Slots;
 pub(crate) use self::slots::{SlotActivity, SlotSnapshot};
 pub(crate) use self::startup_scan::StartupScan;
 use crate::error::Unavailable;
@@ -99,7 +99,7 @@ impl Directory {
 
     /// Kills the actor of a stream; `false` if it has none.
     pub(crate) fn kill(&self, name: &StreamName) -> bool {
-        let Lookup::Running(handle) = self.slots.lookup(name) else { return false };
+        let Some(handle) = self.running(name) else { return false };
         handle.kill();
         true
     }

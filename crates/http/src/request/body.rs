@@ -5,9 +5,9 @@ mod arriving;
 mod connection;
 pub(crate) mod encoding;
 mod held_back;
-mod line;
 mod order;
 mod pace;
+mod queue;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
@@ -27,7 +27,7 @@ pub(crate) use self::held_back::HeldBack;
 pub(crate) use self::order::Ticket;
 
 use self::pace::Pace;
-use crate::request::singular;
+use crate::request::strict_headers;
 use crate::{Api, Problem};
 
 /// Maximum number of bytes of a refused body that are read anyway, so that the client is not cut
@@ -133,7 +133,7 @@ where
     B: Body<Data = Bytes, Error: ToString> + Unpin,
 {
     let limit = api.options.max_body_bytes;
-    let checked = singular::check(&parts.headers);
+    let checked = strict_headers::check(&parts.headers);
     let coding = checked.and_then(|()| encoding::of(&parts.headers)).map_err(Refused::Unread)?;
     // The size that the client has announced, if any.
     if body.size_hint().lower() > limit as u64 {

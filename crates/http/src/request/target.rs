@@ -1,6 +1,5 @@
 //! The stream that a request addresses, and its mount point.
 
-use http::Method;
 use http::header::HeaderMap;
 use http::request::Parts;
 use streamkeeper::StreamName;
@@ -9,9 +8,9 @@ use crate::request::authorization::Authorization;
 use crate::request::control_route::ControlRoute;
 use crate::request::list_query::ListQuery;
 use crate::request::origin;
-use crate::{Api, HttpConfig, Problem};
+use crate::{HttpConfig, Problem};
 
-/// The target of a request.
+/// The resource that a request addresses.
 pub(crate) enum Destination {
     Stream(StreamName),
     Listing(ListQuery),
@@ -24,7 +23,7 @@ pub(crate) struct Target {
     /// The request. Its URI is the client's URL of the stream.
     pub(crate) request: Parts,
     /// The length of the mount point in the path.
-    mount: usize,
+    pub(crate) mount: usize,
     /// Prefix for the names that the client uses.
     pub(crate) prefix: String,
     /// The sender of the request, with its permissions.
@@ -32,55 +31,8 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Resolves a request. The stream name starts `mount` bytes into the path.
-    ///
-    /// # Errors
-    ///
-    /// The path does not exist. The error contains the request.
-    #[expect(clippy::result_large_err, reason = "a request that is refused is the exception")]
-    pub(crate) fn new(
-        api: &Api,
-        request: Parts,
-        mount: usize,
-        authorization: Authorization,
-    ) -> Result<(Box<Self>, Destination), (Parts, Problem)> {
-        let prefix = match &api.names {
-            None => Some(String::new()),
-            Some(names) => names(&request),
-        };
-        let Some(prefix) = prefix else { return Err((request, Problem::nothing_here())) };
-        // Boxed, because it is passed through many functions.
-        let target = Box::new(Self {
-            request,
-            mount,
-            prefix: prefix + authorization.name_prefix(),
-            authorization,
-        });
-        match target.destination(&api.options) {
-            Ok(destination) => Ok((target, destination)),
-            Err(problem) => Err((target.request, problem)),
-        }
-    }
-
-    /// Resolves the target of the request.
-    fn destination(&self, options: &HttpConfig) -> Result<Destination, Problem> {
-        let Parts { uri, method, .. } = &self.request;
-        if let Some(route) = ControlRoute::of(uri, self.mount) {
-            // Subscriptions use full stream names and could match streams with other prefixes.
-            return match self.prefix.is_empty() {
-                true => Ok(Destination::Control(route)),
-                false => Err(Problem::nothing_here()),
-            };
-        }
-        let below = &uri.path()[self.mount..];
-        if matches!(below, "" | "/") && *method == Method::GET && options.listing {
-            return ListQuery::parse(uri.query().unwrap_or_default()).map(Destination::Listing);
-        }
-        self.name(below.strip_prefix('/').unwrap_or(below)).map(Destination::Stream)
-    }
-
     /// The stream name of a path below the mount point.
-    fn name(&self, path: &str) -> Result<StreamName, Problem> {
+    pub(crate) fn name(&self, path: &str) -> Result<StreamName, Problem> {
         let name = StreamName::from_path(path)?;
         match self.prefix.is_empty() {
             true => Ok(name),

@@ -17,8 +17,10 @@ use super::{ResponseFuture, StreamService, authorize, not_found};
 use crate::read::{get, head, listing};
 use crate::request::authorization::Authorization;
 use crate::request::body::{self, Ticket};
+use crate::request::control_route::ControlRoute;
 use crate::request::cors::{self, CorsPolicy};
 use crate::request::host::{self, Addressing};
+use crate::request::list_query::ListQuery;
 use crate::request::target::{Destination, Target};
 use crate::write::{delete, live, post, put, trim};
 use crate::{Api, HttpConfig, Problem, subscriptions};
@@ -102,7 +104,7 @@ fn enter<B: RequestBody>(
     body: B,
     authorization: Authorization,
 ) -> ResponseFuture {
-    let (target, destination) = match Target::new(&api, request, mount, authorization) {
+    let (target, destination) = match route(&api, request, mount, authorization) {
         Ok(target) => target,
         Err((request, problem)) => return refuse(api, cors_policy, request, body, problem),
     };
@@ -117,6 +119,48 @@ fn enter<B: RequestBody>(
         let Ok(response) = answer.await;
         response
     })
+}
+
+/// Finds the resource of a request. The stream name starts `mount` bytes into the path.
+///
+/// # Errors
+///
+/// The path does not exist. The error contains the request.
+#[expect(clippy::result_large_err, reason = "a request that is refused is the exception")]
+pub(super) fn route(
+    api: &Api,
+    request: Parts,
+    mount: usize,
+    authorization: Authorization,
+) -> Result<(Box<Target>, Destination), (Parts, Problem)> {
+    let prefix = match &api.names {
+        None => Some(String::new()),
+        Some(names) => names(&request),
+    };
+    let Some(prefix) = prefix else { return Err((request, Problem::nothing_here())) };
+    let prefix = prefix + authorization.name_prefix();
+    // Boxed, because it is passed through many functions.
+    let target = Box::new(Target { request, mount, prefix, authorization });
+    match destination(&target, &api.options) {
+        Ok(destination) => Ok((target, destination)),
+        Err(problem) => Err((target.request, problem)),
+    }
+}
+
+fn destination(target: &Target, options: &HttpConfig) -> Result<Destination, Problem> {
+    let Parts { uri, method, .. } = &target.request;
+    if let Some(route) = ControlRoute::of(uri, target.mount) {
+        // Subscriptions use full stream names and could match streams with other prefixes.
+        return match target.prefix.is_empty() {
+            true => Ok(Destination::Control(route)),
+            false => Err(Problem::nothing_here()),
+        };
+    }
+    let below = &uri.path()[target.mount..];
+    if matches!(below, "" | "/") && *method == Method::GET && options.listing {
+        return ListQuery::parse(uri.query().unwrap_or_default()).map(Destination::Listing);
+    }
+    target.name(below.strip_prefix('/').unwrap_or(below)).map(Destination::Stream)
 }
 
 /// Whether the request addresses this server.

@@ -18,7 +18,7 @@ use crate::request::control_route::{ControlAction, ControlRoute};
 use crate::request::cors::CorsPolicy;
 use crate::request::host::Addressing;
 use crate::request::list_query::ListQuery;
-use crate::request::target::{Destination, Target};
+use crate::request::target::Destination;
 use crate::{Problem, ResponseFuture, StreamService};
 
 /// The target of a request, as far as its head shows.
@@ -60,7 +60,7 @@ impl StreamService {
             },
         };
         let (target, destination) =
-            match Target::new(self.api(), request, mount, authorization.clone()) {
+            match dispatch::route(self.api(), request, mount, authorization.clone()) {
                 Ok(found) => found,
                 Err((request, _)) => return (request, Located::Nothing),
             };

@@ -5,7 +5,7 @@ use http::StatusCode;
 use streamkeeper::StreamName;
 
 use crate::request::body::Ticket;
-use crate::request::singular;
+use crate::request::strict_headers;
 use crate::request::target::Target;
 use crate::{Api, Problem, response};
 
@@ -15,7 +15,7 @@ pub(crate) async fn handle(
     name: &StreamName,
     ticket: Option<&Ticket>,
 ) -> Result<Response, Problem> {
-    singular::unconditional(target.headers())?;
+    strict_headers::unconditional(target.headers())?;
     drop(target);
     if let Some(ticket) = ticket {
         ticket.wait(api.options.max_body_time).await?;

@@ -10,7 +10,7 @@ use streamkeeper_protocol::stream::{CreateRejection, ForkRejection};
 use streamkeeper_protocol::{SubOffset, Ttl, header as protocol};
 
 use crate::request::body::ReadBody;
-use crate::request::singular;
+use crate::request::strict_headers;
 use crate::request::target::Target;
 use crate::write::post::{content_type, is_closed};
 use crate::write::retention;
@@ -24,7 +24,7 @@ pub(crate) async fn handle(
 ) -> Result<Response, Problem> {
     let ReadBody { bytes, permit } = body;
     target.authorization.admit_body(Action::Create, &name, &target.request, bytes.len())?;
-    let only_new = singular::only_new(target.headers())?;
+    let only_new = strict_headers::only_new(target.headers())?;
     let request = requested(&target, &api.options, bytes)?;
     let created = match api.keeper.create_permitted(&name, request, permit).await {
         Ok(Created { fresh: false, .. })

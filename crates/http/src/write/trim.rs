@@ -10,7 +10,7 @@ use streamkeeper::{ReadError, ReadFrom, StreamName};
 use super::erase::Erasure;
 use super::position::Position;
 use crate::request::body::Ticket;
-use crate::request::singular;
+use crate::request::strict_headers;
 use crate::request::target::Target;
 use crate::{Api, Problem, header, response};
 
@@ -29,8 +29,8 @@ pub(crate) async fn handle(
     name: &StreamName,
     ticket: Option<&Ticket>,
 ) -> Result<Response, Problem> {
-    singular::check(target.headers())?;
-    singular::unconditional(target.headers())?;
+    strict_headers::check(target.headers())?;
+    strict_headers::unconditional(target.headers())?;
     let removal = Removal::of(&target)?;
     drop(target);
     if let Some(ticket) = ticket {

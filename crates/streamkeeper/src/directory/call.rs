@@ -1,12 +1,13 @@
-//! Calls to streams: finds the actor, sends the request, and retries it if it was not processed.
+//! Calls to streams: looks up the actor, sends the request, and retries it if it was not processed.
 
 use std::sync::Arc;
 
 use streamkeeper_protocol::StreamName;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::Directory;
-use super::slots::Lookup;
+use super::slots::{SlotState, Slots};
 use crate::error::Unavailable;
 use crate::runtime::{Reply, ReplyError};
 use crate::stream::{Handle, Message};
@@ -25,6 +26,15 @@ pub(crate) enum CallError {
     NotFound,
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
+}
+
+/// The state of a name, for callers.
+pub(crate) enum Lookup {
+    Running(Arc<Handle>),
+    /// Wait for this token, then look up the name again.
+    Starting(CancellationToken),
+    Quarantined(Arc<str>),
+    Vacant,
 }
 
 impl Directory {
@@ -80,6 +90,34 @@ impl Directory {
         match self.slots.lookup(name) {
             Lookup::Running(handle) => Some(handle),
             _ => None,
+        }
+    }
+}
+
+impl Slots {
+    /// Looks up the state of a name, and records the use of its actor.
+    pub(crate) fn lookup(&self, name: &StreamName) -> Lookup {
+        match self.slots.get(name).as_deref() {
+            None => Lookup::Vacant,
+            Some(slot) => match &slot.state {
+                SlotState::Running(handle) => {
+                    handle.use_at(self.active.now());
+                    Lookup::Running(handle.clone())
+                }
+                SlotState::Starting(gate) | SlotState::Leaving(gate) => {
+                    Lookup::Starting(gate.opened())
+                }
+                SlotState::Quarantined(reason) => Lookup::Quarantined(reason.clone()),
+            },
+        }
+    }
+
+    /// Marks a stream as starting when a caller finds its actor dead before the supervisor does.
+    pub(crate) fn found_dead(&self, name: &StreamName, dead: &Arc<Handle>) {
+        if let Some(mut slot) = self.slots.get_mut(name)
+            && matches!(&slot.state, SlotState::Running(handle) if Arc::ptr_eq(handle, dead))
+        {
+            slot.state = SlotState::starting();
         }
     }
 }

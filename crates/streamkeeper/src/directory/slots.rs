@@ -1,4 +1,4 @@
-//! The slots of the directory: the state of each stream's actor.
+//! The slots of the directory: the state of each stream's actor, and its changes.
 //!
 //! ```text
 //!           claim              running            begin_leaving            remove
@@ -30,15 +30,15 @@ use crate::stream::{Handle, StreamKey};
 /// Slots by name. No guard of the map outlives a method.
 #[derive(Debug)]
 pub(crate) struct Slots {
-    slots: DashMap<StreamName, Slot, Seeded>,
+    pub(super) slots: DashMap<StreamName, Slot, Seeded>,
     generations: AtomicU64,
-    active: ActiveLimit,
+    pub(super) active: ActiveLimit,
 }
 
 #[derive(Debug)]
-struct Slot {
+pub(super) struct Slot {
     generation: u64,
-    state: SlotState,
+    pub(super) state: SlotState,
     /// Whether the slot's actor has ever run.
     ran: bool,
     restarts: u64,
@@ -53,7 +53,7 @@ impl Slot {
     fn new(generation: u64) -> Self {
         Self {
             generation,
-            state: starting(),
+            state: SlotState::starting(),
             ran: false,
             restarts: 0,
             trips: 0,
@@ -64,7 +64,7 @@ impl Slot {
 }
 
 #[derive(Debug)]
-enum SlotState {
+pub(super) enum SlotState {
     /// The actor is being started, for the first time or again. Callers wait for the gate, which
     /// opens when it is dropped with this state.
     Starting(Gate),
@@ -75,23 +75,27 @@ enum SlotState {
     Quarantined(Arc<str>),
 }
 
+impl SlotState {
+    pub(super) fn starting() -> Self {
+        Self::Starting(Gate::default())
+    }
+}
+
 /// Opens when it is dropped, and wakes its waiters in order of arrival.
 #[derive(Debug, Default)]
-struct Gate(CancellationToken);
+pub(super) struct Gate(CancellationToken);
+
+impl Gate {
+    /// A token that is cancelled when the gate opens.
+    pub(super) fn opened(&self) -> CancellationToken {
+        self.0.clone()
+    }
+}
 
 impl Drop for Gate {
     fn drop(&mut self) {
         self.0.cancel();
     }
-}
-
-/// The state of a name, for callers.
-pub(crate) enum Lookup {
-    Running(Arc<Handle>),
-    /// Wait for this token, then look up the name again.
-    Starting(CancellationToken),
-    Quarantined(Arc<str>),
-    Vacant,
 }
 
 impl Slots {
@@ -143,22 +147,6 @@ impl Slots {
         }
     }
 
-    pub(crate) fn lookup(&self, name: &StreamName) -> Lookup {
-        match self.slots.get(name).as_deref() {
-            None => Lookup::Vacant,
-            Some(slot) => match &slot.state {
-                SlotState::Running(handle) => {
-                    handle.use_at(self.active.now());
-                    Lookup::Running(handle.clone())
-                }
-                SlotState::Starting(gate) | SlotState::Leaving(gate) => {
-                    Lookup::Starting(gate.0.clone())
-                }
-                SlotState::Quarantined(reason) => Lookup::Quarantined(reason.clone()),
-            },
-        }
-    }
-
     /// Claims a vacant name for a start; `None` if the name is no longer vacant.
     pub(crate) fn claim(&self, name: &StreamName) -> Option<StreamKey> {
         match self.slots.entry(name.clone()) {
@@ -184,7 +172,7 @@ impl Slots {
     /// Marks the stream as restarting after a crash.
     pub(crate) fn restarting(&self, key: &StreamKey, restarts: u64) {
         self.change(key, |slot| {
-            slot.state = starting();
+            slot.state = SlotState::starting();
             slot.restarts = restarts;
         });
     }
@@ -192,15 +180,6 @@ impl Slots {
     /// Records a crash. The supervisor reports the consequence separately.
     pub(crate) fn crashed(&self, key: &StreamKey, cause: &ExitReason) {
         self.change(key, |slot| slot.last_crash = Some(Arc::new(cause.clone())));
-    }
-
-    /// Marks a stream as starting when a caller finds its actor dead before the supervisor does.
-    pub(crate) fn found_dead(&self, name: &StreamName, dead: &Arc<Handle>) {
-        if let Some(mut slot) = self.slots.get_mut(name)
-            && matches!(&slot.state, SlotState::Running(handle) if Arc::ptr_eq(handle, dead))
-        {
-            slot.state = starting();
-        }
     }
 
     /// Marks the stream as quarantined. Returns the number of quarantines in a row before this one.
@@ -260,7 +239,7 @@ impl Slots {
     pub(crate) fn unsettled(&self, key: &StreamKey) -> Option<CancellationToken> {
         let slot = self.slots.get(&key.name).filter(|slot| slot.generation == key.generation)?;
         match &slot.state {
-            SlotState::Starting(gate) | SlotState::Leaving(gate) => Some(gate.0.clone()),
+            SlotState::Starting(gate) | SlotState::Leaving(gate) => Some(gate.opened()),
             SlotState::Running(_) | SlotState::Quarantined(_) => None,
         }
     }
@@ -279,8 +258,4 @@ impl Slots {
             change(&mut slot);
         }
     }
-}
-
-fn starting() -> SlotState {
-    SlotState::Starting(Gate::default())
 }

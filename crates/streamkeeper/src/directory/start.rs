@@ -6,8 +6,7 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_supervisor::{ChildStartError, ExitReason};
 use tokio::time::{Instant, timeout_at};
 
-use super::call::{CallError, Open};
-use super::slots::Lookup;
+use super::call::{CallError, Lookup, Open};
 use super::{Directory, child};
 use crate::error::Unavailable;
 use crate::runtime::SupervisionEvent;

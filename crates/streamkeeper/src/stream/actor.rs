@@ -1,4 +1,4 @@
-//! The gen_server of one stream: processes the messages of its task.
+//! The gen_server of one stream: its event loop, and the commits that its messages cause.
 //!
 //! It decides every write in order, against the state that results from all submitted records. It
 //! hands the record to storage without waiting, and publishes changes when they are durable. While
@@ -8,18 +8,17 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use streamkeeper_protocol::Timestamp;
+use futures::StreamExt;
 use streamkeeper_protocol::stream::{Origin, Record, StreamId, StreamState};
 use streamkeeper_storage::{Chunk, Entry, StorageError};
-use streamkeeper_supervisor::ChildFailure;
-use tokio::time::{Instant, Sleep, sleep};
+use streamkeeper_supervisor::{ChildFailure, TaskContext};
+use tokio::time::{Instant, Sleep};
 
 use super::completions::{Completions, Outcome};
 use super::degraded::is_passing;
 use super::early::{AppendCall, EarlyAppends};
-use super::handle::Mailbox;
+use super::handle::{Inbox, Mailbox};
 use super::hooks::{Hooks, Host};
 use super::key::StreamKey;
 use super::last_access::LastAccessCell;
@@ -30,10 +29,36 @@ use super::tail_cache::TailCache;
 use super::view::{Incarnation, View};
 use super::views::Views;
 use super::waiters::Waiters;
-use crate::runtime::{Runtime, SupervisionEvent};
+use crate::runtime::Runtime;
 
-/// Time for which an actor that was started to create a stream waits for the creation request.
-const CREATION_PATIENCE: Duration = Duration::from_secs(5);
+/// Number of events that a stream processes before it yields to other tasks.
+const TURN: u8 = 64;
+
+/// The next event for a stream's task.
+enum Event {
+    Message(Message),
+    /// Storage has reported outcomes of commits in flight.
+    Committed,
+    /// The timer has fired.
+    Due,
+    /// Appends that wait for earlier ones are due for a check.
+    Early,
+    /// The supervisor requests that the stream drains or stops.
+    Asked,
+    /// The mailbox is closed and empty.
+    Over,
+}
+
+/// The state of a stream's task between two events.
+struct StreamTask {
+    state: State,
+    inbox: Inbox,
+    context: TaskContext,
+    /// Whether draining was requested.
+    is_asked: bool,
+    /// Number of events left before the task yields.
+    left: u8,
+}
 
 /// State of the actor.
 pub(super) struct State {
@@ -46,12 +71,12 @@ pub(super) struct State {
     pub(super) pending: Option<StreamState>,
     pub(super) pipeline: Pipeline,
     pub(super) views: Views,
-    waiters: Waiters,
+    pub(super) waiters: Waiters,
     /// State shared by all views of the current incarnation.
     pub(super) incarnation: Option<Arc<Incarnation>>,
     pub(super) last_access: Arc<LastAccessCell>,
     pub(super) timer: Option<Pin<Box<Sleep>>>,
-    wakeful_until: Option<Instant>,
+    pub(super) wakeful_until: Option<Instant>,
     completions: Arc<Completions>,
     /// The error with which writes fail while storage does not accept them. Cleared when the state
     /// is reloaded.
@@ -63,7 +88,68 @@ pub(super) struct State {
     /// Number of storage failures since the last durable commit.
     pub(super) failures: u32,
     /// Whether the directory has removed this actor. It then only drains its mailbox.
-    retired: bool,
+    pub(super) retired: bool,
+}
+
+/// Processes messages until the mailbox is closed and empty, or the supervisor requests a stop.
+///
+/// In both cases, all accepted requests get an answer; the supervisor's deadline bounds the wait.
+pub(super) fn run(
+    state: State,
+    inbox: Inbox,
+    context: TaskContext,
+) -> impl Future<Output = Result<(), ChildFailure>> {
+    let mut task = StreamTask { state, inbox, context, is_asked: false, left: TURN };
+    // An `async fn` would store its arguments twice.
+    async move {
+        while !task.context.is_stop_requested() {
+            match std::future::poll_fn(|context| task.poll_event(context)).await {
+                Event::Message(message) => task.state.receive(message)?,
+                Event::Committed => task.state.committed()?,
+                Event::Due => task.state.receive(Message::Expire)?,
+                Event::Early => task.state.early_appends_due()?,
+                Event::Asked => {
+                    task.is_asked = true;
+                    task.state.myself.close();
+                }
+                Event::Over => break,
+            }
+        }
+        // Requests that remain in the mailbox are retried with the stream's next actor.
+        task.state.myself.close();
+        drop(task.inbox);
+        task.state.finish().await
+    }
+}
+
+impl StreamTask {
+    fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Event> {
+        if self.left == 0 {
+            self.left = TURN;
+            // Reschedule behind all tasks that are ready now.
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        self.left -= 1;
+        if self.state.poll_outcomes(context).is_ready() {
+            return Poll::Ready(Event::Committed);
+        }
+        if let Poll::Ready(message) = self.inbox.poll_next_unpin(context) {
+            return Poll::Ready(message.map_or(Event::Over, Event::Message));
+        }
+        if self.state.poll_timer(context).is_ready() {
+            return Poll::Ready(Event::Due);
+        }
+        if self.state.poll_early(context).is_ready() {
+            return Poll::Ready(Event::Early);
+        }
+        if !self.is_asked && self.context.poll_drain_requested(context).is_ready() {
+            return Poll::Ready(Event::Asked);
+        }
+        // No event is ready, so the task yields anyway: reset the budget.
+        self.left = TURN;
+        Poll::Pending
+    }
 }
 
 impl State {
@@ -104,7 +190,7 @@ impl State {
     }
 
     /// Processes a message.
-    pub(super) fn receive(&mut self, mut message: Message) -> Result<(), ChildFailure> {
+    fn receive(&mut self, mut message: Message) -> Result<(), ChildFailure> {
         if self.retired {
             // The reply is dropped before it is marked as taken, so its sender looks the stream up
             // again.
@@ -118,7 +204,7 @@ impl State {
     }
 
     /// Processes the commit outcomes that storage has reported.
-    pub(super) fn committed(&mut self) -> Result<(), ChildFailure> {
+    fn committed(&mut self) -> Result<(), ChildFailure> {
         self.touch_pending();
         self.take_outcomes()?;
         self.after_event();
@@ -126,7 +212,7 @@ impl State {
     }
 
     /// Processes the appends whose wait for earlier ones has ended.
-    pub(super) fn early_appends_due(&mut self) -> Result<(), ChildFailure> {
+    fn early_appends_due(&mut self) -> Result<(), ChildFailure> {
         self.touch_pending();
         self.refuse_early()?;
         self.after_event();
@@ -134,7 +220,7 @@ impl State {
     }
 
     /// Completes when storage has reported outcomes that are not processed yet.
-    pub(super) fn poll_outcomes(&self, context: &mut Context<'_>) -> Poll<()> {
+    fn poll_outcomes(&self, context: &mut Context<'_>) -> Poll<()> {
         match self.pipeline.is_empty() {
             true => Poll::Pending,
             false => self.completions.poll(context),
@@ -142,7 +228,7 @@ impl State {
     }
 
     /// Completes when the timer fires.
-    pub(super) fn poll_timer(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    fn poll_timer(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(timer) = &mut self.timer else { return Poll::Pending };
         ready!(timer.as_mut().poll(context));
         self.timer = None;
@@ -150,7 +236,7 @@ impl State {
     }
 
     /// Answers all accepted requests after the last message.
-    pub(super) async fn finish(&mut self) -> Result<(), ChildFailure> {
+    async fn finish(&mut self) -> Result<(), ChildFailure> {
         self.disarm();
         while !self.pipeline.is_empty() {
             std::future::poll_fn(|context| self.completions.poll(context)).await;
@@ -211,35 +297,6 @@ impl State {
             Message::Follow { reply } => {
                 reply.send(self.views.follow());
                 Ok(())
-            }
-        }
-    }
-
-    /// Restores the stream from its stored state.
-    fn recover(&mut self) {
-        if let Some(state) = &mut self.pending {
-            let access = self.last_access.of_incarnation(state.id);
-            access.recover(state, self.runtime.clock.now());
-            state.touch(access.latest());
-            self.incarnation = Some(Incarnation::of(state, TailCache::new(&self.runtime), access));
-        }
-        let view = View::of(self.pending.as_ref(), self.incarnation.as_ref());
-        self.hooks.published(&view, None);
-        self.views.publish(view);
-        self.views.notify();
-        self.arm();
-        self.notify_retention();
-    }
-
-    /// Ends an actor without a stream: at once, or after a timeout if a creation request is
-    /// expected. The request may never arrive, because its sender has given up.
-    fn check_exists(&mut self, may_be_absent: bool) {
-        match (&self.pending, may_be_absent) {
-            (Some(_), _) => {}
-            (None, true) => self.timer = Some(Box::pin(sleep(CREATION_PATIENCE))),
-            // Send a message, because an actor cannot end before it has started.
-            (None, false) => {
-                self.myself.cast(Message::Expire);
             }
         }
     }
@@ -391,78 +448,5 @@ impl State {
             }
             self.waiters.wake(view);
         }
-    }
-
-    /// Ends the actor if its stream is durably gone.
-    fn retire_if_gone(&mut self) {
-        if self.retired
-            || self.degraded.is_some()
-            || self.pending.is_some()
-            || !self.pipeline.is_empty()
-        {
-            return;
-        }
-        self.retire();
-    }
-
-    /// Ends the actor once all commits in flight have their outcomes, and frees the name.
-    pub(super) fn retire(&mut self) {
-        if std::mem::replace(&mut self.retired, true) {
-            return;
-        }
-        // Publish the event before the name is free, so that it precedes all events of a successor.
-        self.runtime.events.publish(SupervisionEvent::Stopped { name: self.key.name.clone() });
-        self.host.vacate(&self.key);
-        // The task drains the closed mailbox, then ends.
-        self.myself.close();
-    }
-
-    /// Stops the actor of an idle stream. Its state is in storage and its deadline in the
-    /// directory. The next request starts another actor.
-    fn passivate(&mut self) {
-        let needed = !self.pipeline.is_empty()
-            || self.degraded.is_some()
-            || self.wakeful_until.is_some_and(|until| Instant::now() < until)
-            || self.waiters.any()
-            || self.views.gauge().followers() > 0;
-        if needed {
-            return;
-        }
-        let (Some(state), Some(incarnation)) = (&self.pending, &self.incarnation) else { return };
-        if self.host.passivate(&self.key, state, &incarnation.access) {
-            self.disarm();
-            self.retired = true;
-            self.myself.close();
-        }
-    }
-
-    /// Wakes the stream's next actor to record an access that arrives after passivation.
-    fn forward_access(&self, message: &Message) {
-        if matches!(message, Message::RecordAccess) && self.pending.is_some() {
-            self.host.wake(&self.key.name);
-        }
-    }
-
-    /// Starts the TTL timer if there is a deadline and no timer is running.
-    pub(super) fn arm(&mut self) {
-        let Some(state) = self.pending.as_ref().filter(|state| !state.soft_deleted) else { return };
-        let deadline = state.config.expiry.deadline(self.last_use());
-        let Some(deadline) = deadline.filter(|_| self.timer.is_none()) else { return };
-        let wait = deadline.since(self.runtime.clock.now());
-        self.timer = Some(Box::pin(sleep(wait)));
-    }
-
-    /// Time of the last use, recorded or in memory.
-    pub(super) fn last_use(&self) -> Timestamp {
-        let recorded = self.pending.as_ref().map_or(Timestamp::MIN, |state| state.touched_at);
-        let noted = self
-            .incarnation
-            .as_ref()
-            .map_or(Timestamp::MIN, |incarnation| incarnation.access.latest());
-        recorded.max(noted)
-    }
-
-    pub(super) fn disarm(&mut self) {
-        self.timer = None;
     }
 }

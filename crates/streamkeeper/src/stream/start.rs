@@ -6,13 +6,12 @@ use std::time::Duration;
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_supervisor::{ChildStartError, Parent, TaskRef};
 
-use super::actor::State;
+use super::actor::{self, State};
 use super::completions::CommitNotifier;
 use super::handle::{Handle, mailbox};
 use super::hooks::{Hooks, Host};
 use super::key::StreamKey;
 use super::last_access::LastAccessCell;
-use super::task;
 use super::view::View;
 use super::views::Views;
 use crate::runtime::Runtime;
@@ -49,6 +48,6 @@ pub(crate) fn start(
     let latest = views.reader();
     let pending = environment.runtime.stream_pool();
     let state = State::new(environment, key, start, mailbox.clone(), views);
-    let task = supervisor.spawn(|context| task::run(state, inbox, context))?;
+    let task = supervisor.spawn(|context| actor::run(state, inbox, context))?;
     Ok((task.clone(), Handle::new(mailbox, task, latest, pending)))
 }

@@ -6,7 +6,7 @@ use http_body::Body;
 use parking_lot::Mutex;
 
 use super::arriving::Pool;
-use super::line::RequestQueue;
+use super::queue::RequestQueue;
 use super::order::Ticket;
 
 /// The requests of one HTTP/2 connection: their order, and the memory for bodies that are still

@@ -18,7 +18,7 @@ use streamkeeper::{StreamName, Unavailable};
 use tokio::time::timeout;
 
 use super::ConnectionBodies;
-use super::line::{Kind, Number, RequestQueue};
+use super::queue::{Kind, Number, RequestQueue};
 
 /// Maximum time for which a read waits for the writes before it. Clients do not expect a read to
 /// include a body that takes longer to arrive.
