@@ -3,6 +3,7 @@
 //!
 //! Literals end with `..Default::default()` where they can, so that structs may get new fields.
 //! Enums that callers can match completely are matched completely, so they get no new variants.
+//! Futures stay `Send`, so that programs can spawn them.
 
 /// Checks that a type implements traits.
 macro_rules! implements {

@@ -173,7 +173,8 @@ impl Restore {
         let numbers = stream::iter(self.steps.iter().map(|(number, _)| *number));
         let steps = numbers
             .map(async |number| Ok::<_, ArchiveError>((number, read_step(bucket, number).await?)));
-        let mut steps = std::pin::pin!(steps.buffered(STEPS));
+        // Without the boxes, the compiler cannot prove that this future is `Send`.
+        let mut steps = steps.buffered(STEPS).boxed();
         let mut is_verified = false;
         while let Some((number, step)) = steps.try_next().await? {
             if number >= self.cut.next_step && !std::mem::replace(&mut is_verified, true) {
@@ -183,7 +184,7 @@ impl Restore {
             let parts = parts.map(async |part| {
                 Ok::<_, ArchiveError>((journal::read(bucket, &part).await?, part))
             });
-            let mut parts = std::pin::pin!(parts.buffered(PARALLEL));
+            let mut parts = parts.buffered(PARALLEL).boxed();
             while let Some((bytes, part)) = parts.try_next().await? {
                 note(bytes.len() as u64, 0);
                 journal.write(&part, &bytes)?;

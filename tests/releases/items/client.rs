@@ -337,3 +337,7 @@ async fn items() {
     implements!(WriterStats: Clone + Copy + Debug + Default + PartialEq + Eq + Send + Sync + Unpin);
     let _ = WriterStats { appended: any::<u64>(), acknowledged: any::<u64>(), batches: any::<u64>(), duplicates: any::<u64>(), ..Default::default() };
 }
+
+fn futures_can_be_spawned() -> impl Send {
+    items()
+}

@@ -58,3 +58,7 @@ async fn items() {
     implements!(NodeStatus: Clone + Debug + Send + Sync + Unpin);
     let _ = NodeStatus { name: any::<String>(), url: any::<String>(), shards: any::<Vec<u32>>(), drains: any::<bool>() };
 }
+
+fn futures_can_be_spawned() -> impl Send {
+    items()
+}

@@ -148,3 +148,7 @@ async fn items() {
     let _: Result<(), Problem> = any::<&StreamService>().check(any(), any::<Action>(), any()).await;
     let _ = not_found().await;
 }
+
+fn futures_can_be_spawned() -> impl Send {
+    items()
+}

@@ -173,3 +173,7 @@ async fn items() {
     let _: Result<(), streamkeeper_webhook::KeyringError> = check_keys(any::<&std::path::Path>());
     let _: Result<std::path::PathBuf, streamkeeper_webhook::KeyringError> = set_keys_aside(any::<&std::path::Path>());
 }
+
+fn futures_can_be_spawned() -> impl Send {
+    items()
+}

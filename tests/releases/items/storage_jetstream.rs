@@ -43,3 +43,7 @@ async fn items() {
     let _: String = any::<&JetStreamStorage>().prefix();
     let _ = any::<&JetStreamStorage>().client();
 }
+
+fn futures_can_be_spawned() -> impl Send {
+    items()
+}

@@ -444,3 +444,7 @@ async fn items() {
     let _ = TraceParent { trace_id: any(), span_id: any::<std::num::NonZeroU64>(), sampled: any::<bool>() };
     let _: Option<TraceParent> = TraceParent::parse(any::<&[u8]>());
 }
+
+fn futures_can_be_spawned() -> impl Send {
+    items()
+}

@@ -140,3 +140,7 @@ async fn items() {
     let _: ShutdownReport = any::<&TaskScope>().close(any::<std::time::Duration>()).await;
     any::<&TaskScope>().reopen();
 }
+
+fn futures_can_be_spawned() -> impl Send {
+    items()
+}

@@ -48,3 +48,7 @@ async fn items() {
     let _: Result<SignedWebhooks, NoTls> = SignedWebhooks::new(any::<Keyring>(), any::<UrlPolicy>(), any());
     let _: &Keyring = any::<&SignedWebhooks>().keyring();
 }
+
+fn futures_can_be_spawned() -> impl Send {
+    items()
+}

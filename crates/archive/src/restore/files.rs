@@ -73,7 +73,8 @@ impl Files {
             let end = filed.size.min(from + PART_BYTES);
             Ok::<_, ArchiveError>((from, bucket.get_range(name, from..end).await?))
         });
-        let mut parts = std::pin::pin!(parts.buffered(PARALLEL));
+        // Without the box, the compiler cannot prove that this future is `Send`.
+        let mut parts = parts.buffered(PARALLEL).boxed();
         while let Some((from, bytes)) = parts.try_next().await? {
             file.write_all_at(&bytes, from).map_err(&failed)?;
             note(bytes.len() as u64, 0);
