@@ -16,7 +16,7 @@ pub(crate) fn spawn<T, R: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
     ended: impl FnOnce(Result<T, String>) -> R + Send + 'static,
 ) -> JoinHandle<R> {
-    tokio::spawn(async move { ended(catch(work).await) })
+    tokio::spawn(async move { ended(catch(work).await) }.boxed())
 }
 
 /// Runs a future and converts a panic into an error.

@@ -5,6 +5,7 @@ mod list;
 
 use axum::body::Body;
 use axum::response::Response;
+use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::request::Parts;
 use http::{Method, StatusCode};
@@ -32,18 +33,21 @@ const JWK_SET: HeaderValue = HeaderValue::from_static("application/jwk-set+json"
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
-/// Handles a request for a control route. `body` reads the request body.
-pub(crate) async fn answer(
-    api: &Api,
-    route: &ControlRoute,
-    request: &Parts,
-    authorization: &Authorization,
-    body: impl Future<Output = Result<ReadBody, Problem>>,
-) -> Response {
-    let call =
-        Call { api, route, request, authorization, subscriptions: api.keeper.subscriptions() };
-    let answer = call.answer(body).await;
-    answer.unwrap_or_else(|failure| failure.respond(&api.keeper))
+/// Handles a request for a control route. Its body is read first, so that the client receives a
+/// rejection.
+pub(crate) fn answer<'a>(
+    api: &'a Api,
+    route: &'a ControlRoute,
+    request: &'a Parts,
+    authorization: &'a Authorization,
+    body: Result<ReadBody, Problem>,
+) -> BoxFuture<'a, Response> {
+    Box::pin(async move {
+        let call =
+            Call { api, route, request, authorization, subscriptions: api.keeper.subscriptions() };
+        let answer = call.answer(body).await;
+        answer.unwrap_or_else(|failure| failure.respond(&api.keeper))
+    })
 }
 
 /// A request for a control route.
@@ -56,12 +60,8 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
-    async fn answer(
-        &self,
-        body: impl Future<Output = Result<ReadBody, Problem>>,
-    ) -> Result<Response, Failure> {
-        // Read the body before rejecting the request, so that the client receives the response.
-        let ReadBody { bytes: body, permit: _permit } = body.await?;
+    async fn answer(&self, body: Result<ReadBody, Problem>) -> Result<Response, Failure> {
+        let ReadBody { bytes: body, permit: _permit } = body?;
         if body.len() > MAX_CONTROL_BODY_BYTES {
             return Err(Problem::body_too_large(MAX_CONTROL_BODY_BYTES).into());
         }

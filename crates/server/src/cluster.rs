@@ -2,6 +2,9 @@
 //!
 //! Only `cluster/jetstream.rs` uses NATS. A build without the feature `cluster` has
 //! `cluster/unsupported.rs` in its place.
+//!
+//! The traits do not use `async_trait`, whose lifetime bounds cost a second of compile time for
+//! each of these methods.
 
 #[cfg_attr(not(feature = "cluster"), path = "cluster/unsupported.rs")]
 mod jetstream;
@@ -10,9 +13,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use axum::body::Body;
 use axum::response::Response;
+use futures::future::BoxFuture;
 use http::{HeaderMap, Request};
 use serde::Serialize;
 use streamkeeper::{Builder, Streamkeeper};
@@ -30,7 +33,6 @@ use crate::config::ServerConfig;
 pub use self::jetstream::*;
 
 /// A connection to the storage that the servers of a cluster share.
-#[async_trait]
 pub(crate) trait SharedStorage: Send + Sync {
     /// The storage, for everything that does not depend on the cluster.
     fn storage(&self) -> Arc<dyn Storage>;
@@ -40,23 +42,27 @@ pub(crate) trait SharedStorage: Send + Sync {
 
     /// Joins the cluster with a stream system that was started with [`configure`](Self::configure).
     /// `None` if this server runs standalone.
-    async fn join(
-        &self,
-        config: &ServerConfig,
-        keeper: &Streamkeeper,
-        addresses: &[SocketAddr],
-    ) -> Result<Option<Arc<dyn ClusterNode>>, ServerStartError>;
+    fn join<'a>(
+        &'a self,
+        config: &'a ServerConfig,
+        keeper: &'a Streamkeeper,
+        addresses: &'a [SocketAddr],
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn ClusterNode>>, ServerStartError>>;
 
     /// Reads the value that all servers share under a name. The first server sets it to `initial`.
-    async fn shared_value(&self, name: &str, initial: Vec<u8>) -> Result<SharedValue, String>;
+    fn shared_value<'a>(
+        &'a self,
+        name: &'a str,
+        initial: Vec<u8>,
+    ) -> BoxFuture<'a, Result<SharedValue, String>>;
 
     /// Replaces a shared value, unless another server has replaced it since `current` was read.
-    async fn replace_value(
-        &self,
-        name: &str,
+    fn replace_value<'a>(
+        &'a self,
+        name: &'a str,
         value: Vec<u8>,
-        current: &SharedValue,
-    ) -> Result<(), String>;
+        current: &'a SharedValue,
+    ) -> BoxFuture<'a, Result<(), String>>;
 }
 
 /// A value that all servers with the same storage share. It may be secret.
@@ -67,29 +73,32 @@ pub(crate) struct SharedValue {
 }
 
 /// This server as a node of its cluster.
-#[async_trait]
 pub(crate) trait ClusterNode: Send + Sync {
     /// Answers a request for a stream, on this node or through the owner of the stream.
-    async fn serve(&self, streams: &StreamService, request: Request<Body>) -> Response;
+    fn serve<'a>(
+        &'a self,
+        streams: &'a StreamService,
+        request: Request<Body>,
+    ) -> BoxFuture<'a, Response>;
 
     /// Whether another node sent the request, for this node itself.
     fn is_internal(&self, path: &str, headers: &HeaderMap) -> bool;
 
     /// Answers an internal request.
-    async fn answer(&self, request: Request<Body>) -> Response;
+    fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response>;
 
     /// The cluster as this node sees it now.
     fn status(&self) -> ClusterReport;
 
     /// Reloads the certificates of `--cluster-ca` if the file has changed, or if `always` is set.
     /// Returns whether they were reloaded.
-    async fn refresh_certificates(&self, always: bool) -> Result<bool, String>;
+    fn refresh_certificates(&self, always: bool) -> BoxFuture<'_, Result<bool, String>>;
 
     /// Hands all shards over to the other nodes, for at most `timeout`. Requests are still served.
-    async fn leave(&self, timeout: Duration);
+    fn leave(&self, timeout: Duration) -> BoxFuture<'_, ()>;
 
     /// Stops the node, and notifies the other nodes.
-    async fn stop(&self, timeout: Duration);
+    fn stop(&self, timeout: Duration) -> BoxFuture<'_, ()>;
 }
 
 /// The cluster as seen by one node. `/readyz` shows it in this form.

@@ -24,6 +24,7 @@
 //! [`run`] does everything that the binary does after parsing its flags. [`connection::serve`]
 //! serves any axum router with the same connection limits.
 
+mod app;
 mod archive;
 mod auth;
 mod backend;

@@ -1,7 +1,6 @@
 //! The server: opens all parts, runs them, and stops them in order.
 
 mod announce;
-mod app;
 mod background;
 mod listeners;
 mod redirect;
@@ -15,6 +14,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use streamkeeper::Streamkeeper;
 use tokio::sync::oneshot;
 
@@ -65,50 +65,63 @@ impl Server {
     ///
     /// The configuration is contradictory, or something that it names cannot be opened.
     pub async fn start(config: &ServerConfig) -> Result<Self, ServerStartError> {
-        config.check()?;
-        let config = &memory::fitted(config);
-        // Before the storage opens files, because it raises the limit of open files.
-        let limits = ConnectionLimits::of(config, longest_live(config));
-        let gatekeeper = Gatekeeper::open(&config.auth, &config.limits)?;
-        let tls = ServerTls::open(config)?;
+        Self::open(config).await
+    }
 
-        let opened = storage::open(config).await?;
-        let (webhooks, shared_keys) = webhooks::open(config, opened.shared.clone()).await?;
-        let streams = opened.configure(Streamkeeper::builder().config(system_config(config)));
-        // Before any stream writes: another server may have the archive.
-        let archive = match opened.archived {
-            Some(log) => Some(Arc::new(Archive::start(config, log).await?)),
-            None => None,
-        };
-        let keeper = streams.webhooks(webhooks).start().await;
-        let keeper =
-            keeper.map_err(|error| ServerStartError::System { reason: error.to_string() })?;
-        if let Some(gatekeeper) = &gatekeeper {
-            gatekeeper.count_in(&opened.storage, &keeper);
-        }
+    fn open(config: &ServerConfig) -> BoxFuture<'_, Result<Self, ServerStartError>> {
+        Box::pin(async move {
+            config.check()?;
+            let config = &memory::fitted(config);
+            // Before the storage opens files, because it raises the limit of open files.
+            let limits = ConnectionLimits::of(config, longest_live(config));
+            let gatekeeper = Gatekeeper::open(&config.auth, &config.limits)?;
+            let tls = ServerTls::open(config)?;
 
-        let sockets = Sockets::open(config).await?;
-        let addresses = sockets.addresses();
-        let node = match &opened.shared {
-            Some(shared) => shared.join(config, &keeper, &addresses).await?,
-            None => None,
-        };
-        let backend = Backend { keeper, storage: opened.storage, archive, node };
-        let health = Health { backend, readiness: Arc::default() };
+            let opened = storage::open(config).await?;
+            let (webhooks, shared_keys) = webhooks::open(config, opened.shared.clone()).await?;
+            let streams = opened.configure(Streamkeeper::builder().config(system_config(config)));
+            // Before any stream writes: another server may have the archive.
+            let archive = match opened.archived {
+                Some(log) => Some(Arc::new(Archive::start(config, log).await?)),
+                None => None,
+            };
+            let keeper = streams.webhooks(webhooks).start().await;
+            let keeper =
+                keeper.map_err(|error| ServerStartError::System { reason: error.to_string() })?;
+            if let Some(gatekeeper) = &gatekeeper {
+                gatekeeper.count_in(&opened.storage, &keeper);
+            }
 
-        let http = http_options(config, sockets.is_public());
-        let traffic = Arc::<Traffic>::default();
-        let server = Self {
-            operators: Operators::new(config, &gatekeeper, &http, &health, &traffic, &addresses),
-            routes: ClientRoutes::new(config, http, gatekeeper, &health.backend),
-            listeners: ClientListeners::new(config, sockets, tls, limits, traffic),
-            background: Background::new(config, shared_keys),
-            shutdown: Shutdown::new(&config.operation),
-            health,
-            addresses,
-        };
-        server.log_start(config);
-        Ok(server)
+            let sockets = Sockets::open(config).await?;
+            let addresses = sockets.addresses();
+            let node = match &opened.shared {
+                Some(shared) => shared.join(config, &keeper, &addresses).await?,
+                None => None,
+            };
+            let backend = Backend { keeper, storage: opened.storage, archive, node };
+            let health = Health { backend, readiness: Arc::default() };
+
+            let http = http_options(config, sockets.is_public());
+            let traffic = Arc::<Traffic>::default();
+            let server = Self {
+                operators: Operators::new(
+                    config,
+                    &gatekeeper,
+                    &http,
+                    &health,
+                    &traffic,
+                    &addresses,
+                ),
+                routes: ClientRoutes::new(config, http, gatekeeper, &health.backend),
+                listeners: ClientListeners::new(config, sockets, tls, limits, traffic),
+                background: Background::new(config, shared_keys),
+                shutdown: Shutdown::new(&config.operation),
+                health,
+                addresses,
+            };
+            server.log_start(config);
+            Ok(server)
+        })
     }
 
     /// The addresses that it listens on: several if the host of `--listen` has several.
@@ -173,48 +186,62 @@ impl Server {
     ///
     /// The supervision tree ended by itself.
     pub async fn run(self, stop: impl Future<Output = ()>) -> Result<(), RunError> {
-        let Self { health, mut listeners, routes, operators, mut background, shutdown, .. } = self;
-        let Backend { keeper, node, .. } = &health.backend;
-        let streams = routes.streams(keeper);
-        let (tls, limits) = (listeners.tls.clone(), listeners.limits.clone());
-        let reloader = Reloader::new(
-            RunningLimits {
-                connections: listeners.caps.clone(),
-                live_readers: streams.live_reader_limits(),
-            },
-            routes.gatekeeper.clone(),
-            Certificates { server: tls.clone(), node: node.clone() },
-            background.settings.take(),
-        );
-        let observer = operators.observer.clone();
-        let each_second = background.each_second(health.clone(), observer, streams.clone());
-        let needs_peers = routes.needs_peers(&health.backend);
-
-        // Operators and redirects are served until the shutdown is complete.
-        let (end, ended) = oneshot::channel::<()>();
-        let ended = ended.map(drop).shared();
-        let redirects = listeners.redirect(routes.http.public_url.clone(), ended.clone());
-        let sockets = std::mem::take(&mut listeners.sockets.operators);
-        let operators = operators.serve(sockets, reloader.clone(), limits, ended);
-
-        let mut tree_ended = None;
-        let stop = async {
-            tokio::select! {
-                () = stop => shutdown.drain(&health).await,
-                () = background.run(reloader, tls) => unreachable!("background tasks do not end"),
-                reason = keeper.stopped() => tree_ended = Some(reason),
-            }
-        };
-        let clients = async {
-            let app = routes.app(streams, health.clone());
-            let connections = listeners.serve(app, needs_peers, each_second, stop).await;
-            shutdown.finish(connections, &health).await;
-            drop(end);
-        };
-        tokio::join!(clients, operators, redirects);
-        match tree_ended {
-            None => Ok(()),
-            Some(reason) => Err(RunError::TreeEnded { reason: format!("{reason:?}") }),
+        let (stopping, stopped) = oneshot::channel();
+        let mut serving = self.serve(stopped);
+        tokio::select! {
+            ended = &mut serving => return ended,
+            () = stop => drop(stopping),
         }
+        serving.await
+    }
+
+    /// Serves until the sender of `stopped` is dropped.
+    fn serve(self, stopped: oneshot::Receiver<()>) -> BoxFuture<'static, Result<(), RunError>> {
+        Box::pin(async move {
+            let Self { health, mut listeners, routes, operators, mut background, shutdown, .. } =
+                self;
+            let Backend { keeper, node, .. } = &health.backend;
+            let streams = routes.streams(keeper);
+            let (tls, limits) = (listeners.tls.clone(), listeners.limits.clone());
+            let reloader = Reloader::new(
+                RunningLimits {
+                    connections: listeners.caps.clone(),
+                    live_readers: streams.live_reader_limits(),
+                },
+                routes.gatekeeper.clone(),
+                Certificates { server: tls.clone(), node: node.clone() },
+                background.settings.take(),
+            );
+            let observer = operators.observer.clone();
+            let each_second = background.each_second(health.clone(), observer, streams.clone());
+            let needs_peers = routes.needs_peers(&health.backend);
+
+            // Operators and redirects are served until the shutdown is complete.
+            let (end, ended) = oneshot::channel::<()>();
+            let ended = ended.map(drop).shared();
+            let redirects = listeners.redirect(routes.http.public_url.clone(), ended.clone());
+            let sockets = std::mem::take(&mut listeners.sockets.operators);
+            let operators = operators.serve(sockets, reloader.clone(), limits, ended);
+
+            let mut tree_ended = None;
+            let stop = async {
+                tokio::select! {
+                    _ = stopped => shutdown.drain(&health).await,
+                    () = background.run(reloader, tls) => unreachable!("background tasks do not end"),
+                    reason = keeper.stopped() => tree_ended = Some(reason),
+                }
+            };
+            let clients = async {
+                let app = routes.app(streams, health.clone());
+                let connections = listeners.serve(app, needs_peers, each_second, stop).await;
+                shutdown.finish(connections, &health).await;
+                drop(end);
+            };
+            tokio::join!(clients, operators, redirects);
+            match tree_ended {
+                None => Ok(()),
+                Some(reason) => Err(RunError::TreeEnded { reason: format!("{reason:?}") }),
+            }
+        })
     }
 }

@@ -12,7 +12,7 @@ pub(crate) fn run<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
     ended: impl FnOnce(Result<T, Box<dyn Any + Send>>) + Send + 'static,
 ) {
-    tokio::spawn(async move { ended(AssertUnwindSafe(task).catch_unwind().await) });
+    tokio::spawn(async move { ended(AssertUnwindSafe(task).catch_unwind().await) }.boxed());
 }
 
 /// A task that runs as long as this value exists. After a panic it is restarted.

@@ -31,6 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use streamkeeper_supervisor::{ExitReason, ShutdownReport, Supervisor};
 use tokio::time::Instant;
 
@@ -253,25 +254,31 @@ impl Streamkeeper {
     /// # }
     /// ```
     pub async fn shutdown(&self, deadline: Duration) -> ShutdownReport {
-        self.end_live_reads();
-        let deadline = Instant::now() + deadline;
-        let left = || deadline.saturating_duration_since(Instant::now());
-        self.system.retention.shutdown(left()).await;
-        // Before the streams, because subscriptions write to them.
-        let subscriptions = self.system.subscriptions.shutdown(left()).await;
-        // The streams first, for their report; the tree above them is then empty and stops quickly.
-        let streams = self.system.directory.shutdown(left()).await;
-        self.tree.shutdown(left()).await;
-        // A top supervisor with a parent stays, empty, until it is stopped.
-        self.tree.cell().stop(None);
-        // Last, so that nothing uses the storage afterwards.
-        let tasks = self.system.runtime.tasks.close(left()).await;
-        self.system.runtime.events.end();
-        ShutdownReport {
-            drained: streams.drained + subscriptions.drained,
-            stopped: [streams.stopped, subscriptions.stopped].concat(),
-            killed: [streams.killed, subscriptions.killed, tasks.killed].concat(),
-        }
+        self.stop_in_order(deadline).await
+    }
+
+    fn stop_in_order(&self, deadline: Duration) -> BoxFuture<'_, ShutdownReport> {
+        Box::pin(async move {
+            self.end_live_reads();
+            let deadline = Instant::now() + deadline;
+            let left = || deadline.saturating_duration_since(Instant::now());
+            self.system.retention.shutdown(left()).await;
+            // Before the streams, because subscriptions write to them.
+            let subscriptions = self.system.subscriptions.shutdown(left()).await;
+            // The streams first, for their report; the tree above them is then empty and stops quickly.
+            let streams = self.system.directory.shutdown(left()).await;
+            self.tree.shutdown(left()).await;
+            // A top supervisor with a parent stays, empty, until it is stopped.
+            self.tree.cell().stop(None);
+            // Last, so that nothing uses the storage afterwards.
+            let tasks = self.system.runtime.tasks.close(left()).await;
+            self.system.runtime.events.end();
+            ShutdownReport {
+                drained: streams.drained + subscriptions.drained,
+                stopped: [streams.stopped, subscriptions.stopped].concat(),
+                killed: [streams.killed, subscriptions.killed, tasks.killed].concat(),
+            }
+        })
     }
 }
 

@@ -113,13 +113,13 @@ impl ServerExt for Streamkeeper {
         self.append_with(name, request, permit)
     }
 
-    fn create_permitted(
+    async fn create_permitted(
         &self,
         name: &StreamName,
         request: CreateRequest,
         permit: Permit,
-    ) -> impl Future<Output = Result<Created, CreateError>> + Send {
-        self.create_with(name, request, permit)
+    ) -> Result<Created, CreateError> {
+        self.create_with(name, request, permit).await
     }
 
     fn page_at_hand(

@@ -10,6 +10,7 @@ use futures::FutureExt;
 use http::Method;
 use http::request::Parts;
 use http_body::Body;
+use http_body_util::BodyExt;
 use streamkeeper::StreamName;
 
 use super::mount::{self, Mount};
@@ -181,21 +182,21 @@ fn dispatch<B: RequestBody>(
     body: B,
 ) -> ResponseFuture {
     match destination {
-        Destination::Stream(name) => dispatch_stream(api, cors_policy, target, name, body),
-        Destination::Listing(query) => {
-            finish(
-                cors_policy,
-                async move { api.respond(listing::handle(&api, &target, query).await) },
-            )
-        }
+        Destination::Stream(name) => match target.request.method {
+            Method::PUT | Method::POST => dispatch_with_body(api, cors_policy, target, name, body),
+            _ => dispatch_without_body(api, cors_policy, target, name),
+        },
+        Destination::Listing(query) => list(api, cors_policy, target, query),
         Destination::Control(route) => finish(cors_policy, async move {
-            let body = body::read(&api, &target.request, body, None);
+            let body = body::read(&api, &target.request, body, None).await;
             subscriptions::answer(&api, &route, &target.request, &target.authorization, body).await
         }),
     }
 }
 
-fn dispatch_stream<B: RequestBody>(
+/// Passes on PUT and POST. The body is read before a refusal is sent, so that the client receives
+/// the response.
+fn dispatch_with_body<B: RequestBody>(
     api: Arc<Api>,
     cors_policy: CorsPolicy,
     mut target: Box<Target>,
@@ -205,12 +206,45 @@ fn dispatch_stream<B: RequestBody>(
     // Kept until the request is answered.
     let ticket = Ticket::take_from(&mut target.request);
     match target.request.method {
+        _ if live::is_asked(&target.request) => finish(cors_policy, async move {
+            let body = body.map_err(|error| error.to_string()).boxed_unsync();
+            live::handle(&api, target, name, body, ticket).await
+        }),
+        Method::PUT => finish(cors_policy, async move {
+            let body = body::read_in_turn(&api, &target.request, body, ticket.as_ref()).await;
+            api.respond(match body {
+                Ok(body) => put::handle(&api, target, name, body).await,
+                Err(problem) => Err(problem),
+            })
+        }),
+        _ => finish(cors_policy, async move {
+            // The early return keeps the result of reading out of this future. It then stays below
+            // 1 KiB, up to which the allocator of the binary has a fast path.
+            let body = match body::read_in_turn(&api, &target.request, body, ticket.as_ref()).await
+            {
+                Ok(body) => body,
+                Err(problem) => return api.respond(Err(problem)),
+            };
+            api.respond(post::handle(&api, target, name, body).await)
+        }),
+    }
+}
+
+fn dispatch_without_body(
+    api: Arc<Api>,
+    cors_policy: CorsPolicy,
+    mut target: Box<Target>,
+    name: StreamName,
+) -> ResponseFuture {
+    // Kept until the request is answered.
+    let ticket = Ticket::take_from(&mut target.request);
+    match target.request.method {
         Method::GET | Method::HEAD if ticket.is_some() => ResponseFuture::later(async move {
             if let Some(ticket) = &ticket {
                 // If the wait times out, the read returns the data that is stored by then.
                 _ = ticket.wait(api.options.max_body_time).await;
             }
-            let Ok(response) = dispatch_stream(api, cors_policy, target, name, body).await;
+            let Ok(response) = dispatch_without_body(api, cors_policy, target, name).await;
             response
         }),
         Method::GET => match get::try_now(&api, target, &name) {
@@ -223,27 +257,6 @@ fn dispatch_stream<B: RequestBody>(
             let query = target.request.uri.query().unwrap_or_default();
             api.respond(head::handle(&api, &name, query).await)
         }),
-        Method::PUT | Method::POST if live::is_asked(&target.request) => {
-            finish(cors_policy, async move { live::handle(&api, target, name, body, ticket).await })
-        }
-        // The body is read before a refusal is sent, so that the client receives the response.
-        Method::PUT => finish(cors_policy, async move {
-            let body = body::read_in_turn(&api, &target.request, body, ticket.as_ref()).await;
-            api.respond(match body {
-                Ok(body) => put::handle(&api, target, name, body).await,
-                Err(problem) => Err(problem),
-            })
-        }),
-        Method::POST => finish(cors_policy, async move {
-            // The early return keeps the result of reading out of this future. It then stays below
-            // 1 KiB, up to which the allocator of the binary has a fast path.
-            let body = match body::read_in_turn(&api, &target.request, body, ticket.as_ref()).await
-            {
-                Ok(body) => body,
-                Err(problem) => return api.respond(Err(problem)),
-            };
-            api.respond(post::handle(&api, target, name, body).await)
-        }),
         Method::DELETE => finish(cors_policy, async move {
             api.respond(delete::handle(&api, target, &name, ticket.as_ref()).await)
         }),
@@ -252,6 +265,15 @@ fn dispatch_stream<B: RequestBody>(
         }),
         _ => finish_now(cors_policy, Problem::method_not_allowed().into_response()),
     }
+}
+
+fn list(
+    api: Arc<Api>,
+    cors_policy: CorsPolicy,
+    target: Box<Target>,
+    query: ListQuery,
+) -> ResponseFuture {
+    finish(cors_policy, async move { api.respond(listing::handle(&api, &target, query).await) })
 }
 
 /// Refuses a request. Later requests of its connection do not wait for its body.

@@ -2,6 +2,7 @@
 
 use axum::response::Response;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap, LOCATION};
 use streamkeeper::server::ServerExt;
@@ -16,32 +17,34 @@ use crate::write::post::{content_type, is_closed};
 use crate::write::retention;
 use crate::{Action, Api, HttpConfig, Problem, header, response};
 
-pub(crate) async fn handle(
+pub(crate) fn handle(
     api: &Api,
     target: Box<Target>,
     name: StreamName,
     body: ReadBody,
-) -> Result<Response, Problem> {
-    let ReadBody { bytes, permit } = body;
-    target.authorization.admit_body(Action::Create, &name, &target.request, bytes.len())?;
-    let only_new = strict_headers::only_new(target.headers())?;
-    let request = requested(&target, &api.options, bytes)?;
-    let created = match api.keeper.create_permitted(&name, request, permit).await {
-        Ok(Created { fresh: false, .. })
-        | Err(CreateError::Rejected(CreateRejection::Conflict(_)))
-            if only_new =>
-        {
-            let detail = "the stream already exists, and If-None-Match: * requires a new one; nothing was changed";
-            return Err(Problem::new(StatusCode::PRECONDITION_FAILED, "stream_exists", detail));
+) -> BoxFuture<'_, Result<Response, Problem>> {
+    Box::pin(async move {
+        let ReadBody { bytes, permit } = body;
+        target.authorization.admit_body(Action::Create, &name, &target.request, bytes.len())?;
+        let only_new = strict_headers::only_new(target.headers())?;
+        let request = requested(&target, &api.options, bytes)?;
+        let created = match api.keeper.create_permitted(&name, request, permit).await {
+            Ok(Created { fresh: false, .. })
+            | Err(CreateError::Rejected(CreateRejection::Conflict(_)))
+                if only_new =>
+            {
+                let detail = "the stream already exists, and If-None-Match: * requires a new one; nothing was changed";
+                return Err(Problem::new(StatusCode::PRECONDITION_FAILED, "stream_exists", detail));
+            }
+            created => created?,
+        };
+        let mut response = accepted(&created, &api.options);
+        if created.fresh {
+            let location = target.location(&api.options);
+            response.headers_mut().insert(LOCATION, header::value(location));
         }
-        created => created?,
-    };
-    let mut response = accepted(&created, &api.options);
-    if created.fresh {
-        let location = target.location(&api.options);
-        response.headers_mut().insert(LOCATION, header::value(location));
-    }
-    Ok(response)
+        Ok(response)
+    })
 }
 
 /// The stream that a request describes.

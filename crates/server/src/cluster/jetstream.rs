@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use axum::body::Body;
 use axum::response::Response;
+use futures::future::BoxFuture;
 use futures::{TryFutureExt, TryStreamExt};
 use http::{HeaderMap, Request};
 use streamkeeper::{Builder, Streamkeeper};
@@ -130,7 +130,6 @@ fn failed(error: &dyn std::fmt::Display) -> ServerStartError {
     ServerStartError::Cluster { reason: error.to_string() }
 }
 
-#[async_trait]
 impl SharedStorage for Connection {
     fn storage(&self) -> Arc<dyn Storage> {
         match &self.storage {
@@ -146,48 +145,58 @@ impl SharedStorage for Connection {
         }
     }
 
-    async fn join(
-        &self,
-        config: &ServerConfig,
-        keeper: &Streamkeeper,
-        addresses: &[SocketAddr],
-    ) -> Result<Option<Arc<dyn ClusterNode>>, ServerStartError> {
-        let OpenStorage::Node(storage) = &self.storage else { return Ok(None) };
-        let scheme = if config.tls.is_on() { "https" } else { "http" };
-        let config = &config.cluster;
-        let listener = addresses.first().filter(|address| !address.ip().is_unspecified());
-        let own_url = || listener.map(|address| format!("{scheme}://{address}"));
-        let needed = "--listen is every interface, so --advertise must say where the other nodes reach this one";
-        let url = config.advertise.clone().or_else(own_url).ok_or_else(|| failed(&needed))?;
-        let options = ClusterOptions {
-            node: config.node_name.clone().unwrap_or_default(),
-            url,
-            ca: config.cluster_ca.clone(),
-            lease: config.cluster_lease,
-            redirect: config.cluster_redirect,
-        };
-        let ca = WatchedFiles::new(config.cluster_ca.as_deref());
-        let joined = Cluster::join(options, storage.clone(), keeper.clone()).await;
-        let cluster = joined.map_err(|error| failed(&error))?;
-        Ok(Some(Arc::new(Node { cluster, ca })))
+    fn join<'a>(
+        &'a self,
+        config: &'a ServerConfig,
+        keeper: &'a Streamkeeper,
+        addresses: &'a [SocketAddr],
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn ClusterNode>>, ServerStartError>> {
+        Box::pin(async move {
+            let OpenStorage::Node(storage) = &self.storage else { return Ok(None) };
+            let scheme = if config.tls.is_on() { "https" } else { "http" };
+            let config = &config.cluster;
+            let listener = addresses.first().filter(|address| !address.ip().is_unspecified());
+            let own_url = || listener.map(|address| format!("{scheme}://{address}"));
+            let needed = "--listen is every interface, so --advertise must say where the other nodes reach this one";
+            let url = config.advertise.clone().or_else(own_url).ok_or_else(|| failed(&needed))?;
+            let options = ClusterOptions {
+                node: config.node_name.clone().unwrap_or_default(),
+                url,
+                ca: config.cluster_ca.clone(),
+                lease: config.cluster_lease,
+                redirect: config.cluster_redirect,
+            };
+            let ca = WatchedFiles::new(config.cluster_ca.as_deref());
+            let joined = Cluster::join(options, storage.clone(), keeper.clone()).await;
+            let cluster = joined.map_err(|error| failed(&error))?;
+            Ok(Some(Arc::new(Node { cluster, ca }) as Arc<dyn ClusterNode>))
+        })
     }
 
-    async fn shared_value(&self, name: &str, initial: Vec<u8>) -> Result<SharedValue, String> {
-        let agreed = self.bucket.agree(name, || initial.clone()).await;
-        let Agreed { value, revision } = agreed.map_err(|error| error.to_string())?;
-        Ok(SharedValue { value, revision })
+    fn shared_value<'a>(
+        &'a self,
+        name: &'a str,
+        initial: Vec<u8>,
+    ) -> BoxFuture<'a, Result<SharedValue, String>> {
+        Box::pin(async move {
+            let agreed = self.bucket.agree(name, || initial.clone()).await;
+            let Agreed { value, revision } = agreed.map_err(|error| error.to_string())?;
+            Ok(SharedValue { value, revision })
+        })
     }
 
-    async fn replace_value(
-        &self,
-        name: &str,
+    fn replace_value<'a>(
+        &'a self,
+        name: &'a str,
         value: Vec<u8>,
-        current: &SharedValue,
-    ) -> Result<(), String> {
-        let SharedValue { value: known, revision } = current;
-        let known = Agreed { value: known.clone(), revision: *revision };
-        let replaced = self.bucket.replace(name, value, &known).await;
-        replaced.map_err(|error| error.to_string())
+        current: &'a SharedValue,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let SharedValue { value: known, revision } = current;
+            let known = Agreed { value: known.clone(), revision: *revision };
+            let replaced = self.bucket.replace(name, value, &known).await;
+            replaced.map_err(|error| error.to_string())
+        })
     }
 }
 
@@ -198,35 +207,40 @@ struct Node {
     ca: WatchedFiles,
 }
 
-#[async_trait]
 impl ClusterNode for Node {
-    async fn serve(&self, streams: &StreamService, request: Request<Body>) -> Response {
-        let (mut parts, body) = request.into_parts();
-        let arrival = match self.cluster.arrival(&mut parts) {
-            // Apply limits and credentials of the client, not of the node that forwards its
-            // request.
-            Some(arrival) => {
-                arrival.client.map(|client| parts.extensions.insert(Peer(client)));
-                let names = arrival.certificate.clone();
-                names.map(|names| parts.extensions.insert(ClientCertificate(names)));
-                arrival
-            }
-            None => {
-                let client = parts.extensions.get::<Peer>().map(|peer| peer.0);
-                let certificate = parts.extensions.get::<ClientCertificate>();
-                let certificate = certificate.map(|names| names.0.clone());
-                Arrival { hops: 0, client, certificate }
-            }
-        };
-        self.cluster.serve(streams, Request::from_parts(parts, body), arrival).await
+    fn serve<'a>(
+        &'a self,
+        streams: &'a StreamService,
+        request: Request<Body>,
+    ) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            let (mut parts, body) = request.into_parts();
+            let arrival = match self.cluster.arrival(&mut parts) {
+                // Apply limits and credentials of the client, not of the node that forwards its
+                // request.
+                Some(arrival) => {
+                    arrival.client.map(|client| parts.extensions.insert(Peer(client)));
+                    let names = arrival.certificate.clone();
+                    names.map(|names| parts.extensions.insert(ClientCertificate(names)));
+                    arrival
+                }
+                None => {
+                    let client = parts.extensions.get::<Peer>().map(|peer| peer.0);
+                    let certificate = parts.extensions.get::<ClientCertificate>();
+                    let certificate = certificate.map(|names| names.0.clone());
+                    Arrival { hops: 0, client, certificate }
+                }
+            };
+            self.cluster.serve(streams, Request::from_parts(parts, body), arrival).await
+        })
     }
 
     fn is_internal(&self, path: &str, headers: &HeaderMap) -> bool {
         self.cluster.is_asked(path, headers)
     }
 
-    async fn answer(&self, request: Request<Body>) -> Response {
-        self.cluster.answer(request).await
+    fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response> {
+        Box::pin(async move { self.cluster.answer(request).await })
     }
 
     fn status(&self) -> ClusterReport {
@@ -238,20 +252,26 @@ impl ClusterNode for Node {
         ClusterReport { node, serves, nodes: nodes.collect(), without_owner }
     }
 
-    async fn refresh_certificates(&self, always: bool) -> Result<bool, String> {
-        if !self.ca.changed().await && !always {
-            return Ok(false);
-        }
-        let read = self.cluster.read_certificates().await;
-        read.map(|()| true).map_err(|error| error.to_string())
+    fn refresh_certificates(&self, always: bool) -> BoxFuture<'_, Result<bool, String>> {
+        Box::pin(async move {
+            if !self.ca.changed().await && !always {
+                return Ok(false);
+            }
+            let read = self.cluster.read_certificates().await;
+            read.map(|()| true).map_err(|error| error.to_string())
+        })
     }
 
-    async fn leave(&self, timeout: Duration) {
-        self.cluster.leave(timeout).await;
+    fn leave(&self, timeout: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.cluster.leave(timeout).await;
+        })
     }
 
-    async fn stop(&self, timeout: Duration) {
-        self.cluster.stop(timeout).await;
+    fn stop(&self, timeout: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.cluster.stop(timeout).await;
+        })
     }
 }
 

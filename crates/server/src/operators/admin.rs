@@ -17,6 +17,7 @@ use streamkeeper_observer::{Gate, Wish};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
+use crate::app::App;
 use crate::auth::{self, Gatekeeper};
 use crate::connection::{self, ConnectionLimits, Listeners};
 
@@ -141,7 +142,8 @@ pub(crate) async fn serve_beside(
 ) {
     if !listeners.is_empty() {
         let listeners = Listeners::new(listeners, None).behind_proxy(has_proxy);
-        let connections = connection::serve(listeners, routes, limits, || {}, ended).await;
+        let app = App::without_streams(routes);
+        let connections = connection::serve(listeners, app, limits, || {}, ended).await;
         connections.shutdown(Instant::now() + LINGER).await;
     }
 }

@@ -9,7 +9,7 @@ use streamkeeper::Streamkeeper;
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_observer::Pages;
 
-use super::app::{App, BasePath, SharedRoutes};
+use crate::app::{App, BasePath, SharedRoutes};
 use crate::auth::Gatekeeper;
 use crate::backend::Backend;
 use crate::config::ServerConfig;

@@ -80,8 +80,7 @@ impl Directory {
     ) -> Result<Arc<Handle>, CallError> {
         match self.slots.lookup(name) {
             Lookup::Running(handle) => Ok(handle),
-            // Boxed, so that the rare case does not enlarge the future of every request.
-            _ => Box::pin(self.start_or_wait(name, open)).await,
+            _ => self.start_or_wait(name, open).await,
         }
     }
 

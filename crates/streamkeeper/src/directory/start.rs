@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_supervisor::{ChildStartError, ExitReason};
 use tokio::time::{Instant, timeout_at};
@@ -14,39 +15,43 @@ use crate::stream::{Handle, StreamKey};
 
 impl Directory {
     /// Starts the actor of a stream, or waits for a start that is in progress.
-    pub(super) async fn start_or_wait(
-        &self,
-        name: &StreamName,
+    ///
+    /// Boxed, so that this rare case does not enlarge the future of every request.
+    pub(super) fn start_or_wait<'a>(
+        &'a self,
+        name: &'a StreamName,
         open: Open,
-    ) -> Result<Arc<Handle>, CallError> {
-        if name.is_reserved() {
-            return Err(CallError::NotFound);
-        }
-        let patience = Instant::now() + self.runtime.config.restart_patience;
-        loop {
-            match self.slots.lookup(name) {
-                Lookup::Running(handle) => return Ok(handle),
-                Lookup::Quarantined(reason) => {
-                    return Err(Unavailable::Quarantined { reason }.into());
-                }
-                Lookup::Starting(gate) => {
-                    if timeout_at(patience, gate.cancelled()).await.is_err() {
-                        return Err(Unavailable::Restarting.into());
+    ) -> BoxFuture<'a, Result<Arc<Handle>, CallError>> {
+        Box::pin(async move {
+            if name.is_reserved() {
+                return Err(CallError::NotFound);
+            }
+            let patience = Instant::now() + self.runtime.config.restart_patience;
+            loop {
+                match self.slots.lookup(name) {
+                    Lookup::Running(handle) => return Ok(handle),
+                    Lookup::Quarantined(reason) => {
+                        return Err(Unavailable::Quarantined { reason }.into());
+                    }
+                    Lookup::Starting(gate) => {
+                        if timeout_at(patience, gate.cancelled()).await.is_err() {
+                            return Err(Unavailable::Restarting.into());
+                        }
+                    }
+                    Lookup::Vacant => {
+                        let Some(directory) = self.myself.upgrade() else {
+                            return Err(Unavailable::ShuttingDown.into());
+                        };
+                        let Some(key) = self.slots.claim(name) else { continue };
+                        let claim = Claim { directory, key: Some(key) };
+                        // Start in a separate task, so that a cancelled caller leaves no incomplete
+                        // start.
+                        let start = self.runtime.tasks.run("stream_start", claim.start(open));
+                        start.await.unwrap_or_else(|reason| Err(start_failure(&reason).into()))?;
                     }
                 }
-                Lookup::Vacant => {
-                    let Some(directory) = self.myself.upgrade() else {
-                        return Err(Unavailable::ShuttingDown.into());
-                    };
-                    let Some(key) = self.slots.claim(name) else { continue };
-                    let claim = Claim { directory, key: Some(key) };
-                    // Start in a separate task, so that a cancelled caller leaves no incomplete
-                    // start.
-                    let start = self.runtime.tasks.run("stream_start", claim.start(open));
-                    start.await.unwrap_or_else(|reason| Err(start_failure(&reason).into()))?;
-                }
             }
-        }
+        })
     }
 }
 

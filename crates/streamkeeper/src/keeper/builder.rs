@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use ractor::ActorCell;
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_memory::MemoryStorage;
@@ -239,14 +240,20 @@ impl Builder {
     /// Starts the system. Must be called within a tokio runtime. Not cancel safe: after a dropped
     /// call, a log may stay open until its threads have ended.
     pub async fn start(self) -> Result<Streamkeeper, StartError> {
-        let seed = self.seed.unwrap_or_else(rand::random);
-        let Self { storage, fork_sources, parent, clock, policies, config, .. } = self;
-        let storage = storage.open().await?;
-        let runtime = Runtime::new(storage, fork_sources, clock, config, seed);
-        let system = System::new(runtime, policies, self.webhooks, self.subscribed);
-        let system = Arc::new(system);
-        let tree = system.start(parent).await?;
-        Ok(Streamkeeper { system, tree })
+        self.start_boxed().await
+    }
+
+    fn start_boxed(self) -> BoxFuture<'static, Result<Streamkeeper, StartError>> {
+        Box::pin(async move {
+            let seed = self.seed.unwrap_or_else(rand::random);
+            let Self { storage, fork_sources, parent, clock, policies, config, .. } = self;
+            let storage = storage.open().await?;
+            let runtime = Runtime::new(storage, fork_sources, clock, config, seed);
+            let system = System::new(runtime, policies, self.webhooks, self.subscribed);
+            let system = Arc::new(system);
+            let tree = system.start(parent).await?;
+            Ok(Streamkeeper { system, tree })
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Creating a stream.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use streamkeeper_protocol::stream::{Create, ForkRequest};
 use streamkeeper_protocol::{Batch, ContentType, StreamName};
 
@@ -47,20 +48,22 @@ impl Streamkeeper {
     }
 
     /// [`create`](Self::create) with a permit that was taken before the body was read.
-    pub(crate) async fn create_with(
-        &self,
-        name: &StreamName,
+    pub(crate) fn create_with<'a>(
+        &'a self,
+        name: &'a StreamName,
         request: CreateRequest,
         permit: Permit,
-    ) -> Result<Created, CreateError> {
-        match request.fork.clone() {
-            None => {
-                let content_type = request.content_type.clone().unwrap_or_default();
-                let create = self.creation(request, &content_type, None).await?;
-                self.create_stream(name, create, permit).await
+    ) -> BoxFuture<'a, Result<Created, CreateError>> {
+        Box::pin(async move {
+            match request.fork.clone() {
+                None => {
+                    let content_type = request.content_type.clone().unwrap_or_default();
+                    let create = self.creation(request, &content_type, None).await?;
+                    self.create_stream(name, create, permit).await
+                }
+                Some(fork) => Box::pin(self.fork(name, request, fork, permit)).await,
             }
-            Some(fork) => Box::pin(self.fork(name, request, fork, permit)).await,
-        }
+        })
     }
 
     pub(super) async fn creation(

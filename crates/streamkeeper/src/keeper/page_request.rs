@@ -1,5 +1,6 @@
 //! Resolves the start of a read: times, and counts of messages, become offsets.
 
+use futures::future::BoxFuture;
 use streamkeeper_protocol::stream::Trimmed;
 use streamkeeper_protocol::{ReadFrom, StreamName};
 
@@ -50,7 +51,7 @@ impl Streamkeeper {
             ReadFrom::Before(end, count) => (live.start(ReadFrom::At(end))?, count),
         };
         let most = max_bytes.min(MOST_BYTES_BACK);
-        let start = Box::pin(self.count_back(live, end, count, most)).await?;
+        let start = self.count_back(live, end, count, most).await?;
         let from = match end == live.tail {
             true => from_position(live, start),
             false => ReadFrom::At(live.offset(start)),
@@ -69,38 +70,40 @@ impl Streamkeeper {
             // The offset may be inside a message.
             from => return Ok(self.page(live, from, 1).await?.start.position()),
         };
-        Box::pin(self.count_back(live, end, count, u64::MAX)).await
+        self.count_back(live, end, count, u64::MAX).await
     }
 
     /// Returns the start of the last `count` messages before a position. If these exceed `most`
     /// bytes, only the newest are included.
-    async fn count_back(
-        &self,
-        live: &Live,
+    fn count_back<'a>(
+        &'a self,
+        live: &'a Live,
         end: u64,
         count: u32,
         most: u64,
-    ) -> Result<u64, ReadError> {
-        let (mut start, mut left, mut step) = (end, count, FIRST_STEP_BYTES);
-        while left > 0 && start > live.earliest {
-            let from = start.saturating_sub(step).max(live.earliest);
-            let beginnings = self.beginnings(live, from, start).await?;
-            if beginnings.is_empty() {
-                break;
-            }
-            for begin in beginnings.into_iter().rev() {
-                if left == 0 || (start < end && end - begin > most) {
-                    return Ok(start);
+    ) -> BoxFuture<'a, Result<u64, ReadError>> {
+        Box::pin(async move {
+            let (mut start, mut left, mut step) = (end, count, FIRST_STEP_BYTES);
+            while left > 0 && start > live.earliest {
+                let from = start.saturating_sub(step).max(live.earliest);
+                let beginnings = self.beginnings(live, from, start).await?;
+                if beginnings.is_empty() {
+                    break;
                 }
-                (start, left) = (begin, left - 1);
+                for begin in beginnings.into_iter().rev() {
+                    if left == 0 || (start < end && end - begin > most) {
+                        return Ok(start);
+                    }
+                    (start, left) = (begin, left - 1);
+                }
+                if step == LONGEST_STEP_BYTES {
+                    // Reading cached data never waits, so yield explicitly.
+                    tokio::task::yield_now().await;
+                }
+                step = LONGEST_STEP_BYTES.min(2 * step);
             }
-            if step == LONGEST_STEP_BYTES {
-                // Reading cached data never waits, so yield explicitly.
-                tokio::task::yield_now().await;
-            }
-            step = LONGEST_STEP_BYTES.min(2 * step);
-        }
-        Ok(start)
+            Ok(start)
+        })
     }
 
     /// Returns the start of each message between two positions, including the message that contains

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use streamkeeper_protocol::stream::Trimmed;
 use streamkeeper_protocol::{ReadFrom, StreamName};
 use streamkeeper_storage::StorageError;
@@ -264,32 +265,36 @@ impl Streamkeeper {
         let start = live.start(from)?;
         let chunks = match read_cached(live, start, max_bytes) {
             Some(chunks) => chunks,
-            // Boxed to keep the futures of cached reads small.
-            None => Box::pin(self.read_storage(live, from, start, max_bytes)).await?,
+            None => self.read_storage(live, from, start, max_bytes).await?,
         };
         Ok(page_of(live, start, chunks))
     }
 
     /// Reads from storage. Retention or a trim may have dropped data that the view still includes.
-    async fn read_storage(
-        &self,
-        live: &Live,
+    ///
+    /// Boxed to keep the futures of cached reads small.
+    fn read_storage<'a>(
+        &'a self,
+        live: &'a Live,
         from: ReadFrom,
         start: u64,
         max_bytes: u64,
-    ) -> Result<Vec<Arc<SharedChunk>>, ReadError> {
-        let chunks = read_through(&*self.system.runtime.storage, live, start, max_bytes).await?;
-        let first = chunks.first().map(|chunk| chunk.position);
-        let begins = first.is_some_and(|first| first <= start);
-        if !begins && self.is_lost(live, start).await {
-            return Err(StorageError::Corrupt(format!("no data at position {start}")).into());
-        }
-        match first {
-            Some(_) if begins || from == ReadFrom::Start => {
-                Ok(chunks.into_iter().map(SharedChunk::new).collect())
+    ) -> BoxFuture<'a, Result<Vec<Arc<SharedChunk>>, ReadError>> {
+        Box::pin(async move {
+            let chunks =
+                read_through(&*self.system.runtime.storage, live, start, max_bytes).await?;
+            let first = chunks.first().map(|chunk| chunk.position);
+            let begins = first.is_some_and(|first| first <= start);
+            if !begins && self.is_lost(live, start).await {
+                return Err(StorageError::Corrupt(format!("no data at position {start}")).into());
             }
-            _ => Err(Trimmed { earliest: live.offset(first.unwrap_or(live.tail)) }.into()),
-        }
+            match first {
+                Some(_) if begins || from == ReadFrom::Start => {
+                    Ok(chunks.into_iter().map(SharedChunk::new).collect())
+                }
+                _ => Err(Trimmed { earliest: live.offset(first.unwrap_or(live.tail)) }.into()),
+            }
+        })
     }
 
     /// Whether the stream should have a message that storage did not return: nothing has dropped

@@ -100,7 +100,7 @@ impl TaskScope {
             return task;
         }
         let (shared, id) = (shared.clone(), task.id());
-        task.spawn(work, move |outcome| {
+        task.spawn_boxed(work, move |outcome| {
             // Removes the task even if `then` panics; that panic is logged where it is caught.
             let _leaving = RegistryGuard { registry: &shared.registry, task: id };
             if let Err(reason) = &outcome {

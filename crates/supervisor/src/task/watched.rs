@@ -79,9 +79,31 @@ impl TaskRef {
         work: impl Future<Output = T> + Send + 'static,
         report: impl FnOnce(Result<T, ExitReason>) + Send + 'static,
     ) {
+        self.start(self.watch(work, report));
+    }
+
+    /// Like [`spawn`](Self::spawn), with one more allocation. tokio's code for a task is then
+    /// compiled once, not once for each type of work.
+    pub(crate) fn spawn_boxed<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+        report: impl FnOnce(Result<T, ExitReason>) + Send + 'static,
+    ) {
+        self.start(self.watch(work, report).boxed());
+    }
+
+    fn watch<W, T, R>(&self, work: W, report: R) -> Watched<W, T, R>
+    where
+        W: Future<Output = T>,
+        R: FnOnce(Result<T, ExitReason>),
+    {
         let work = Some(AssertUnwindSafe(work).catch_unwind());
         let guard = ExitGuard { task: self.clone(), report: Some(report), output: None };
-        let handle = tokio::spawn(Watched { work, guard }).abort_handle();
+        Watched { work, guard }
+    }
+
+    fn start(&self, watched: impl Future<Output = ()> + Send + 'static) {
+        let handle = tokio::spawn(watched).abort_handle();
         let abort = self.0.abort.get_or_init(|| handle);
         if self.0.killed.load(Ordering::SeqCst) {
             abort.abort();

@@ -1,4 +1,4 @@
-//! Dispatches requests of clients to the streams, the cluster or the other routes.
+//! Dispatches requests to the streams, the cluster or the other routes.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use tower::{Service, ServiceExt};
 
 use crate::cluster::ClusterNode;
 
-/// The service for all requests of clients.
+/// The service of every listener. With a single type, hyper is compiled only once.
 #[derive(Clone)]
-pub(super) struct App {
+pub(crate) struct App {
     shared: Arc<Shared>,
 }
 
@@ -31,15 +31,15 @@ struct Shared {
 }
 
 /// The streams below one path.
-pub(super) struct BasePath {
-    pub(super) streams: StreamService,
+pub(crate) struct BasePath {
+    pub(crate) streams: StreamService,
     /// Other routes below the same path, if there are any.
-    pub(super) shared_with: Option<SharedRoutes>,
+    pub(crate) shared_with: Option<SharedRoutes>,
 }
 
 /// Routes that share a base path with the streams.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum SharedRoutes {
+pub(crate) enum SharedRoutes {
     /// Pages for people, which browsers request as HTML.
     Pages,
     /// Fixed paths.
@@ -47,12 +47,17 @@ pub(super) enum SharedRoutes {
 }
 
 impl App {
-    pub(super) fn new(
+    pub(crate) fn new(
         base_paths: Vec<BasePath>,
         node: Option<Arc<dyn ClusterNode>>,
         routes: Router,
     ) -> Self {
         Self { shared: Arc::new(Shared { base_paths, node, routes }) }
+    }
+
+    /// Creates the service of a listener without streams.
+    pub(crate) fn without_streams(routes: Router) -> Self {
+        Self::new(Vec::new(), None, routes)
     }
 }
 
