@@ -12,9 +12,9 @@ use streamkeeper_archive::testing::{Effect, Fault, S3Server};
 use streamkeeper_conformance::Server;
 use streamkeeper_testkit::binary::address_of;
 use streamkeeper_testkit::stream::MOUNT;
-use streamkeeper_testkit::{Connection, Request, Stream, Subscription};
+use streamkeeper_testkit::{Connection, Request, Stream, Subscription, spawn};
 
-use crate::place::succeeds;
+use crate::archive::place::succeeds;
 
 const URL: &str = "s3://bucket/some/prefix";
 
@@ -113,7 +113,7 @@ async fn a_restored_server_answers_like_the_original() {
     let acknowledged = Arc::new(AtomicUsize::new(0));
     let busy = stream(address, "busy", "text/plain");
     busy.send(&busy.put()).await.expect(201);
-    let writing = tokio::spawn({
+    let writing = spawn({
         let acknowledged = acknowledged.clone();
         async move {
             loop {

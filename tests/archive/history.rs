@@ -3,8 +3,8 @@
 use streamkeeper::{Clock, SystemClock};
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
 
-use crate::client::Request;
-use crate::place::{Place, URL, append, fails, send, succeeds, until};
+use crate::archive::place::{Place, URL, append, fails, send, succeeds, until};
+use crate::crash::client::Request;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_stream_can_be_restored_until_the_history_ends() {

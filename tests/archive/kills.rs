@@ -13,10 +13,10 @@ use streamkeeper_archive::Restore;
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
 use tokio::time::{Instant, sleep};
 
-use crate::lag::Lag;
-use crate::place::Place;
-use crate::streams::Streams;
-use crate::variable;
+use crate::archive::lag::Lag;
+use crate::archive::place::Place;
+use crate::archive::streams::Streams;
+use crate::archive::variable;
 
 /// Number of kills with one archive. Each check reads the whole history.
 const KILLS_PER_ARCHIVE: u64 = 10;

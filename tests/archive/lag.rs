@@ -5,11 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, thread};
 
+use streamkeeper_testkit::spawn;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, Request};
+use crate::crash::client::{Client, Request};
 
 const METRIC: &str = "streamkeeper_archive_lag_seconds ";
 
@@ -23,7 +24,7 @@ impl Lag {
     /// Watches the server with this address for operators.
     pub(crate) fn watch(address: SocketAddr) -> Self {
         let (report, safe) = watch::channel(None);
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             let mut client = Client::new(address);
             loop {
                 let before = Instant::now();

@@ -8,10 +8,10 @@ use futures::future::join_all;
 use streamkeeper_archive::testing::S3Server;
 use tokio::time::{Instant, interval};
 
-use crate::client::{Client, Request};
-use crate::place::{Place, URL, until};
-use crate::server::Server;
-use crate::variable;
+use crate::archive::place::{Place, URL, until};
+use crate::archive::variable;
+use crate::crash::client::{Client, Request};
+use crate::crash::server::Server;
 
 /// Messages of one size, at a constant rate.
 struct Load {

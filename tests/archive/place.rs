@@ -10,9 +10,9 @@ use streamkeeper_conformance::binary;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, Request, Response, offset};
-use crate::lag::operators;
-use crate::server::Server;
+use crate::archive::lag::operators;
+use crate::crash::client::{Client, Request, Response, offset};
+use crate::crash::server::Server;
 
 pub(crate) const URL: &str = "s3://bucket/archive";
 

@@ -8,8 +8,8 @@ use std::path::Path;
 
 use streamkeeper_archive::testing::S3Server;
 
-use crate::client::{Client, Request};
-use crate::place::{Place, read_all, send};
+use crate::archive::place::{Place, read_all, send};
+use crate::crash::client::{Client, Request};
 
 /// Puts the files of a directory into the store.
 fn upload(dir: &Path, prefix: &str, store: &S3Server) {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
 use tokio::time::Instant;
 
-use crate::client::{Request, Response};
-use crate::place::{self, Place, send, until};
-use crate::server::Server;
+use crate::archive::place::{self, Place, send, until};
+use crate::crash::client::{Request, Response};
+use crate::crash::server::Server;
 
 async fn append(server: &Server, text: &str) -> Response {
     place::append(server, "greetings", text).await

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::client::{Client, Request};
-use crate::place::read_all;
+use crate::archive::place::read_all;
+use crate::crash::client::{Client, Request};
 
 const WRITERS: usize = 8;
 

@@ -1,9 +1,10 @@
 //! A server whose history is larger than `--local-bytes`.
 
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
+use streamkeeper_testkit::spawn;
 
-use crate::client::{Client, Request, offset};
-use crate::place::{Place, URL, append, bytes_in, fails, read_all, send, succeeds, until};
+use crate::archive::place::{Place, URL, append, bytes_in, fails, read_all, send, succeeds, until};
+use crate::crash::client::{Client, Request, offset};
 
 const LIMIT: u64 = 1 << 20;
 const TIERED: &str = "--local-bytes=1MiB";
@@ -52,7 +53,7 @@ async fn reads_of_the_history_get_503_and_delay_nothing_else() {
     store.heal();
     store.inject(Fault::new("GET /bucket/archive/filed", u32::MAX, Effect::Hang));
     let mut client = Client::new(server.address);
-    let waiting = tokio::spawn(async move { client.send(&Request::get("long?offset=-1")).await });
+    let waiting = spawn(async move { client.send(&Request::get("long?offset=-1")).await });
     let reads = "streamkeeper_archive_reads_waiting";
     until("the first read", async || place.metric("data", reads).await == 1.0).await;
     is_refused().await;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use streamkeeper_testkit::{Connection, Stream, within};
+use streamkeeper_testkit::{Connection, Stream, spawn, within};
 use tokio::task::JoinHandle;
 
 /// A writer and reader of one stream, on one persistent connection.
@@ -21,7 +21,7 @@ impl Bystander {
         connection.send(&stream.get("")).await.expect(200);
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
-        let work = tokio::spawn(async move {
+        let work = spawn(async move {
             let mut appended = 0;
             while !stopped.load(Ordering::Relaxed) {
                 connection.send(&stream.post("x")).await.expect(204);

@@ -3,9 +3,9 @@
 
 use streamkeeper_testkit::{Connection, Stream, eventually};
 
-use crate::bystander::Bystander;
-use crate::rounds;
-use crate::victim::Victim;
+use crate::attack::bystander::Bystander;
+use crate::attack::rounds;
+use crate::attack::victim::Victim;
 
 const DESCRIPTORS: usize = 300;
 

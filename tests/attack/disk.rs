@@ -5,7 +5,7 @@ use std::process::Command;
 
 use streamkeeper_testkit::{Connection, Stream};
 
-use crate::victim::{ADDRESS_SPACE, Victim};
+use crate::attack::victim::{ADDRESS_SPACE, Victim};
 
 /// A small mounted disk, unmounted on drop.
 struct SmallDisk {

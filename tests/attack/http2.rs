@@ -8,14 +8,14 @@ use futures::future::join_all;
 use http_body_util::Empty;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use streamkeeper_testkit::{Stream, eventually, within};
+use streamkeeper_testkit::{Stream, eventually, spawn, within};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-use crate::bystander::Bystander;
-use crate::rounds;
-use crate::victim::Victim;
+use crate::attack::bystander::Bystander;
+use crate::attack::rounds;
+use crate::attack::victim::Victim;
 
 #[tokio::test]
 async fn reads_without_a_window_cost_no_memory_and_end() {
@@ -31,12 +31,12 @@ async fn reads_without_a_window_cost_no_memory_and_end() {
         client.initial_stream_window_size(0);
         let connection = client.handshake::<_, Empty<Bytes>>(TokioIo::new(socket)).await;
         let (mut client, connection) = connection.unwrap();
-        let connection = tokio::spawn(connection);
+        let connection = spawn(connection);
         let mut reads = Vec::new();
         for _ in 0..200 {
             let uri = format!("http://streamkeeper.test{}", stream.path);
             let request = hyper::Request::get(uri).body(Empty::new()).unwrap();
-            reads.push(tokio::spawn(client.send_request(request)));
+            reads.push(spawn(client.send_request(request)));
         }
         // The kind of error does not matter: the server has closed the connection.
         let _ = within("the cut", connection).await.unwrap();

@@ -2,9 +2,9 @@
 
 use streamkeeper_testkit::{Connection, DEADLINE, Stream, until};
 
-use crate::bystander::Bystander;
-use crate::rounds;
-use crate::victim::Victim;
+use crate::attack::bystander::Bystander;
+use crate::attack::rounds;
+use crate::attack::victim::Victim;
 
 const FLAGS: &[&str] = &[
     "--header-timeout=2s",

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use streamkeeper_conformance::{Server, binary};
 use streamkeeper_testkit::binary::address_of;
+use streamkeeper_testkit::spawn;
 use streamkeeper_testkit::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -128,9 +129,9 @@ async fn a_certificate_is_issued_served_and_renewed() {
     let address = address_of(&server);
     let pebble = Pebble::start(folder.path(), address).await;
     let authority = pebble.address;
-    let forward = tokio::spawn(async move {
+    let forward = spawn(async move {
         while let Ok((mut client, _)) = front.accept().await {
-            tokio::spawn(async move {
+            spawn(async move {
                 let mut upstream = TcpStream::connect(authority).await.unwrap();
                 let _ = tokio::io::copy_bidirectional(&mut client, &mut upstream).await;
             });

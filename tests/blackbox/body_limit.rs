@@ -3,7 +3,7 @@
 
 use streamkeeper_testkit::binary::Shared;
 use streamkeeper_testkit::request::chunk_of;
-use streamkeeper_testkit::{Connection, Stream};
+use streamkeeper_testkit::{Connection, Stream, spawn};
 
 const FLAGS: &[&str] = &["--max-body", "64KiB"];
 const LIMIT: usize = 64 << 10;
@@ -109,7 +109,7 @@ async fn many_large_bodies_at_once_are_all_taken() {
     let stream = Stream::create(server.address(), "application/octet-stream").await;
     let sends = (0..16).map(|i| {
         let stream = stream.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let mut connection = Connection::open(stream.address).await;
             connection.write(&stream.post("").head("Transfer-Encoding: chunked\r\n")).await;
             for _ in 0..8 {

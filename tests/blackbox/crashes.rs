@@ -11,7 +11,7 @@ use streamkeeper_storage::StorageError;
 use streamkeeper_testkit::faulty::{PANIC, PANIC_AFTER, PANIC_ONCE, Pace};
 use streamkeeper_testkit::reader::{Got, Mode, follow};
 use streamkeeper_testkit::stream::MOUNT;
-use streamkeeper_testkit::{Connection, InProcess, Setup, Stream, eventually, within};
+use streamkeeper_testkit::{Connection, InProcess, Setup, Stream, eventually, spawn, within};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -42,13 +42,13 @@ async fn write(stream: Stream, writer: u64, count: u64) -> u64 {
 
 fn readers(stream: &Stream) -> Vec<JoinHandle<Got>> {
     let modes = [Mode::LongPoll, Mode::Sse].into_iter().cycle().take(40);
-    modes.map(|mode| tokio::spawn(follow(stream.clone(), mode))).collect()
+    modes.map(|mode| spawn(follow(stream.clone(), mode))).collect()
 }
 
 /// Crashes the stream from time to time until `over` is set.
 fn crash_now_and_then(stream: &Stream, over: &Arc<AtomicBool>) -> JoinHandle<u64> {
     let (stream, over) = (stream.clone(), over.clone());
-    tokio::spawn(async move {
+    spawn(async move {
         let mut crashes = 0;
         while !over.load(Ordering::Relaxed) {
             stream.send(&stream.post(PANIC)).await.expect(503);
@@ -78,7 +78,7 @@ async fn everybody_survives(pace: Pace, count: u64) {
     let over = Arc::new(AtomicBool::new(false));
     let crashing = crash_now_and_then(&stream, &over);
     let write_all = |stream: &Stream, count: u64| -> Vec<_> {
-        (0..WRITERS).map(|writer| tokio::spawn(write(stream.clone(), writer, count))).collect()
+        (0..WRITERS).map(|writer| spawn(write(stream.clone(), writer, count))).collect()
     };
     let (to_stream, to_sibling) = (write_all(&stream, count), write_all(&sibling, count));
     for writer in to_sibling {
@@ -133,7 +133,7 @@ async fn every_request_is_answered_however_often_the_stream_crashes() {
     };
     let clients = (0..32).map(|_| {
         let (keeper, name, request) = (server.keeper.clone(), name.clone(), request.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             let begin = Instant::now();
             while begin.elapsed() < Duration::from_secs(2) {
                 let answer = within("an answer", keeper.append(&name, request.clone())).await;

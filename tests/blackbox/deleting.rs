@@ -2,7 +2,7 @@
 
 use streamkeeper_testkit::binary::{PATIENT, Shared};
 use streamkeeper_testkit::stream::answer;
-use streamkeeper_testkit::{Request, Stream};
+use streamkeeper_testkit::{Request, Stream, spawn};
 
 #[tokio::test]
 async fn deletion_ends_live_readers() {
@@ -118,7 +118,7 @@ async fn concurrent_creations_and_deletions_leave_a_stream_or_none() {
     let stream = Stream::fresh(server.address(), "text/plain");
     let workers = (0..8).map(|worker| {
         let stream = stream.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             for round in 0..15 {
                 let request = match (worker + round) % 3 {
                     0 => stream.put(),

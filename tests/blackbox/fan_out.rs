@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use streamkeeper_testkit::binary::{PATIENT, Shared};
 use streamkeeper_testkit::reader::{Mode, follow};
-use streamkeeper_testkit::{Connection, Stream, within};
+use streamkeeper_testkit::{Connection, Stream, spawn, within};
 use tokio::time::timeout;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -15,7 +15,7 @@ async fn a_thousand_subscribers_get_every_message_once() {
     for _ in 0..1000 {
         let mut reader = stream.sse("-1").await;
         reader.step().await.unwrap();
-        readers.push(tokio::spawn(async move { reader.to_end().await }));
+        readers.push(spawn(async move { reader.to_end().await }));
     }
     let lines: Vec<String> = (0..30).map(|i| i.to_string()).collect();
     for line in &lines {
@@ -33,8 +33,7 @@ async fn a_thousand_subscribers_get_every_message_once() {
 async fn many_long_polls_follow_a_busy_stream_together() {
     let server = Shared::with(PATIENT);
     let stream = Stream::create(server.address(), "text/plain").await;
-    let readers: Vec<_> =
-        (0..50).map(|_| tokio::spawn(follow(stream.clone(), Mode::LongPoll))).collect();
+    let readers: Vec<_> = (0..50).map(|_| spawn(follow(stream.clone(), Mode::LongPoll))).collect();
     let lines: Vec<String> = (0..100).map(|i| i.to_string()).collect();
     for line in &lines {
         stream.append(format!("{line}\n")).await;
@@ -57,7 +56,7 @@ async fn a_subscriber_that_does_not_read_blocks_no_other() {
         deaf.push(connection);
     }
     let mut reader = stream.sse("-1").await;
-    let reading = tokio::spawn(async move {
+    let reading = spawn(async move {
         let (mut bytes, mut closed) = (0, false);
         while let Some((data, control)) = reader.step().await {
             bytes += data.map_or(0, |data| data.len());
@@ -80,9 +79,9 @@ async fn a_subscriber_that_does_not_read_blocks_no_other() {
 async fn readers_that_come_and_go_do_no_harm() {
     let server = Shared::with(PATIENT);
     let stream = Stream::create(server.address(), "text/plain").await;
-    let steady = tokio::spawn(follow(stream.clone(), Mode::Sse));
+    let steady = spawn(follow(stream.clone(), Mode::Sse));
     let restless = stream.clone();
-    let coming_and_going = tokio::spawn(async move {
+    let coming_and_going = spawn(async move {
         for i in 0..150 {
             let live = if i % 2 == 0 { "sse" } else { "long-poll" };
             let mut connection = Connection::open(restless.address).await;
@@ -108,11 +107,11 @@ async fn many_writers_and_readers_agree_on_one_order() {
     let server = Shared::with(PATIENT);
     let stream = Stream::create(server.address(), "text/plain").await;
     let readers: Vec<_> = [Mode::Sse, Mode::LongPoll, Mode::Sse]
-        .map(|mode| tokio::spawn(follow(stream.clone(), mode)))
+        .map(|mode| spawn(follow(stream.clone(), mode)))
         .into();
     let writers = (0..8).map(|writer| {
         let stream = stream.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let mut connection = Connection::open(stream.address).await;
             for i in 0..40 {
                 connection.send(&stream.post(format!("{writer} {i}\n"))).await.expect(204);

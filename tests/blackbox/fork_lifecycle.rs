@@ -2,7 +2,7 @@
 
 use streamkeeper_testkit::binary::{PATIENT, Shared};
 use streamkeeper_testkit::stream::answer;
-use streamkeeper_testkit::{Stream, eventually};
+use streamkeeper_testkit::{Stream, eventually, spawn};
 
 async fn fork_of(source: &Stream) -> Stream {
     let fork = Stream::fresh(source.address, &source.content_type);
@@ -158,7 +158,7 @@ async fn forks_deletions_and_creations_at_once_end_in_order() {
     source.append("data").await;
     let workers = (0..6).map(|worker| {
         let source = source.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let mut forks = Vec::new();
             for round in 0..10 {
                 if (worker + round) % 5 == 4 {

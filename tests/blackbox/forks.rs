@@ -4,7 +4,7 @@ use streamkeeper_testkit::binary::{PATIENT, SMALL_PAGES, Shared};
 use streamkeeper_testkit::in_process::OTHER_MOUNT;
 use streamkeeper_testkit::reader::{Mode, follow};
 use streamkeeper_testkit::stream::{answer, fresh_name, offset};
-use streamkeeper_testkit::{OffsetToken, Setup, Stream};
+use streamkeeper_testkit::{OffsetToken, Setup, Stream, spawn};
 
 /// Forks a stream at an offset and a sub-offset, both as header values; empty ones are left out.
 async fn fork(source: &Stream, at: &str, sub: &str) -> Stream {
@@ -95,7 +95,7 @@ async fn live_reads_of_a_fork_cross_the_boundary_and_never_see_the_source_go_on(
         source.append(format!("{line}\n")).await;
     }
     let fork = fork(&source, "", "").await;
-    let readers = [Mode::LongPoll, Mode::Sse].map(|mode| tokio::spawn(follow(fork.clone(), mode)));
+    let readers = [Mode::LongPoll, Mode::Sse].map(|mode| spawn(follow(fork.clone(), mode)));
     let waiting = fork.long_poll(&fork.tail().await).await;
     source.append("of the source\n").await;
     source.close().await;
@@ -265,7 +265,7 @@ async fn many_forks_at_once_of_a_stream_that_grows_are_all_whole() {
     let server = Shared::with(PATIENT);
     let source = Stream::create(server.address(), "text/plain").await;
     let writer = source.clone();
-    let writing = tokio::spawn(async move {
+    let writing = spawn(async move {
         for i in 0..60 {
             writer.append(format!("{i}\n")).await;
         }

@@ -15,7 +15,7 @@ use streamkeeper_testkit::binary::{PATIENT, Shared, address_of, start};
 use streamkeeper_testkit::faulty::Pace;
 use streamkeeper_testkit::request::chunk_of;
 use streamkeeper_testkit::{
-    Connection, InProcess, Request, Response, Setup, Stream, eventually, within,
+    Connection, InProcess, Request, Response, Setup, Stream, eventually, spawn, within,
 };
 use tokio::net::TcpStream;
 use tokio::time::sleep;
@@ -339,7 +339,7 @@ async fn live_appends_work_over_http_2_and_hold_up_no_other_request() {
     let socket = TcpStream::connect(stream.address).await.unwrap();
     let (mut client, connection) =
         http2::handshake(TokioExecutor::new(), TokioIo::new(socket)).await.unwrap();
-    tokio::spawn(connection);
+    spawn(connection);
     let (body, pieces) = mpsc::unbounded::<Result<Bytes, std::io::Error>>();
     let request = |method: &str, body: Body| {
         let uri = format!("http://{}{}", stream.address, stream.path);
@@ -348,7 +348,7 @@ async fn live_appends_work_over_http_2_and_hold_up_no_other_request() {
     };
     let mut live = request("POST", Body::from_stream(pieces));
     live.headers_mut().insert("stream-append", "live".parse().unwrap());
-    let answer = tokio::spawn(client.send_request(live));
+    let answer = spawn(client.send_request(live));
     body.unbounded_send(Ok("data: 1\n\nda".into())).unwrap();
     becomes(&stream, "data: 1\n\n").await;
     let other = client.send_request(request("POST", Body::from("data: other\n\n")));

@@ -2,7 +2,7 @@
 
 use streamkeeper_testkit::binary::{BRISK, PATIENT, Shared};
 use streamkeeper_testkit::stream::{answer, offset};
-use streamkeeper_testkit::{OffsetToken, Stream};
+use streamkeeper_testkit::{OffsetToken, Stream, spawn};
 
 #[tokio::test]
 async fn without_news_a_long_poll_ends_with_204_and_a_cursor() {
@@ -78,7 +78,7 @@ async fn all_waiting_readers_get_new_data() {
     let mut waiting = Vec::new();
     for _ in 0..30 {
         let stream = stream.clone();
-        waiting.push(tokio::spawn(async move { stream.read("offset=-1&live=long-poll").await }));
+        waiting.push(spawn(async move { stream.read("offset=-1&live=long-poll").await }));
     }
     streamkeeper_testkit::stream::overtake(server.address()).await;
     stream.append(r#"{"n": 1}"#).await;
@@ -95,7 +95,7 @@ async fn a_reader_that_goes_on_by_long_polls_misses_nothing_of_a_busy_stream() {
     let server = Shared::with(BRISK);
     let stream = Stream::create(server.address(), "text/plain").await;
     let writer = stream.clone();
-    let writing = tokio::spawn(async move {
+    let writing = spawn(async move {
         for i in 0..200 {
             writer.append(format!("{i}\n")).await;
         }

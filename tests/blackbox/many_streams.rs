@@ -11,7 +11,7 @@ use streamkeeper::{AppendRequest, CreateRequest};
 use streamkeeper_conformance::{NatsServers, Server, is_ci, nats};
 use streamkeeper_testkit::binary::{PATIENT, Shared, address_of, start};
 use streamkeeper_testkit::stream::{MOUNT, fresh_name, offset};
-use streamkeeper_testkit::{Connection, EventReader, Request, Setup, Stream, eventually};
+use streamkeeper_testkit::{Connection, EventReader, Request, Setup, Stream, eventually, spawn};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -200,7 +200,7 @@ async fn a_steady_flow_of_news_does_not_delay_events() {
     let mut reader = Reader::open(server.address, "offset=now", "").await;
     let writers = (0..4).map(|number| {
         let (keeper, name) = (server.keeper.clone(), format!("{number}"));
-        tokio::spawn(async move {
+        spawn(async move {
             keeper.create(&*name, CreateRequest::text()).await.unwrap();
             loop {
                 keeper.append(&*name, AppendRequest::text("x")).await.unwrap();
@@ -396,7 +396,7 @@ async fn a_hundred_reconnects_lose_and_repeat_nothing() {
     let is_enough = Arc::new(AtomicBool::new(false));
     let writers = (0..STREAMS).map(|number| {
         let (name, is_enough) = (format!("{base}/{number}"), is_enough.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             let (stream, mut text) = (create(address, &name).await, String::new());
             for message in 0.. {
                 if is_enough.load(Ordering::Relaxed) {

@@ -5,7 +5,7 @@ use streamkeeper::{REQUEST_OVERHEAD, SystemConfig};
 use streamkeeper_testkit::binary::Shared;
 use streamkeeper_testkit::faulty::Pace;
 use streamkeeper_testkit::stream::{answer, in_background};
-use streamkeeper_testkit::{Connection, InProcess, Setup, Stream};
+use streamkeeper_testkit::{Connection, InProcess, Setup, Stream, spawn};
 
 /// Starts a server with limits for `all` empty requests in total, and for `one` per stream.
 async fn start(all: usize, one: usize) -> InProcess {
@@ -163,7 +163,7 @@ async fn a_storm_is_answered_request_by_request_and_leaves_a_working_server() {
     server.storage.pace(Pace::After(std::time::Duration::from_millis(3)));
     let clients = (0..30).map(|_| {
         let stream = stream.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let mut connection = Connection::open(stream.address).await;
             let mut accepted = 0;
             for _ in 0..20 {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use streamkeeper_conformance::Server;
 use streamkeeper_testkit::binary::{PATIENT, Shared, address_of};
-use streamkeeper_testkit::{Connection, Response, Stream};
+use streamkeeper_testkit::{Connection, Response, Stream, spawn};
 
 fn numbers(response: &Response) -> (Option<&str>, Option<&str>) {
     (response.header("producer-epoch"), response.header("producer-seq"))
@@ -38,7 +38,7 @@ async fn appends_over_many_sockets_at_once_are_retried_into_order() {
     let stream = Stream::create(server.address(), "text/plain").await;
     let sends = (0..40u64).rev().map(|seq| {
         let stream = stream.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let request = stream.post(format!("{seq}\n")).producer("p", 3, seq);
             let mut connection = Connection::open(stream.address).await;
             loop {
@@ -69,7 +69,7 @@ async fn the_same_append_over_many_sockets_at_once_is_written_once() {
     for seq in 0..10 {
         let sends = (0..8).map(|_| {
             let stream = stream.clone();
-            tokio::spawn(async move {
+            spawn(async move {
                 stream.send(&stream.post(format!("{seq}\n")).producer("p", 0, seq)).await.status
             })
         });
@@ -195,7 +195,7 @@ async fn a_retry_is_recognized_after_thousands_of_other_producers_and_a_restart(
     // Over many connections, because appends that arrive together share a sync of the disk.
     let hundreds = (0..101).map(|hundred| {
         let stream = stream.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let mut connection = Connection::open(stream.address).await;
             for number in 0..100 {
                 let request = stream.post(".").producer(&format!("other {hundred} {number}"), 0, 0);

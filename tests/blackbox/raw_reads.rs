@@ -9,7 +9,7 @@ use hyper::Request as HttpRequest;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use streamkeeper_testkit::binary::{PATIENT, Shared, address_of, start};
-use streamkeeper_testkit::{Connection, Request, Response, Stream, within};
+use streamkeeper_testkit::{Connection, Request, Response, Stream, spawn, within};
 use tokio::net::TcpStream;
 
 const EVENTS: &str = "text/event-stream";
@@ -245,7 +245,7 @@ async fn an_end_over_http_2_tells_whether_the_stream_is_closed() {
         let socket = TcpStream::connect(stream.address).await.unwrap();
         let (mut client, connection) =
             http2::handshake(TokioExecutor::new(), TokioIo::new(socket)).await.unwrap();
-        tokio::spawn(connection);
+        spawn(connection);
         let uri = format!("http://{}{}?offset=-1&live=raw", stream.address, stream.path);
         let request = HttpRequest::get(uri).body(Body::empty()).unwrap();
         let mut body = within("a head", client.send_request(request)).await.unwrap().into_body();

@@ -13,7 +13,7 @@ use hyper::client::conn::http2::{self, SendRequest};
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use streamkeeper_testkit::binary::{PATIENT, Shared};
-use streamkeeper_testkit::{Connection, Stream, within};
+use streamkeeper_testkit::{Connection, Stream, spawn, within};
 use tokio::net::TcpStream;
 
 const BURSTS: usize = 100;
@@ -27,7 +27,7 @@ impl Http2 {
         let socket = within("connect", TcpStream::connect(address)).await.unwrap();
         let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(socket));
         let (client, connection) = within("the handshake", handshake).await.unwrap();
-        tokio::spawn(connection);
+        spawn(connection);
         Self(client)
     }
 

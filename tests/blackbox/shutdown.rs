@@ -6,7 +6,7 @@ use std::time::Duration;
 use streamkeeper_conformance::Server;
 use streamkeeper_testkit::binary::{self, address_of};
 use streamkeeper_testkit::stream::{answer, overtake};
-use streamkeeper_testkit::{Connection, Request, Stream, within};
+use streamkeeper_testkit::{Connection, Request, Stream, spawn, within};
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 
@@ -39,7 +39,7 @@ async fn live_readers_end_and_an_append_in_flight_is_answered() {
     let (first, second) = append.split_at(append.len() - 4);
     writer.write(first).await;
     overtake(stream.address).await;
-    let ending = tokio::spawn(terminate(server));
+    let ending = spawn(terminate(server));
     let response = answer(poll).await.expect(204);
     assert!(response.up_to_date() && !response.closed() && response.next_offset() == tail);
     let (data, last) = reader.to_end().await;
@@ -92,7 +92,7 @@ async fn a_busy_server_ends_in_time_and_every_answer_is_true() {
     let writers: Vec<_> = (0..8)
         .map(|_| {
             let stream = stream.clone();
-            tokio::spawn(async move {
+            spawn(async move {
                 let mut connection = Connection::open(stream.address).await;
                 let mut answered = 0;
                 loop {
@@ -110,7 +110,7 @@ async fn a_busy_server_ends_in_time_and_every_answer_is_true() {
         })
         .collect();
     let mut reader = stream.sse("-1").await;
-    let reading = tokio::spawn(async move {
+    let reading = spawn(async move {
         let (data, last) = reader.to_end().await;
         (data.concat().len(), last, reader.ended_cleanly)
     });

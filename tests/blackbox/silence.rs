@@ -10,7 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use streamkeeper_conformance::Server;
 use streamkeeper_testkit::binary::{Shared, address_of, start};
 use streamkeeper_testkit::stream::answer;
-use streamkeeper_testkit::{Connection, Stream, eventually, within};
+use streamkeeper_testkit::{Connection, Stream, eventually, spawn, within};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -153,7 +153,7 @@ async fn live_reads_leave_streams_of_a_connection_to_others() {
     let mut waiting: Vec<JoinHandle<_>> = Vec::new();
     for _ in 0..4 {
         let request = request("GET", &poll, Empty::new().boxed());
-        waiting.push(tokio::spawn(client.send_request(request)));
+        waiting.push(spawn(client.send_request(request)));
     }
     // The fifth long-poll would use more than half of the eight streams.
     eventually("half of the streams are taken", async || {
@@ -192,7 +192,7 @@ async fn http2_client(
     }
     let (client, connection) =
         within("the handshake", client.handshake(TokioIo::new(socket))).await.unwrap();
-    (client, tokio::spawn(connection))
+    (client, spawn(connection))
 }
 
 fn request(method: &str, path: &str, body: Body) -> hyper::Request<Body> {

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use streamkeeper_testkit::binary::{BRISK, PATIENT, SMALL_PAGES, Shared};
 use streamkeeper_testkit::stream::offset;
-use streamkeeper_testkit::{Event, OffsetToken, Stream};
+use streamkeeper_testkit::{Event, OffsetToken, Stream, spawn};
 
 /// All events of a closed stream.
 async fn events(stream: &Stream) -> Vec<Event> {
@@ -178,7 +178,7 @@ async fn connections_are_recycled_even_when_busy_and_nothing_is_lost() {
     let server = Shared::with(BRISK);
     let stream = Stream::create(server.address(), "text/plain").await;
     let writer = stream.clone();
-    let writing = tokio::spawn(async move {
+    let writing = spawn(async move {
         let mut count = 0;
         let begin = tokio::time::Instant::now();
         // Longer than the life of two connections.

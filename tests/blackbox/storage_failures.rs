@@ -8,7 +8,7 @@ use streamkeeper_storage::StorageError;
 use streamkeeper_testkit::faulty::Pace;
 use streamkeeper_testkit::reader::{Mode, follow};
 use streamkeeper_testkit::stream::{answer, in_background};
-use streamkeeper_testkit::{InProcess, Response, Setup, Stream, eventually};
+use streamkeeper_testkit::{InProcess, Response, Setup, Stream, eventually, spawn};
 use tokio::time::sleep;
 
 fn unavailable() -> StorageError {
@@ -293,8 +293,7 @@ async fn reads_that_fail_are_told_and_lose_nothing() {
         server.storage.fail_reads(None);
     }
     // Readers in the middle of the stream are disconnected, reconnect, and miss nothing.
-    let readers =
-        [Mode::Sse, Mode::LongPoll].map(|mode| tokio::spawn(follow(stream.clone(), mode)));
+    let readers = [Mode::Sse, Mode::LongPoll].map(|mode| spawn(follow(stream.clone(), mode)));
     for round in 0..40 {
         server.storage.fail_reads((round % 2 == 0).then(unavailable));
         stream.append(line.clone()).await;

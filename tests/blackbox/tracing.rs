@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use streamkeeper_conformance::{Server, binary};
 use streamkeeper_testkit::binary::address_of;
-use streamkeeper_testkit::{Request, Stream, eventually, within};
+use streamkeeper_testkit::{Request, Stream, eventually, spawn, within};
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -65,7 +65,7 @@ impl Collector {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let routes = Router::new().fallback(receive).with_state(self.clone());
-        tokio::spawn(async move { axum::serve(listener, routes).await.unwrap() });
+        spawn(async move { axum::serve(listener, routes).await.unwrap() });
         url
     }
 

@@ -16,6 +16,7 @@ use streamkeeper::Streamkeeper;
 use streamkeeper_client::Client;
 use streamkeeper_conformance::binary;
 use streamkeeper_http::HttpConfig;
+use streamkeeper_testkit::spawn;
 use tokio::net::TcpListener;
 
 /// The number of batches that get a response. Later ones are written, but their responses are lost.
@@ -38,7 +39,7 @@ impl Bench {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/v1/stream", listener.local_addr().unwrap());
         let app = Router::new().nest("/v1/stream", streams);
-        tokio::spawn(async move { axum::serve(listener, app).await });
+        spawn(async move { axum::serve(listener, app).await });
         let client = Client::builder(url).no_proxy().build().unwrap();
         Self { client, answered, home: tempfile::tempdir().unwrap() }
     }

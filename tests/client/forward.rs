@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use streamkeeper_testkit::spawn;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -20,7 +21,7 @@ impl Forward {
         let address = listener.local_addr().unwrap();
         let server = Arc::new(Mutex::new(server));
         let target = server.clone();
-        let accepting = tokio::spawn(async move {
+        let accepting = spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((mut client, _)) = listener.accept().await {
                 let server = *target.lock();

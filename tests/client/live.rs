@@ -5,9 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream;
 use streamkeeper_client::{AppendError, Client, RetryPolicy};
+use streamkeeper_testkit::spawn;
 
-use crate::forward::Forward;
-use crate::server::Server;
+use crate::client::forward::Forward;
+use crate::client::server::Server;
 
 const KILLS: usize = 3;
 const LINES: usize = 300;
@@ -24,7 +25,7 @@ async fn a_live_append_survives_kills() {
     let types = ["text/plain", "application/json"];
     let appending = types.map(|content_type| {
         let (stream, lines) = (client.stream(content_type), lines.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             stream.create().content_type(content_type).await.unwrap();
             let input = stream::unfold(lines.into_iter(), async |mut lines| {
                 tokio::time::sleep(Duration::from_millis(5)).await;

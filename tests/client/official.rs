@@ -17,6 +17,7 @@ use streamkeeper_protocol::stream::{MAX_PRODUCERS, Record, StreamConfig, StreamI
 use streamkeeper_protocol::{ContentType, Timestamp};
 use streamkeeper_storage::{Entry, Storage};
 use streamkeeper_testkit::TestClock;
+use streamkeeper_testkit::spawn;
 use tokio::net::TcpListener;
 
 struct Bench {
@@ -41,7 +42,7 @@ impl Bench {
         let app = streamkeeper_http::router(keeper.clone(), HttpConfig::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move { axum::serve(listener, app).await });
+        spawn(async move { axum::serve(listener, app).await });
         Some(Self { keeper, storage, clock, url })
     }
 

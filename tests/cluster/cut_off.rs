@@ -10,8 +10,8 @@ use streamkeeper_testkit::DEADLINE;
 use streamkeeper_testkit::link::{Link, Way};
 use tokio::time::{Instant, sleep_until};
 
-use crate::kit::{LEASE, SHARDS, World};
-use crate::{ONE, patient};
+use crate::cluster::kit::{LEASE, SHARDS, World};
+use crate::cluster::{ONE, patient};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_cut_off_lists_streams_created_by_others() {

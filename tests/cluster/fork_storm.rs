@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use streamkeeper_client::{Client, StreamError};
+use streamkeeper_testkit::spawn;
 use streamkeeper_testkit::until;
 use tokio::time::sleep;
 
-use crate::kit::{LEASE, SHARDS, World};
-use crate::{ONE, patient};
+use crate::cluster::kit::{LEASE, SHARDS, World};
+use crate::cluster::{ONE, patient};
 
 const WORKERS: usize = 6;
 const TAKEOVER: Duration = Duration::from_secs(90);
@@ -68,7 +69,7 @@ async fn forks_and_sources_agree_though_nodes_are_killed() {
     let client = first.client(patient());
     let stop = Arc::<AtomicBool>::default();
     let workers: Vec<_> =
-        (0..WORKERS).map(|n| tokio::spawn(work(client.clone(), n, stop.clone()))).collect();
+        (0..WORKERS).map(|n| spawn(work(client.clone(), n, stop.clone()))).collect();
     let mut others = vec![second, third];
     for kill in 0..kills {
         let victim = others.remove(0);

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use streamkeeper_testkit::stream::{MOUNT, offset};
-use streamkeeper_testkit::{Connection, Request, Stream, eventually, until};
+use streamkeeper_testkit::{Connection, Request, Stream, eventually, spawn, until};
 
-use crate::ONE;
-use crate::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::ONE;
+use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
 
 /// Maximum time for a takeover on a busy machine.
 const TAKEOVER: Duration = Duration::from_secs(60);
@@ -164,7 +164,7 @@ async fn no_fork_fails_because_a_node_stops() {
             let (address, stop) = (first.address(), stop.clone());
             let stream =
                 move |name: String| Stream::at(address, format!("{MOUNT}/{name}"), "text/plain");
-            tokio::spawn(async move {
+            spawn(async move {
                 let mut count = 0;
                 while !stop.load(Ordering::Relaxed) {
                     let source = stream(format!("source-{worker}-{count}"));

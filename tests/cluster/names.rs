@@ -1,7 +1,7 @@
 //! Clusters whose nodes often get new names, like pods.
 
-use crate::ONE;
-use crate::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::ONE;
+use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
 
 /// More than JetStream returns in one response to a request for the last messages of subjects.
 const LEFT: usize = 1100;

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use streamkeeper_client::{Client, RetryPolicy};
 use streamkeeper_conformance::{NatsServers, Server, binary, is_ci, nats};
 
-use crate::ONE;
-use crate::authority::Authority;
+use crate::cluster::ONE;
+use crate::cluster::authority::Authority;
 
 /// Maximum time for a single server to stop.
 const STOP: Duration = Duration::from_secs(30);

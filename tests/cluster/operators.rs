@@ -6,8 +6,8 @@ use streamkeeper_client::RetryPolicy;
 use streamkeeper_conformance::binary;
 use streamkeeper_testkit::{Connection, DEADLINE, Request, until};
 
-use crate::ONE;
-use crate::kit::{LEASE, LONG_LEASE, SHARDS, World};
+use crate::cluster::ONE;
+use crate::cluster::kit::{LEASE, LONG_LEASE, SHARDS, World};
 
 /// Runs `streamkeeper cluster`.
 fn cluster(world: &World, words: &[&str]) -> Output {

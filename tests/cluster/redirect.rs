@@ -5,8 +5,8 @@ use std::process::Command;
 use streamkeeper_conformance::binary;
 use streamkeeper_testkit::{Request, Stream};
 
-use crate::ONE;
-use crate::kit::{LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::ONE;
+use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
 
 /// Accesses the same stream through another node.
 fn by(node: &Node, stream: &Stream) -> Stream {

@@ -8,8 +8,8 @@ use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
 use streamkeeper_testkit::{Receiver, Request, Subscription, eventually};
 
-use crate::ONE;
-use crate::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::ONE;
+use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
 
 /// A lease that never expires during a test.
 const LONG_WORK: u64 = 600_000;

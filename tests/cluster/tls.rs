@@ -8,9 +8,9 @@ use streamkeeper_client::{AppendError, Client, RequestError};
 use streamkeeper_conformance::binary;
 use tempfile::TempDir;
 
-use crate::authority::{Authority, Issued};
-use crate::kit::{LONG_LEASE, Node, SHARDS, World};
-use crate::{ONE, names, patient};
+use crate::cluster::authority::{Authority, Issued};
+use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::{ONE, names, patient};
 
 const WORKER: &str = "spiffe://test/worker";
 

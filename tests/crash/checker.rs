@@ -9,12 +9,13 @@ use std::sync::atomic::Ordering;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{Rng, SeedableRng};
+use streamkeeper_testkit::spawn;
 
-use crate::client::{Client, Request, offset};
-use crate::message;
-use crate::probe::Probe;
-use crate::solo::{Content, State};
-use crate::world::{Append, Outcome, SHARED, Shared, World};
+use crate::crash::client::{Client, Request, offset};
+use crate::crash::message;
+use crate::crash::probe::Probe;
+use crate::crash::solo::{Content, State};
+use crate::crash::world::{Append, Outcome, SHARED, Shared, World};
 
 /// Number of unchanged streams to check.
 const SAMPLE: usize = 40;
@@ -95,7 +96,7 @@ pub(crate) async fn check(world: &Arc<World>, address: SocketAddr, seed: u64, th
         .map(|part| {
             let (world, mut rng) = (world.clone(), SmallRng::seed_from_u64(seed + part as u64));
             let mine: Vec<_> = solos.iter().skip(part).step_by(CHECKERS).cloned().collect();
-            tokio::spawn(async move {
+            spawn(async move {
                 let mut client = Client::new(address);
                 for name in mine {
                     let _ = world.verify(&mut client, &name).await;

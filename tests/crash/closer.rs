@@ -2,11 +2,11 @@
 
 use rand::Rng;
 
-use crate::client::{Client, Request};
-use crate::owners::OwnerContext;
-use crate::solo::{Content, State};
-use crate::world::World;
-use crate::writers::Stop;
+use crate::crash::client::{Client, Request};
+use crate::crash::owners::OwnerContext;
+use crate::crash::solo::{Content, State};
+use crate::crash::world::World;
+use crate::crash::writers::Stop;
 
 /// Creates streams, appends to them as a producer, and closes them.
 #[derive(Default)]

@@ -24,10 +24,10 @@ use streamkeeper_conformance::{is_ci, nats};
 use streamkeeper_testkit::link::Way;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::crowd::{Crowd, NOTICE_WITHIN};
-use crate::nodes::{COUNT, Nodes};
-use crate::world::World;
-use crate::{ONE, checker, disk, probe, variable};
+use crate::crash::crowd::{Crowd, NOTICE_WITHIN};
+use crate::crash::nodes::{COUNT, Nodes};
+use crate::crash::world::World;
+use crate::crash::{ONE, checker, disk, probe, variable};
 
 const READERS: usize = 64;
 

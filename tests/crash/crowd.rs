@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper_testkit::spawn;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::owners::{OWNERS, Owner};
-use crate::readers::Reader;
-use crate::world::World;
-use crate::writers::{WRITERS, Writer};
+use crate::crash::owners::{OWNERS, Owner};
+use crate::crash::readers::Reader;
+use crate::crash::world::World;
+use crate::crash::writers::{WRITERS, Writer};
 
 /// Maximum time for the clients to notice that the server has ended.
 pub(crate) const NOTICE_WITHIN: Duration = Duration::from_secs(60);
@@ -46,19 +47,19 @@ impl Crowd {
         let writers = std::mem::take(&mut self.writers).into_iter();
         let writers = writers.map(|one| {
             let (world, address) = at();
-            tokio::spawn(one.run(world, address))
+            spawn(one.run(world, address))
         });
         let writers = writers.collect();
         let owners = std::mem::take(&mut self.owners).into_iter();
         let owners = owners.map(|one| {
             let (world, address) = at();
-            tokio::spawn(one.run(world, address))
+            spawn(one.run(world, address))
         });
         let owners = owners.collect();
         let readers = std::mem::take(&mut self.readers).into_iter();
         let readers = readers.map(|one| {
             let (world, address) = at();
-            tokio::spawn(one.run(world, address))
+            spawn(one.run(world, address))
         });
         RunningClients { writers, owners, readers: readers.collect() }
     }
@@ -74,7 +75,7 @@ impl Crowd {
         let owners = std::mem::take(&mut self.owners).into_iter();
         let tasks = owners.map(|owner| {
             let world = world.clone();
-            tokio::spawn(async move { owner.steps(&world, address, 100).await })
+            spawn(async move { owner.steps(&world, address, 100).await })
         });
         self.owners = join_all(tasks.collect()).await;
     }

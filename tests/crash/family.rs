@@ -7,11 +7,11 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 use tokio::time::Instant;
 
-use crate::client::{Client, Request, content_type, offset};
-use crate::owners::OwnerContext;
-use crate::solo::{Content, State, Step};
-use crate::world::World;
-use crate::writers::Stop;
+use crate::crash::client::{Client, Request, content_type, offset};
+use crate::crash::owners::OwnerContext;
+use crate::crash::solo::{Content, State, Step};
+use crate::crash::world::World;
+use crate::crash::writers::Stop;
 
 /// Maximum time for the name of a source to become free after its last fork is deleted, while the
 /// server runs.

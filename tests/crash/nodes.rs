@@ -13,10 +13,10 @@ use streamkeeper_storage_jetstream::shard_of;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, Request};
-use crate::disk;
-use crate::links::Links;
-use crate::server::{Server, signal_process};
+use crate::crash::client::{Client, Request};
+use crate::crash::disk;
+use crate::crash::links::Links;
+use crate::crash::server::{Server, signal_process};
 
 /// Number of nodes, and of NATS servers.
 pub(crate) const COUNT: usize = 3;

@@ -8,13 +8,13 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
-use crate::client::{Client, Request, Response, content_type};
-use crate::closer::Closer;
-use crate::family::Family;
-use crate::message::Message;
-use crate::solo::{Content, State, Step};
-use crate::world::World;
-use crate::writers::Stop;
+use crate::crash::client::{Client, Request, Response, content_type};
+use crate::crash::closer::Closer;
+use crate::crash::family::Family;
+use crate::crash::message::Message;
+use crate::crash::solo::{Content, State, Step};
+use crate::crash::world::World;
+use crate::crash::writers::Stop;
 
 pub(crate) const OWNERS: usize = 18;
 

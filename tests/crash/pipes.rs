@@ -27,16 +27,16 @@ use self::pipe::Pipe;
 use self::programs::Role;
 use self::script::{Kind, Script};
 use self::site::{PATIENCE, Site};
-use crate::client::{Client, Request};
+use crate::crash::client::{Client, Request};
 
 /// Number of readers of each stream.
 const READERS: usize = 2;
 
 #[tokio::test]
 async fn what_was_readable_survives_kills_of_server_writer_and_reader() {
-    let _one = crate::ONE.lock().await;
-    let kills = crate::variable("STREAMKEEPER_CRASH_KILLS").unwrap_or(30);
-    let seed = crate::variable("STREAMKEEPER_CRASH_SEED").unwrap_or_else(rand::random);
+    let _one = crate::crash::ONE.lock().await;
+    let kills = crate::crash::variable("STREAMKEEPER_CRASH_KILLS").unwrap_or(30);
+    let seed = crate::crash::variable("STREAMKEEPER_CRASH_SEED").unwrap_or_else(rand::random);
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut dir = TempDir::with_prefix("streamkeeper-pipes-").expect("a directory");
     eprintln!("{kills} kills, STREAMKEEPER_CRASH_SEED={seed}, data in {}", dir.path().display());

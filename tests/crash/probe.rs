@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use crate::client::{Client, Request, Response, content_type};
-use crate::world::{SHARED, World, count};
+use crate::crash::client::{Client, Request, Response, content_type};
+use crate::crash::world::{SHARED, World, count};
 
 /// Number of producers to check per stream, unless all are checked.
 const PRODUCER_SAMPLE: usize = 2;

@@ -12,11 +12,11 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use serde_json::Value;
 
-use crate::client::{Client, Request, offset, position};
-use crate::message::stored;
-use crate::solo::Content;
-use crate::world::{Lines, SHARED, Shown, World, count};
-use crate::writers::Stop;
+use crate::crash::client::{Client, Request, offset, position};
+use crate::crash::message::stored;
+use crate::crash::solo::Content;
+use crate::crash::world::{Lines, SHARED, Shown, World, count};
+use crate::crash::writers::Stop;
 
 /// The way in which a reader reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::checker::{Fetched, fetch};
-use crate::client::{Client, Request, Response};
-use crate::message;
-use crate::world::{Lines, World, count};
-use crate::writers::Stop;
+use crate::crash::checker::{Fetched, fetch};
+use crate::crash::client::{Client, Request, Response};
+use crate::crash::message;
+use crate::crash::world::{Lines, World, count};
+use crate::crash::writers::Stop;
 
 /// A possible state of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]

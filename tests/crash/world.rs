@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::client::Response;
-use crate::solo::StreamModel;
+use crate::crash::client::Response;
+use crate::crash::solo::StreamModel;
 
 /// Number of streams that the writers share.
 pub(crate) const SHARED: usize = 24;

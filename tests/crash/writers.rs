@@ -8,9 +8,9 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use crate::client::{Client, Request, Response};
-use crate::message::Message;
-use crate::world::{SEQUENCED, SHARED, World, count};
+use crate::crash::client::{Client, Request, Response};
+use crate::crash::message::Message;
+use crate::crash::world::{SEQUENCED, SHARED, World, count};
 
 pub(crate) const WRITERS: usize = 64;
 

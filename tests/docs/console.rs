@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 use regex::Regex;
 use streamkeeper_conformance::{Server, binary};
 
-use crate::page::Page;
+use crate::docs::page::Page;
 
 /// The address in the documents.
 const WRITTEN: &str = "localhost:4437";

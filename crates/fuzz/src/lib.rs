@@ -14,6 +14,8 @@ mod json;
 mod records;
 mod sse;
 mod state_protocol;
+#[cfg(test)]
+mod tests;
 
 /// A function that panics if a parser handles an input incorrectly.
 pub type Target = fn(&[u8]);

@@ -38,6 +38,8 @@ mod request_context;
 mod response;
 mod service;
 mod subscriptions;
+#[cfg(test)]
+mod tests;
 mod write;
 
 use std::sync::Arc;

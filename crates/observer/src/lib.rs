@@ -33,6 +33,8 @@ mod pages;
 mod processes;
 mod sign_in;
 mod table;
+#[cfg(test)]
+mod tests;
 
 pub use act::{Act, ActError};
 pub use gate::{Gate, OpenGate, Wish};

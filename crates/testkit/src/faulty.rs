@@ -3,6 +3,8 @@
 mod fault;
 mod fault_settings;
 mod pending_commits;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashMap;
 use std::fmt;

@@ -22,6 +22,7 @@ pub mod request;
 pub mod response;
 pub mod stream;
 pub mod subscription;
+pub mod task;
 pub mod token;
 
 pub use clock::TestClock;
@@ -35,4 +36,5 @@ pub use request::Request;
 pub use response::Response;
 pub use stream::Stream;
 pub use subscription::Subscription;
+pub use task::spawn;
 pub use token::OffsetToken;

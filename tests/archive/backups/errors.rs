@@ -1,7 +1,7 @@
 //! Errors say what to do next, and leave nothing behind that is not announced.
 
 use super::*;
-use crate::place::{fails, program};
+use crate::archive::place::{fails, program};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_refusal_names_the_setting_to_change() {

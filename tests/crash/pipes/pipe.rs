@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use super::script::Script;
 use super::site::Site;
-use crate::client::{Client, Request};
+use crate::crash::client::{Client, Request};
 
 /// One stream. All its clients run in one thread.
 pub(super) struct Pipe<'a> {

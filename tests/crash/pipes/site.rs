@@ -10,7 +10,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::programs::Programs;
-use crate::server::Server;
+use crate::crash::server::Server;
 
 /// Maximum time for something that takes milliseconds.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::pipe::{Pipe, Tail};
 use super::programs::{Pipes, Role};
-use crate::client::{Client, Request, position};
+use crate::crash::client::{Client, Request, position};
 
 /// Writes the whole script, with as many programs as it takes.
 pub(super) async fn write(pipe: &Pipe<'_>, rng: &mut SmallRng) {

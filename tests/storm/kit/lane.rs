@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use streamkeeper_storage::{Completer, Entry, Storage, StorageError};
 use streamkeeper_testkit::history::Durable;
+use streamkeeper_testkit::spawn;
 use tokio::sync::{mpsc, oneshot};
 
 /// The outcome of an accepted commit.
@@ -40,7 +41,7 @@ pub(crate) fn lane(
     tick: Arc<dyn Fn() -> u64 + Send + Sync>,
 ) -> mpsc::UnboundedSender<LaneRequest> {
     let (sender, mut errands) = mpsc::unbounded_channel();
-    tokio::spawn(async move {
+    spawn(async move {
         while let Some(request) = errands.recv().await {
             let (entry, outcome, delay, completer) = match request {
                 LaneRequest::Barrier(passed) => {

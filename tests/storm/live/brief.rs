@@ -15,7 +15,7 @@ use streamkeeper_protocol::stream::{AppendRejection, CreateRejection};
 use tokio::time::sleep;
 
 use super::world::{World, text};
-use crate::kit::{Call, CallResult, Seen, name};
+use crate::storm::kit::{Call, CallResult, Seen, name};
 
 /// The TTL of expiring streams: the shortest possible one.
 pub(super) const TTL: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@ use super::brief::{self, Client};
 use super::readers::Reader;
 use super::world::{World, text};
 use super::writers::{Sent, WriteOutcome, Writer};
-use crate::kit::{Call, Durable, Fate, INJECTED, check};
+use crate::storm::kit::{Call, Durable, Fate, INJECTED, check};
 
 /// The deadline for the end. Only a bug should reach it.
 const PATIENCE: Duration = Duration::from_secs(120);

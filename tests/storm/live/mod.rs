@@ -23,13 +23,14 @@ use streamkeeper::storage::Storage;
 use streamkeeper::{CreateRequest, Streamkeeper, SystemConfig};
 use streamkeeper_storage_log::{LogOptions, LogStorage, OpenReport};
 use streamkeeper_testkit::eventually;
+use streamkeeper_testkit::spawn;
 use tokio::time::sleep;
 
 use self::finale::Finale;
 use self::readers::Reader;
 use self::world::{World, text};
 use self::writers::Writer;
-use crate::kit::{Book, FaultConfig, FaultInjector, prepare};
+use crate::storm::kit::{Book, FaultConfig, FaultInjector, prepare};
 
 const WRITERS: usize = 200;
 const READERS: usize = 200;
@@ -57,11 +58,13 @@ fn seed() -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn upon_memory() {
+    let _one = crate::ONE.lock().await;
     storm("memory", Arc::new(MemoryStorage::new())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn upon_the_log() {
+    let _one = crate::ONE.lock().await;
     let dir = tempfile::tempdir().expect("a directory");
     // Small segments, so that they are compacted and merged during the storm.
     let options = LogOptions { segment_bytes: 4 << 20, ..LogOptions::default() };
@@ -92,13 +95,12 @@ async fn storm(backend: &str, storage: Arc<dyn Storage>) -> Finale {
     eprintln!("storm on {backend}: STREAMKEEPER_STORM_SEED={seed}");
     let world = begin(storage, seed).await;
     let writers: Vec<_> =
-        (0..WRITERS).map(|id| tokio::spawn(Writer::new(&world, id, seed).run())).collect();
+        (0..WRITERS).map(|id| spawn(Writer::new(&world, id, seed).run())).collect();
     let readers: Vec<_> =
-        (0..READERS).map(|id| tokio::spawn(Reader::new(&world, id, seed).run())).collect();
-    let clients: Vec<_> = (0..brief::CLIENTS)
-        .map(|id| tokio::spawn(brief::Client::new(&world, id, seed).run()))
-        .collect();
-    let killer = tokio::spawn(world.clone().kill(seed));
+        (0..READERS).map(|id| spawn(Reader::new(&world, id, seed).run())).collect();
+    let clients: Vec<_> =
+        (0..brief::CLIENTS).map(|id| spawn(brief::Client::new(&world, id, seed).run())).collect();
+    let killer = spawn(world.clone().kill(seed));
     sleep(duration()).await;
     world.stop();
     killer.await.expect("the killer");
@@ -131,7 +133,7 @@ async fn begin(storage: Arc<dyn Storage>, seed: u64) -> Arc<World> {
         let request = CreateRequest { content_type: text(), ..Default::default() };
         // Faults may already occur here, so retry.
         while let Err(error) = world.keeper.create(name, request.clone()).await {
-            assert_ne!(*fate, crate::kit::Fate::Calm, "{name}: {error:?}");
+            assert_ne!(*fate, crate::storm::kit::Fate::Calm, "{name}: {error:?}");
             sleep(Duration::from_millis(2)).await;
         }
     }

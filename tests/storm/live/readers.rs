@@ -10,7 +10,7 @@ use streamkeeper::{Offset, Page, ReadError, ReadFrom, Unavailable};
 use tokio::time::{sleep, timeout};
 
 use super::world::World;
-use crate::kit::Fate;
+use crate::storm::kit::Fate;
 
 /// The page size; small, so that there are many pages.
 const PAGE: u64 = 16 << 10;

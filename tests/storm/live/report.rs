@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::finale::Finale;
 use super::world::World;
 use super::writers::WriteOutcome;
-use crate::kit::Fate;
+use crate::storm::kit::Fate;
 
 impl Finale {
     /// Prints the metrics.

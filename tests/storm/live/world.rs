@@ -11,7 +11,7 @@ use streamkeeper::{ContentType, StreamName, Streamkeeper};
 use tokio::time::sleep;
 
 use super::brief;
-use crate::kit::{Book, Fate, FaultInjector, name};
+use crate::storm::kit::{Book, Fate, FaultInjector, name};
 
 /// The number of long-lived streams for each fate.
 const STREAMS: [(Fate, usize); 7] = [

@@ -11,7 +11,7 @@ use streamkeeper_protocol::ProducerId;
 use tokio::time::{Instant, sleep};
 
 use super::world::{World, text};
-use crate::kit::Fate;
+use crate::storm::kit::Fate;
 
 /// The number of streams per writer.
 const STREAMS: usize = 4;

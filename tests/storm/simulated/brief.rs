@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::STORM;
 use super::client::{Client, Response};
 use super::server::{World, clock, millis};
-use crate::kit::{Call, CallResult, Seen};
+use crate::storm::kit::{Call, CallResult, Seen};
 
 /// The TTL of expiring streams.
 pub(super) const TTL: Duration = Duration::from_secs(1);

@@ -8,6 +8,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::HeaderMap;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use streamkeeper_testkit::spawn;
 use tokio::time::timeout;
 use turmoil::net::TcpStream;
 
@@ -74,7 +75,7 @@ async fn connect() -> Option<SendRequest<Full<Bytes>>> {
     let stream = TcpStream::connect(("server", PORT)).await.ok()?;
     let (sender, connection) = handshake(TokioIo::new(stream)).await.ok()?;
     // The task ends with the connection.
-    tokio::spawn(connection);
+    spawn(connection);
     Some(sender)
 }
 

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::STORM;
 use super::client::{Client, Response};
 use super::server::{World, clock, millis};
-use crate::kit::{Call, CallResult, Seen};
+use crate::storm::kit::{Call, CallResult, Seen};
 
 /// The names of the long-lived streams. They include the fates.
 pub(super) const NAMES: [&str; 12] = [

@@ -13,7 +13,7 @@ mod verdict;
 use std::time::Duration;
 
 use self::sim::run;
-use crate::kit::prepare;
+use crate::storm::kit::prepare;
 
 /// The duration of a storm in simulated time.
 const STORM: Duration = Duration::from_secs(12);
@@ -27,6 +27,7 @@ fn variable(name: &str) -> Option<u64> {
 
 #[test]
 fn the_same_seed_is_the_same_storm() {
+    let _one = crate::ONE.blocking_lock();
     prepare();
     let seeds = match variable("STREAMKEEPER_SIM_SEED") {
         Some(seed) => seed..seed + 1,

@@ -13,9 +13,10 @@ use hyper_util::service::TowerToHyperService;
 use streamkeeper::MemoryStorage;
 use streamkeeper::{Clock, Streamkeeper, SystemConfig, Timestamp};
 use streamkeeper_http::HttpConfig;
+use streamkeeper_testkit::spawn;
 use turmoil::net::{TcpListener, TcpStream};
 
-use crate::kit::{Book, FaultConfig, FaultInjector, Journal};
+use crate::storm::kit::{Book, FaultConfig, FaultInjector, Journal};
 
 /// The port of the server.
 pub(super) const PORT: u16 = 4437;
@@ -122,7 +123,7 @@ pub(super) async fn serve(world: Rc<World>) -> turmoil::Result {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
     loop {
         let (stream, _) = listener.accept().await?;
-        tokio::spawn(connection(stream, app.clone()));
+        spawn(connection(stream, app.clone()));
     }
 }
 

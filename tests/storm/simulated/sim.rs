@@ -17,7 +17,7 @@ use super::lasting::{self, Producer, Reader};
 use super::server::{World, millis, serve};
 use super::verdict::{FinishedClients, Verdict};
 use super::{STORM, brief::TTL};
-use crate::kit::{Fate, name};
+use crate::storm::kit::{Fate, name};
 
 /// The number of client hosts.
 const HOSTS: usize = 4;

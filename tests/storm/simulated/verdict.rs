@@ -6,7 +6,7 @@ use streamkeeper_protocol::stream::Record;
 use super::brief::{self, ShortLivedClient};
 use super::lasting::{self, Producer, Reader};
 use super::server::World;
-use crate::kit::{Call, CallResult, DOOMED_RESTARTS, Durable, Fate, check, name};
+use crate::storm::kit::{Call, CallResult, DOOMED_RESTARTS, Durable, Fate, check, name};
 
 /// The clients after they have finished.
 #[derive(Default)]

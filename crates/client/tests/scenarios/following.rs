@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use streamkeeper_client::{Live, ReadError, StreamOffset, StreamStatus};
 use streamkeeper_testkit::Setup;
+use streamkeeper_testkit::spawn;
 
 use crate::kit::{Bench, Fault, quick};
 
@@ -108,7 +109,7 @@ async fn sse_that_ends_at_once_becomes_long_polling() {
     let mut batches = stream.follow(StreamOffset::beginning(), Live::Auto);
     assert!(batches.next().await.unwrap().unwrap().up_to_date);
     let gate = std::sync::Arc::new(tokio::sync::Notify::new());
-    let reading = tokio::spawn(async move { batches.next().await.unwrap().unwrap() });
+    let reading = spawn(async move { batches.next().await.unwrap().unwrap() });
     // Data comes only when the client has given SSE up.
     let long_polls = || bench.proxy.lines("GET").iter().any(|line| line.contains("live=long-poll"));
     while !long_polls() {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use streamkeeper_client::{SubscriptionError, SubscriptionSpec};
+use streamkeeper_testkit::spawn;
 use tokio::sync::mpsc;
 
 use crate::kit::Bench;
@@ -23,7 +24,7 @@ async fn work_is_processed_once_and_again_if_it_failed() {
     let (sender, mut done) = mpsc::unbounded_channel();
     let mut fails = true;
     let worker = subscription.worker("w1").retry_pause(Duration::from_millis(1));
-    let working = tokio::spawn(worker.run(async move |item, batch| {
+    let working = spawn(worker.run(async move |item, batch| {
         if std::mem::take(&mut fails) {
             return Err("not now".into());
         }

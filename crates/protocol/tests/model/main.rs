@@ -9,4 +9,5 @@ mod naive;
 mod random;
 mod real;
 mod retention;
+mod subscription;
 mod words;

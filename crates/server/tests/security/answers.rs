@@ -2,7 +2,7 @@
 
 use streamkeeper_auth::Secret;
 
-use crate::kit::{Keys, code, send, start};
+use crate::security::kit::{Keys, code, send, start};
 
 #[tokio::test]
 async fn a_refusal_says_what_is_wrong_and_no_more() {

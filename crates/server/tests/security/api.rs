@@ -7,8 +7,8 @@ use futures::StreamExt;
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 
-use crate::kit::{Keys, Running, code, send, start};
-use crate::operators::{ask, get, listens};
+use crate::security::kit::{Keys, Running, code, send, start};
+use crate::security::operators::{ask, get, listens};
 
 async fn body(response: Response) -> Value {
     let text = response.text().await.expect("a body");

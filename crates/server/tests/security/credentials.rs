@@ -2,7 +2,7 @@
 
 use streamkeeper_auth::KeyEntry;
 
-use crate::kit::{Keys, code, now, send, start};
+use crate::security::kit::{Keys, code, now, send, start};
 
 #[tokio::test]
 async fn a_tenant_knows_no_other_streams() {

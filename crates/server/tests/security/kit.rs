@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tokio_rustls::rustls::crypto::ring;
 
-use crate::authority::Authority;
+use crate::security::authority::Authority;
 
 /// A running server. It stops on drop.
 pub(crate) struct Running {

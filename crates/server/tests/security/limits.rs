@@ -4,7 +4,7 @@ use streamkeeper_auth::{KeyEntry, Secret};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::kit::{Keys, code, send, start};
+use crate::security::kit::{Keys, code, send, start};
 
 #[tokio::test]
 async fn requests_beyond_the_rate_get_429_and_are_told_when_to_come_again() {

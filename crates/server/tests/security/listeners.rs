@@ -7,8 +7,8 @@ use streamkeeper_server::{Server, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::authority::Authority;
-use crate::kit::{Keys, start};
+use crate::security::authority::Authority;
+use crate::security::kit::{Keys, start};
 
 const REQUEST: &[u8] = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::kit::{Keys, now, send, signed, start};
+use crate::security::kit::{Keys, now, send, signed, start};
 
 #[tokio::test]
 async fn a_live_read_ends_when_its_credential_does_and_says_so() {

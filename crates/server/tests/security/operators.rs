@@ -4,7 +4,7 @@ use reqwest::{Method, RequestBuilder};
 use streamkeeper_auth::{KeyEntry, Secret};
 use streamkeeper_server::ServerConfig;
 
-use crate::kit::{Keys, Running, code, future, send, signed, start};
+use crate::security::kit::{Keys, Running, code, future, send, signed, start};
 
 /// Paths that only operators may access: pages, the event feed, and routes of the embedding
 /// program.

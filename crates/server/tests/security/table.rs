@@ -4,9 +4,9 @@
 use reqwest::{RequestBuilder, Response};
 use streamkeeper_auth::{AccessGrant, Grants, Secret};
 
-use crate::authority::Authority;
-use crate::issuer::Issuer;
-use crate::kit::{Keys, Running, fresh, future, past, send, signed, start, start_secure};
+use crate::security::authority::Authority;
+use crate::security::issuer::Issuer;
+use crate::security::kit::{Keys, Running, fresh, future, past, send, signed, start, start_secure};
 
 /// A request, the grants that it needs, and the status that it then gets. `T` is replaced by a
 /// unique name.

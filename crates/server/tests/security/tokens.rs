@@ -8,8 +8,8 @@ use axum::Router;
 use axum::routing::get;
 use tokio::net::TcpListener;
 
-use crate::issuer::{Issuer, apply};
-use crate::kit::{Keys, Running, code, future, send, start};
+use crate::security::issuer::{Issuer, apply};
+use crate::security::kit::{Keys, Running, code, future, send, start};
 
 async fn status(server: &Running, token: &str) -> u16 {
     send(server.request("GET", "/v1/stream/x").bearer_auth(token)).await.status().as_u16()

@@ -11,8 +11,8 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-use crate::authority::{self, Authority};
-use crate::kit::{Keys, Running, send, start, start_secure};
+use crate::security::authority::{self, Authority};
+use crate::security::kit::{Keys, Running, send, start, start_secure};
 
 async fn connect(server: &Running, authority: &Authority, protocol: &[u8]) -> TlsStream<TcpStream> {
     let mut roots = RootCertStore::empty();

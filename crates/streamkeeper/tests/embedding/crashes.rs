@@ -5,6 +5,7 @@ use std::time::Duration;
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{AppendError, CreateError, ReadError, ReadFrom, Streamkeeper, Unavailable};
 use streamkeeper_storage::StorageError;
+use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
 
@@ -112,7 +113,7 @@ async fn siblings_do_not_notice() {
     calls.add(append(&keeper, &lucky, message("a"))).await;
     let mut subscription = keeper.follow(&lucky, ReadFrom::Now, ALL).await.unwrap();
     subscription.next().await.unwrap();
-    let waiter = tokio::spawn({
+    let waiter = spawn({
         let (keeper, lucky) = (keeper.clone(), lucky.clone());
         let hour = Duration::from_secs(3600);
         async move { keeper.read_live(&lucky, ReadFrom::Start, ALL, hour).await }

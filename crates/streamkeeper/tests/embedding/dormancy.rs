@@ -8,6 +8,7 @@ use streamkeeper::{
     AppendError, AppendRequest, CreateRequest, ReadError, ReadFrom, Streamkeeper, SystemConfig,
     Unavailable,
 };
+use streamkeeper_testkit::spawn;
 use tokio::time::sleep;
 
 use crate::kit::*;
@@ -52,7 +53,7 @@ async fn a_stream_in_use_stays_awake() {
     }
     let loads = |s| storage.loads(s);
     let before = [loads(&written), loads(&read), loads(&waited), loads(&followed)];
-    let poll = tokio::spawn({
+    let poll = spawn({
         let (keeper, s) = (keeper.clone(), waited.clone());
         async move { keeper.read_live(&s, ReadFrom::Start, ALL, 100 * SECOND).await }
     });
@@ -193,7 +194,7 @@ async fn falling_asleep_races_with_everything() {
     let mut writers = Vec::new();
     for writer in 0..32_u64 {
         let keeper = keeper.clone();
-        writers.push(tokio::spawn(async move {
+        writers.push(spawn(async move {
             let s = name(&format!("s/{}", writer / 2));
             keeper.create(&s, stream()).await.unwrap();
             for i in 0..150 {
@@ -234,7 +235,7 @@ async fn live_readers_miss_nothing_of_a_drowsy_stream() {
     let keeper = with_limits(&storage, limits).await;
     let s = name("s");
     keeper.create(&s, stream()).await.unwrap();
-    let poller = tokio::spawn({
+    let poller = spawn({
         let (keeper, s) = (keeper.clone(), s.clone());
         async move {
             let (mut from, mut read) = (ReadFrom::Start, Vec::new());

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use streamkeeper::{AppendRequest, CreateRequest, Expiry, StreamName, Streamkeeper};
 use streamkeeper_storage::StorageError;
+use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
 
@@ -213,7 +214,7 @@ async fn a_caller_who_leaves_in_the_middle_leaks_nothing() {
                 _ => Fault::None,
             };
             storage.script(hold);
-            let call = tokio::spawn(create(&keeper, &fork, fork_of(&s)));
+            let call = spawn(create(&keeper, &fork, fork_of(&s)));
             settle().await;
             let held = if stage == "fork" { &s } else { &fork };
             assert_eq!(storage.held(held), 1);

@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{AppendError, CreateRequest, DeleteError, ReadError, StreamName, Streamkeeper};
+use streamkeeper_testkit::spawn;
 use tokio::sync::Barrier;
 
 use crate::kit::*;
@@ -29,7 +30,7 @@ async fn one_round(storage: &Arc<Scripted>, keeper: &Streamkeeper, seed: u64) {
         let fork = name(&format!("{seed}/{i}"));
         let of = if i < 4 { source.clone() } else { name(&format!("{seed}/0")) };
         let (keeper, barrier, pauses) = (keeper.clone(), barrier.clone(), pauses());
-        forkers.push(tokio::spawn(async move {
+        forkers.push(spawn(async move {
             barrier.wait().await;
             pause(pauses).await;
             let created = keeper.create(&fork, fork_of(&of)).await;
@@ -39,7 +40,7 @@ async fn one_round(storage: &Arc<Scripted>, keeper: &Streamkeeper, seed: u64) {
     let mut deleters = Vec::new();
     for victim in [source.clone(), name(&format!("{seed}/0"))] {
         let (keeper, barrier, pauses) = (keeper.clone(), barrier.clone(), pauses());
-        deleters.push(tokio::spawn(async move {
+        deleters.push(spawn(async move {
             barrier.wait().await;
             pause(pauses).await;
             keeper.delete(&victim).await.is_ok()

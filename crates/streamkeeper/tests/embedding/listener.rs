@@ -11,6 +11,7 @@ use streamkeeper::{
     CreateRequest, Listener, ListenerStatus, Offset, ReadError, ReadFrom, Retention, Streamkeeper,
     SystemConfig, Unavailable, Update,
 };
+use streamkeeper_testkit::spawn;
 use tokio::time::timeout;
 
 use crate::kit::*;
@@ -211,7 +212,7 @@ async fn a_storm_of_crashes_neither_loses_nor_repeats_a_message() {
         .map(|i| {
             let mut listener = keeper.listener().page_bytes(1 << (i % 10));
             listener.listen(&s, ReadFrom::Start);
-            tokio::spawn(async move {
+            spawn(async move {
                 let mut said = String::new();
                 let mut offset = Offset::default();
                 loop {

@@ -8,6 +8,7 @@ use streamkeeper::supervisor::{Backoff, ChildState, StandardPolicy};
 use streamkeeper::{
     ReadFrom, StreamActivity, StreamName, StreamProcess, Streamkeeper, SupervisionEvent,
 };
+use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
 
@@ -57,7 +58,7 @@ async fn a_stream_reports_its_waiters_and_its_pending_commits() {
     let waiting = {
         let (keeper, s) = (keeper.clone(), s.clone());
         let hour = Duration::from_secs(3600);
-        tokio::spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, hour).await })
+        spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, hour).await })
     };
     storage.script(|_| Fault::Hold);
     let mut calls = Calls::new();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use streamkeeper::{CreateRequest, Expiry, ReadFrom, Streamkeeper};
+use streamkeeper_testkit::spawn;
 use tokio::sync::Barrier;
 
 use crate::kit::*;
@@ -17,7 +18,7 @@ where
     let tasks: Vec<_> = (0..count)
         .map(|i| {
             let (barrier, call) = (barrier.clone(), call(i));
-            tokio::spawn(async move {
+            spawn(async move {
                 barrier.wait().await;
                 call.await
             })

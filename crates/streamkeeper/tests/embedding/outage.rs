@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use streamkeeper::storage::StorageError;
 use streamkeeper::{AppendError, ReadFrom, SupervisionEvent, Unavailable};
+use streamkeeper_testkit::spawn;
 use tokio::time::timeout;
 
 use crate::kit::*;
@@ -88,7 +89,7 @@ async fn what_was_written_in_it_is_shown_after_it() {
     let waiting = {
         let (keeper, s) = (keeper.clone(), s.clone());
         let minute = Duration::from_secs(60);
-        tokio::spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, minute).await })
+        spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, minute).await })
     };
     settle().await;
     storage.script(|_| Fault::LoseAck(outage()));

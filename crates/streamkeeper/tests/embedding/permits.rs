@@ -8,6 +8,7 @@ use streamkeeper::{
     Unavailable::Overloaded,
 };
 use streamkeeper_storage::StorageError;
+use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
 
@@ -124,7 +125,7 @@ async fn crashes_and_leaving_callers_give_them_back() {
         storage.script(|_| Fault::Hold);
         let mut calls = Calls::new();
         calls.add(append(&keeper, &s, message("a"))).await;
-        let leaving = tokio::spawn(append(&keeper, &s, message("b")));
+        let leaving = spawn(append(&keeper, &s, message("b")));
         settle().await;
         leaving.abort();
         if round % 2 == 0 {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use streamkeeper::{Page, ReadError, ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_storage::StorageError;
+use streamkeeper_testkit::spawn;
 use tokio::task::JoinHandle;
 
 use crate::kit::*;
@@ -13,7 +14,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// Starts a reader that waits at the tail.
 async fn waiter(keeper: &Streamkeeper, s: &StreamName) -> JoinHandle<Result<Page, ReadError>> {
     let (keeper, s) = (keeper.clone(), s.clone());
-    let waiter = tokio::spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, HOUR).await });
+    let waiter = spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, HOUR).await });
     settle().await;
     assert!(!waiter.is_finished());
     waiter
@@ -104,15 +105,15 @@ async fn another_life_of_the_name_is_not_followed() {
     keeper.create(&s, stream()).await.unwrap();
     let waiter = waiter(&keeper, &s).await;
     storage.script(|_| Fault::Hold);
-    let deletion = tokio::spawn({
+    let deletion = spawn({
         let (keeper, s) = (keeper.clone(), s.clone());
         async move { keeper.delete(&s).await }
     });
     settle().await;
-    let creation = tokio::spawn(create(&keeper, &s, stream()));
+    let creation = spawn(create(&keeper, &s, stream()));
     settle().await;
     let request = message("another's");
-    let appending = tokio::spawn(append(&keeper, &s, request));
+    let appending = spawn(append(&keeper, &s, request));
     settle().await;
     // All records become durable before the waiting reader runs.
     storage.release_all();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use streamkeeper::{Offset, Page, ReadError, ReadFrom, StreamName, Streamkeeper, SystemConfig};
 use streamkeeper_protocol::stream::Trimmed;
+use streamkeeper_testkit::spawn;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
@@ -41,7 +42,7 @@ async fn held_up<T: Send + 'static>(
     let gate = Arc::new(Semaphore::new(0));
     let mut first = Some(gate.clone());
     storage.script_reads(move |_| first.take().map_or(ReadFault::None, ReadFault::Wait));
-    let read = tokio::spawn(read);
+    let read = spawn(read);
     settle().await;
     assert!(!read.is_finished());
     (gate, read)
@@ -107,7 +108,7 @@ async fn a_waiting_long_poll_gets_what_comes_after_a_cut() {
     let (_, keeper, s) = five_messages().await;
     let poll = {
         let (keeper, s) = (keeper.clone(), s.clone());
-        tokio::spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, HOUR).await })
+        spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, HOUR).await })
     };
     settle().await;
     compacted(&keeper).await;
@@ -187,9 +188,9 @@ async fn readers_see_every_message_whole_and_in_order_while_retention_works() {
     keeper.create(&s, keeping(20)).await.unwrap();
     let readers: Vec<_> = [1, 7, 100, ALL]
         .into_iter()
-        .map(|max_bytes| tokio::spawn(follow(keeper.clone(), s.clone(), max_bytes)))
+        .map(|max_bytes| spawn(follow(keeper.clone(), s.clone(), max_bytes)))
         .collect();
-    let checks = tokio::spawn({
+    let checks = spawn({
         let keeper = keeper.clone();
         async move {
             loop {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use streamkeeper::{StreamName, Streamkeeper, SystemConfig, Unavailable};
 use streamkeeper_storage::StorageError;
+use streamkeeper_testkit::spawn;
 use tokio::sync::Semaphore;
 
 use crate::kit::*;
@@ -32,7 +33,7 @@ async fn the_number_of_concurrent_workers_is_limited() {
             move |_| ReadFault::Wait(gate.clone())
         });
         let retention = keeper.retention();
-        let check = tokio::spawn(async move { retention.check_now().await });
+        let check = spawn(async move { retention.check_now().await });
         settle().await;
         let status = keeper.retention().status().await.unwrap();
         assert_eq!((status.running.len(), status.due), (working, 20 - working));
@@ -122,7 +123,7 @@ async fn what_is_not_durable_is_waited_for() {
         appends.add(append(&keeper, &s, message(body))).await;
     }
     assert_eq!(contents(&keeper, &s).await, "a;");
-    let check = tokio::spawn({
+    let check = spawn({
         let retention = keeper.retention();
         async move { retention.check_now().await }
     });
@@ -132,7 +133,7 @@ async fn what_is_not_durable_is_waited_for() {
     assert!(check.await.unwrap().is_ok());
     storage.release(&s, 2);
     assert!(appends.answers().await.iter().all(Result::is_ok));
-    let check = tokio::spawn({
+    let check = spawn({
         let retention = keeper.retention();
         async move { retention.check_now().await }
     });
@@ -151,7 +152,7 @@ async fn a_shutdown_does_not_wait_for_a_worker() {
     let keeper = keeper(&storage).await;
     due(&keeper, 3).await;
     storage.script_reads(|_| ReadFault::Wait(Arc::new(Semaphore::new(0))));
-    let check = tokio::spawn({
+    let check = spawn({
         let retention = keeper.retention();
         async move { retention.check_now().await }
     });

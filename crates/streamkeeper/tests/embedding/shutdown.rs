@@ -7,6 +7,7 @@ use streamkeeper::{
     AppendError, CreateError, DeleteError, ReadError, ReadFrom, Streamkeeper, SupervisionEvent,
     Unavailable::ShuttingDown,
 };
+use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
 
@@ -80,12 +81,12 @@ async fn waiters_get_what_there_is_and_subscribers_end() {
     let waiting = {
         let (keeper, s) = (keeper.clone(), s.clone());
         let hour = Duration::from_secs(3600);
-        tokio::spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, hour).await })
+        spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, hour).await })
     };
     let mut waiting_subscriber = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
     let mut idle_subscriber = keeper.follow(&s, ReadFrom::Start, ALL).await.unwrap();
     assert!(waiting_subscriber.next().await.unwrap().unwrap().chunks.is_empty());
-    let ended = tokio::spawn(async move { waiting_subscriber.next().await });
+    let ended = spawn(async move { waiting_subscriber.next().await });
     settle().await;
 
     let began = tokio::time::Instant::now();

@@ -15,6 +15,7 @@ use streamkeeper::{
 use streamkeeper_protocol::stream::{AppendRejection, CreateRejection, StreamId};
 use streamkeeper_storage::Entry;
 use streamkeeper_testkit::history::{Call, CallResult, Durable, Seen, check};
+use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
 
@@ -134,7 +135,7 @@ async fn storm(seed: u64, policy: StandardPolicy, slow: f64, crash: f64) {
             let rng = StdRng::seed_from_u64(seed * 1_000 + id);
             let (keeper, storage) = (keeper.clone(), storage.clone());
             let (calls, incarnations) = (Vec::new(), Vec::new());
-            tokio::spawn(Client { keeper, storage, rng, id, calls, incarnations }.run())
+            spawn(Client { keeper, storage, rng, id, calls, incarnations }.run())
         })
         .collect();
     let mut by_name: HashMap<StreamName, Vec<Call>> = HashMap::new();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use streamkeeper::supervisor::{OnExhausted, StandardPolicy};
 use streamkeeper::{AppendError, CreateRequest, ReadFrom, Streamkeeper, SystemConfig, Unavailable};
+use streamkeeper_testkit::spawn;
 use tokio::sync::Semaphore;
 
 use crate::kit::*;
@@ -24,7 +25,7 @@ async fn requests_that_a_crashing_actor_has_not_processed_are_asked_again() {
         false => Fault::None,
     });
     // All requests are in the mailbox before the actor runs, because the runtime has one thread.
-    let calls = ["a", "b", "c", "d"].map(|body| tokio::spawn(append(&keeper, &s, message(body))));
+    let calls = ["a", "b", "c", "d"].map(|body| spawn(append(&keeper, &s, message(body))));
     let mut answers = Vec::new();
     for call in calls {
         answers.push(call.await.unwrap());
@@ -51,7 +52,7 @@ async fn a_stream_that_is_being_read_is_not_passivated() {
     storage.script_reads(move |_| ReadFault::Wait(closed.clone()));
     let reading = {
         let (keeper, s) = (keeper.clone(), s.clone());
-        tokio::spawn(async move { keeper.read(&s, ReadFrom::Start, ALL).await })
+        spawn(async move { keeper.read(&s, ReadFrom::Start, ALL).await })
     };
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(keeper.processes(None, 10).streams.len(), 1, "it has a reader");
@@ -93,7 +94,7 @@ async fn the_end_of_the_tree_is_reported() {
     let builder = Streamkeeper::builder().shared_storage(storage.clone()).policy(policy);
     let keeper = builder.start().await.unwrap();
     let watched = keeper.clone();
-    let stopped = tokio::spawn(async move { watched.stopped().await });
+    let stopped = spawn(async move { watched.stopped().await });
     storage.script(when("s", "append", Fault::Panic));
     for round in 0..4 {
         assert_eq!(keeper.health(), Ok(()), "round {round}");
@@ -126,7 +127,7 @@ async fn a_fork_stops_reading_with_its_client() {
         count.fetch_add(1, Ordering::Relaxed);
         ReadFault::Wait(closed.clone())
     });
-    let forking = tokio::spawn(create(&keeper, &name("fork"), fork_at(&source, 0, 7)));
+    let forking = spawn(create(&keeper, &name("fork"), fork_at(&source, 0, 7)));
     settle().await;
     assert_eq!(reads.load(Ordering::Relaxed), 1);
     forking.abort();

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use streamkeeper::{CreateRequest, Offset, ReadError, ReadFrom, Timestamp};
+use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
 
@@ -32,7 +33,7 @@ async fn concurrent_trims_reach_the_last_offset() {
     append_all(&keeper, &s, (0..1000).map(|i| format!("{i:03};"))).await;
     let trims = (1..=50).map(|n| {
         let (keeper, s) = (keeper.clone(), s.clone());
-        tokio::spawn(async move { keeper.trim(&s, Offset::new(n * 40)).await.unwrap() })
+        spawn(async move { keeper.trim(&s, Offset::new(n * 40)).await.unwrap() })
     });
     let trims: Vec<_> = trims.collect();
     let retention = keeper.retention();

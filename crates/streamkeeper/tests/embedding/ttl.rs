@@ -9,6 +9,7 @@ use streamkeeper::{
 use streamkeeper_protocol::stream::{
     AppendRejection, CreateRejection, DeleteRejection, ForkRejection,
 };
+use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
 
@@ -207,7 +208,7 @@ async fn the_next_life_does_not_lend_its_time_to_the_last() {
     let (storage, clock, keeper, s) = ten_seconds().await;
     clock.set(10_000);
     storage.script(|_| Fault::Hold);
-    let again = tokio::spawn({
+    let again = spawn({
         let (keeper, s) = (keeper.clone(), s.clone());
         async move { keeper.create(&s, CreateRequest { expiry: ttl(10), ..stream() }).await }
     });

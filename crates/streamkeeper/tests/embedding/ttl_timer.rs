@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use streamkeeper::{CreateRequest, DeleteError, Expiry, ReadError, ReadFrom, Streamkeeper};
 use streamkeeper::{StreamName, Timestamp};
+use streamkeeper_testkit::spawn;
 
 use streamkeeper_protocol::stream::DeleteRejection;
 
@@ -22,7 +23,7 @@ async fn a_live_reader_is_notified_of_the_expiry() {
     // The timer that fires after five seconds finds that the stream was read, and is set again.
     let mut subscription = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
     assert!(subscription.next().await.unwrap().unwrap().chunks.is_empty());
-    let waiter = tokio::spawn({
+    let waiter = spawn({
         let (keeper, s) = (keeper.clone(), s.clone());
         async move { keeper.read_live(&s, ReadFrom::Now, ALL, HOUR).await }
     });
@@ -111,9 +112,7 @@ async fn a_timer_that_fires_early_is_wound_up_again() {
         let s = name(&format!("s{i}"));
         keeper.create(&s, CreateRequest { expiry: date, ..stream() }).await.unwrap();
         let keeper = keeper.clone();
-        waiters.push(tokio::spawn(
-            async move { keeper.read_live(&s, ReadFrom::Now, ALL, HOUR).await },
-        ));
+        waiters.push(spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, HOUR).await }));
     }
     tokio::time::sleep(2 * SECOND).await;
     clock.set(1_000);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use streamkeeper::{ReadFrom, StreamName, Streamkeeper};
+use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
 
@@ -33,7 +34,7 @@ async fn no_wake_up_is_lost(slow: bool) {
     let s = name("s");
     keeper.create(&s, stream()).await.unwrap();
     let readers: Vec<_> =
-        (0..WAITERS).map(|_| tokio::spawn(read_to_the_end(keeper.clone(), s.clone()))).collect();
+        (0..WAITERS).map(|_| spawn(read_to_the_end(keeper.clone(), s.clone()))).collect();
     if slow {
         storage.script(|_| Fault::SLOW);
     }

@@ -6,8 +6,8 @@ use http_body::Body;
 use parking_lot::Mutex;
 
 use super::arriving::Pool;
-use super::queue::RequestQueue;
 use super::order::Ticket;
+use super::queue::RequestQueue;
 
 /// The requests of one HTTP/2 connection: their order, and the memory for bodies that are still
 /// arriving.

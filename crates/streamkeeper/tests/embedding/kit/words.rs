@@ -10,6 +10,7 @@ use streamkeeper::{
     Streamkeeper, SystemConfig, Unavailable,
 };
 use streamkeeper_protocol::{ProducerId, Ttl};
+use streamkeeper_testkit::spawn;
 
 use super::{Scripted, TestClock};
 
@@ -157,7 +158,7 @@ impl<T: Send + 'static> Calls<T> {
 
     /// Starts a call and waits until the system is idle. Requires paused time.
     pub(crate) async fn add(&mut self, call: impl Future<Output = T> + Send + 'static) {
-        self.0.push(tokio::spawn(call));
+        self.0.push(spawn(call));
         settle().await;
     }
 

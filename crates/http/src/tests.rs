@@ -1,0 +1,6 @@
+//! Tests the service in other programs, and under load that a real server rarely has.
+
+mod embedding;
+mod order;
+mod pipes;
+mod turns;

@@ -1,0 +1,5 @@
+//! Tests the server as a library.
+
+mod flags;
+mod running;
+mod subscriptions;

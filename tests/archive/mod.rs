@@ -1,0 +1,28 @@
+//! The program with object storage: backups, the continuous archive, its history, and tiering.
+//!
+//! | variable | |
+//! |---|---|
+//! | `STREAMKEEPER_ARCHIVE_KILLS` | number of kills in `kills` (default 5) |
+//! | `STREAMKEEPER_ARCHIVE_SEED` | their random seed; timing still varies |
+//! | `STREAMKEEPER_ARCHIVE_SECONDS` | duration of each load in `loads` (default 1) |
+//! | `STREAMKEEPER_ARCHIVE_STREAMS` | number of small streams in `loads` (default 1000) |
+//! | `STREAMKEEPER_BIN` | path of another executable to test |
+//!
+//! The store is a server on a loopback address, and each client has an endpoint and credentials, so
+//! no request leaves the machine.
+
+mod backups;
+mod history;
+mod kills;
+mod lag;
+mod loads;
+mod place;
+mod sample;
+mod starts;
+mod streams;
+mod tiering;
+
+fn variable(name: &str, default: u64) -> u64 {
+    let Ok(value) = std::env::var(name) else { return default };
+    value.parse().unwrap_or_else(|_| panic!("{name} is a number, not {value:?}"))
+}

@@ -1,0 +1,21 @@
+//! Attack campaigns against the real binary in 1 GiB of address space: slow and silent clients,
+//! exhaustion of descriptors, disk, memory and permits. During each one, all requests of a
+//! bystander must succeed.
+//!
+//! The short form runs with all tests. `STREAMKEEPER_ATTACK=20 cargo test -p streamkeeper-tests
+//! --test faults attack::` makes every campaign twenty times as long.
+
+mod bystander;
+mod descriptors;
+mod disk;
+mod http2;
+mod memory;
+mod permits;
+mod silent;
+mod victim;
+
+/// Factor by which a campaign is longer than its short form.
+fn rounds() -> usize {
+    let asked = std::env::var("STREAMKEEPER_ATTACK").ok();
+    asked.and_then(|rounds| rounds.parse().ok()).unwrap_or(1)
+}

@@ -1,0 +1,233 @@
+//! Kills the real server repeatedly under load, and checks that no acknowledged data is lost.
+//!
+//! Each cycle starts the server on the same data and compares it with all responses that clients
+//! got before ([`checker`]). Then 64 writers, stream owners and readers use the server until it is
+//! ended at a random moment. The clients run independently, so a crash interrupts appends,
+//! creations, closings, forks and deletions.
+//!
+//! | variable | |
+//! |---|---|
+//! | `STREAMKEEPER_CRASH_CYCLES` | number of cycles (default 12) |
+//! | `STREAMKEEPER_CRASH_SEED` | random seed; timing still varies, so repeat the run |
+//! | `STREAMKEEPER_BIN` | path of another executable to test |
+//!
+//! [`pipes`] does the same with live appends and raw reads.
+//! [`cluster`] does the same with three nodes and three NATS servers.
+
+mod checker;
+pub(crate) mod client;
+mod closer;
+mod cluster;
+mod crowd;
+mod disk;
+mod family;
+mod links;
+mod message;
+mod nodes;
+mod owners;
+mod pipes;
+mod probe;
+mod readers;
+pub(crate) mod server;
+mod solo;
+mod world;
+mod writers;
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+
+use crate::ONE;
+use crate::crash::client::{Client, Request};
+use crate::crash::crowd::{Crowd, NOTICE_WITHIN};
+use crate::crash::server::{READY_WITHIN, Server};
+use crate::crash::world::World;
+
+const READERS: usize = 20;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum End {
+    Kill,
+    Terminate,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn what_was_acknowledged_survives_sigkill() {
+    run("kill", End::Kill, cycles(12)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn what_was_acknowledged_survives_sigterm() {
+    run("term", End::Terminate, cycles(12).div_ceil(3)).await;
+}
+
+fn cycles(default: usize) -> usize {
+    variable("STREAMKEEPER_CRASH_CYCLES").map_or(default, |cycles| cycles as usize)
+}
+
+fn variable(name: &str) -> Option<u64> {
+    let value = std::env::var(name).ok()?;
+    Some(value.parse().unwrap_or_else(|_| panic!("{name} is a number, not {value:?}")))
+}
+
+async fn run(name: &str, end: End, cycles: usize) {
+    let _one = ONE.lock().await;
+    let seed = variable("STREAMKEEPER_CRASH_SEED").unwrap_or_else(rand::random);
+    eprintln!("{name}: {cycles} cycles, STREAMKEEPER_CRASH_SEED={seed}");
+    let mut test_run = TestRun::new(seed, end);
+    for cycle in 0..cycles {
+        test_run.cycle = cycle;
+        test_run.cycle().await;
+    }
+    test_run.cycle = cycles;
+    test_run.last_look().await;
+    eprintln!("{name}: {}", test_run.figures());
+    assert!(test_run.acknowledged() > 0, "nothing was acknowledged, so nothing was tested");
+}
+
+/// The state of a test run.
+struct TestRun {
+    seed: u64,
+    cycle: usize,
+    end: End,
+    rng: SmallRng,
+    /// `None` only after a violation, when the directory is kept.
+    dir: Option<TempDir>,
+    world: Arc<World>,
+    crowd: Crowd,
+    starts: Vec<Duration>,
+}
+
+impl TestRun {
+    fn new(seed: u64, end: End) -> Self {
+        Self {
+            seed,
+            cycle: 0,
+            end,
+            rng: SmallRng::seed_from_u64(seed),
+            dir: Some(TempDir::with_prefix("streamkeeper-crash-").expect("a directory")),
+            world: Arc::new(World::new()),
+            crowd: Crowd::new(seed, READERS),
+            starts: Vec::new(),
+        }
+    }
+
+    async fn cycle(&mut self) {
+        let server = self.start().await;
+        self.check(server.address, self.cycle % 25 == 24).await;
+        let before = self.acknowledged();
+        let clients = self.crowd.start(&self.world, &[server.address]);
+        // The time starts at the first response, so that a slow machine also gets some work done.
+        let patience = Instant::now() + NOTICE_WITHIN;
+        while self.acknowledged() == before && Instant::now() < patience {
+            sleep(Duration::from_millis(2)).await;
+        }
+        sleep(Duration::from_millis(self.rng.random_range(50..800))).await;
+        self.world.ending.store(true, Ordering::SeqCst);
+        self.stop(server).await;
+        self.crowd.join(clients).await;
+        self.verdict();
+    }
+
+    /// Checks everything, and lets the server shut down in order.
+    async fn last_look(&mut self) {
+        let server = self.start().await;
+        self.check(server.address, true).await;
+        self.world.ending.store(false, Ordering::SeqCst);
+        self.crowd.settle_owners(&self.world, server.address).await;
+        self.check(server.address, true).await;
+        self.end = End::Terminate;
+        self.world.ending.store(true, Ordering::SeqCst);
+        self.stop(server).await;
+        self.verdict();
+    }
+
+    async fn start(&mut self) -> Server {
+        self.world.ending.store(false, Ordering::SeqCst);
+        let binary = streamkeeper_conformance::binary::path().expect("the server is built");
+        let dir = self.dir().to_owned();
+        // Recovery must be repeatable, so it is sometimes interrupted.
+        while self.cycle > 0 && self.rng.random_bool(0.3) {
+            let after = Duration::from_millis(self.rng.random_range(0..40));
+            let run = format!("{}-cut-short-{}", self.cycle, self.starts.len());
+            let killed = Server::start_and_kill(binary, &dir, &run, after);
+            self.fine("a start that was cut short", killed);
+        }
+        let started = Server::start(binary, &dir, &self.cycle.to_string());
+        let server = self.fine("start", started);
+        self.starts.push(server.started_in);
+        let answer = Client::new(server.address).send(&Request::at("/readyz")).await;
+        let answer = self.fine("/readyz", answer);
+        assert_eq!(answer.status, 200, "/readyz: {}", answer.summary());
+        assert!(server.started_in < READY_WITHIN, "ready after {:?}", server.started_in);
+        server
+    }
+
+    async fn check(&mut self, address: SocketAddr, thorough: bool) {
+        if self.cycle == 0 && self.acknowledged() == 0 {
+            probe::create_all(&self.world, address).await;
+        }
+        let seed = self.rng.random();
+        checker::check(&self.world, address, seed, thorough).await;
+        self.verdict();
+    }
+
+    async fn stop(&mut self, server: Server) {
+        match self.end {
+            End::Kill => self.fine("SIGKILL", server.kill()),
+            End::Terminate => {
+                let ended = tokio::task::spawn_blocking(|| server.terminate()).await;
+                let status = self.fine("SIGTERM", ended.expect("no panic"));
+                if !status.success() {
+                    self.fine("SIGTERM", Err(std::io::Error::other(status.to_string())))
+                }
+            }
+        }
+    }
+
+    /// Unwraps the result of a server operation; an error fails the test.
+    fn fine<T>(&mut self, what: &str, outcome: std::io::Result<T>) -> T {
+        outcome.unwrap_or_else(|error| {
+            self.verdict();
+            self.fail(&format!("{what}: {error}"))
+        })
+    }
+
+    /// Fails if a guarantee was violated.
+    fn verdict(&mut self) {
+        let violations = self.world.violations();
+        if !violations.is_empty() {
+            self.fail(&violations.join("\n"));
+        }
+    }
+
+    fn fail(&mut self, what: &str) -> ! {
+        let kept = self.dir.take().map(TempDir::keep).unwrap_or_default();
+        let (seed, cycle, figures) = (self.seed, self.cycle, self.figures());
+        panic!("seed {seed}, cycle {cycle}, data kept in {}\n{figures}\n{what}", kept.display());
+    }
+
+    fn dir(&self) -> &Path {
+        self.dir.as_ref().expect("there is a directory until a test has failed").path()
+    }
+
+    fn acknowledged(&self) -> u64 {
+        self.world.counts.acknowledged.load(Ordering::Relaxed)
+    }
+
+    fn figures(&self) -> String {
+        let mut starts = self.starts.clone();
+        starts.sort_unstable();
+        let median = starts.get(starts.len() / 2).copied().unwrap_or_default();
+        let longest = starts.last().copied().unwrap_or_default();
+        let world = self.world.figures();
+        format!("{} starts, median {median:?}, longest {longest:?}; {world}", starts.len())
+    }
+}

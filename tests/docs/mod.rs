@@ -1,0 +1,67 @@
+//! Runs the documents: the commands by a shell against a fresh server, every `ts` block by Node.js.
+
+mod console;
+mod page;
+mod typescript;
+
+use crate::docs::page::Page;
+
+/// The documents, and the additional flags of their servers.
+const PAGES: &[(&str, &[&str])] = &[
+    ("README.md", &[]),
+    ("docs/admin.md", &[]),
+    ("docs/http.md", &[]),
+    ("docs/cli.md", &[]),
+    ("docs/clients.md", &[]),
+    ("docs/coming-from.md", &[]),
+    ("docs/configuration.md", &[]),
+    ("docs/erasing.md", &[]),
+    ("docs/many-streams.md", &[]),
+    ("docs/object-storage.md", &[]),
+    ("docs/operations.md", &[]),
+    ("docs/pipes.md", &[]),
+    ("docs/security.md", &[]),
+    ("docs/retention.md", &["--retention-interval", "100ms"]),
+    ("docs/subscriptions.md", &["--webhook-allow-localhost"]),
+    ("docs/tables.md", &[]),
+];
+
+/// Documents whose commands need more than this server.
+const OTHERS: &[(&str, &str)] = &[
+    ("docs/cluster.md", "needs a NATS server; tests/cluster covers it"),
+    ("docs/embedding.md", "needs the program of the page, which is an example with a test"),
+    ("docs/performance.md", "prints figures of the machine"),
+];
+
+#[test]
+fn every_document_with_commands_is_run() {
+    let listed = |path: &str| {
+        PAGES.iter().any(|(page, _)| *page == path) || OTHERS.iter().any(|(page, _)| *page == path)
+    };
+    let unlisted = page::documents().into_iter().filter(|page| !listed(&page.path));
+    let forgotten: Vec<_> =
+        unlisted.filter(|page| !console::steps(page).is_empty()).map(|page| page.path).collect();
+    assert!(forgotten.is_empty(), "add to PAGES: {forgotten:?}");
+}
+
+#[test]
+fn the_commands_print_what_the_documents_show() {
+    let mut wrong = Vec::new();
+    for (path, flags) in PAGES {
+        let page = Page::read(path);
+        if !console::steps(&page).is_empty() {
+            wrong.extend(console::check(&page, flags).into_iter().map(|w| format!("{path}: {w}")));
+        }
+    }
+    assert!(wrong.is_empty(), "{} difference(s):\n\n{}", wrong.len(), wrong.join("\n\n"));
+}
+
+#[test]
+fn the_typescript_blocks_run_twice() {
+    for (path, flags) in PAGES {
+        let page = Page::read(path);
+        for block in page.blocks("ts") {
+            typescript::check(path, &block, flags);
+        }
+    }
+}
