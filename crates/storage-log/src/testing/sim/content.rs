@@ -106,7 +106,7 @@ impl Content {
 
     pub(super) fn set_len(&mut self, length: u64) -> io::Result<()> {
         within(Some(length))?;
-        self.cached.resize(length as usize, 0);
+        resize(&mut self.cached, length as usize);
         self.allocated.cut(length);
         self.pending.push(Change::SetLen(length));
         Ok(())
@@ -116,7 +116,7 @@ impl Content {
         for change in self.pending.drain(..) {
             match change {
                 Change::Write { offset, bytes } => put(&mut self.durable, offset, &bytes),
-                Change::SetLen(length) => self.durable.resize(length as usize, 0),
+                Change::SetLen(length) => resize(&mut self.durable, length as usize),
             }
         }
     }
@@ -137,7 +137,7 @@ impl Content {
         if rng.coin() {
             let length = self.cached.len();
             self.cached.clone_from(&self.durable);
-            self.cached.resize(length, 0);
+            resize(&mut self.cached, length);
         }
     }
 
@@ -209,7 +209,7 @@ impl Content {
                 Change::SetLen(_) => {}
             }
         }
-        image.resize(length as usize, 0);
+        resize(&mut image, length as usize);
         image
     }
 
@@ -296,9 +296,15 @@ fn put(target: &mut Vec<u8>, offset: u64, bytes: &[u8]) {
     let start = offset as usize;
     let end = start + bytes.len();
     if target.len() < end {
-        target.resize(end, 0);
+        resize(target, end);
     }
     target[start..end].copy_from_slice(bytes);
+}
+
+/// Like [`Vec::resize`] with zeros, which writes each byte in a loop unless it is optimised.
+fn resize(bytes: &mut Vec<u8>, length: usize) {
+    bytes.truncate(length);
+    bytes.extend_from_slice(&vec![0; length - bytes.len()]);
 }
 
 fn within(end: Option<u64>) -> io::Result<u64> {
