@@ -101,10 +101,13 @@ pub(crate) fn offset_and_tag(offset: Offset) -> (HeaderValue, HeaderValue) {
 /// The value of a content type.
 pub(crate) fn content_type(content_type: &ContentType) -> HeaderValue {
     match content_type.as_static() {
-        Some(common) => HeaderValue::from_static(common),
-        None => {
-            HeaderValue::from_str(content_type.as_str()).unwrap_or(HeaderValue::from_static(""))
+        // Constants are validated at compile time.
+        Some("application/json") => const { HeaderValue::from_static("application/json") },
+        Some("text/plain") => const { HeaderValue::from_static("text/plain") },
+        Some("application/octet-stream") => {
+            const { HeaderValue::from_static("application/octet-stream") }
         }
+        _ => HeaderValue::from_str(content_type.as_str()).unwrap_or(HeaderValue::from_static("")),
     }
 }
 

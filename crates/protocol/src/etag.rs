@@ -21,7 +21,7 @@ impl ETag {
         let _ = write!(tag, "{stream_id}");
         for position in [start.position(), end.position()] {
             tag.push(':');
-            push_decimal(&mut tag, position);
+            tag.push_str(itoa::Buffer::new().format(position));
         }
         if closed {
             tag.push_str(":c");
@@ -124,21 +124,6 @@ impl<'a> Iterator for TagList<'a> {
 
 /// Capacity for a tag with a UUID and two positions.
 const ROOM: usize = 80;
-
-/// Appends a decimal number. Every read creates a tag, so this avoids the overhead of `fmt`.
-fn push_decimal(text: &mut String, mut number: u64) {
-    let mut digits = [0; 20];
-    let mut first = digits.len();
-    loop {
-        first -= 1;
-        digits[first] = b'0' + (number % 10) as u8;
-        number /= 10;
-        if number == 0 {
-            break;
-        }
-    }
-    text.extend(digits[first..].iter().map(|digit| char::from(*digit)));
-}
 
 /// Optional whitespace in HTTP headers.
 const SPACE: [char; 2] = [' ', '\t'];

@@ -2,7 +2,7 @@
 
 use headers::{HeaderMapExt, IfMatch, IfNoneMatch};
 use http::StatusCode;
-use http::header::HeaderMap;
+use http::header::{HeaderMap, IF_MATCH, IF_NONE_MATCH};
 use streamkeeper_protocol::ETag;
 
 use crate::Problem;
@@ -16,6 +16,10 @@ pub(crate) struct Conditions {
 impl Conditions {
     /// Reads the headers. Malformed entity tags match no page.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
+        // Most reads have neither. Comparing the few names is faster than hashing these two.
+        if !headers.keys().any(|name| name == IF_MATCH || name == IF_NONE_MATCH) {
+            return Self { wanted: None, known: None };
+        }
         Self { wanted: headers.typed_get(), known: headers.typed_get() }
     }
 

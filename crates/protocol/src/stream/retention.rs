@@ -114,12 +114,17 @@ impl Marks {
             self.since = now;
             return;
         }
+        let waited = now.since(self.since);
+        // Fast path: most streams have no policy, and most appends follow another one soon.
+        if policy.is_unlimited() && waited <= SPARE_STEP {
+            return;
+        }
         let age = policy.max_age.map(|age| age.duration() / STEPS as u32);
         let far = |limit: Option<NonZeroU64>, distance: u64| {
             limit.is_some_and(|limit| distance >= (limit.get() / STEPS).max(1))
         };
-        let due = (policy.is_unlimited() && now.since(self.since) > self.spare_step(now))
-            || age.is_some_and(|step| now.since(self.since) > step)
+        let due = (policy.is_unlimited() && waited > self.spare_step(now))
+            || age.is_some_and(|step| waited > step)
             || far(policy.max_bytes, tail.position - last.position)
             || far(policy.max_messages, tail.messages - last.messages);
         if !due {

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use streamkeeper_protocol::json::{self, InvalidJson};
+use futures::future::BoxFuture;
+use streamkeeper_protocol::json;
 use streamkeeper_protocol::stream::{Append, AppendRejection};
 use streamkeeper_protocol::{Batch, ContentType, Producer, ProducerId, StreamName};
 
@@ -172,33 +173,24 @@ impl Streamkeeper {
     ) -> impl Future<Output = Result<Appended, AppendError>> + Send {
         let (bytes, is_served) = (request.body.len(), permit.is_served());
         let trace = TraceContext::of(request.trace_context.clone(), request.trace);
-        // Move the arguments out before the future is created, which would otherwise hold them
-        // twice.
-        let (mut request, mut permit) = (Some(request), Some(permit));
+        // Before the future is created, which would otherwise hold the large request.
+        let framed = try_frame(request);
+        let mut permit = Some(permit);
         async move {
-            let mut in_parts = match &request {
-                Some(request) if framing::is_large(&request.body) => {
-                    Box::pin(self.frame_in_parts(name, request)).await
-                }
-                _ => None,
+            let append = match framed {
+                Ok(append) => append,
+                Err(request) => self.frame_for_stream(name, request).await?,
             };
-            let mut framed: Option<Arc<Append>> = None;
-            let append = |handle: &Handle, reply| {
-                if let Some(request) = request.take() {
-                    let append = frame_request(request, in_parts.take(), handle)?;
-                    if let (Some(permit), Some(batch)) = (&mut permit, &append.batch) {
-                        permit.cover(usize::try_from(batch.memory()).unwrap_or(usize::MAX))?;
-                    }
-                    framed = Some(Arc::new(append));
-                }
-                // A request that could not be framed is not sent again.
-                let append = framed.clone().ok_or(Unavailable::OutcomeUnknown)?;
-                let new_permit = || Ok(self.take_permit(bytes)?.served(is_served));
-                let permit = permit.take().map_or_else(new_permit, Ok::<_, Unavailable>)?;
+            let request = |handle: &Handle, reply| {
+                let permit = match permit.take() {
+                    Some(mut permit) => permit.cover(memory_of(&append)).map(|()| permit)?,
+                    // The request is sent again, to the next actor.
+                    None => self.take_permit(bytes)?.served(is_served),
+                };
                 let permits = Permits { trace: trace.clone(), ..handle.admit(permit, bytes)? };
-                Ok(Message::Append { append, permits, reply })
+                Ok(Message::Append { append: append.clone(), permits, reply })
             };
-            self.system.directory.call(name, Open::Existing, append).await
+            self.system.directory.call(name, Open::Existing, request).await
         }
     }
 
@@ -209,8 +201,7 @@ impl Streamkeeper {
         append: Arc<Append>,
         trace: Option<&Arc<TraceContext>>,
     ) -> Result<Appended, AppendError> {
-        let bytes = append.batch.as_ref().map_or(0, Batch::memory);
-        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        let bytes = memory_of(&append);
         let request = |handle: &Handle, reply| {
             let permits = handle.admit(self.take_permit(bytes)?, bytes)?;
             let permits = Permits { trace: trace.cloned(), ..permits };
@@ -219,23 +210,25 @@ impl Streamkeeper {
         self.system.directory.call(name, Open::Existing, request).await
     }
 
-    /// Frames a large body in steps, yielding to other tasks; `None` if it is not JSON.
-    async fn frame_in_parts(&self, name: &StreamName, request: &AppendRequest) -> Option<Framed> {
-        match self.is_json(name, request).await {
-            true => Some(framing::frame(&request.body).await),
-            false => None,
-        }
-    }
-
-    /// Whether a body is JSON, by its own type or by the stream's.
-    async fn is_json(&self, name: &StreamName, request: &AppendRequest) -> bool {
-        if request.content_type.is_some() || !request.stream_type {
-            return request.content_type.as_ref().is_some_and(ContentType::is_json);
-        }
-        // A stream that cannot be opened rejects the request in any case.
-        let handle = self.system.directory.open(name, Open::Existing).await;
-        handle.is_ok_and(|handle| {
-            handle.view().live().is_some_and(|live| live.config.content_type.is_json())
+    /// Frames a request that [`try_frame`] has returned.
+    fn frame_for_stream<'a>(
+        &'a self,
+        name: &'a StreamName,
+        mut request: Box<AppendRequest>,
+    ) -> BoxFuture<'a, Result<Arc<Append>, AppendError>> {
+        Box::pin(async move {
+            let handle = self.system.directory.open(name, Open::Existing).await?;
+            if request.content_type.is_none() && request.stream_type {
+                let view = handle.view();
+                request.content_type = view.live().map(|live| live.config.content_type.clone());
+            }
+            let Some(received) = json_type(&request) else { return Ok(unsplit(*request)) };
+            let error = match framing::frame(&request.body).await {
+                Ok(Some(batch)) => return Ok(with_batch(*request, Some(batch))),
+                Ok(None) => AppendError::EmptyArray,
+                Err(invalid) => invalid.into(),
+            };
+            Err(precedence(&handle.view(), received, &request.producer).unwrap_or(error))
         })
     }
 }
@@ -249,35 +242,44 @@ impl From<CallError> for AppendError {
     }
 }
 
-/// Frames the body in the caller's task, so that the actor never parses. A large body may be framed
-/// already.
+/// Frames the body in the caller's task, so that the actor never parses. Returns the request if
+/// that needs the stream or takes long: its type is the stream's, or its JSON is large or invalid.
 ///
 /// JSON is framed regardless of the stream's type: a stream of another type rejects it anyway. So
 /// no race with a creation can bring unframed JSON into a JSON stream.
-fn frame_request(
-    request: AppendRequest,
-    framed: Option<Framed>,
-    handle: &Handle,
-) -> Result<Append, AppendError> {
-    let AppendRequest { content_type, stream_type, body, if_match, producer, seq, close, .. } =
-        request;
-    let own = || Some(handle.view().live()?.config.content_type.clone());
-    let content_type = content_type.or_else(|| own().filter(|_| stream_type));
-    let batch = match &content_type {
-        Some(received) if received.is_json() && !body.is_empty() => {
-            let framed = framed.unwrap_or_else(|| json::frame(&body));
-            let framed = framed.map_err(AppendError::from);
-            let framed = framed.and_then(|batch| batch.map(Some).ok_or(AppendError::EmptyArray));
-            framed
-                .map_err(|error| precedence(&handle.view(), received, &producer).unwrap_or(error))?
-        }
-        _ => Batch::one(body),
-    };
-    Ok(Append { content_type, batch, if_match, producer, seq, close })
+fn try_frame(request: AppendRequest) -> Result<Arc<Append>, Box<AppendRequest>> {
+    if request.content_type.is_none() && request.stream_type {
+        return Err(Box::new(request));
+    }
+    if json_type(&request).is_none() {
+        return Ok(unsplit(request));
+    }
+    match (!framing::is_large(&request.body)).then(|| json::frame(&request.body)) {
+        Some(Ok(Some(batch))) => Ok(with_batch(request, Some(batch))),
+        _ => Err(Box::new(request)),
+    }
 }
 
-/// A framed JSON body, or the reason why it is invalid.
-type Framed = Result<Option<Batch>, InvalidJson>;
+/// The content type of a request whose body is JSON.
+fn json_type(request: &AppendRequest) -> Option<&ContentType> {
+    request.content_type.as_ref().filter(|given| given.is_json() && !request.body.is_empty())
+}
+
+/// The append of a request whose body is at most one message.
+fn unsplit(mut request: AppendRequest) -> Arc<Append> {
+    let batch = Batch::one(std::mem::take(&mut request.body));
+    with_batch(request, batch)
+}
+
+fn with_batch(request: AppendRequest, batch: Option<Batch>) -> Arc<Append> {
+    let AppendRequest { content_type, if_match, producer, seq, close, .. } = request;
+    Arc::new(Append { content_type, batch, if_match, producer, seq, close })
+}
+
+/// Memory of the messages of an append, in bytes.
+fn memory_of(append: &Append) -> usize {
+    usize::try_from(append.batch.as_ref().map_or(0, Batch::memory)).unwrap_or(usize::MAX)
+}
 
 /// Returns the error that takes precedence over an invalid body: first the stream's closure, then
 /// its type (section 5.2, error precedence).

@@ -1,7 +1,7 @@
 //! Sends event streams without hyper, whose two buffers would occupy memory while a reader waits.
 
 use std::future::poll_fn;
-use std::io::{self, Write};
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -33,12 +33,23 @@ pub(super) async fn send(mut body: WatchedBody, socket: &mut WatchedSocket) -> i
             continue;
         }
         let mut head = [0; CHUNK_HEAD];
-        let mut rest = &mut head[..];
-        write!(rest, "{:x}\r\n", data.remaining())?;
-        let length = CHUNK_HEAD - rest.len();
-        socket.write_all_buf(&mut head[..length].chain(data).chain(&b"\r\n"[..])).await?;
+        let head = chunk_head(data.remaining(), &mut head);
+        socket.write_all_buf(&mut head.chain(data).chain(&b"\r\n"[..])).await?;
     }
     socket.write_all(b"0\r\n\r\n").await
+}
+
+/// Writes the header of a chunk that is not empty. `write!` would cost each reader several times
+/// as much.
+fn chunk_head(mut length: usize, buffer: &mut [u8; CHUNK_HEAD]) -> &[u8] {
+    let mut start = CHUNK_HEAD - 2;
+    buffer[start..].copy_from_slice(b"\r\n");
+    while length > 0 {
+        start -= 1;
+        buffer[start] = b"0123456789abcdef"[length % 16];
+        length /= 16;
+    }
+    &buffer[start..]
 }
 
 /// Returns the next frame of the body, or an error if the client has disconnected.
@@ -53,5 +64,18 @@ fn poll_frame(
             Poll::Ready(Err(error)) => Poll::Ready(Some(Err(error))),
             Poll::Ready(Ok(())) | Poll::Pending => Poll::Pending,
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_length_of_a_chunk_is_hexadecimal() {
+        for length in [1, 15, 16, 0xabc, 1 << 20, usize::MAX] {
+            let expected = format!("{length:x}\r\n");
+            assert_eq!(chunk_head(length, &mut [0; CHUNK_HEAD]), expected.as_bytes());
+        }
     }
 }
