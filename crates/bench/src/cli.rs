@@ -145,6 +145,11 @@ pub(crate) struct Versus {
           value_parser = ["memory", "log"])]
     pub(crate) storages: Vec<String>,
 
+    /// Run both builds at the same time on the same cores, instead of in turns. Compares rates
+    /// precisely on a busy machine; latencies mean nothing
+    #[arg(long)]
+    pub(crate) together: bool,
+
     #[command(flatten)]
     pub(crate) compare: Compare,
 }

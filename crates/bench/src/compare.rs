@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::cli::Compare;
-use crate::load::{Sample, Window};
+use crate::load::{Sample, Window, together};
 use crate::pinning::Pinning;
 use crate::process::{self, Machine};
 use crate::report::{self, Comparison, Measured, Unmeasured};
@@ -78,20 +78,56 @@ pub(crate) fn compare(
             if measured.unmeasured.is_some() {
                 continue;
             }
-            let begun = format!("{} round {}/{rounds}: {}", scenario.name, round + 1, target.name);
-            match measure(scenario, target, settings, pinning) {
-                Ok(sample) => {
-                    eprintln!("{begun} {:.1} {}", sample.value, scenario.unit);
-                    measured.samples.push(sample);
-                }
-                Err(error) => {
-                    eprintln!("{begun}: {error}");
-                    measured.unmeasured = Some(Unmeasured::from(&error));
-                }
-            }
+            let outcome = measure(scenario, target, settings, pinning);
+            record(measured, scenario, target, rounds, outcome);
         }
     }
     Comparison { scenario, measured }
+}
+
+/// Compares two targets that run at the same time and share their cores.
+pub(crate) fn compare_together(
+    scenario: &'static Scenario,
+    targets: &[Target; 2],
+    rounds: u32,
+    settings: &Settings,
+    pinning: &Pinning,
+) -> Comparison {
+    let mut measured = targets.each_ref().map(|target| Measured::new(target.name.clone()));
+    for round in 0..rounds {
+        let order = if round % 2 == 0 { [0, 1] } else { [1, 0] };
+        let outcomes =
+            together::run(order, |side| measure(scenario, &targets[side], settings, pinning));
+        for (side, outcome) in order.into_iter().zip(outcomes) {
+            record(&mut measured[side], scenario, &targets[side], rounds, outcome);
+        }
+        if measured.iter().any(|measured| measured.unmeasured.is_some()) {
+            break;
+        }
+    }
+    Comparison { scenario, measured: measured.into() }
+}
+
+/// Adds the outcome of a round, and prints it.
+fn record(
+    measured: &mut Measured,
+    scenario: &Scenario,
+    target: &Target,
+    rounds: u32,
+    outcome: io::Result<Sample>,
+) {
+    let round = measured.samples.len() + 1;
+    let begun = format!("{} round {round}/{rounds}: {}", scenario.name, target.name);
+    match outcome {
+        Ok(sample) => {
+            eprintln!("{begun} {:.1} {}", sample.value, scenario.unit);
+            measured.samples.push(sample);
+        }
+        Err(error) => {
+            eprintln!("{begun}: {error}");
+            measured.unmeasured = Some(Unmeasured::from(&error));
+        }
+    }
 }
 
 fn measure(

@@ -7,6 +7,7 @@
 
 pub(crate) mod pace;
 mod sample;
+pub(crate) mod together;
 
 use std::io;
 use std::sync::Arc;
@@ -54,6 +55,7 @@ pub(crate) struct Meter {
 impl Meter {
     /// Creates a meter whose window begins with a warm-up now.
     pub(crate) fn start(window: Window) -> io::Result<Self> {
+        together::wait_for_other();
         let from = Instant::now() + window.warm_up;
         Ok(Self {
             from,

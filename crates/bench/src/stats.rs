@@ -15,6 +15,8 @@ pub(crate) struct Summary {
     pub(crate) min: f64,
     /// The maximum.
     pub(crate) max: f64,
+    /// The 95 % confidence interval of the median. With few rounds, the minimum and the maximum.
+    pub(crate) interval: [f64; 2],
 }
 
 impl Summary {
@@ -25,7 +27,11 @@ impl Summary {
         let (min, max) = (*sorted.first()?, *sorted.last()?);
         let (low, high) = (sorted[(sorted.len() - 1) / 2], sorted[sorted.len() / 2]);
         let (lower, upper) = (sorted[sorted.len() / 4], sorted[sorted.len() * 3 / 4]);
-        Some(Self { median: low.midpoint(high), lower, upper, min, max })
+        // The number of values below the true median is binomial, with a deviation of √n / 2.
+        let count = sorted.len() as f64;
+        let outside = ((count - 1.0) / 2.0 - 0.98 * count.sqrt()) as usize;
+        let interval = [sorted[outside], sorted[sorted.len() - 1 - outside]];
+        Some(Self { median: low.midpoint(high), lower, upper, min, max, interval })
     }
 
     /// Summarizes the ratios of two series, calculated per round. The compared values are close in
@@ -47,10 +53,23 @@ mod tests {
         let summary = Summary::of([5.0, 1.0, 3.0]);
         assert_eq!(
             summary,
-            Some(Summary { median: 3.0, lower: 1.0, upper: 5.0, min: 1.0, max: 5.0 })
+            Some(Summary {
+                median: 3.0,
+                lower: 1.0,
+                upper: 5.0,
+                min: 1.0,
+                max: 5.0,
+                interval: [1.0, 5.0]
+            })
         );
         assert_eq!(Summary::of([4.0, 1.0, 2.0, 9.0]).map(|summary| summary.median), Some(3.0));
         assert_eq!(Summary::of([]), None);
+    }
+
+    #[test]
+    fn many_rounds_narrow_the_interval_of_the_median() {
+        let summary = Summary::of((1..=100).map(f64::from));
+        assert_eq!(summary.map(|summary| summary.interval), Some([40.0, 61.0]));
     }
 
     #[test]
@@ -59,7 +78,14 @@ mod tests {
         let ratios = Summary::of_ratios([10.0, 20.0], [20.0, 40.0]);
         assert_eq!(
             ratios,
-            Some(Summary { median: 0.5, lower: 0.5, upper: 0.5, min: 0.5, max: 0.5 })
+            Some(Summary {
+                median: 0.5,
+                lower: 0.5,
+                upper: 0.5,
+                min: 0.5,
+                max: 0.5,
+                interval: [0.5; 2]
+            })
         );
         assert_eq!(Summary::of_ratios([1.0], []), None);
     }

@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::cli::{Compare, Versus};
-use crate::compare::{compare, settings};
+use crate::compare::{compare, compare_together, settings};
 use crate::pinning::Pinning;
 use crate::process::{self, Machine};
 use crate::report::{self, versus};
@@ -14,7 +14,7 @@ use crate::target::{self, Target};
 const SCENARIOS: &[&str] =
     &["append-64x64", "append-512x10k", "get-64", "replay-json-1", "sse-1000", "memory"];
 
-/// Measures both builds with each storage alternately, and prints the ratios.
+/// Measures both builds with each storage, and prints the ratios.
 pub(crate) fn run(options: &Versus) -> io::Result<()> {
     process::raise_open_files()?;
     let servers = &options.compare.servers;
@@ -28,12 +28,15 @@ pub(crate) fn run(options: &Versus) -> io::Result<()> {
         let build = |name: &str, binary| target::build(name, binary, storage, &servers.server_args);
         let targets: [Target; 2] = [build("old", &options.old), build("new", &options.new)];
         for scenario in scenarios(&options.compare) {
-            let comparison = compare(scenario, &targets, rounds, &settings, &pinning);
+            let comparison = match options.together {
+                true => compare_together(scenario, &targets, rounds, &settings, &pinning),
+                false => compare(scenario, &targets, rounds, &settings, &pinning),
+            };
             versus::print(storage, &comparison);
             comparisons.push(comparison);
         }
     }
-    versus::print_note(&pinning);
+    versus::print_note(&pinning, options.together);
     if let Some(file) = &options.compare.json {
         report::json::write(file, &Machine::read(), rounds, &settings, &comparisons)?;
     }

@@ -17,13 +17,15 @@ enum Judgement {
     Better,
     Same,
     Worse,
-    /// The rounds contradict each other: some are better, some are worse.
+    /// The rounds contradict each other too much for a result.
     Noise,
 }
 
 /// Prints the head of the table.
 pub(crate) fn print_head() {
-    println!("| storage | scenario | unit | old | new | new/old | rounds | cpu/op | RSS | |");
+    println!(
+        "| storage | scenario | unit | old | new | new/old | 95 % interval | cpu/op | RSS | |"
+    );
     println!("|---|---|---|---|---|---|---|---|---|---|");
 }
 
@@ -57,8 +59,8 @@ pub(crate) fn print(storage: &str, comparison: &Comparison) {
         median(old),
         median(new),
         value.median,
-        value.min,
-        value.max,
+        value.interval[0],
+        value.interval[1],
         further(Sample::cpu_micros),
         further(|sample| sample.server_rss_mib),
         judge(&value, scenario.unit.less_is_better()).word(),
@@ -66,12 +68,13 @@ pub(crate) fn print(storage: &str, comparison: &Comparison) {
 }
 
 /// Prints the notes below the table.
-pub(crate) fn print_note(pinning: &Pinning) {
+pub(crate) fn print_note(pinning: &Pinning, together: bool) {
+    let order = if together { "run at the same time" } else { "take turns" };
     let place = pinning.place();
     println!(
-        "\nRatios are new/old, the median of the ratios of the rounds, in which the builds take turns; \
+        "\nRatios are new/old, the median of the ratios of the rounds, in which the builds {order}; \
          {place}.\n`cpu/op` is the ratio of the server's processor time for one operation, `RSS` of its \
-         resident memory.\nWithin {:.0} % counts as the same. `noise`: the rounds lie on both sides of 1.",
+         resident memory.\nWithin {:.0} % counts as the same. `noise`: the confidence interval of the median contains 1.",
         TOLERANCE * 100.0
     );
 }
@@ -80,7 +83,8 @@ fn judge(ratio: &Summary, less_is_better: bool) -> Judgement {
     if (ratio.median - 1.0).abs() <= TOLERANCE {
         return Judgement::Same;
     }
-    if ratio.min < 1.0 && ratio.max > 1.0 {
+    let [low, high] = ratio.interval;
+    if low < 1.0 && high > 1.0 {
         return Judgement::Noise;
     }
     match (ratio.median > 1.0) == less_is_better {
@@ -106,7 +110,14 @@ mod tests {
 
     #[test]
     fn three_percent_are_the_same_and_contradicting_rounds_are_noise() {
-        let ratio = |median, min, max| Summary { median, lower: min, upper: max, min, max };
+        let ratio = |median, min, max| Summary {
+            median,
+            lower: min,
+            upper: max,
+            min,
+            max,
+            interval: [min, max],
+        };
         let table = [
             (ratio(0.98, 0.90, 1.10), false, Judgement::Same),
             (ratio(0.90, 0.85, 0.95), false, Judgement::Worse),
