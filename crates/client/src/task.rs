@@ -16,6 +16,7 @@ pub(crate) fn spawn<T, R: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
     ended: impl FnOnce(Result<T, String>) -> R + Send + 'static,
 ) -> JoinHandle<R> {
+    // Boxed, so that tokio's code for a task is not compiled for each type of work.
     tokio::spawn(async move { ended(catch(work).await) }.boxed())
 }
 

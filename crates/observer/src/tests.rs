@@ -1,6 +1,5 @@
 //! The pages without a browser: access control and security headers.
 
-use crate::{Gate, OpenGate, Pages, Wish};
 use async_trait::async_trait;
 use axum::Router;
 use axum::body::Body;
@@ -11,6 +10,8 @@ use http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use streamkeeper::{CreateRequest, Streamkeeper};
 use tower::ServiceExt;
+
+use crate::{Gate, OpenGate, Pages, Wish};
 
 struct Answer {
     response: Response,

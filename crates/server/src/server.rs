@@ -68,6 +68,7 @@ impl Server {
         Self::open(config).await
     }
 
+    /// Boxed, so that callers do not compile it again.
     fn open(config: &ServerConfig) -> BoxFuture<'_, Result<Self, ServerStartError>> {
         Box::pin(async move {
             config.check()?;

@@ -12,6 +12,7 @@ pub(crate) fn run<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
     ended: impl FnOnce(Result<T, Box<dyn Any + Send>>) + Send + 'static,
 ) {
+    // Boxed, so that tokio's code for a task is not compiled for each type of work.
     tokio::spawn(async move { ended(AssertUnwindSafe(task).catch_unwind().await) }.boxed());
 }
 

@@ -257,6 +257,7 @@ impl Streamkeeper {
         self.stop_in_order(deadline).await
     }
 
+    /// Boxed, so that callers do not compile it again.
     fn stop_in_order(&self, deadline: Duration) -> BoxFuture<'_, ShutdownReport> {
         Box::pin(async move {
             self.end_live_reads();

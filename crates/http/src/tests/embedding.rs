@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use crate::{Access, Action, Authorizer, Denied, HttpConfig, Resource, StreamService};
 use async_trait::async_trait;
 use axum::Router;
 use axum::body::Body;
@@ -14,6 +13,8 @@ use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use streamkeeper::{CreateRequest, StreamName, Streamkeeper};
 use tower::ServiceExt;
+
+use crate::{Access, Action, Authorizer, Denied, HttpConfig, Resource, StreamService};
 
 async fn keeper() -> Streamkeeper {
     Streamkeeper::builder().start().await.unwrap()

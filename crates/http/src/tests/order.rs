@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use crate::{ConnectionBodies, HttpConfig, ResponseFuture, StreamService};
 use axum::body::Body;
 use bytes::Bytes;
 use futures::channel::mpsc;
@@ -13,6 +12,8 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use streamkeeper::Streamkeeper;
 use tokio::time::{Instant, sleep};
+
+use crate::{ConnectionBodies, HttpConfig, ResponseFuture, StreamService};
 
 /// Maximum number of bytes that the bodies of one connection hold.
 const ROOM: usize = 1 << 20;

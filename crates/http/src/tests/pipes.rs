@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Access, Authorizer, Caller, Denied, HttpConfig, StreamService};
 use async_trait::async_trait;
 use axum::body::{Body, to_bytes};
 use futures::future::join_all;
@@ -14,6 +13,8 @@ use http::{HeaderValue, Request};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use streamkeeper::{AppendRequest, CreateRequest, Streamkeeper, Timestamp};
+
+use crate::{Access, Authorizer, Caller, Denied, HttpConfig, StreamService};
 
 /// Starts a system with the stream `a`.
 async fn keeper() -> Streamkeeper {

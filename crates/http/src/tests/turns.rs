@@ -4,7 +4,6 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::io::Write;
 
-use crate::{HttpConfig, StreamService};
 use axum::body::Body;
 use bytes::Bytes;
 use flate2::Compression;
@@ -14,6 +13,8 @@ use http::Request;
 use http_body_util::BodyExt;
 use streamkeeper::Streamkeeper;
 use tower::ServiceExt;
+
+use crate::{HttpConfig, StreamService};
 
 /// Maximum number of body bytes that are processed without a pause.
 const SHARE_BYTES: usize = 256 << 10;

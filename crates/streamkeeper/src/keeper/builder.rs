@@ -243,6 +243,7 @@ impl Builder {
         self.start_boxed().await
     }
 
+    /// Boxed, so that callers do not compile it again.
     fn start_boxed(self) -> BoxFuture<'static, Result<Streamkeeper, StartError>> {
         Box::pin(async move {
             let seed = self.seed.unwrap_or_else(rand::random);

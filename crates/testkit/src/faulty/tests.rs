@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use streamkeeper_storage::contract;
+
 use crate::FaultyStorage;
 use crate::faulty::Fault;
-use streamkeeper_storage::contract;
 
 /// Returns a storage that delays every commit.
 fn slow() -> Arc<FaultyStorage> {
