@@ -1,7 +1,7 @@
 //! Implementations of the public traits as of release 749bce9: new methods of these traits need a
 //! default body.
 //!
-//! The [programs](crate::releases::programs) implement `Storage`, `RestartPolicy` and `BatchHandler`.
+//! The [programs](super::programs) implement `Storage`, `RestartPolicy` and `BatchHandler`.
 #![allow(dead_code, reason = "it is only compiled")]
 
 use std::io;

@@ -89,9 +89,11 @@ const TOKEN_BYTES: usize = 33;
 /// share one allocation.
 pub(crate) fn offset_and_tag(offset: Offset) -> (HeaderValue, HeaderValue) {
     let token: [u8; TOKEN_BYTES] = offset.token();
-    let mut tag = [b'"'; TOKEN_BYTES + 2];
+    // With its reference count, the block has 64 bytes: mimalloc is faster for powers of two.
+    let mut tag = [b'"'; 56];
     tag[1..=TOKEN_BYTES].copy_from_slice(&token);
-    let tag = Bytes::from_owner(tag);
+    let mut tag = Bytes::from_owner(tag);
+    tag.truncate(TOKEN_BYTES + 2);
     let value = |bytes: Bytes| {
         HeaderValue::from_maybe_shared(bytes).unwrap_or(HeaderValue::from_static(""))
     };

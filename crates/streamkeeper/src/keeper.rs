@@ -266,7 +266,7 @@ impl Streamkeeper {
             self.system.retention.shutdown(left()).await;
             // Before the streams, because subscriptions write to them.
             let subscriptions = self.system.subscriptions.shutdown(left()).await;
-            // The streams first, for their report; the tree above them is then empty and stops quickly.
+            // The streams first, for their report. The empty tree above them then stops quickly.
             let streams = self.system.directory.shutdown(left()).await;
             self.tree.shutdown(left()).await;
             // A top supervisor with a parent stays, empty, until it is stopped.
