@@ -155,6 +155,9 @@ async fn items() {
     any::<&Reload>().request();
     implements!(Server: Debug + Send + Sync + Unpin);
     let _: Result<Server, ServerStartError> = Server::start(any::<&ServerConfig>()).await;
+    let _: Result<(), RunError> = any::<Server>().run(async {}).await;
+    let _: Result<(), RunError> = run(any::<config::Settings>(), || Err(String::new())).await;
+    let _: connection::Connections = connection::serve(any::<connection::Listeners>(), any::<axum::Router>(), any::<connection::ConnectionLimits>(), || {}, async {}).await;
     let _: &[std::net::SocketAddr] = any::<&Server>().addresses();
     let _: Vec<std::net::SocketAddr> = any::<&Server>().admin_addresses();
     let _: Vec<std::net::SocketAddr> = any::<&Server>().redirect_addresses();
