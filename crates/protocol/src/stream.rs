@@ -24,7 +24,10 @@ mod state;
 
 pub use append::{Append, AppendDecision, AppendRejection, decide_append};
 pub use config::{StreamConfig, StreamId};
-pub use create::{Create, CreateDecision, CreateRejection, ForkRequest, Mismatch, decide_create};
+pub use create::{
+    Create, CreateDecision, CreateRejection, ExtendedCreate, ForkRequest, Mismatch, decide_create,
+    decide_extended_create,
+};
 pub use delete::{DeleteRejection, decide_delete, decide_expire, decide_truncate};
 pub use expiry::Expiry;
 pub use fork::{

@@ -1,4 +1,5 @@
-//! Items of `streamkeeper-protocol` that `streamkeeper` exports by name.
+//! Items of `streamkeeper-protocol` that `streamkeeper` exports by name, and all structs that
+//! programs build field by field.
 
 use ::streamkeeper::*;
 
@@ -86,4 +87,44 @@ async fn items() {
     let _: Ttl = Ttl::saturating(any::<std::time::Duration>());
     let _: u64 = any::<Ttl>().seconds();
     let _: std::time::Duration = any::<Ttl>().duration();
+}
+
+/// Structs without `Default` get no new fields, because their literals name all fields.
+fn complete_structs() {
+    use streamkeeper_protocol::{header, json, sse, stream, subscription};
+
+    let header::Producer { id: _, epoch: _, seq: _ } = any();
+    let json::InvalidJson { at: _, reason: _ } = any();
+    let sse::Control { next_offset: _, cursor: _, up_to_date: _, closed: _ } = any();
+    let stream::Create { id: _, content_type: _, expiry: _, retention: _, size_limit: _, closed: _, batch: _, fork: _ } = any();
+    let stream::ForkRequest { source: _, offset: _, sub_offset: _, granted: _ } = any();
+    let stream::Ancestor { id: _, until: _ } = any();
+    let stream::Fork { id: _, source: _, source_id: _, content_type: _, anchor: _, sub_offset: _, sub_bytes: _ } = any();
+    let stream::ForkGrant { record: _, origin: _, config: _ } = any();
+    let stream::Origin { source: _, source_id: _, anchor: _, sub_offset: _, earliest: _, lineage: _ } = any();
+    let stream::Incarnation { id: _, lineage: _ } = any();
+    let stream::ProducerState { epoch: _, last_seq: _ } = any();
+    let stream::Trimmed { earliest: _ } = any();
+    let stream::Compaction { id: _, from: _, min_position: _, min_messages: _ } = any();
+    let stream::Cut { before: _, messages: _ } = any();
+    let stream::Mark { position: _, messages: _, at: _ } = any();
+    let stream::SizeLimitReached { limit: _ } = any();
+    let stream::StreamState { id: _, version: _, config: _, origin: _, created_at: _, touched_at: _, earliest: _, tail: _, messages: _, dropped: _, appended_at: _, marks: _, closed: _, producers: _, last_seq: _, forks: _, soft_deleted: _ } = any();
+    let subscription::SubscriptionConfig { delivery: _, pattern: _, streams: _, lease_ttl: _, description: _ } = any();
+    let subscription::Attempt { url: _, callback_url: _, wake_id: _, generation: _, streams: _ } = any();
+    let subscription::Acknowledged { next_wake: _ } = any();
+    let subscription::Claimed { wake_id: _, generation: _, token: _, streams: _, lease_ttl: _ } = any();
+    let subscription::Description { id: _, config: _, links: _, next: _, created_at: _, status: _ } = any();
+    let subscription::LinkInfo { path: _, link_type: _, acked_offset: _ } = any();
+    let subscription::Signing { kid: _, jwks_url: _ } = any();
+    let subscription::StreamInfo { path: _, link_type: _, life: _, acked: _, tail: _, has_pending: _ } = any();
+    let subscription::Grant { wake_id: _, generation: _, streams: _ } = any();
+    let subscription::Ack { stream: _, offset: _ } = any();
+    let subscription::AckRequest { wake_id: _, generation: _, acks: _, done: _ } = any();
+    let subscription::ClaimRequest { worker: _ } = any();
+    let subscription::ReleaseRequest { wake_id: _, generation: _ } = any();
+    let subscription::Link { explicit: _, glob: _, life: _, acked: _, untold: _ } = any();
+    let subscription::SubscriptionState { config: _, callback_url: _, created_at: _, links: _, ended: _, generation: _, phase: _, failures: _, retry_at: _ } = any();
+    let subscription::Wake { id: _, stream: _ } = any();
+    let subscription::Tail { life: _, position: _ } = any();
 }

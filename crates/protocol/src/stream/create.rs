@@ -21,15 +21,30 @@ pub struct Create {
     pub retention: Option<Retention>,
     /// Maximum size in bytes. Default: that of the fork's source, or else unlimited.
     pub size_limit: Option<NonZeroU64>,
-    /// Whether the stream is a folded table. Only JSON can be folded, and a fork of a folded table
-    /// always is.
-    pub folded: bool,
     /// Whether the stream is closed from the start.
     pub closed: bool,
     /// The initial messages.
     pub batch: Option<Batch>,
     /// For a fork: the fork point, which the source must have granted.
     pub fork: Option<ForkRequest>,
+}
+
+/// A [`Create`] with the options of our extensions. Programs build a `Create` field by field, so
+/// new options belong here.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExtendedCreate {
+    /// The request.
+    pub create: Create,
+    /// Whether the stream is a folded table. Only JSON can be folded, and a fork of a folded table
+    /// always is.
+    pub folded: bool,
+}
+
+impl From<Create> for ExtendedCreate {
+    fn from(create: Create) -> Self {
+        Self { create, folded: false }
+    }
 }
 
 /// The fork headers of a creation (section 4.2).
@@ -101,17 +116,27 @@ pub fn decide_create(
     create: Create,
     now: Timestamp,
 ) -> Result<CreateDecision, CreateRejection> {
+    decide_extended_create(existing, create.into(), now)
+}
+
+/// Decides a creation like [`decide_create`], with the options of our extensions.
+pub fn decide_extended_create(
+    existing: Option<&StreamState>,
+    request: ExtendedCreate,
+    now: Timestamp,
+) -> Result<CreateDecision, CreateRejection> {
     match existing {
         Some(state) if state.soft_deleted => Err(CreateRejection::SoftDeleted),
-        Some(state) => match mismatch(state, &create) {
+        Some(state) => match mismatch(state, &request) {
             Some(mismatch) => Err(CreateRejection::Conflict(mismatch)),
             None => Ok(CreateDecision::Exists),
         },
-        None => begin(create, now).map(CreateDecision::Write),
+        None => begin(request, now).map(CreateDecision::Write),
     }
 }
 
-fn begin(create: Create, now: Timestamp) -> Result<Record, CreateRejection> {
+fn begin(request: ExtendedCreate, now: Timestamp) -> Result<Record, CreateRejection> {
+    let ExtendedCreate { create, folded } = request;
     let granted = match create.fork {
         Some(fork) => Some(fork.granted.ok_or(CreateRejection::NotGranted)?),
         None => None,
@@ -125,7 +150,7 @@ fn begin(create: Create, now: Timestamp) -> Result<Record, CreateRejection> {
     Ok(Record::Created {
         id: create.id,
         config: StreamConfig {
-            folded: inherited.folded || (create.folded && content_type.is_json()),
+            folded: inherited.folded || (folded && content_type.is_json()),
             content_type,
             expiry: Expiry::of_fork(create.expiry, inherited.expiry),
             retention: Retention::of_fork(create.retention, inherited.retention),
@@ -138,7 +163,8 @@ fn begin(create: Create, now: Timestamp) -> Result<Record, CreateRejection> {
     })
 }
 
-fn mismatch(state: &StreamState, create: &Create) -> Option<Mismatch> {
+fn mismatch(state: &StreamState, request: &ExtendedCreate) -> Option<Mismatch> {
+    let create = &request.create;
     let inherits = create.fork.is_some();
     let same_type = match &create.content_type {
         Some(asked) => state.config.content_type.takes(asked),
@@ -152,7 +178,7 @@ fn mismatch(state: &StreamState, create: &Create) -> Option<Mismatch> {
         Some(asked) => state.config.retention == asked,
         None => inherits || state.config.retention.is_unlimited(),
     };
-    let same_folding = match create.folded && state.config.content_type.is_json() {
+    let same_folding = match request.folded && state.config.content_type.is_json() {
         true => state.config.folded,
         false => inherits || !state.config.folded,
     };

@@ -121,7 +121,6 @@ impl Real {
                     expiry: asked.map(end),
                     retention: None,
                     size_limit: limit.and_then(NonZeroU64::new),
-                    folded: false,
                     closed: *closed,
                     batch: None,
                     fork: None,

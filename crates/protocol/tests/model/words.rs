@@ -54,7 +54,6 @@ pub(crate) fn create() -> Create {
         expiry: None,
         retention: None,
         size_limit: None,
-        folded: false,
         closed: false,
         batch: None,
         fork: None,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use streamkeeper_protocol::stream::{Create, ForkRequest};
+use streamkeeper_protocol::stream::{Create, ExtendedCreate, ForkRequest};
 use streamkeeper_protocol::{Batch, ContentType, StreamName};
 
 use super::{Streamkeeper, framing};
@@ -58,8 +58,8 @@ impl Streamkeeper {
             match request.fork.clone() {
                 None => {
                     let content_type = request.content_type.clone().unwrap_or_default();
-                    let create = self.creation(request, &content_type, None).await?;
-                    self.create_stream(name, create, permit).await
+                    let creation = self.creation(request, &content_type, None).await?;
+                    self.create_stream(name, creation, permit).await
                 }
                 Some(fork) => Box::pin(self.fork(name, request, fork, permit)).await,
             }
@@ -71,24 +71,25 @@ impl Streamkeeper {
         request: CreateRequest,
         content_type: &ContentType,
         fork: Option<ForkRequest>,
-    ) -> Result<Create, CreateError> {
-        Ok(Create {
+    ) -> Result<ExtendedCreate, CreateError> {
+        let mut creation = ExtendedCreate::from(Create {
             id: self.system.runtime.next_id(),
             content_type: request.content_type,
             expiry: request.expiry,
             retention: request.retention,
             size_limit: request.size_limit,
-            folded: request.folded,
             closed: request.closed,
             batch: first_batch(content_type, request.body).await?,
             fork,
-        })
+        });
+        creation.folded = request.folded;
+        Ok(creation)
     }
 
     pub(super) async fn create_stream(
         &self,
         name: &StreamName,
-        create: Create,
+        creation: ExtendedCreate,
         permit: Permit,
     ) -> Result<Created, CreateError> {
         // An existing stream keeps a name that a new one may not have.
@@ -98,15 +99,16 @@ impl Streamkeeper {
         {
             return Err(invalid.into());
         }
-        let bytes = create.batch.as_ref().map_or(0, |batch| batch.payload().len());
-        let memory = create.batch.as_ref().map_or(0, Batch::memory);
+        let batch = creation.create.batch.as_ref();
+        let bytes = batch.map_or(0, |batch| batch.payload().len());
+        let memory = batch.map_or(0, Batch::memory);
         let mut permit = permit;
         permit.cover(usize::try_from(memory).unwrap_or(usize::MAX))?;
         let mut permit = Some(permit);
         let request = |handle: &Handle, reply| {
             let permit = permit.take().map_or_else(|| self.take_permit(bytes), Ok)?;
             let permits = handle.admit(permit, bytes)?;
-            Ok(Message::Create { create: Box::new(create.clone()), permits, reply })
+            Ok(Message::Create { creation: Box::new(creation.clone()), permits, reply })
         };
         self.system.directory.call(name, Open::OrCreate, request).await
     }

@@ -1,11 +1,12 @@
 //! Creating a fork.
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use streamkeeper_protocol::stream::{
-    Create, Fork, ForkGrant, ForkRejection, ForkRequest, Origin, StreamConfig, StreamId,
+    ExtendedCreate, Fork, ForkGrant, ForkRejection, ForkRequest, Origin, StreamConfig, StreamId,
     SubOffsetRejection, resolve_sub_offset,
 };
-use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
+use streamkeeper_protocol::{ContentType, Offset, ReadFrom, StreamName};
 
 use super::Streamkeeper;
 use crate::directory::{CallError, Open};
@@ -37,12 +38,12 @@ impl Streamkeeper {
         }
         // Reading is cancelled with the caller; the steps after it are not.
         let point = self.fork_sources().point(&from).await?;
-        let create = self.creation(request, &point.content_type, None).await?;
+        let creation = self.creation(request, &point.content_type, None).await?;
         let fork = Fork {
-            id: create.id,
+            id: creation.create.id,
             source: from.source.clone(),
             source_id: point.source_id,
-            content_type: create.content_type.clone(),
+            content_type: creation.create.content_type.clone(),
             anchor: from.offset,
             sub_offset: from.sub_offset,
             sub_bytes: point.sub_bytes,
@@ -50,7 +51,7 @@ impl Streamkeeper {
         // Runs in its own task, so that a cancelled caller leaves no reference without a fork.
         let (keeper, name) = (self.clone(), name.clone());
         let forked =
-            async move { keeper.refer_and_create(&name, create, from, fork, permit).await };
+            async move { keeper.refer_and_create(&name, creation, from, fork, permit).await };
         let forked = self.system.runtime.tasks.run("fork_create", forked).await;
         forked.unwrap_or_else(|_| Err(Unavailable::OutcomeUnknown.into()))
     }
@@ -58,13 +59,13 @@ impl Streamkeeper {
     async fn refer_and_create(
         &self,
         name: &StreamName,
-        mut create: Create,
+        mut creation: ExtendedCreate,
         from: ForkFrom,
         fork: Fork,
         permit: Permit,
     ) -> Result<Created, CreateError> {
         let directory = &self.system.directory;
-        let id = create.id;
+        let id = creation.create.id;
         directory.fork_begins(id);
         let source = fork.source.clone();
         let ForkReference { origin, config } = match self.fork_sources().refer(fork).await {
@@ -78,8 +79,8 @@ impl Streamkeeper {
                 return Err(error);
             }
         };
-        create.fork = Some(fork_request(&from, Some((origin, config))));
-        let created = self.create_stream(name, create, permit).await;
+        creation.create.fork = Some(fork_request(&from, Some((origin, config))));
+        let created = self.create_stream(name, creation, permit).await;
         match &created {
             Ok(created) if created.fresh => directory.fork_settled(id),
             // The fork may still be created. The reference stays until the source starts again: an
@@ -115,19 +116,12 @@ impl Streamkeeper {
             Err(CallError::NotFound) => return Ok(None),
             Err(CallError::Unavailable(why)) => return Err(why.into()),
         }
-        let create = Create {
-            id: self.system.runtime.next_id(),
-            content_type: request.content_type.clone(),
-            expiry: request.expiry,
-            retention: request.retention,
-            size_limit: request.size_limit,
-            folded: request.folded,
-            closed: request.closed,
-            batch: None,
-            fork: Some(fork_request(from, None)),
-        };
+        // Initial messages are not compared, so they need not be parsed.
+        let request = CreateRequest { body: Bytes::new(), ..request.clone() };
+        let fork = Some(fork_request(from, None));
+        let creation = self.creation(request, &ContentType::default(), fork).await?;
         use streamkeeper_protocol::stream::CreateRejection::NotGranted;
-        match self.create_stream(name, create, self.take_permit(0)?).await {
+        match self.create_stream(name, creation, self.take_permit(0)?).await {
             Ok(created) => Ok(Some(created)),
             // The name has become free meanwhile.
             Err(CreateError::Rejected(NotGranted)) => Ok(None),

@@ -267,7 +267,7 @@ impl State {
         };
         let Some(message) = message else { return Ok(()) };
         match message {
-            Message::Create { create, permits, reply } => self.create(*create, permits, reply),
+            Message::Create { creation, permits, reply } => self.create(*creation, permits, reply),
             Message::Append { append, permits, reply } => {
                 self.append_in_order(AppendCall { append, permits, reply })
             }

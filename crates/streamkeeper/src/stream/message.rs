@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use streamkeeper_protocol::stream::{
-    Append, Compaction, Create, Cut, Fork, ForkGrant, ForkRejection, StreamId, StreamState,
+    Append, Compaction, Cut, ExtendedCreate, Fork, ForkGrant, ForkRejection, StreamId, StreamState,
 };
 use streamkeeper_storage::StorageError;
 
@@ -18,7 +18,11 @@ use crate::trace_parent::TraceContext;
 /// A message to a stream's actor. A request carries its reply and its permits.
 pub(crate) enum Message {
     /// Creates the stream, or confirms that it matches the description.
-    Create { create: Box<Create>, permits: Permits, reply: Reply<Result<Created, CreateError>> },
+    Create {
+        creation: Box<ExtendedCreate>,
+        permits: Permits,
+        reply: Reply<Result<Created, CreateError>>,
+    },
     /// Appends messages, closes the stream, or both.
     Append { append: Arc<Append>, permits: Permits, reply: Reply<Result<Appended, AppendError>> },
     /// Deletes the stream.

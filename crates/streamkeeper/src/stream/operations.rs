@@ -2,9 +2,9 @@
 
 use streamkeeper_protocol::Batch;
 use streamkeeper_protocol::stream::{
-    Append, AppendDecision, AppendRejection, Create, CreateDecision, CreateRejection, Fork,
-    ForkGrant, ProducerState, Record, StreamId, StreamState, decide_append, decide_create,
-    decide_delete, decide_expire, decide_fork, decide_release,
+    Append, AppendDecision, AppendRejection, CreateDecision, CreateRejection, ExtendedCreate, Fork,
+    ForkGrant, ProducerState, Record, StreamId, StreamState, decide_append, decide_delete,
+    decide_expire, decide_extended_create, decide_fork, decide_release,
 };
 use streamkeeper_supervisor::ChildFailure;
 
@@ -19,13 +19,13 @@ use crate::runtime::Reply;
 impl State {
     pub(super) fn create(
         &mut self,
-        create: Create,
+        creation: ExtendedCreate,
         permits: Permits,
         reply: Reply<Result<Created, CreateError>>,
     ) -> Result<(), ChildFailure> {
         self.expire()?;
         let now = self.runtime.clock.now();
-        match decide_create(self.pending.as_ref(), create, now) {
+        match decide_extended_create(self.pending.as_ref(), creation, now) {
             Ok(CreateDecision::Write(record)) => {
                 let answer = created_by(&record);
                 self.submit(record, PendingReply::Create { reply, answer, _permits: permits })
