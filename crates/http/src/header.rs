@@ -52,16 +52,16 @@ pub(crate) const STREAM_LIVE: HeaderName = HeaderName::from_static(name::STREAM_
 /// The extensions of the protocol that the server supports (section 11), as a list.
 pub(crate) const STREAM_EXTENSIONS: HeaderName = HeaderName::from_static("stream-extensions");
 
-/// The extensions that every Streamkeeper server supports. Live appends and raw reads are not in
-/// the list, because recorded responses contain it: responses announce them in separate headers.
+/// The extensions of a server; only the last one can be turned off. Live appends and raw reads are
+/// not in the list, because recorded responses contain it: they are announced in separate headers.
 const EXTENSIONS: &str = "retention, max-bytes, if-match, metadata, content-encoding, long-poll-timeout, \
-    last-event-id, time-offsets, relative-offsets, page-size, message-offsets, fork-url";
+    last-event-id, time-offsets, relative-offsets, page-size, message-offsets, fork-url, listing";
 
 /// The value of [`STREAM_EXTENSIONS`].
 pub(crate) fn extensions(options: &HttpConfig) -> HeaderValue {
     match options.listing {
-        true => value(format!("{EXTENSIONS}, listing")),
-        false => HeaderValue::from_static(EXTENSIONS),
+        true => const { HeaderValue::from_static(EXTENSIONS) },
+        false => HeaderValue::from_static(EXTENSIONS.trim_end_matches(", listing")),
     }
 }
 
@@ -89,11 +89,9 @@ const TOKEN_BYTES: usize = 33;
 /// share one allocation.
 pub(crate) fn offset_and_tag(offset: Offset) -> (HeaderValue, HeaderValue) {
     let token: [u8; TOKEN_BYTES] = offset.token();
-    // With its reference count, the block has 64 bytes: mimalloc is faster for powers of two.
-    let mut tag = [b'"'; 56];
+    let mut tag = [b'"'; TOKEN_BYTES + 2];
     tag[1..=TOKEN_BYTES].copy_from_slice(&token);
-    let mut tag = Bytes::from_owner(tag);
-    tag.truncate(TOKEN_BYTES + 2);
+    let tag = Bytes::from_owner(tag);
     let value = |bytes: Bytes| {
         HeaderValue::from_maybe_shared(bytes).unwrap_or(HeaderValue::from_static(""))
     };

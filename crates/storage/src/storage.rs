@@ -190,8 +190,8 @@ pub trait Storage: Send + Sync + 'static {
 
     /// Frees memory that only a stream in use needs. Called when a stream has been idle for a
     /// while. The default does nothing.
-    fn set_idle(&self, name: &StreamName) {
-        let _ = name;
+    fn set_idle(&self, id: StreamId) {
+        let _ = id;
     }
 
     /// The name of a stream's incarnation, if the backend knows it without a search. For operators.

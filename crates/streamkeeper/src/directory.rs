@@ -145,7 +145,7 @@ impl Host for Directory {
         // Store the deadline before the name is free. The next actor then finds it, and its events
         // come later.
         self.deadlines.keep(&key.name, state, access);
-        self.runtime.storage.set_idle(&key.name);
+        self.runtime.storage.set_idle(state.id);
         self.runtime.events.publish(SupervisionEvent::Dormant { name: key.name.clone() });
         self.slots.remove(key);
         true

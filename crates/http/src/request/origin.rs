@@ -22,7 +22,7 @@ pub(crate) fn of(uri: &Uri, headers: &HeaderMap, options: &HttpConfig) -> Option
     let scheme = forwarded.scheme.or(options.https.then_some("https")).or(uri.scheme_str());
     let scheme = scheme.unwrap_or("http");
     let host = forwarded.host.as_deref().or(called(uri, headers))?;
-    Some(format!("{scheme}://{host}"))
+    Some([scheme, "://", host].concat())
 }
 
 /// The host and port of a request. The authority of the request target overrides `Host` (RFC 9112,

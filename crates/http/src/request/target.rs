@@ -49,7 +49,7 @@ impl Target {
     pub(crate) fn location(&self, options: &HttpConfig) -> String {
         let Parts { uri, headers, .. } = &self.request;
         let origin = origin::of(uri, headers, options).unwrap_or_default();
-        format!("{origin}{}", uri.path())
+        [&origin, uri.path()].concat()
     }
 
     /// Resolves the URL of another stream on the same server (section 4.2). The URL is a path, or

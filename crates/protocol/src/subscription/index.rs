@@ -81,6 +81,10 @@ impl<K: Clone + Eq + Hash, V: Clone> PatternTrie<K, V> {
     }
 
     fn find(&self, name: &str) -> HashMap<&K, &V> {
+        // Each start of a stream looks here, and most servers have no subscriptions.
+        if self.is_empty() {
+            return HashMap::new();
+        }
         // The nodes reachable by the segments read so far. As a set, so that several `**` cause no
         // exponential search.
         let mut states = States::default();

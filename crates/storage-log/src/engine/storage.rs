@@ -360,8 +360,8 @@ impl Storage for LogStorage {
         self.engine.set_cache_bytes(most);
     }
 
-    fn set_idle(&self, name: &StreamName) {
-        self.engine.set_idle(name);
+    fn set_idle(&self, id: StreamId) {
+        self.engine.set_idle(id);
     }
 
     fn name_of(&self, id: StreamId) -> Option<StreamName> {

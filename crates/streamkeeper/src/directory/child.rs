@@ -33,7 +33,7 @@ pub(super) fn spec(
         known.map_or_else(LastAccessCell::default, |(id, access)| LastAccessCell::of(id, access)),
     );
     // Boxed, because the closure keeps this space as long as the stream is active.
-    let first = Arc::new(Mutex::new(Some(Box::new((loaded, open == Open::OrCreate)))));
+    let first = Mutex::new(Some(Box::new((loaded, open == Open::OrCreate))));
     ChildSpec::with_parent(key.to_string(), policy, move |supervisor| {
         let (directory, key) = (directory.clone(), key.clone());
         let first = first.lock().take();
