@@ -107,7 +107,7 @@ async fn the_copy_of_any_moment_is_complete() {
         streams[0].append_many(&open(&env), random.below(30)).await;
         let (mut log, mut follower) = open_followed(&env);
         let mut copied = Copied::of(&follower);
-        for _ in 0..60 {
+        for step in 0..60 {
             let at = random.below(4) as usize;
             match random.below(12) {
                 0 => log.settle(),
@@ -115,7 +115,8 @@ async fn the_copy_of_any_moment_is_complete() {
                 2 => assert!(copied.advance(&follower).unwrap()),
                 3 if streams[at].version() > 0 => {
                     streams[at].commit(&log, Record::Deleted).await.unwrap();
-                    streams[at] = Stream::new(100 * seed + random.below(1000) + 10);
+                    // The id of a deleted stream is never used again.
+                    streams[at] = Stream::new(10 + step);
                 }
                 4 => {
                     let is_complete = random.coin() && copied.advance(&follower).unwrap();
@@ -123,7 +124,12 @@ async fn the_copy_of_any_moment_is_complete() {
                     (log, follower) = open_followed(&env);
                     // What was filed before and not copied is only in the filed segments.
                     if follower.ranges_after(copied.end).unwrap().is_none() {
-                        assert!(!is_complete, "the journal after a complete copy is there");
+                        // A full segment is sealed after its last commit is acknowledged. So even
+                        // a complete copy may end in a segment that is filed by now.
+                        let is_full = copied.end.offset >= options().segment_bytes;
+                        let has_rest =
+                            is_full && follower.first().segment == copied.end.segment + 1;
+                        assert!(!is_complete || has_rest, "seed {seed}: the journal has a gap");
                         copied = Copied::of(&follower);
                     }
                 }
