@@ -5,6 +5,7 @@ import assert from "node:assert/strict"
 import { spawn } from "node:child_process"
 import { once } from "node:events"
 import { after, describe, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
 import * as reference from "@durable-streams/server"
 import * as streamkeeper from "streamkeeper"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
@@ -26,6 +27,11 @@ async function read(stream, count = Infinity) {
   }
   reader.releaseLock()
   return pieces
+}
+
+function deferred() {
+  let resolve
+  return { promise: new Promise((settle) => (resolve = settle)), resolve }
 }
 
 const never = () => assert.fail("it is not started again")
@@ -123,6 +129,87 @@ for (const [name, { DurableStreamTestServer }] of Object.entries({ reference, st
       await stored[1]
     })
 
+    for (const late of ["a piece", "a heartbeat", "its end", "its error"]) {
+      test(`a replaced producer does not reach the next stream with ${late}`, async () => {
+        const keyPrefix = `replaced-${contexts++}`
+        const failure = deferred()
+        const context = create({ keyPrefix })
+        const [old, next] = [source(), source()]
+        const heartbeatMs = late === "a heartbeat" ? 200 : 60_000
+        await create({ keyPrefix, heartbeatMs, onError: failure.resolve }).createNewResumableStream("a", old.make)
+        const own = await context.createNewResumableStream("a", next.make)
+        const reader = await context.resumeExistingStream("a")
+        if (late === "a piece") old.writer.write("old")
+        if (late === "its end") old.writer.close()
+        if (late === "its error") old.writer.abort(new Error("old"))
+        assert.equal((await failure.promise).code, "replaced")
+        for (const piece of ["new 1", "new 2"]) next.writer.write(piece)
+        next.writer.close()
+        for (const stream of [own, reader]) assert.deepEqual(await read(stream), ["new 1", "new 2"])
+      })
+    }
+
+    test("a reader of a replaced stream gets an error, and nothing of the next stream", async () => {
+      const context = create({ onError() {} })
+      const [old, next] = [source(), source()]
+      await context.createNewResumableStream("a", old.make)
+      const reader = await context.resumeExistingStream("a")
+      // The reader has one piece waiting, so it asks for more only after the replacement.
+      for (const piece of ["old 1", "old 2"]) old.writer.write(piece)
+      assert.deepEqual(await read(reader, 1), ["old 1"])
+      await sleep(100)
+      const own = await context.createNewResumableStream("a", next.make)
+      for (let number = 0; number < 10; number++) next.writer.write("the next stream")
+      next.writer.close()
+      await read(own)
+      const pieces = []
+      await assert.rejects(async () => {
+        for await (const piece of reader) pieces.push(piece)
+      }, /replaced|410|404/)
+      assert.ok(pieces.every((piece) => piece === "old 2"), String(pieces))
+      old.writer.close()
+    })
+
+    test("of several new streams at the same time, one is stored, and the others report it", async () => {
+      for (let round = 0; round < 10; round++) {
+        const errors = []
+        const context = create({ onError: (error) => errors.push(error.code) })
+        const sources = [source(), source(), source()]
+        const streams = await Promise.all(sources.map(({ make }) => context.createNewResumableStream("a", make)))
+        const reader = await context.resumeExistingStream("a")
+        for (const [number, { writer }] of sources.entries()) {
+          for (const piece of "ab") writer.write(`${number}${piece}`)
+          writer.close()
+        }
+        await Promise.all(streams.map((stream) => read(stream)))
+        assert.match((await read(reader)).join(""), /^(\d)a\1b$/)
+        assert.deepEqual(errors, ["replaced", "replaced"])
+      }
+    })
+
+    test("a prefix is any text", async () => {
+      const prefixes = ["team#1", "team#2", "team?1", "team%31", "team1", "100%", "a\\b", "a/b", "a b:ü"]
+      for (const keyPrefix of prefixes) {
+        const context = create({ keyPrefix })
+        assert.equal(await context.hasExistingStream("a"), null, keyPrefix)
+        await read(await context.resumableStream("a", () => ReadableStream.from(["text"])))
+        assert.deepEqual([await context.hasExistingStream("a"), await context.hasExistingStream("b")], ["DONE", null])
+      }
+      assert.throws(() => create({ keyPrefix: "a/../b" }), /keyPrefix cannot be/)
+      assert.throws(() => create({ url: undefined }), /needs the option `url`/)
+    })
+
+    test("bytes are stored as their text, and objects are refused", async () => {
+      const context = create()
+      const { make, writer } = source()
+      const own = await context.resumableStream("a", make)
+      const reader = await context.resumeExistingStream("a")
+      for (const byte of new TextEncoder().encode("ä🌊")) writer.write(Uint8Array.of(byte))
+      assert.deepEqual(await read(reader, 2), ["ä", "🌊"])
+      writer.write({ type: "text" })
+      for (const stream of [own, reader]) await assert.rejects(read(stream), /has strings/)
+    })
+
     test("readers get the text and the error of a source that fails", async () => {
       const context = create()
       const { make, writer } = source()
@@ -163,10 +250,9 @@ test("a restart of the server loses and repeats nothing", async () => {
   const url = await first.start()
   const server = new streamkeeper.DurableStreamTestServer({ port: Number(new URL(url).port) })
   await first.stop()
-  await server.start()
   const context = createResumableStreamContext({ url: `${url}/v1/stream` })
   const { make, writer } = source()
-  const own = await context.resumableStream("a", make)
+  const [own] = await Promise.all([context.createNewResumableStream("a", make), sleep(100).then(() => server.start())])
   const other = await context.resumeExistingStream("a")
   const text = Array.from({ length: 300 }, (_, number) => `${number} `)
   for (const [number, piece] of text.entries()) {

@@ -2,61 +2,43 @@
 // Reads a stream that `producer.js` writes.
 "use strict"
 
-const { request } = require("./request.js")
+const { AnswerError } = require("../client/error.js")
+const { livePages, readPage, readable } = require("../client/pages.js")
 
-/** @typedef {import("./producer.js").Message} Message */
+/** A producer is taken for dead after this number of missing heartbeats. */
+const MISSED_HEARTBEATS = 3
 
-/**
- * The messages of a stream from its start, as they come, until it is closed.
- *
- * @param {import("./request.js").Stream} stream
- * @param {number} patience milliseconds without a sign of life after which the producer is taken for dead
- * @param {AbortSignal} signal
- * @returns {AsyncGenerator<Message, void, void>}
- */
-async function* messages(stream, patience, signal) {
-  let offset = "-1"
-  let cursor = ""
-  let silentSince = Date.now()
-  for (let closed = false; !closed; ) {
-    const query = new URLSearchParams({ offset, live: "long-poll", ...(cursor && { cursor }) })
-    const response = await request(stream, { method: "GET", query: `?${query}`, signal })
-    offset = response.headers.get("stream-next-offset") ?? offset
-    cursor = response.headers.get("stream-cursor") ?? ""
-    closed = response.headers.get("stream-closed") === "true"
-    if (response.status !== 204) {
-      yield* /** @type {Message[]} */ (await response.json())
-      silentSince = Date.now()
-    } else if (!closed && Date.now() - silentSince > patience) {
-      throw new Error(`${stream.url} is incomplete: its producer has ended without closing it`)
-    }
-  }
-}
+/** The parameter of a content type that names a life, if the server keeps it. @param {string | null} contentType */
+const lifeOf = (contentType) => /life="?(\w+)/.exec(contentType ?? "")?.[1]
 
 /**
- * The text of a stream from its start, without the first `skip` UTF-16 units. It fails if its source has failed or its
- * producer has died, after all text that there is.
+ * The text of a stream from its start, without the first `skip` UTF-16 units. It fails if its source has failed, its
+ * producer has died or it was replaced, after all text that there is.
  *
- * @param {import("./request.js").Stream} stream
+ * @param {import("../client/lives.js").Life} life
  * @param {number} skip
- * @param {number} patience
+ * @param {number} heartbeatMs
  * @returns {ReadableStream<string>}
  */
-function follow(stream, skip, patience) {
-  const cancelled = new AbortController()
-  const source = messages(stream, patience, cancelled.signal)
-  return new ReadableStream({
-    async pull(controller) {
-      for (;;) {
-        const { done, value } = await source.next()
-        if (done) return controller.close()
-        if (typeof value !== "string") throw new Error(value.error)
-        const text = value.slice(skip)
-        skip -= value.length - text.length
-        if (text) return controller.enqueue(text)
+function follow({ stream, contentType }, skip, heartbeatMs) {
+  return readable(async function* (signal) {
+    const first = await readPage(stream, "-1", { signal })
+    for await (const page of livePages(stream, first, { waitMs: heartbeatMs, signal })) {
+      if (page.silenceMs >= MISSED_HEARTBEATS * heartbeatMs) {
+        throw new Error(`${stream.url} is incomplete: its producer has ended without closing it`)
       }
-    },
-    cancel: () => cancelled.abort(),
+      if (!page.text) continue
+      const life = lifeOf(page.headers.get("content-type"))
+      if (life && life !== lifeOf(contentType)) throw new AnswerError("replaced", `${stream.url} was replaced`)
+      /** @type {(string | { error: string })[]} */
+      const messages = JSON.parse(page.text)
+      for (const message of messages) {
+        if (typeof message !== "string") throw new Error(message.error)
+        const text = message.slice(skip)
+        skip -= message.length - text.length
+        if (text) yield text
+      }
+    }
   })
 }
 

@@ -2,75 +2,65 @@
 // The functions of the npm package `resumable-stream`, with a Durable Streams server in place of Redis.
 "use strict"
 
-const { request, unexpected } = require("./request.js")
-const { produce } = require("./producer.js")
+const { create, find, replace, uniqueId } = require("../client/lives.js")
 const { follow } = require("./follower.js")
+const { produce } = require("./producer.js")
 
 /** Seconds without a reader or writer after which a stream is deleted. */
-const TIME_TO_LIVE = "86400"
+const TIME_TO_LIVE = 86_400
+
+/** Time in which a server may restart. */
+const RETRY_MS = 30_000
 
 /** @type {typeof import("../resumable-stream").createResumableStreamContext} */
 function createResumableStreamContext({ url, headers = {}, keyPrefix = "resumable-stream", ...options }) {
+  if (typeof url !== "string" || !url) {
+    throw new TypeError("createResumableStreamContext needs the option `url`, such as http://localhost:4437/v1/stream")
+  }
   const heartbeatMs = options.heartbeatMs ?? 10_000
   const onError = options.onError ?? console.error
   const waitUntil = options.waitUntil ?? (() => {})
-  const base = `${url.replace(/\/+$/, "")}/${keyPrefix}`
+  if (keyPrefix.split("/").some(isDots)) throw new TypeError(`keyPrefix cannot be ${JSON.stringify(keyPrefix)}`)
+  const base = `${url.replace(/\/+$/, "")}/${encodeURI(keyPrefix).replace(/[#?]/g, encodeURIComponent)}`
 
   /** @param {string} id */
   function locate(id) {
-    // A URL without these segments names another stream.
-    if (id === "." || id === "..") throw new TypeError(`a stream cannot have the id ${JSON.stringify(id)}`)
-    return { url: `${base}/${encodeURIComponent(id)}`, headers }
+    if (isDots(id)) throw new TypeError(`a stream cannot have the id ${JSON.stringify(id)}`)
+    return { url: `${base}/${encodeURIComponent(id)}`, headers, retryMs: RETRY_MS }
   }
 
-  /** Whether the stream is new. Not repeated after an error: the second answer would be that the stream exists. @param {string} id */
-  async function create(id) {
-    const stream = locate(id)
-    const response = await fetch(stream.url, {
-      method: "PUT",
-      headers: { ...headers, "Content-Type": "application/json", "Stream-TTL": TIME_TO_LIVE },
-    })
-    // 409: it exists and is closed.
-    if (!response.ok && response.status !== 409) throw await unexpected("PUT", stream.url, response)
-    return response.status === 201
-  }
-
-  /** @param {string} id @param {() => ReadableStream<string>} makeStream */
-  function start(id, makeStream) {
-    const { stream, stored } = produce(locate(id), makeStream, { heartbeatMs, onError })
+  /** @param {typeof create} makeLife @param {string} id @param {() => ReadableStream<string>} makeStream */
+  async function start(makeLife, id, makeStream) {
+    // Each page has the content type, so a follower notices a new life even if the server's offsets do not name it.
+    const contentType = `application/json; life=${uniqueId()}`
+    const life = await makeLife(locate(id), { contentType, ttl: TIME_TO_LIVE })
+    if (!life) return null
+    const { stream, stored } = await produce(life, makeStream, { contentType, heartbeatMs, onError })
     waitUntil(stored)
     return stream
   }
 
-  /** @param {string} id @returns {Promise<null | true | "DONE">} */
-  async function hasExistingStream(id) {
-    const response = await request(locate(id), { method: "HEAD" }, [404, 410])
-    if (!response.ok) return null
-    return response.headers.get("stream-closed") === "true" ? "DONE" : true
-  }
-
   /** @param {string} id @param {number} [skipCharacters] */
   async function resumeExistingStream(id, skipCharacters = 0) {
-    const state = await hasExistingStream(id)
-    if (state === null) return undefined
-    return state === "DONE" ? null : follow(locate(id), skipCharacters, 3 * heartbeatMs)
+    const life = await find(locate(id))
+    return life && (life.isClosed ? null : follow(life, skipCharacters, heartbeatMs))
   }
 
   return {
-    hasExistingStream,
     resumeExistingStream,
+    createNewResumableStream: (id, makeStream) => start(replace, id, makeStream),
     async resumableStream(id, makeStream, skipCharacters) {
-      if (await create(id)) return start(id, makeStream)
-      return (await resumeExistingStream(id, skipCharacters)) ?? null
+      return (await start(create, id, makeStream)) ?? (await resumeExistingStream(id, skipCharacters)) ?? null
     },
-    async createNewResumableStream(id, makeStream) {
-      if (!(await create(id))) {
-        await request(locate(id), { method: "DELETE" }, [404, 410])
-        if (!(await create(id))) throw new Error(`the resumable stream ${id} was created by another request, too`)
-      }
-      return start(id, makeStream)
+    async hasExistingStream(id) {
+      const life = await find(locate(id))
+      if (!life) return null
+      return life.isClosed ? "DONE" : true
     },
   }
 }
+
+/** Whether a URL drops this segment, and so names another stream. @param {string} segment */
+const isDots = (segment) => segment === "." || segment === ".."
 
 module.exports = { createResumableStreamContext }

@@ -5,132 +5,80 @@
 // life, and an object is the error with which the source has ended.
 "use strict"
 
-const { request } = require("./request.js")
+const { toJson } = require("../client/text.js")
+const { Writer } = require("../client/writer.js")
 
-/** @typedef {import("./request.js").Stream} Stream */
-/** @typedef {string | { error: string }} Message */
+const HEARTBEAT = toJson("")
 
-/** An append takes more messages until their text has this length, so that no server finds it too large. */
-const FULL = 1 << 20
-
-/** Appends messages in order. Those that wait for an append go together in the next one. */
-class Recorder {
-  #stream
-  /** @type {Message[]} */
-  #waiting = []
+/** Turns pieces into whole characters: JSON has no halves, so the first half of a character waits for the other. */
+class Characters {
+  #decoder = new TextDecoder("utf-8", { ignoreBOM: true })
   #half = ""
-  #number = 0
-  #closed = false
-  /** @type {Promise<void> | undefined} */
-  #sending
 
-  /** @param {Stream} stream */
-  constructor(stream) {
-    this.#stream = stream
-  }
-
-  get idle() {
-    return !this.#sending
-  }
-
-  /** Rejects, like all later calls, once messages are lost. @param {string} piece */
-  add(piece) {
-    // JSON has no half characters: the first half of a surrogate pair waits for the other.
-    const text = this.#half + piece
+  /** @param {unknown} piece */
+  push(piece) {
+    const isBytes = piece instanceof Uint8Array
+    if (typeof piece === "object" && !isBytes) throw new TypeError("a resumable stream has strings, or the bytes of UTF-8")
+    const text = this.#half + (isBytes ? this.#decoder.decode(piece, { stream: true }) : piece)
     this.#half = /[\ud800-\udbff]$/.exec(text)?.[0] ?? ""
-    this.#waiting.push(wellFormed(text.slice(0, text.length - this.#half.length)))
-    return (this.#sending ??= this.#send())
+    return text.slice(0, text.length - this.#half.length)
   }
 
-  /** Ends the stream, after all that waits. @param {{ error: string }} [error] */
-  close(error) {
-    this.#closed = true
-    if (this.#half) this.#waiting.push(wellFormed(this.#half))
-    if (error) this.#waiting.push(error)
-    return this.#sending ?? this.#send()
-  }
-
-  async #send() {
-    do {
-      const messages = this.#batch()
-      const closes = this.#closed && !this.#waiting.length
-      await request(this.#stream, {
-        method: "POST",
-        headers: {
-          ...(messages.length && { "Content-Type": "application/json" }),
-          ...(closes && { "Stream-Closed": "true" }),
-          // A repeated append is not stored twice. The stream is new, so it knows no other producer.
-          "Producer-Id": "resumable-stream",
-          "Producer-Epoch": "0",
-          "Producer-Seq": String(this.#number++),
-        },
-        body: messages.length ? JSON.stringify(messages) : undefined,
-      })
-      if (closes) return
-    } while (this.#waiting.length || this.#closed)
-    this.#sending = undefined
-  }
-
-  #batch() {
-    let count = 0
-    for (let length = 0; count < this.#waiting.length && length < FULL; count++) {
-      const message = this.#waiting[count]
-      length += typeof message === "string" ? message.length : 0
-    }
-    return this.#waiting.splice(0, count)
+  /** The message for a character that was never completed, if there is one. */
+  end() {
+    const rest = this.#half + this.#decoder.decode()
+    return rest ? [toJson(rest)] : []
   }
 }
-
-/** Replaces halves of surrogate pairs, as `TextEncoder` does. @param {string} text */
-const wellFormed = (text) => text.replace(/\p{Surrogate}/gu, "\ufffd")
 
 /**
  * Reads the source to its end, whether or not the returned copy is read. `stored` settles when the server has all of it,
  * and never rejects.
  *
- * @param {Stream} stream
+ * @param {import("../client/lives.js").Life} life
  * @param {() => ReadableStream<string>} makeStream
- * @param {{ heartbeatMs: number, onError: (error: unknown) => void }} options
+ * @param {{ contentType: string, heartbeatMs: number, onError: (error: unknown) => void }} options
  */
-function produce(stream, makeStream, { heartbeatMs, onError }) {
-  const recorder = new Recorder(stream)
-  let failed = false
-  /** @param {unknown} error */
-  const fail = (error) => {
-    if (!failed) onError(error)
-    failed = true
-  }
-  const heartbeat = setInterval(() => recorder.idle && recorder.add("").catch(fail), heartbeatMs)
+async function produce(life, makeStream, { contentType, heartbeatMs, onError }) {
+  const writer = new Writer(life, {
+    contentType,
+    join: (messages) => `[${messages.join(",")}]`,
+    heartbeat: HEARTBEAT,
+    heartbeatMs,
+    retryMs: life.stream.retryMs,
+    onFailure: onError,
+  })
+  await writer.open(HEARTBEAT)
 
   /** @type {ReadableStreamDefaultController<string>} */
   let copy
   let isRead = true
-  const readable = new ReadableStream({
-    start: (controller) => void (copy = controller),
-    cancel: () => void (isRead = false),
+  const stream = new ReadableStream({
+    start: (controller) => {
+      copy = controller
+    },
+    cancel: () => {
+      isRead = false
+    },
   })
 
   async function run() {
+    const characters = new Characters()
     try {
       const reader = makeStream().getReader()
-      for (;;) {
-        const { done, value } = await reader.read()
-        if (done) break
-        if (!failed) recorder.add(value).catch(fail)
-        if (isRead) copy.enqueue(value)
+      for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
+        writer.add(toJson(characters.push(piece.value)))
+        if (isRead) copy.enqueue(piece.value)
       }
-      // Who has read the copy to its end sees that the stream is done.
-      if (!failed) await recorder.close().catch(fail)
+      // The copy ends after the stream, so its reader sees that the stream is done.
+      await writer.close(...characters.end())
       if (isRead) copy.close()
     } catch (error) {
-      const message = error instanceof Error ? error.message : String(error)
-      if (!failed) await recorder.close({ error: wellFormed(message) }).catch(fail)
+      await writer.close(...characters.end(), toJson({ error: error instanceof Error ? error.message : String(error) }))
       if (isRead) copy.error(error)
-    } finally {
-      clearInterval(heartbeat)
     }
   }
-  return { stream: readable, stored: run() }
+  return { stream, stored: run() }
 }
 
 module.exports = { produce }
