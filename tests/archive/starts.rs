@@ -75,3 +75,22 @@ async fn no_log_is_begun_while_the_store_does_not_answer() {
     let written = requests.iter().position(|request| request.starts_with("PUT"));
     assert!(written.is_some_and(|at| at > 8), "{requests:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_that_fails_on_its_own_machine_writes_nothing() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let first = place.start("first", &store, &[]).expect("a server");
+    append(&first, "hello").await;
+    first.terminate().expect("a clean end");
+    let names = store.names();
+
+    let missing = place.text("missing/socket");
+    let flags = ["--archive-restore", "--listen-unix", &missing];
+    let refused = place.start("second", &store, &flags).expect_err("it cannot listen");
+    assert!(refused.contains("cannot listen"), "{refused}");
+    std::fs::create_dir(place.path("third")).unwrap();
+    std::os::unix::fs::symlink("nowhere", place.path("third/restoring")).unwrap();
+    let refused = place.start("third", &store, &["--archive-restore"]).expect_err("no directory");
+    assert!(refused.contains("restoring"), "{refused}");
+    assert_eq!(store.names(), names);
+}

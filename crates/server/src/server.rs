@@ -78,6 +78,13 @@ impl Server {
             let gatekeeper = Gatekeeper::open(&config.auth, &config.limits)?;
             let tls = ServerTls::open(config)?;
 
+            // A start that cannot listen must not fence the server that has the archive. Without
+            // one, clients are refused until the storage is open, so that they try another server.
+            let sockets = match config.archive.archive {
+                Some(_) => Some(Sockets::open(config).await?),
+                None => None,
+            };
+
             let opened = storage::open(config).await?;
             let (webhooks, shared_keys) = webhooks::open(config, opened.shared.clone()).await?;
             let streams = opened.configure(Streamkeeper::builder().config(system_config(config)));
@@ -93,7 +100,10 @@ impl Server {
                 gatekeeper.count_in(&opened.storage, &keeper);
             }
 
-            let sockets = Sockets::open(config).await?;
+            let sockets = match sockets {
+                Some(sockets) => sockets,
+                None => Sockets::open(config).await?,
+            };
             let addresses = sockets.addresses();
             let node = match &opened.shared {
                 Some(shared) => shared.join(config, &keeper, &addresses).await?,

@@ -90,10 +90,10 @@ impl Writer {
         }
         let first = self.log.first();
         self.go_on(term, &head, number + 1, first);
-        if first != JournalPosition::default() || !self.log.filed().is_empty() {
+        // A cut replaces the newest state, so it follows the journal, unless the log is empty.
+        if self.log.end().segment > 0 || self.log.has_unsealed_records() {
             return Ok(Event::Claimed { is_new_term: true });
         }
-        // The journal is the whole log, so the steps alone are a complete copy.
         let keys = self.send_keys(self.keys().await?).await?;
         let has_copy = self.write_cut(0, Vec::new(), keys).await?;
         Ok(Event::Claimed { is_new_term: !has_copy })

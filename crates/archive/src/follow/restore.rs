@@ -7,6 +7,8 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use streamkeeper_storage_log::env::{Env, RealEnv};
+
 use super::directory::Directory;
 use super::start::Owner;
 use super::trouble::Trouble;
@@ -48,6 +50,8 @@ pub fn has_log(dir: &Path) -> io::Result<bool> {
 pub async fn restore(bucket: &Bucket, dir: &Path, local_bytes: Option<u64>) -> Result<(), Trouble> {
     let stage = dir.join(STAGE);
     if !fs::exists(stage.join(FORMAT)).map_err(Trouble::disk(&stage))? {
+        // A directory that cannot be written must not cost the present writer its term.
+        RealEnv.create_dir_all(&stage).map_err(Trouble::disk(&stage))?;
         fence(bucket).await?;
         let restore = Restore::find(bucket, None).await?.with_local_bytes(local_bytes);
         restore.write(bucket, &stage, &mut |_, _| {}).await?;

@@ -88,3 +88,17 @@ async fn a_log_that_is_older_than_the_archive_is_refused() {
     kit.caught_up().await;
     assert_eq!(restored(&store.bucket("a")).await, kit.contents().await);
 }
+
+#[tokio::test]
+async fn a_start_that_ends_before_its_journal_is_sent_leaves_the_newest_state() {
+    let store = S3Server::start();
+    let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();
+    kit.append(5).await;
+    let contents = kit.contents().await;
+    kit.stop().await;
+    // The same log claims the archive again, before it has filed anything.
+    std::fs::remove_file(kit.dir.path().join("ARCHIVE")).unwrap();
+    kit.restart(store.bucket("a"), taking_over()).await.unwrap();
+    kit.abort();
+    assert_eq!(restored(&store.bucket("a")).await, contents);
+}
