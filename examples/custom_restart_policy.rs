@@ -18,15 +18,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures::StreamExt;
 use streamkeeper::MemoryStorage;
+use streamkeeper::protocol::stream::{Record, StreamState};
+use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError, async_trait};
 use streamkeeper::supervisor::{ExitReason, Incident, Intensity, RestartPolicy, Verdict};
 use streamkeeper::{
     AppendRequest, Appended, CreateRequest, ReadFrom, StreamName, Streamkeeper, SupervisionEvent,
 };
-use streamkeeper_protocol::stream::{Record, StreamState};
-use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError, StorageHealth};
 
 /// Three restarts a minute, with growing delays; then quarantine.
 struct ThreeStrikes;
@@ -152,16 +151,9 @@ impl Storage for FaultyStorage {
         self.memory.list(prefix, after, limit).await
     }
 
-    async fn scheduled(
-        &self,
-        after: Option<&StreamName>,
-        limit: usize,
-    ) -> Result<Vec<StreamName>, StorageError> {
-        self.memory.scheduled(after, limit).await
-    }
-
-    fn health(&self) -> StorageHealth {
-        self.memory.health()
+    /// Forwards all other methods.
+    fn wrapped(&self) -> Option<&dyn Storage> {
+        Some(&self.memory)
     }
 }
 

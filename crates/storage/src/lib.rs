@@ -23,6 +23,8 @@ mod io_failure;
 mod stats;
 mod storage;
 
+/// The attribute that an implementation of [`Storage`] needs.
+pub use async_trait::async_trait;
 pub use chunk::Chunk;
 pub use commit::{Commit, Completer};
 pub use durations::{DurationCounts, Durations};

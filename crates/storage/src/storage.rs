@@ -82,8 +82,25 @@ pub struct Range {
 ///   [blanks](streamkeeper_protocol::blank::leave_out).
 ///
 /// A backend is complete when it passes the tests of the module `contract` (feature `contract`).
+///
+/// # Wrappers
+///
+/// A wrapper of another backend implements the four required methods and
+/// [`wrapped`](Self::wrapped). All other methods, including those of later versions, then call the
+/// wrapped backend. Without `wrapped`, their defaults apply: no erasing, no statistics, no health
+/// checks, and slower searches.
+///
+/// The forwarded methods bypass those of the wrapper. One that intercepts `load` also implements
+/// [`load_without_producers`](Self::load_without_producers), and one that intercepts `read` also
+/// [`find_in_files`](Self::find_in_files). One that changes names or messages must not implement
+/// `wrapped`.
 #[async_trait]
 pub trait Storage: Send + Sync + 'static {
+    /// The backend that this one wraps, see [wrappers](#wrappers). Default: none.
+    fn wrapped(&self) -> Option<&dyn Storage> {
+        None
+    }
+
     /// Loads the state of a stream; `None` if no stream has that name.
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError>;
 
@@ -94,7 +111,10 @@ pub trait Storage: Send + Sync + 'static {
         &self,
         name: &StreamName,
     ) -> Result<Option<StreamState>, StorageError> {
-        self.load(name).await
+        match self.wrapped() {
+            Some(wrapped) => wrapped.load_without_producers(name).await,
+            None => self.load(name).await,
+        }
     }
 
     /// Accepts one record. Does not block; the returned commit reports the outcome.
@@ -113,8 +133,7 @@ pub trait Storage: Send + Sync + 'static {
     /// have no gaps, and end with a whole message. They may cover only a part of the range, or
     /// nothing: `read` the rest. Does not block on a disk or a network.
     fn find_in_files(&self, range: &Range) -> Vec<FilePart> {
-        let _ = range;
-        Vec::new()
+        self.wrapped().map(|wrapped| wrapped.find_in_files(range)).unwrap_or_default()
     }
 
     /// Returns a message boundary at or before a position, as close as possible, with its number:
@@ -131,6 +150,9 @@ pub trait Storage: Send + Sync + 'static {
         id: StreamId,
         position: u64,
     ) -> Result<Option<Numbered>, StorageError> {
+        if let Some(wrapped) = self.wrapped() {
+            return wrapped.numbered_before(name, id, position).await;
+        }
         let Some(name) = name.cloned().or_else(|| self.name_of(id)) else { return Ok(None) };
         let state = self.load_without_producers(&name).await?;
         let state = state.filter(|state| state.id == id).ok_or(StorageError::NotFound)?;
@@ -156,47 +178,64 @@ pub trait Storage: Send + Sync + 'static {
         after: Option<&StreamName>,
         limit: usize,
     ) -> Result<Vec<StreamName>, StorageError> {
-        self.list("", after, limit).await
+        match self.wrapped() {
+            Some(wrapped) => wrapped.scheduled(after, limit).await,
+            None => self.list("", after, limit).await,
+        }
     }
 
     /// Whether the stream exists and time cannot change it, if the backend knows this without
     /// reading its state. A listing then needs no [`load`](Self::load). `false` if the backend
     /// would have to read the state.
     fn is_unscheduled(&self, name: &StreamName) -> bool {
-        let _ = name;
-        false
+        self.wrapped().is_some_and(|wrapped| wrapped.is_unscheduled(name))
     }
 
     /// The part of the backend that erases messages; `None` if it cannot remove every copy of one.
     fn eraser(&self) -> Option<&dyn Eraser> {
-        None
+        self.wrapped()?.eraser()
     }
 
     /// The condition of the backend, with reasons. Does not block on a network.
     fn health(&self) -> StorageHealth {
-        StorageHealth::healthy()
+        self.wrapped().map_or_else(StorageHealth::healthy, Storage::health)
     }
 
     /// Figures for operators, if the backend has any. Cheap; does not block on a disk or a network.
     fn stats(&self) -> Option<StorageStats> {
-        None
+        self.wrapped()?.stats()
     }
 
     /// Changes the maximum size of the read cache in bytes. Does not block on a disk or a network.
     /// A backend without a cache ignores it.
     fn set_cache_bytes(&self, most: u64) {
-        let _ = most;
+        if let Some(wrapped) = self.wrapped() {
+            wrapped.set_cache_bytes(most);
+        }
     }
 
     /// Frees memory that only a stream in use needs. Called when a stream has been idle for a
     /// while. The default does nothing.
     fn set_idle(&self, id: StreamId) {
-        let _ = id;
+        if let Some(wrapped) = self.wrapped() {
+            wrapped.set_idle(id);
+        }
     }
 
     /// The name of a stream's incarnation, if the backend knows it without a search. For operators.
     fn name_of(&self, id: StreamId) -> Option<StreamName> {
-        let _ = id;
-        None
+        self.wrapped()?.name_of(id)
+    }
+
+    /// Completes the accepted commits, and releases what excludes another instance, such as the
+    /// lock of a directory. Later calls may fail. Closing again has no effect. The default does
+    /// nothing.
+    ///
+    /// A system of streams calls this at its end, unless the program still has an `Arc` of the
+    /// storage. A wrapper of a backend that others still use overrides it.
+    async fn close(&self) {
+        if let Some(wrapped) = self.wrapped() {
+            wrapped.close().await;
+        }
     }
 }

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use streamkeeper::MemoryStorage;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamState;
-use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError, StorageHealth};
+use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -306,6 +306,13 @@ impl Storage for FaultyStorage {
         self.inner.load(name).await
     }
 
+    async fn load_without_producers(
+        &self,
+        name: &StreamName,
+    ) -> Result<Option<StreamState>, StorageError> {
+        self.load(name).await
+    }
+
     fn commit(&self, entry: Entry) -> Commit {
         let fault = self.fault(&entry);
         if fault == Fault::Panic {
@@ -389,11 +396,7 @@ impl Storage for FaultyStorage {
         Ok(names.into_iter().filter(scheduled).take(limit).collect())
     }
 
-    fn eraser(&self) -> Option<&dyn streamkeeper_storage::Eraser> {
-        self.inner.eraser()
-    }
-
-    fn health(&self) -> StorageHealth {
-        self.inner.health()
+    fn wrapped(&self) -> Option<&dyn Storage> {
+        Some(&*self.inner)
     }
 }

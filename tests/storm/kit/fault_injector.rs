@@ -11,7 +11,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use streamkeeper::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
-use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError, StorageHealth};
+use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use tokio::sync::{mpsc, oneshot};
 
 use super::lane::{Journal, LaneRequest, Outcome, lane};
@@ -197,6 +197,13 @@ impl Storage for FaultInjector {
         self.inner.load(name).await
     }
 
+    async fn load_without_producers(
+        &self,
+        name: &StreamName,
+    ) -> Result<Option<StreamState>, StorageError> {
+        self.load(name).await
+    }
+
     fn commit(&self, entry: Entry) -> Commit {
         self.names.lock().entry(entry.id).or_insert_with(|| entry.name.clone());
         match self.next_fault(&entry.name) {
@@ -243,15 +250,7 @@ impl Storage for FaultInjector {
         self.inner.list(prefix, after, limit).await
     }
 
-    async fn scheduled(
-        &self,
-        after: Option<&StreamName>,
-        limit: usize,
-    ) -> Result<Vec<StreamName>, StorageError> {
-        self.inner.scheduled(after, limit).await
-    }
-
-    fn health(&self) -> StorageHealth {
-        self.inner.health()
+    fn wrapped(&self) -> Option<&dyn Storage> {
+        Some(&*self.inner)
     }
 }

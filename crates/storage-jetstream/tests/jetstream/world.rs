@@ -92,16 +92,8 @@ impl Storage for Served {
         self.storage.list(prefix, after, limit).await
     }
 
-    async fn scheduled(
-        &self,
-        after: Option<&StreamName>,
-        limit: usize,
-    ) -> Result<Vec<StreamName>, StorageError> {
-        self.storage.scheduled(after, limit).await
-    }
-
-    fn is_unscheduled(&self, name: &StreamName) -> bool {
-        self.storage.is_unscheduled(name)
+    fn wrapped(&self) -> Option<&dyn Storage> {
+        Some(&self.storage)
     }
 }
 

@@ -123,7 +123,7 @@ impl Engine {
         };
         // Fast path: this cheap check is nearly always enough. If it fails, the slower ones find
         // the reason.
-        let is_in_place = self.lock.is_lasting()
+        let is_in_place = self.lock.read().as_ref().is_some_and(|lock| lock.is_lasting())
             && matches!(writing, CurrentSegment::Open(journal) if journal.is_in_place());
         if !is_in_place {
             self.check_place()?;

@@ -9,6 +9,9 @@ use streamkeeper_storage::{IoFailure, StorageError, StorageHealth, StorageProble
 
 use super::{CurrentSegment, Engine, LogOptions, pace};
 
+/// The reason why a closed log refuses a call.
+pub(super) const CLOSED: &str = "the log is closed";
+
 /// The current problems of the log.
 #[derive(Default)]
 pub(super) struct Condition {
@@ -85,6 +88,20 @@ impl Engine {
             None => Ok(()),
             Some((_, reason)) => Err(StorageError::NotReady(reason.clone())),
         }
+    }
+
+    /// Fails once the log is closed, because its successor may overwrite the open files.
+    pub(super) fn check_open(&self) -> Result<(), StorageError> {
+        if self.is_closing() { Err(StorageError::NotReady(CLOSED.into())) } else { Ok(()) }
+    }
+
+    /// Stops all further writes and unlocks the directory. The threads must have ended.
+    pub(super) fn release_directory(&self) {
+        self.free_spare();
+        // Waits for a caller that is sealing a segment.
+        let _writing = self.journal.lock();
+        self.condition.poisoned.write().get_or_insert((StorageProblemKind::Failed, CLOSED.into()));
+        self.lock.write().take();
     }
 
     /// Number of journal bytes that wait for compaction, counted in whole segments.
@@ -187,7 +204,8 @@ impl Engine {
     }
 
     fn check_directory(&self) -> Result<(), String> {
-        self.lock.check().map_err(|error| gone(&self.dir, &error))?;
+        let lock = self.lock.read().clone().ok_or(CLOSED)?;
+        lock.check().map_err(|error| gone(&self.dir, &error))?;
         self.journal_dir.check().map_err(|error| gone(&self.journal_dir.path, &error))
     }
 

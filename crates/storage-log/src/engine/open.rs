@@ -117,7 +117,7 @@ impl Engine {
             listing: Mutex::new(listing),
             // Otherwise, the next opening would let a merged segment supersede a damaged one.
             merging_stopped: AtomicBool::new(is_unproven),
-            lock,
+            lock: RwLock::new(Some(lock.into())),
         };
         engine.count(&recovery.garbage);
         engine.list_files(false);

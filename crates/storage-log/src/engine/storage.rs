@@ -35,6 +35,7 @@ use self::compaction::{CompactionProblem, Job};
 use self::in_flight::{CounterId, InFlight};
 use self::queue::{Queue, QueueReceiver};
 use crate::OpenError;
+use crate::engine::condition::CLOSED;
 use crate::engine::{Engine, LogOptions, OpenReport, Submission};
 use crate::env::Env;
 use crate::env::real::RealEnv;
@@ -55,9 +56,9 @@ pub struct LogStorage {
     engine: Arc<Engine>,
     queue: Arc<Queue>,
     in_flight: Arc<InFlight>,
-    /// The jobs of the compaction thread. It ends when the commit thread drops its sender, too.
+    /// The jobs of the compaction thread.
     jobs: Option<Sender<Job>>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
     /// The reason why compaction is stalled.
     compaction_problem: CompactionProblem,
     /// The reason why another process owns the streams now.
@@ -89,9 +90,7 @@ impl Request {
 impl LogStorage {
     /// Opens the log in a directory, which is created if necessary. Blocks on the disk.
     ///
-    /// The directory is locked until the `LogStorage` is dropped. To open it again in the same
-    /// process, first drop everything that holds the storage: a `Streamkeeper` keeps it after its
-    /// shutdown.
+    /// The directory is locked until the `LogStorage` is [closed](Self::close) or dropped.
     pub fn open(dir: &Path, options: LogOptions) -> Result<(Self, OpenReport), OpenError> {
         Self::open_in(Arc::new(RealEnv), dir, options)
     }
@@ -131,7 +130,7 @@ impl LogStorage {
             queue,
             in_flight,
             jobs: Some(jobs),
-            threads: Mutex::new(vec![committer, compactor]),
+            threads: Arc::new(Mutex::new(vec![committer, compactor])),
             compaction_problem,
             fence: OnceLock::new(),
             erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
@@ -168,21 +167,43 @@ impl LogStorage {
             let _ = done.recv();
         }
     }
+
+    /// Asks the threads to end. Returns the rest of closing, which blocks on the disk.
+    fn begin_closing(&self) -> impl FnOnce() + use<> {
+        self.queue.close();
+        self.engine.close();
+        // Wakes the compaction thread, unless it has ended.
+        let _ = self.jobs.as_ref().map(|jobs| jobs.send(Job::Sealed));
+        let (engine, threads) = (self.engine.clone(), self.threads.clone());
+        move || {
+            // Locked until the end, so that a second caller waits as well.
+            let mut threads = threads.lock();
+            for thread in threads.drain(..) {
+                if thread.join().is_err() {
+                    tracing::error!("a thread of the log has panicked");
+                }
+            }
+            engine.release_directory();
+        }
+    }
+
+    /// Runs a step that may block in a thread for blocking work.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&Engine) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, StorageError> {
+        let engine = self.engine.clone();
+        let done = tokio::task::spawn_blocking(move || step(&engine)).await;
+        // Afterwards, because the log may have been closed in the meantime.
+        self.engine.check_open()?;
+        done.unwrap_or_else(|error| Err(StorageError::Unavailable(error.to_string())))
+    }
 }
 
 impl Drop for LogStorage {
-    /// Writes all accepted commits and waits for them. Interrupts compaction, which continues when
-    /// the log is opened again.
+    /// Closes the log, see [`close`](Self::close). Blocks on the disk.
     fn drop(&mut self) {
-        self.queue.close();
-        self.jobs = None;
-        self.engine.close();
-        for thread in self.threads.lock().drain(..) {
-            if thread.join().is_err() {
-                tracing::error!("a thread of the log has panicked");
-            }
-        }
-        self.engine.free_spare();
+        self.begin_closing()();
     }
 }
 
@@ -251,13 +272,11 @@ impl Batch {
 impl Storage for LogStorage {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
         self.wait_for_commits(name).await;
+        self.engine.check_open()?;
         match self.engine.find_state(name)? {
             None => Ok(None),
             Some(found) if found.is_whole() => found.read().map(Some),
-            Some(found) => {
-                let read = tokio::task::spawn_blocking(move || found.read().map(Some));
-                read.await.unwrap_or_else(|error| Err(StorageError::Unavailable(error.to_string())))
-            }
+            Some(found) => self.blocking(move |_| found.read().map(Some)).await,
         }
     }
 
@@ -266,6 +285,7 @@ impl Storage for LogStorage {
         name: &StreamName,
     ) -> Result<Option<StreamState>, StorageError> {
         self.wait_for_commits(name).await;
+        self.engine.check_open()?;
         self.engine.load_without_producers(name)
     }
 
@@ -284,12 +304,11 @@ impl Storage for LogStorage {
     }
 
     async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {
+        self.engine.check_open()?;
         if let Some(read) = self.engine.read_cached(&range) {
             return read;
         }
-        let engine = self.engine.clone();
-        let read = tokio::task::spawn_blocking(move || engine.read(&range));
-        read.await.unwrap_or_else(|error| Err(StorageError::Unavailable(error.to_string())))
+        self.blocking(move |engine| engine.read(&range)).await
     }
 
     async fn numbered_before(
@@ -298,13 +317,11 @@ impl Storage for LogStorage {
         id: StreamId,
         position: u64,
     ) -> Result<Option<Numbered>, StorageError> {
-        let engine = self.engine.clone();
-        let find = tokio::task::spawn_blocking(move || engine.numbered_before(id, position));
-        find.await.unwrap_or_else(|error| Err(StorageError::Unavailable(error.to_string())))
+        self.blocking(move |engine| engine.numbered_before(id, position)).await
     }
 
     fn find_in_files(&self, range: &Range) -> Vec<FilePart> {
-        self.engine.find_in_files(range)
+        if self.engine.is_closing() { Vec::new() } else { self.engine.find_in_files(range) }
     }
 
     async fn list(
@@ -313,13 +330,11 @@ impl Storage for LogStorage {
         after: Option<&StreamName>,
         limit: usize,
     ) -> Result<Vec<StreamName>, StorageError> {
-        if limit <= SHORT_LIST {
+        if limit <= SHORT_LIST && !self.engine.is_closing() {
             return Ok(self.engine.list(prefix, after, limit));
         }
-        let (engine, prefix, after) = (self.engine.clone(), prefix.to_owned(), after.cloned());
-        let listed =
-            tokio::task::spawn_blocking(move || engine.list(&prefix, after.as_ref(), limit));
-        listed.await.map_err(|error| StorageError::Unavailable(error.to_string()))
+        let (prefix, after) = (prefix.to_owned(), after.cloned());
+        self.blocking(move |engine| Ok(engine.list(&prefix, after.as_ref(), limit))).await
     }
 
     async fn scheduled(
@@ -328,10 +343,8 @@ impl Storage for LogStorage {
         limit: usize,
     ) -> Result<Vec<StreamName>, StorageError> {
         // This checks all streams, so it runs on a blocking thread.
-        let (engine, after) = (self.engine.clone(), after.cloned());
-        let scheduled =
-            tokio::task::spawn_blocking(move || engine.scheduled(after.as_ref(), limit));
-        scheduled.await.map_err(|error| StorageError::Unavailable(error.to_string()))
+        let after = after.cloned();
+        self.blocking(move |engine| Ok(engine.scheduled(after.as_ref(), limit))).await
     }
 
     fn eraser(&self) -> Option<&dyn Eraser> {
@@ -339,6 +352,9 @@ impl Storage for LogStorage {
     }
 
     fn health(&self) -> StorageHealth {
+        if self.engine.is_closing() {
+            return StorageHealth::healthy().with(StorageProblemKind::Failed, CLOSED);
+        }
         let mut health = self.engine.problems();
         if let Some(reason) = self.fence.get() {
             health = health.with(StorageProblemKind::Fenced, reason.clone());
@@ -366,6 +382,14 @@ impl Storage for LogStorage {
 
     fn name_of(&self, id: StreamId) -> Option<StreamName> {
         self.engine.name_of(id)
+    }
+
+    /// Writes all accepted commits, and unlocks the directory unless a
+    /// [follower](crate::JournalFollower) is left. Interrupts compaction, which continues when the
+    /// log is opened again. Later calls fail with [`StorageError::NotReady`].
+    async fn close(&self) {
+        // After a panic, the drop repeats it.
+        let _ = tokio::task::spawn_blocking(self.begin_closing()).await;
     }
 }
 

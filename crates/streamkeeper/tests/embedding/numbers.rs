@@ -141,6 +141,10 @@ impl Storage for Counting {
     ) -> Result<Vec<StreamName>, StorageError> {
         self.storage.list(prefix, after, limit).await
     }
+
+    fn wrapped(&self) -> Option<&dyn Storage> {
+        Some(&self.storage)
+    }
 }
 
 #[tokio::test]

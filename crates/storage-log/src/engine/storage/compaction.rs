@@ -53,7 +53,7 @@ impl Jobs<'_> {
 /// The problem that stalls compaction, and its reason. No data is lost, but the journal grows.
 pub(super) type CompactionProblem = Arc<Mutex<Option<(StorageProblemKind, String)>>>;
 
-/// Compacts and merges until all senders of jobs are dropped.
+/// Compacts and merges until the log is closed.
 pub(super) fn run(
     engine: &Engine,
     receiver: &Receiver<Job>,
@@ -64,6 +64,7 @@ pub(super) fn run(
     let mut failures = 0;
     loop {
         let first = match receiver.recv_timeout(retry_delay(failures)) {
+            _ if engine.is_closing() => return,
             Ok(job) => job,
             Err(RecvTimeoutError::Timeout) => Job::Sealed,
             Err(RecvTimeoutError::Disconnected) => return,

@@ -15,7 +15,7 @@ use super::LogStorage;
 use super::compaction::Job;
 use crate::OpenError;
 use crate::engine::{CurrentSegment, Engine, LogOptions, OpenReport};
-use crate::env::{Env, File, RealEnv};
+use crate::env::{Env, File, LockGuard, RealEnv};
 use crate::files::filed::Cover;
 use crate::files::format::filed_salt;
 use crate::files::journal::{JournalPosition, JournalRange, SEGMENT_HEADER_BYTES};
@@ -29,6 +29,7 @@ const FILES_PART: usize = 4;
 pub struct JournalFollower {
     engine: Arc<Engine>,
     end: watch::Receiver<JournalPosition>,
+    _lock: Arc<dyn LockGuard>,
 }
 
 /// A filed segment. It stays readable while the log merges or removes it, and never changes.
@@ -74,7 +75,8 @@ impl LogStorage {
         Ok((Self::start(engine)?, follower, report))
     }
 
-    /// Starts to follow the log. Returns `None` if it has a follower. Blocks on the disk.
+    /// Starts to follow the log. Returns `None` if it has a follower or is closed. Blocks on the
+    /// disk.
     ///
     /// The log keeps journal segments until they are [released](JournalFollower::release). Of
     /// those that it no longer needs itself, it keeps at most `max_backlog` bytes, and none while
@@ -100,8 +102,9 @@ impl LogStorage {
 
 impl JournalFollower {
     fn start(engine: &Arc<Engine>, max_backlog: u64) -> Option<Self> {
+        let _lock = engine.lock.read().clone()?;
         let end = engine.follow(max_backlog)?;
-        Some(Self { engine: engine.clone(), end })
+        Some(Self { engine: engine.clone(), end, _lock })
     }
 
     /// The durable end of the journal.

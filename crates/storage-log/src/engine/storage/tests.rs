@@ -1,5 +1,6 @@
 //! The log behind its threads: the contract, and what becomes of threads that fail.
 
+mod closing;
 mod directory;
 mod erasing;
 mod faults;
@@ -38,10 +39,6 @@ impl Storage for Temporary {
         self.log.read(range).await
     }
 
-    fn find_in_files(&self, range: &Range) -> Vec<FilePart> {
-        self.log.find_in_files(range)
-    }
-
     async fn list(
         &self,
         prefix: &str,
@@ -51,12 +48,8 @@ impl Storage for Temporary {
         self.log.list(prefix, after, limit).await
     }
 
-    fn eraser(&self) -> Option<&dyn Eraser> {
-        self.log.eraser()
-    }
-
-    fn health(&self) -> StorageHealth {
-        self.log.health()
+    fn wrapped(&self) -> Option<&dyn Storage> {
+        Some(&self.log)
     }
 }
 
