@@ -6,6 +6,7 @@ use std::time::Duration;
 use rand::Rng;
 use rand::rngs::StdRng;
 
+use crate::panic_message::panic_message;
 use crate::{ExitReason, Incident, Intensity, RestartPolicy, RestartWindow, Verdict};
 
 #[derive(Debug)]
@@ -18,9 +19,9 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(crate) fn new(intensity: Intensity) -> Self {
+    pub(crate) fn new(policy: &dyn RestartPolicy) -> Self {
         Self {
-            window: RestartWindow::new(intensity),
+            window: RestartWindow::new(Intensity::of(policy)),
             consecutive: 0,
             started: None,
             restarts: 0,
@@ -40,11 +41,12 @@ impl History {
     }
 
     /// Asks the policy for a verdict on an exit, and records a restart if that is the verdict.
+    /// A panic of the policy is added to `exit`.
     pub(crate) fn decide(
         &mut self,
         policy: &dyn RestartPolicy,
         child: &str,
-        exit: &ExitReason,
+        exit: &mut ExitReason,
         now: Duration,
         rng: &mut StdRng,
     ) -> Verdict {
@@ -61,11 +63,14 @@ impl History {
             uptime,
             chance: rng.random(),
         };
-        let verdict =
-            catch_unwind(AssertUnwindSafe(|| policy.decide(&incident))).unwrap_or_else(|_| {
-                tracing::error!(child, "restart policy panicked");
-                Verdict::Quarantine
-            });
+        let verdict = catch_unwind(AssertUnwindSafe(|| policy.decide(&incident)));
+        let verdict = verdict.unwrap_or_else(|payload| {
+            let panic = panic_message(payload.as_ref());
+            tracing::error!(child, panic, "restart policy panicked");
+            *exit =
+                ExitReason::Failed(format!("{exit}, then the restart policy panicked: {panic}"));
+            Verdict::Quarantine
+        });
         if matches!(verdict, Verdict::Restart { .. }) {
             self.window.record(now);
             self.consecutive = self.consecutive.saturating_add(1);

@@ -1,7 +1,11 @@
 //! The restart limit: a sliding window. Pure: the time is passed in.
 
 use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
+
+use crate::RestartPolicy;
+use crate::panic_message::panic_message;
 
 /// OTP's `intensity` and `period`: at most `max_restarts` restarts are allowed within `period`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -13,6 +17,15 @@ pub struct Intensity {
 }
 
 impl Intensity {
+    /// Asks a policy for its intensity. If it panics, logs that and returns the default.
+    pub fn of(policy: &dyn RestartPolicy) -> Self {
+        catch_unwind(AssertUnwindSafe(|| policy.intensity())).unwrap_or_else(|payload| {
+            let panic = panic_message(payload.as_ref());
+            tracing::error!(panic, "`intensity` of a restart policy panicked; using the default");
+            Self::default()
+        })
+    }
+
     /// At most `max_restarts` restarts within `period`.
     pub const fn new(max_restarts: u32, period: Duration) -> Self {
         Self { max_restarts, period }

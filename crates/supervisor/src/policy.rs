@@ -8,7 +8,8 @@ use crate::{Backoff, ExitReason, Intensity, Restart};
 /// Decides what happens after a child has ended or could not be started again.
 ///
 /// A policy is stateless: the supervisor keeps the history of each child and passes it in. It is
-/// called inside the supervisor and must not block. A panic counts as [`Verdict::Quarantine`].
+/// called inside the supervisor and must not block: no child is started meanwhile. A panic in
+/// `decide` counts as [`Verdict::Quarantine`], and one in `intensity` as the default intensity.
 pub trait RestartPolicy: Send + Sync + 'static {
     /// Decides on one incident.
     fn decide(&self, incident: &Incident<'_>) -> Verdict;

@@ -10,12 +10,12 @@ use crate::{ChildEvent, ExitReason, Key, Verdict};
 
 impl<K: Key> Children<K> {
     /// Applies the policy of a child that ended unexpectedly.
-    pub(super) fn incident(&mut self, key: &K, reason: ExitReason) {
+    pub(super) fn incident(&mut self, key: &K, mut reason: ExitReason) {
         let Some(child) = self.by_key.get_mut(key) else { return };
         let now = self.began.elapsed();
         let policy = child.spec.policy.as_ref();
         let name = key.to_string();
-        match child.history.decide(policy, &name, &reason, now, &mut self.rng) {
+        match child.history.decide(policy, &name, &mut reason, now, &mut self.rng) {
             Verdict::Restart { after } => self.restart(key, after),
             Verdict::Quarantine => self.quarantine(key, reason),
             Verdict::Stop => self.remove(key),

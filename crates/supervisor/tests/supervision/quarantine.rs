@@ -100,6 +100,10 @@ impl RestartPolicy for Reckless {
     fn decide(&self, _: &Incident<'_>) -> Verdict {
         panic!("no idea")
     }
+
+    fn intensity(&self) -> streamkeeper_supervisor::Intensity {
+        panic!("no idea either")
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,7 +111,9 @@ async fn a_policy_that_panics_quarantines_its_child() {
     let (supervisor, recorder) = supervisor().await;
     let sibling = supervisor.start_child("b", spec(eager())).await.unwrap();
     supervisor.start_child("a", spec(Reckless)).await.unwrap().kill();
-    recorder.seen("a quarantined: killed", 1).await;
+    recorder
+        .seen("a quarantined: failed: killed, then the restart policy panicked: no idea", 1)
+        .await;
     ping(&sibling).await;
 }
 
