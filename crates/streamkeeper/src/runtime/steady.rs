@@ -143,20 +143,20 @@ impl std::fmt::Debug for SteadyClock {
     }
 }
 
-/// Time since boot, including sleep. On macOS the clock behind [`Instant`] stops during sleep, but
-/// the one that POSIX calls monotonic does not.
-#[cfg(target_vendor = "apple")]
+/// Time since boot, including sleep. The clock behind [`Instant`] stops during sleep. On macOS the
+/// one that POSIX calls monotonic does not.
+#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 fn since_boot() -> Option<Duration> {
+    #[cfg(target_vendor = "apple")]
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
-    Some(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
+    #[cfg(not(target_vendor = "apple"))]
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    time.try_into().ok()
 }
 
-/// Time since boot, including sleep.
-#[cfg(not(target_vendor = "apple"))]
+#[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
 fn since_boot() -> Option<Duration> {
-    let uptime = std::fs::read_to_string("/proc/uptime").ok()?;
-    let seconds = uptime.split(' ').next()?.parse().ok()?;
-    Duration::try_from_secs_f64(seconds).ok()
+    None
 }
 
 fn millis(duration: Duration) -> i64 {
@@ -220,6 +220,8 @@ mod tests {
         let begun = since_boot().unwrap();
         std::thread::sleep(Duration::from_millis(50));
         assert!(since_boot().unwrap() > begun);
+        // `/proc/uptime`, which containers may lack, counts in hundredths of a second.
+        assert!((0..10).any(|_| !since_boot().unwrap().subsec_micros().is_multiple_of(10_000)));
     }
 
     #[tokio::test(start_paused = true)]
