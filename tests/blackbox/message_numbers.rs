@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use streamkeeper_conformance::binary;
-use streamkeeper_testkit::binary::{PATIENT, SMALL_PAGES, Shared};
+use streamkeeper_conformance::{Server, binary};
+use streamkeeper_testkit::binary::{PATIENT, SMALL_PAGES, Shared, address_of};
 use streamkeeper_testkit::stream::{answer, offset};
 use streamkeeper_testkit::{Request, Response, Stream};
 
@@ -161,4 +161,29 @@ async fn the_command_line_reads_from_a_message_to_another_one() {
         assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{output:?}");
         assert!(output.status.success(), "{arguments:?}");
     }
+}
+
+#[tokio::test]
+async fn forks_keep_their_numbers_when_their_sources_are_trimmed() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = Server::start(&["--data-dir", directory.path().to_str().unwrap()]).unwrap();
+    let patch = async |stream: &Stream, name, value: &str| {
+        stream.send(&Request::new("PATCH", &stream.path).header(name, value)).await.expect(200)
+    };
+    let mut source = Stream::create(address_of(&server), "application/json").await;
+    source.append("[0,1]").await;
+    for own in [2, 4] {
+        let fork = Stream::fresh(source.address, "application/json");
+        fork.send(&fork.put_fork(&source)).await.expect(201);
+        fork.append(format!("[{own},{}]", own + 1)).await;
+        source.append("[-1,-2,-3]").await;
+        patch(&source, "Stream-Earliest-Offset", "now-1").await;
+        source = fork;
+    }
+    for number in 0..6 {
+        let page = from(&source, number, "").await.expect(200);
+        assert_eq!(page.text().replace(',', ", "), format!("{:?}", Vec::from_iter(number..6)));
+    }
+    patch(&source, "Stream-Erase", "message:5").await;
+    assert_eq!(source.text().await, "[0,1,2,3,4,0]");
 }

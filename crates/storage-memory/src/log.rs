@@ -60,7 +60,8 @@ impl Log {
     /// were dropped.
     pub(super) fn numbered_before(&self, position: u64) -> Option<Numbered> {
         let after = self.chunks.partition_point(|chunk| chunk.position <= position);
-        let (chunk, number) = self.chunks.get(..after)?.last().zip(self.numbers.get(after - 1))?;
+        let at = after.checked_sub(1)?;
+        let (chunk, number) = self.chunks.get(at).zip(self.numbers.get(at))?;
         let ends = chunk.batch.ends().map(|end| chunk.position + end);
         let passed = ends.take_while(|end| *end <= position);
         let (count, end) = passed.fold((0, chunk.position), |(count, _), end| (count + 1, end));

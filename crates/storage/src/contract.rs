@@ -49,6 +49,7 @@ macro_rules! storage_contract {
             streams_do_not_disturb_each_other
             history_reads_back_whole
             known_numbers_count_all_messages_before
+            messages_that_only_forks_read_keep_their_numbers
             erasing_changes_only_the_given_messages
         );
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

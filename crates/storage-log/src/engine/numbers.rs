@@ -14,11 +14,12 @@ struct Around {
     runs: Vec<(FiledReader, Run)>,
     /// The earliest position whose messages are kept.
     kept: u64,
+    /// The end of the last run. Later messages are in the journal.
+    filed_end: u64,
 }
 
 impl Engine {
     /// Implements [`streamkeeper_storage::Storage::numbered_before`]. Blocks on the disk.
-    #[allow(dead_code, reason = "only storages call it")]
     pub(crate) fn numbered_before(
         &self,
         id: StreamId,
@@ -26,17 +27,20 @@ impl Engine {
     ) -> Result<Option<Numbered>, StorageError> {
         let stream = self.index.get(id).ok_or(StorageError::NotFound)?;
         let around = self.index.peek_if_alive(&stream, |slot| self.around(slot, position));
-        let Some(Around { known, runs, kept }) = around.ok_or(StorageError::NotFound)?? else {
+        let Some(Around { known, runs, kept, filed_end }) =
+            around.ok_or(StorageError::NotFound)??
+        else {
             return Ok(None);
         };
         let nearest = runs.iter().rfind(|(_, run)| run.first <= position);
-        let Some((reader, run)) = nearest else { return Ok(Some(known)) };
-        let begin = self.counts.block(reader, run, position)?.position.max(kept);
+        let begin = match nearest {
+            Some((reader, run)) => self.counts.block(reader, run, position)?.position.max(kept),
+            None if known.position <= position => return Ok(Some(known)),
+            None => filed_end.max(kept),
+        };
         if (begin..=position).contains(&known.position) {
             return Ok(Some(known));
         }
-        // The messages after the last run are in the journal.
-        let filed_end = runs.last().map_or(0, |(_, run)| run.end);
         let after = match known.position > filed_end {
             true => self.count_in_journal(id, filed_end, known.position)?,
             false => 0,
@@ -57,6 +61,8 @@ impl Engine {
         }
         let (filed_end, state) = (slot.filed.last().map_or(0, |(_, run)| run.end), slot.decoded()?);
         let earliest = Numbered::new(state.earliest.max(state.own_start()), state.dropped);
+        // A fork also keeps inherited messages, but does not count them.
+        let kept = kept.max(state.own_start());
         // A position before the earliest one is read by forks.
         let known = state.numbered_before(position).unwrap_or(earliest);
         let noted = slot.numbers.iter().filter(|noted| noted.position >= kept);
@@ -73,7 +79,8 @@ impl Engine {
             let reader = &filed.get(cover).ok_or_else(missing)?.reader;
             Ok((reader.clone(), *run))
         });
-        Ok(Some(Around { known, runs: runs.collect::<Result<_, StorageError>>()?, kept }))
+        let runs = runs.collect::<Result<_, StorageError>>()?;
+        Ok(Some(Around { known, runs, kept, filed_end }))
     }
 
     /// Number of messages of consecutive runs that begin before a position.

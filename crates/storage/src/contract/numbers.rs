@@ -1,10 +1,10 @@
 //! Message numbers: counts of messages before a boundary.
 
 use bytes::Bytes;
-use streamkeeper_protocol::Batch;
-use streamkeeper_protocol::stream::{Numbered, Record};
+use streamkeeper_protocol::stream::{Ancestor, Numbered, Origin, Record};
+use streamkeeper_protocol::{Batch, Offset};
 
-use super::writer::{Writer, append_record};
+use super::writer::{Writer, append_record, fresh_id};
 use crate::Storage;
 
 /// A number counts all messages of the incarnation before its boundary, also after a truncation. A
@@ -37,6 +37,41 @@ pub async fn known_numbers_count_all_messages_before(storage: &impl Storage) {
             let Numbered { position: begin, messages, .. } = found;
             assert_eq!(begins.get(messages as usize), Some(&begin), "of {position}");
             assert!((begins[dropped]..=position).contains(&begin), "{begin} for {position}");
+        }
+    }
+}
+
+/// Messages that a stream has dropped and keeps for its forks are numbered as before, or not at
+/// all. The stream may be a fork itself.
+pub async fn messages_that_only_forks_read_keep_their_numbers(storage: &impl Storage) {
+    let mut root = Writer::created(storage, "root").await;
+    let mut fork = Writer::new(storage, "fork of root");
+    for _ in 0..3 {
+        root.append("four").await;
+    }
+    root.write(Record::ForkAdded { fork: fork.id, keeps: 0 }).await;
+    let lineage = [Ancestor { id: root.id, until: 12 }].into();
+    let origin = Origin {
+        source: root.name.clone(),
+        source_id: root.id,
+        anchor: Offset::new(12),
+        sub_offset: 0,
+        earliest: 0,
+        lineage,
+    };
+    fork.write(fork.creation(Some(origin), None)).await;
+
+    for (mut source, own_start, appends) in [(root, 0, 3), (fork, 12, 6)] {
+        for _ in 0..appends {
+            source.append("four").await;
+        }
+        source.write(Record::ForkAdded { fork: fresh_id(), keeps: 0 }).await;
+        source.write(Record::Truncated { before: own_start + 16, messages: 4 }).await;
+        for position in (own_start..=own_start + 24).step_by(2) {
+            let found = storage.numbered_before(None, source.id, position).await;
+            let Some(found) = found.expect("the search succeeds") else { continue };
+            assert!((own_start..=position).contains(&found.position), "{found:?} for {position}");
+            assert_eq!(own_start + 4 * found.messages, found.position, "for {position}");
         }
     }
 }

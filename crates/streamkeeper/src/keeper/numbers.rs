@@ -213,7 +213,7 @@ impl Streamkeeper {
         part: Part,
         until: u64,
     ) -> Result<Option<u64>, ReadError> {
-        let known = self.system.runtime.storage.numbered_before(name, part.id, until).await?;
+        let known = self.numbered_before(name, part, until).await?;
         let mut at = known.unwrap_or(Numbered::new(part.begin, 0));
         let mut bytes = FIRST_READ_BYTES;
         while at.position < until {
@@ -224,6 +224,22 @@ impl Streamkeeper {
             bytes = LARGEST_READ_BYTES.min(2 * bytes);
         }
         Ok(Some(at.messages))
+    }
+
+    /// Returns a numbered boundary at or before a position, if the storage knows one.
+    async fn numbered_before(
+        &self,
+        name: Option<&StreamName>,
+        part: Part,
+        position: u64,
+    ) -> Result<Option<Numbered>, ReadError> {
+        let known = self.system.runtime.storage.numbered_before(name, part.id, position).await?;
+        // With a wrong number, an erasure would destroy another message.
+        if known.is_some_and(|known| known.position > position) {
+            let why = format!("{}: the storage has numbered a message after {position}", part.id);
+            return Err(StorageError::Corrupt(why).into());
+        }
+        Ok(known)
     }
 
     /// Finds the position of a message; `None` if it was dropped meanwhile.
@@ -237,8 +253,7 @@ impl Streamkeeper {
         let mut bytes = FIRST_READ_BYTES;
         loop {
             if let Some(position) = search.next_position() {
-                let storage = &self.system.runtime.storage;
-                let found = storage.numbered_before(name, part.id, position).await?;
+                let found = self.numbered_before(name, part, position).await?;
                 search.learn(found.unwrap_or(search.low()), position);
                 continue;
             }
