@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use streamkeeper_conformance::Server;
 use streamkeeper_testkit::binary::{PATIENT, Shared, address_of};
 use streamkeeper_testkit::stream::{answer, offset};
-use streamkeeper_testkit::{Request, Stream};
+use streamkeeper_testkit::{Request, Stream, eventually};
 
 const JSON: &str = "application/json";
 
@@ -94,5 +94,29 @@ async fn a_table_that_cannot_be_folded_is_not_created() {
         let stream = Stream::fresh(server.address(), content_type);
         stream.send(&stream.put().headers(headers)).await.expect_problem(400, code);
         assert_eq!(stream.head().await.status, 404);
+    }
+}
+
+#[tokio::test]
+async fn a_folded_fork_cannot_have_or_inherit_a_limit() {
+    let server = Shared::with(PATIENT);
+    let fold = ("Stream-Fold", "key");
+    let limits = [
+        ("Stream-Retention-Max-Messages", "2"),
+        ("Stream-Retention-Max-Bytes", "200"),
+        ("Stream-Retention-Max-Age", "60"),
+        ("Stream-Max-Bytes", "200"),
+    ];
+    for (inherited, own) in limits.into_iter().flat_map(|limit| [(fold, limit), (limit, fold)]) {
+        let [source, fork] = [(); 2].map(|()| Stream::fresh(server.address(), "application/json"));
+        source.send(&source.put().headers(&[inherited])).await.expect(201);
+        let put = fork.put_fork(&source).headers(&[own]);
+        for put in [put.clone(), put.header("Stream-Append", "live")] {
+            fork.send(&put).await.expect_problem(400, "invalid_fold");
+        }
+        fork.head().await.expect(404);
+        source.delete().await.expect(204);
+        eventually("no fork refers to the source", async || source.head().await.status == 404)
+            .await;
     }
 }

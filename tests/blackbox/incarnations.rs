@@ -78,3 +78,82 @@ async fn an_expired_stream_has_a_successor_too() {
     stream.send(&stream.put()).await.expect(201);
     stream.read(&format!("offset={stale}")).await.expect_problem(410, "offset_stale");
 }
+
+const INCARNATION: &str = "Stream-Incarnation";
+
+async fn incarnation(stream: &Stream) -> String {
+    stream.head().await.header("stream-incarnation").expect("an incarnation").to_owned()
+}
+
+/// One request of each kind that changes a stream. The last one deletes it.
+fn writes(stream: &Stream) -> [Request; 7] {
+    let patch = |name, value| Request::new("PATCH", &stream.path).header(name, value);
+    [
+        stream.post("1"),
+        stream.post("2").producer("writer", 0, 0),
+        stream.post("3\n").header("Stream-Append", "live"),
+        patch("Stream-Erase", "message:0"),
+        patch("Stream-Earliest-Offset", "message:1"),
+        stream.post_close(),
+        Request::new("DELETE", &stream.path),
+    ]
+}
+
+#[tokio::test]
+async fn a_bound_write_never_changes_a_successor() {
+    let server = Shared::with(PATIENT);
+    let source = Stream::create(server.address(), "application/json").await;
+    source.append("0").await;
+    // Both forks have the same offsets, so only the id distinguishes them.
+    let stream = Stream::fresh(server.address(), "application/json");
+    let created = stream.send(&stream.put_fork(&source)).await.expect(201);
+    let old = incarnation(&stream).await;
+    assert_eq!(created.header("stream-incarnation"), Some(&*old));
+    stream.delete().await.expect(204);
+    for write in writes(&stream) {
+        stream.send(&write.header(INCARNATION, &old)).await.expect_problem(404, "stream_not_found");
+    }
+
+    stream.send(&stream.put_fork(&source)).await.expect(201);
+    stream.send(&stream.post("7").producer("writer", 0, 0)).await.expect(200);
+    for is_closed in [false, true] {
+        for write in writes(&stream).into_iter().chain([stream.post("{not json")]) {
+            let answer = stream.send(&write.header(INCARNATION, &old)).await;
+            answer.expect_problem(412, "stream_replaced");
+        }
+        let page = stream.read("").await.expect(200);
+        assert_eq!((&*page.text(), page.closed()), ("[0,7]", is_closed));
+        stream.close().await;
+    }
+}
+
+#[tokio::test]
+async fn a_bound_write_changes_its_own_stream() {
+    let server = Shared::with(PATIENT);
+    let stream = Stream::create(server.address(), "application/json").await;
+    let first = stream.send(&stream.post("0").producer("first", 0, 0)).await.expect(200);
+    let id = incarnation(&stream).await;
+    assert_eq!(first.header("stream-incarnation"), Some(&*id), "for keys that may only append");
+    let tag = stream.read("").await.header("etag").expect("a tag").to_owned();
+    let statuses = [204, 200, 204, 200, 200, 204, 204];
+    for (nth, (write, status)) in writes(&stream).into_iter().zip(statuses).enumerate() {
+        stream.send(&write.header(INCARNATION, [&id, &tag][nth % 2])).await.expect(status);
+    }
+    stream.head().await.expect(404);
+}
+
+#[tokio::test]
+async fn a_binding_is_applied_or_refused() {
+    let server = Shared::with(PATIENT);
+    let stream = Stream::create(server.address(), "application/json").await;
+    let tail = stream.append("0").await;
+    for value in ["", "*", "undefined", &tail] {
+        for write in writes(&stream) {
+            let answer = stream.send(&write.header(INCARNATION, value)).await;
+            answer.expect_problem(400, "invalid_incarnation");
+        }
+    }
+    let put = stream.put().header(INCARNATION, incarnation(&stream).await);
+    stream.send(&put).await.expect_problem(400, "unsupported_condition");
+    assert_eq!(stream.text().await, "[0]");
+}

@@ -399,3 +399,29 @@ async fn chunks_that_arrived_before_a_lost_connection_are_stored() {
     drop(writer);
     becomes(&stream, &events).await;
 }
+
+#[tokio::test]
+async fn a_silent_writer_learns_that_its_stream_is_closed_or_deleted() {
+    let server = Shared::with(PATIENT);
+    for (method, status, code) in
+        [("POST", 409, "stream_closed"), ("DELETE", 404, "stream_not_found")]
+    {
+        let stream = Stream::create(server.address(), EVENTS).await;
+        let mut writer = Writer::post(&stream).await;
+        writer.write("data: one\n\n").await;
+        becomes(&stream, "data: one\n\n").await;
+        let tail = stream.tail().await;
+        stream.append("data: of another writer\n\n").await;
+        let end = Request::new(method, &stream.path).header("Stream-Closed", "true");
+        stream.send(&end).await.expect(204);
+        assert_eq!(writer.response().await.expect_problem(status, code).next_offset(), tail);
+    }
+}
+
+#[tokio::test]
+async fn a_silent_writer_does_not_keep_its_stream_from_expiring() {
+    let server = Shared::with(PATIENT);
+    let stream = Stream::fresh(server.address(), EVENTS);
+    let mut writer = Writer::begin(&stream, &stream.put().header("Stream-TTL", "1")).await;
+    writer.response().await.expect_problem(404, "stream_not_found");
+}

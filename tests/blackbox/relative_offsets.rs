@@ -2,7 +2,8 @@
 //! then older ones.
 
 use serde_json::Value;
-use streamkeeper_testkit::binary::{PATIENT, SMALL_PAGES, Shared};
+use streamkeeper_conformance::Server;
+use streamkeeper_testkit::binary::{PATIENT, SMALL_PAGES, Shared, address_of};
 use streamkeeper_testkit::{Response, Stream};
 
 fn numbers(response: &Response) -> Vec<u64> {
@@ -73,4 +74,30 @@ async fn a_live_read_begins_with_the_newest_messages_and_goes_on() {
     assert_eq!(events.step().await.unwrap().0.as_deref(), Some("three"));
     stream.append("four").await;
     assert_eq!(events.step().await.unwrap().0.as_deref(), Some("four"));
+}
+
+#[tokio::test]
+async fn a_page_that_is_counted_back_ends_at_its_offset() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = Server::start(&["--data-dir", directory.path().to_str().unwrap()]).unwrap();
+    let stream = Stream::create(address_of(&server), "application/json").await;
+    let fork = Stream::fresh(stream.address, "application/json");
+    // The log reads a large record alone.
+    let large = format!("\"{}\"", "x".repeat(70_000));
+    stream.append("[0,1,2,3,4,5,6,7,8,9]").await;
+    stream.append(format!("[10,11,12,13,14,15,16,17,18,19,{large}]")).await;
+    fork.send(&fork.put_fork(&stream)).await.expect(201);
+    fork.append(format!("[21,22,23,{large}]")).await;
+    for (stream, count) in [(stream, 21), (fork, 25)] {
+        for step in [3, 7] {
+            let (mut seen, mut end) = (Vec::<Value>::new(), stream.tail().await.to_string());
+            while seen.len() < count {
+                let page = stream.read(&format!("offset={end}-{step}")).await.expect(200);
+                assert_eq!(page.next_offset().to_string(), end);
+                seen.splice(..0, serde_json::from_str::<Vec<_>>(&page.text()).unwrap());
+                end = page.header("stream-start-offset").unwrap().to_owned();
+            }
+            assert_eq!(seen, serde_json::from_str::<Vec<Value>>(&stream.text().await).unwrap());
+        }
+    }
 }

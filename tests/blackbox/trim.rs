@@ -137,3 +137,22 @@ async fn a_position_after_the_end_deletes_nothing() {
     trim(&stream, "message:10").await.expect(200);
     assert_eq!(stream.text().await, "");
 }
+
+#[tokio::test]
+async fn a_request_that_deletes_refuses_a_filter() {
+    let server = Shared::with(PATIENT);
+    let stream = Stream::create(server.address(), "application/json").await;
+    stream.append(r#"[{"user":"ada"},{"user":"bob"}]"#).await;
+    let request = |method, query| Request::new(method, format!("{}?{query}", stream.path));
+    for query in
+        ["where=user=ada", "%77here=user=ada", "wehre=user=ada", "fold=key", "offset=now-1"]
+    {
+        let trim = request("PATCH", query).header("Stream-Earliest-Offset", "now");
+        stream.send(&trim).await.expect_problem(400, "unknown_parameter");
+    }
+    for query in ["where=user=ada", "a=b&%77here=user=ada", "offset=now-1"] {
+        stream.send(&request("DELETE", query)).await.expect_problem(400, "unknown_parameter");
+    }
+    assert_eq!(stream.text().await, r#"[{"user":"ada"},{"user":"bob"}]"#);
+    stream.send(&request("DELETE", "offset=-1&tenant=acme")).await.expect(204);
+}

@@ -45,6 +45,7 @@ pub(crate) const STREAM_EARLIEST_OFFSET: HeaderName =
     HeaderName::from_static(name::STREAM_EARLIEST_OFFSET);
 pub(crate) const STREAM_ERASE: HeaderName = HeaderName::from_static(name::STREAM_ERASE);
 pub(crate) const STREAM_FOLD: HeaderName = HeaderName::from_static(name::STREAM_FOLD);
+pub(crate) const STREAM_INCARNATION: HeaderName = HeaderName::from_static(name::STREAM_INCARNATION);
 
 pub(crate) const STREAM_APPEND: HeaderName = HeaderName::from_static(name::STREAM_APPEND);
 pub(crate) const STREAM_LIVE: HeaderName = HeaderName::from_static(name::STREAM_LIVE);

@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_supervisor::{ExitReason, ShutdownReport, Supervisor};
 use tokio::time::Instant;
 
@@ -84,12 +85,43 @@ use crate::{IntoStreamName, SystemConfig, Unavailable};
 pub struct Streamkeeper {
     system: Arc<System>,
     tree: Supervisor,
+    /// The only incarnation that this handle sees; see [`Self::bound_to`].
+    bound: Option<StreamId>,
 }
 
 impl Streamkeeper {
     /// Returns a builder for a new system.
     pub fn builder() -> Builder {
         Builder::new()
+    }
+
+    /// Returns a handle for one incarnation of a stream. For its appends, closes, trims, erasures,
+    /// deletions and reads, any other stream does not exist. So a late write cannot reach a stream
+    /// that was created under the same name after a deletion.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use streamkeeper::prelude::*;
+    ///
+    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let first = keeper.bound_to(keeper.create("answer", CreateRequest::text()).await?.id);
+    /// first.delete("answer").await?;
+    /// keeper.create("answer", CreateRequest::text()).await?;
+    ///
+    /// assert!(first.append("answer", AppendRequest::text("late")).await.is_err());
+    /// assert!(first.delete("answer").await.is_err());
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn bound_to(&self, incarnation: StreamId) -> Self {
+        Self { bound: Some(incarnation), ..self.clone() }
+    }
+
+    /// Whether an incarnation exists for this handle.
+    fn sees(&self, incarnation: StreamId) -> bool {
+        self.bound.is_none_or(|bound| bound == incarnation)
     }
 
     /// Acquires a permit for a request of `bytes` bytes.

@@ -121,7 +121,8 @@ impl CreateRequest {
 
     /// Makes a JSON stream a folded table: the log drops the changes that [`Fold`] finds unneeded,
     /// and reads skip them. Offsets and message numbers do not change. The stream can be forked
-    /// only at its tail, and should have no retention, which would drop rows.
+    /// only at its tail. Retention would drop rows, so it does not apply to a folded table, and a
+    /// folded fork that would have retention or a size limit is rejected.
     ///
     /// [`Fold`]: streamkeeper_protocol::Fold
     pub fn folded(self) -> Self {
@@ -149,6 +150,9 @@ pub struct ForkFrom {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Created {
+    /// This incarnation of the stream, for [`Streamkeeper::bound_to`](crate::Streamkeeper::bound_to).
+    #[serde(skip)]
+    pub id: StreamId,
     /// Whether the stream was created by this request.
     pub fresh: bool,
     /// Its content type, as given at creation.
@@ -333,6 +337,9 @@ impl LiveAppendRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Appended {
+    /// The incarnation of the stream.
+    #[serde(skip)]
+    pub id: StreamId,
     /// The effect of the request.
     pub outcome: AppendOutcome,
     /// The offset after the stream's last message.

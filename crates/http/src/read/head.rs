@@ -17,6 +17,7 @@ pub(crate) async fn handle(api: &Api, name: &StreamName, query: &str) -> Result<
     headers.insert(CONTENT_TYPE, header::content_type(&metadata.content_type));
     headers.insert(CACHE_CONTROL, Caching::NoStore.header());
     headers.insert(header::STREAM_NEXT_OFFSET, header::offset(metadata.next_offset));
+    headers.insert(header::STREAM_INCARNATION, header::value(metadata.id));
     match metadata.expiry {
         Expiry::Never => {}
         Expiry::Ttl(ttl) => {

@@ -21,7 +21,7 @@ const ALLOWED: &str = "content-type, content-encoding, authorization, accept, ca
      stream-ttl, stream-expires-at, stream-closed, stream-seq, \
      stream-retention-max-age, stream-retention-max-messages, stream-retention-max-bytes, stream-max-bytes, \
      stream-earliest-offset, stream-forked-from, stream-fork-offset, stream-fork-sub-offset, \
-     producer-id, producer-epoch, producer-seq";
+     stream-incarnation, producer-id, producer-epoch, producer-seq";
 
 /// The star allows any page, or exposes every response header. Where a page may send credentials,
 /// browsers treat the star as a literal name.
@@ -34,7 +34,8 @@ const EXPOSED: HeaderValue = HeaderValue::from_static(
      stream-ttl, stream-expires-at, stream-earliest-offset, stream-sse-data-encoding, \
      stream-retention-max-age, stream-retention-max-messages, stream-retention-max-bytes, stream-max-bytes, \
      stream-created-at, stream-message-count, stream-bytes, stream-extensions, \
-     stream-next-message, stream-earliest-message, stream-fold, \
+     stream-next-message, stream-earliest-message, stream-fold, stream-incarnation, \
+     stream-live, stream-append, content-range, accept-ranges, www-authenticate, ratelimit, ratelimit-policy, \
      producer-epoch, producer-seq, producer-expected-seq, producer-received-seq",
 );
 

@@ -4,6 +4,8 @@ use axum::response::Response;
 use http::StatusCode;
 use streamkeeper::StreamName;
 
+use super::binding::Binding;
+use super::parameters;
 use crate::request::body::Ticket;
 use crate::request::strict_headers;
 use crate::request::target::Target;
@@ -16,10 +18,14 @@ pub(crate) async fn handle(
     ticket: Option<&Ticket>,
 ) -> Result<Response, Problem> {
     strict_headers::unconditional(target.headers())?;
+    let binding = Binding::of(api, target.headers())?;
+    parameters::refuse(&target, "a deletion", parameters::selects_messages)?;
     drop(target);
     if let Some(ticket) = ticket {
         ticket.wait(api.options.max_body_time).await?;
     }
-    api.keeper.delete(name).await?;
-    Ok(response::empty(StatusCode::NO_CONTENT))
+    match binding.keeper(api).delete(name).await {
+        Ok(()) => Ok(response::empty(StatusCode::NO_CONTENT)),
+        Err(error) => Err(binding.explain(api, name, error.into()).await),
+    }
 }

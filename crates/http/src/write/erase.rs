@@ -2,12 +2,13 @@
 
 use axum::response::Response;
 use http::StatusCode;
-use streamkeeper::{EraseError, EraseRequest, ReadFrom, StreamName};
+use streamkeeper::{EraseError, EraseRequest, ReadFrom, StreamName, Streamkeeper};
 
+use super::parameters;
 use super::position::Position;
 use crate::request::read_query::ReadQuery;
 use crate::request::target::Target;
-use crate::{Api, Problem, response};
+use crate::{Problem, response};
 
 /// The messages that a request names.
 pub(super) struct Erasure {
@@ -25,23 +26,19 @@ impl Erasure {
         };
         let list = std::str::from_utf8(value).unwrap_or_default();
         let parts = list.split(',').map(part).collect::<Result<_, Problem>>()?;
+        parameters::refuse(target, "an erasure", |name, _| name != "where")?;
         let query = target.request.uri.query().unwrap_or_default();
-        // With a misspelt `where`, all messages of the ranges would be erased. Parameters that
-        // begin with `ds-` are the signature of a URL.
-        let mut names = form_urlencoded::parse(query.as_bytes()).map(|(name, _)| name);
-        if let Some(name) = names.find(|name| name != "where" && !name.starts_with("ds-")) {
-            let detail = format!(
-                "erasing does not know the parameter {name:?}; `where` selects messages. Nothing was erased"
-            );
-            return Err(Problem::invalid("unknown_parameter", detail));
-        }
         Ok(Self { parts, query: ReadQuery::parse(query)? })
     }
 
-    pub(super) async fn execute(self, api: &Api, name: &StreamName) -> Result<Response, Problem> {
+    pub(super) async fn execute(
+        self,
+        keeper: &Streamkeeper,
+        name: &StreamName,
+    ) -> Result<Response, Problem> {
         let mut request = EraseRequest::new();
         let resolve = async |position: Position| -> Result<ReadFrom, Problem> {
-            Ok(position.resolve(&api.keeper, name).await?)
+            Ok(position.resolve(keeper, name).await?)
         };
         for (from, until) in self.parts {
             request = match until {
@@ -52,7 +49,7 @@ impl Erasure {
         if let Some(filter) = self.query.filter {
             request = request.matching(*filter);
         }
-        let erased = api.keeper.erase(name, request).await?;
+        let erased = keeper.erase(name, request).await?;
         Ok(response::removed(erased.messages, erased.bytes))
     }
 }

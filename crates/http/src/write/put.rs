@@ -14,7 +14,7 @@ use crate::request::body::ReadBody;
 use crate::request::strict_headers;
 use crate::request::target::Target;
 use crate::write::post::{content_type, is_closed};
-use crate::write::retention;
+use crate::write::{binding, retention};
 use crate::{Action, Api, HttpConfig, Problem, header, response};
 
 pub(crate) fn handle(
@@ -36,7 +36,7 @@ pub(crate) fn handle(
                 let detail = "the stream already exists, and If-None-Match: * requires a new one; nothing was changed";
                 return Err(Problem::new(StatusCode::PRECONDITION_FAILED, "stream_exists", detail));
             }
-            created => created?,
+            created => created.map_err(refusal)?,
         };
         let mut response = accepted(&created, &api.options);
         if created.fresh {
@@ -47,6 +47,15 @@ pub(crate) fn handle(
     })
 }
 
+/// The response to a creation that has failed.
+pub(super) fn refusal(error: CreateError) -> Problem {
+    match error {
+        // The source has granted the fork by now, so the cause is what it inherits.
+        CreateError::Rejected(CreateRejection::NotGranted) => retention::limited_table(),
+        error => error.into(),
+    }
+}
+
 /// The stream that a request describes.
 pub(super) fn requested(
     target: &Target,
@@ -54,6 +63,7 @@ pub(super) fn requested(
     body: Bytes,
 ) -> Result<CreateRequest, Problem> {
     let headers = target.headers();
+    binding::refuse(headers)?;
     let request = CreateRequest {
         content_type: content_type(headers)?,
         expiry: expiry(headers)?,
@@ -75,6 +85,7 @@ pub(super) fn accepted(created: &Created, options: &HttpConfig) -> Response {
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, header::content_type(&created.content_type));
     headers.insert(header::STREAM_NEXT_OFFSET, header::offset(created.next_offset));
+    headers.insert(header::STREAM_INCARNATION, header::value(created.id));
     headers.insert(header::STREAM_EXTENSIONS, header::extensions(options));
     if created.closed {
         headers.insert(header::STREAM_CLOSED, header::TRUE);

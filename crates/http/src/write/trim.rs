@@ -5,9 +5,11 @@ use std::time::Duration;
 use axum::response::Response;
 use http::Method;
 use http::header::HeaderMap;
-use streamkeeper::{ReadError, ReadFrom, StreamName};
+use streamkeeper::{ReadError, ReadFrom, StreamName, Streamkeeper};
 
+use super::binding::Binding;
 use super::erase::Erasure;
+use super::parameters;
 use super::position::Position;
 use crate::request::body::Ticket;
 use crate::request::strict_headers;
@@ -32,27 +34,37 @@ pub(crate) async fn handle(
     strict_headers::check(target.headers())?;
     strict_headers::unconditional(target.headers())?;
     let removal = Removal::of(&target)?;
+    let binding = Binding::of(api, target.headers())?;
     drop(target);
     if let Some(ticket) = ticket {
         ticket.wait(api.options.max_body_time).await?;
     }
-    match removal {
-        Removal::Before(first_kept) => trim(api, name, first_kept).await,
-        Removal::Erase(erasure) => Box::pin(erasure.execute(api, name)).await,
+    let keeper = binding.keeper(api);
+    let answer = match removal {
+        Removal::Before(first_kept) => trim(keeper, name, first_kept).await,
+        Removal::Erase(erasure) => Box::pin(erasure.execute(keeper, name)).await,
+    };
+    match answer {
+        Ok(response) => Ok(response),
+        Err(problem) => Err(binding.explain(api, name, problem).await),
     }
 }
 
-async fn trim(api: &Api, name: &StreamName, first_kept: Position) -> Result<Response, Problem> {
-    if is_beyond_end(api, name, first_kept).await? {
+async fn trim(
+    keeper: &Streamkeeper,
+    name: &StreamName,
+    first_kept: Position,
+) -> Result<Response, Problem> {
+    if is_beyond_end(keeper, name, first_kept).await? {
         let detail = "the position is after the end of the stream, and `now` deletes all messages; nothing was deleted";
         return Err(Problem::invalid("no_message", detail));
     }
-    let from = match first_kept.resolve(&api.keeper, name).await {
+    let from = match first_kept.resolve(keeper, name).await {
         // It was deleted already, with all messages before it.
         Err(ReadError::Trimmed(_)) => ReadFrom::Start,
         from => from?,
     };
-    let trimmed = api.keeper.trim(name, from).await?;
+    let trimmed = keeper.trim(name, from).await?;
     let mut response = response::removed(trimmed.messages, trimmed.bytes);
     let headers = response.headers_mut();
     headers.insert(header::STREAM_EARLIEST_OFFSET, header::offset(trimmed.earliest_offset));
@@ -61,11 +73,15 @@ async fn trim(api: &Api, name: &StreamName, first_kept: Position) -> Result<Resp
 }
 
 /// Whether a position is after the end of a stream. A typing error must not delete all messages.
-async fn is_beyond_end(api: &Api, name: &StreamName, position: Position) -> Result<bool, Problem> {
-    let end = api.keeper.metadata(name).await?.next_offset;
+async fn is_beyond_end(
+    keeper: &Streamkeeper,
+    name: &StreamName,
+    position: Position,
+) -> Result<bool, Problem> {
+    let end = keeper.metadata(name).await?.next_offset;
     Ok(match position {
-        Position::Message(number) => number > api.keeper.message_number(name, end).await?,
-        Position::From(ReadFrom::Since(time)) => time.since(api.keeper.now()) > MAX_CLOCK_SKEW,
+        Position::Message(number) => number > keeper.message_number(name, end).await?,
+        Position::From(ReadFrom::Since(time)) => time.since(keeper.now()) > MAX_CLOCK_SKEW,
         Position::From(ReadFrom::At(offset) | ReadFrom::Before(offset, _)) => {
             offset.position() > end.position()
         }
@@ -85,6 +101,7 @@ impl Removal {
         let get = |name| header::get(target.headers(), name);
         match (get(&header::STREAM_EARLIEST_OFFSET), get(&header::STREAM_ERASE)) {
             (Some(first_kept), None) => {
+                parameters::refuse(target, "a trim", |_, _| true)?;
                 Position::parse(std::str::from_utf8(first_kept).unwrap_or_default())
                     .map(Self::Before)
             }

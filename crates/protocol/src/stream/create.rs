@@ -102,8 +102,11 @@ pub enum CreateRejection {
     /// The name belongs to a soft-deleted stream, whose data is kept for its forks.
     #[error("the name belongs to a deleted stream that still has forks")]
     SoftDeleted,
-    /// The source has not granted the fork.
-    #[error("the fork's source has not granted it")]
+    /// The source has not granted the fork, or the fork would be a folded table with retention or a
+    /// size limit.
+    #[error(
+        "the fork is not granted: a folded table cannot have or inherit retention or a size limit"
+    )]
     NotGranted,
     /// The initial messages and the inherited data together exceed the size limit.
     #[error(transparent)]
@@ -147,13 +150,19 @@ fn begin(request: ExtendedCreate, now: Timestamp) -> Result<Record, CreateReject
     let held = origin.as_ref().map_or(0, |origin| origin.point().saturating_sub(origin.earliest));
     check_size(size_limit, held, create.batch.as_ref())?;
     let content_type = create.content_type.unwrap_or(inherited.content_type);
+    let folded = inherited.folded || (folded && content_type.is_json());
+    let retention = Retention::of_fork(create.retention, inherited.retention);
+    // Only here are the settings of the request and those of the source both known.
+    if folded && origin.is_some() && (!retention.is_unlimited() || size_limit.is_some()) {
+        return Err(CreateRejection::NotGranted);
+    }
     Ok(Record::Created {
         id: create.id,
         config: StreamConfig {
-            folded: inherited.folded || (folded && content_type.is_json()),
+            folded,
             content_type,
             expiry: Expiry::of_fork(create.expiry, inherited.expiry),
-            retention: Retention::of_fork(create.retention, inherited.retention),
+            retention,
             size_limit,
         },
         origin: origin.map(Box::new),

@@ -181,7 +181,9 @@ impl StreamState {
     /// some now. `None` if no compaction is foreseeable.
     pub fn compaction_due(&self) -> Option<Timestamp> {
         let policy = self.config.retention;
-        if self.soft_deleted || policy.is_unlimited() || self.earliest == self.tail {
+        // A folded table would lose rows.
+        let keeps_all = policy.is_unlimited() || self.config.folded;
+        if self.soft_deleted || keeps_all || self.earliest == self.tail {
             return None;
         }
         let over = |limit: Option<NonZeroU64>, kept: u64| limit.is_some_and(|max| kept > max.get());

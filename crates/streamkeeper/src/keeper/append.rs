@@ -188,7 +188,7 @@ impl Streamkeeper {
                     None => self.take_permit(bytes)?.served(is_served),
                 };
                 let permits = Permits { trace: trace.clone(), ..handle.admit(permit, bytes)? };
-                Ok(Message::Append { append: append.clone(), permits, reply })
+                Ok(Message::Append { append: append.clone(), bound: self.bound, permits, reply })
             };
             self.system.directory.call(name, Open::Existing, request).await
         }
@@ -205,7 +205,8 @@ impl Streamkeeper {
         let request = |handle: &Handle, reply| {
             let permits = handle.admit(self.take_permit(bytes)?, bytes)?;
             let permits = Permits { trace: trace.cloned(), ..permits };
-            Ok::<_, AppendError>(Message::Append { append: append.clone(), permits, reply })
+            let (append, bound) = (append.clone(), self.bound);
+            Ok::<_, AppendError>(Message::Append { append, bound, permits, reply })
         };
         self.system.directory.call(name, Open::Existing, request).await
     }
@@ -218,6 +219,9 @@ impl Streamkeeper {
     ) -> BoxFuture<'a, Result<Arc<Append>, AppendError>> {
         Box::pin(async move {
             let handle = self.system.directory.open(name, Open::Existing).await?;
+            if handle.view().live().is_some_and(|live| !self.sees(live.id)) {
+                return Err(AppendRejection::NotFound.into());
+            }
             if request.content_type.is_none() && request.stream_type {
                 let view = handle.view();
                 request.content_type = view.live().map(|live| live.config.content_type.clone());

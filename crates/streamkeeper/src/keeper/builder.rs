@@ -253,7 +253,7 @@ impl Builder {
             let system = System::new(runtime, policies, self.webhooks, self.subscribed);
             let system = Arc::new(system);
             let tree = system.start(parent).await?;
-            Ok(Streamkeeper { system, tree })
+            Ok(Streamkeeper { system, tree, bound: None })
         })
     }
 }

@@ -34,7 +34,7 @@ impl Streamkeeper {
     /// ```
     pub async fn delete(&self, name: impl IntoStreamName) -> Result<(), DeleteError> {
         let name = &name.into_stream_name()?;
-        let delete = |_: &_, reply| Ok(Message::Delete { reply });
+        let delete = |_: &_, reply| Ok(Message::Delete { bound: self.bound, reply });
         self.system.directory.call(name, Open::Existing, delete).await
     }
 

@@ -1,28 +1,31 @@
 //! Appends that are stored while they are written, an extension.
 
-mod condition;
 mod error;
 mod writer;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use streamkeeper_protocol::stream::{Ancestor, Append, AppendRejection, Incarnation, StreamId};
-use streamkeeper_protocol::{Batch, ContentType, MessageSplitter, Offset, StreamName};
-use tokio::time::{Instant, timeout_at};
+use streamkeeper_protocol::{Batch, ContentType, IfMatch, MessageSplitter, Offset, StreamName};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use self::condition::Condition;
 pub use self::error::LiveAppendError;
 pub use self::writer::LiveWriter;
 use super::{Streamkeeper, framing};
 use crate::error::{ReadError, Unavailable};
+use crate::stream::{Message, Waiter};
 use crate::{
     AppendError, AppendOutcome, Appended, IntoStreamName, LiveAppendRequest, TraceContext,
 };
 
 /// Maximum time that messages wait until the requests of others have left room for them.
 const ROOM_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Time after which [`LiveAppend::interrupted`] checks an unavailable stream again.
+const UNAVAILABLE_PAUSE: Duration = Duration::from_millis(500);
 
 impl Streamkeeper {
     /// Starts an append whose messages are stored and visible while it is written, such as the
@@ -84,12 +87,12 @@ impl Streamkeeper {
             return Err(rejected(AppendRejection::TailMismatch { id: live.id, next_offset: tail }));
         }
         Ok(LiveAppend {
-            keeper: self.clone(),
+            keeper: self.bound_to(live.id),
             name,
             id: live.id,
             lineage: live.lineage.clone(),
             splitter: MessageSplitter::new(&content_type, request.max_message_bytes),
-            condition: Condition::new(live.id, request.if_match),
+            if_match: request.if_match,
             content_type,
             closes: request.close,
             trace: TraceContext::of(request.trace_context, request.trace),
@@ -113,7 +116,8 @@ pub struct LiveAppend {
     lineage: Option<Arc<[Ancestor]>>,
     content_type: ContentType,
     splitter: MessageSplitter,
-    condition: Condition,
+    /// The tail that the next message requires, if no other writer may append.
+    if_match: Option<IfMatch>,
     closes: bool,
     trace: Option<Arc<TraceContext>>,
     start: Offset,
@@ -145,7 +149,40 @@ impl LiveAppend {
             true => AppendOutcome::Closed,
             false => AppendOutcome::Appended,
         };
-        Ok(Appended { outcome, next_offset: self.tail, closed: self.closes, producer: None })
+        Ok(Appended {
+            id: self.id,
+            outcome,
+            next_offset: self.tail,
+            closed: self.closes,
+            producer: None,
+        })
+    }
+
+    /// Waits until the stream is closed or deleted, and returns the error that the next write would
+    /// get. A writer whose source is silent can then stop it at once.
+    ///
+    /// Keeps the stream active while it waits, but does not renew its TTL. Cancel safe.
+    pub async fn interrupted(&self) -> LiveAppendError {
+        loop {
+            match self.keeper.find_live(&self.name).await {
+                Ok((_, live)) if live.closed => {
+                    return rejected(AppendRejection::Closed {
+                        next_offset: live.offset(live.tail),
+                    });
+                }
+                Ok((Ok(handle), _)) => {
+                    let wait =
+                        |reply| Message::Wait(Waiter { id: self.id, position: u64::MAX, reply });
+                    let Ok(news) = handle.call(|reply| Ok::<_, Infallible>(wait(reply))).await;
+                    if news.is_err() {
+                        self.keeper.system.directory.slots.found_dead(&self.name, &handle);
+                    }
+                }
+                // The stream may be back before the next write.
+                Ok((Err(_), _)) | Err(ReadError::Unavailable(_)) => sleep(UNAVAILABLE_PAUSE).await,
+                Err(error) => return unreadable(error),
+            }
+        }
     }
 
     /// The offset at which the messages of this append begin.
@@ -206,12 +243,11 @@ impl LiveAppend {
         let append = Arc::new(Append {
             content_type: batch.is_some().then(|| self.content_type.clone()),
             batch,
-            if_match: Some(self.condition.now()),
+            if_match: self.if_match.clone(),
             close,
             ..Append::default()
         });
-        let appended = self.commit_when_room(append).await;
-        let appended = appended.map_err(|error| self.condition.explain(error))?;
+        let appended = self.commit_when_room(append).await?;
         if size > 0 && !std::mem::replace(&mut self.has_begun, true) {
             // Others may have appended since this append was started.
             let incarnation =
@@ -220,7 +256,7 @@ impl LiveAppend {
             self.start = incarnation.offset(start);
         }
         self.tail = appended.next_offset;
-        self.condition.stored(appended.next_offset);
+        self.if_match = self.if_match.take().map(|_| IfMatch::tail(self.tail));
         Ok(())
     }
 

@@ -137,7 +137,7 @@ impl PageReader {
     /// Must be called once, before `next`. Cancel safe.
     pub async fn begin(&mut self, piece_bytes: u64) -> Result<Page, ReadError> {
         let max_bytes = self.request.max_bytes.map(|max_bytes| max_bytes.min(piece_bytes));
-        let first = PageRequest { max_bytes, ..self.request };
+        let first = PageRequest { max_bytes, end: None, ..self.request };
         let mut page = self.system.requested_page(&self.live, first).await?;
         self.first = std::mem::take(&mut page.chunks);
         self.start = page.start.position();

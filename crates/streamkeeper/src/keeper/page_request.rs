@@ -5,8 +5,8 @@ use streamkeeper_protocol::stream::Trimmed;
 use streamkeeper_protocol::{ReadFrom, StreamName};
 
 use super::Streamkeeper;
-use crate::ReadError;
 use crate::stream::Live;
+use crate::{Page, ReadError};
 
 /// The maximum number of bytes searched when counting messages back.
 pub(super) const MOST_BYTES_BACK: u64 = 64 << 20;
@@ -25,6 +25,15 @@ pub(super) struct PageRequest {
     pub(super) from: ReadFrom,
     /// The byte limit, with at least one message; `None` requests an empty page.
     pub(super) max_bytes: Option<u64>,
+    /// The position that the page must reach, because its messages were counted back from there.
+    pub(super) end: Option<u64>,
+}
+
+impl PageRequest {
+    /// Number of bytes that a page lacks; `None` if it is complete.
+    pub(super) fn left_after(&self, page: &Page) -> Option<u64> {
+        self.end?.checked_sub(page.next_offset.position()).filter(|left| *left > 0)
+    }
 }
 
 impl Streamkeeper {
@@ -39,13 +48,13 @@ impl Streamkeeper {
     ) -> Result<PageRequest, ReadError> {
         let (end, count) = match from {
             ReadFrom::Start | ReadFrom::Now | ReadFrom::At(_) => {
-                return Ok(PageRequest { from, max_bytes: Some(max_bytes) });
+                return Ok(PageRequest { from, max_bytes: Some(max_bytes), end: None });
             }
             ReadFrom::Since(time) => {
                 let state = self.system.runtime.storage.load_without_producers(name).await?;
                 let state = state.filter(|state| state.id == live.id).ok_or(ReadError::NotFound)?;
                 let from = from_position(live, state.position_at(time).min(live.tail));
-                return Ok(PageRequest { from, max_bytes: Some(max_bytes) });
+                return Ok(PageRequest { from, max_bytes: Some(max_bytes), end: None });
             }
             ReadFrom::Last(count) => (live.tail, count),
             ReadFrom::Before(end, count) => (live.start(ReadFrom::At(end))?, count),
@@ -58,7 +67,7 @@ impl Streamkeeper {
         };
         let bytes = end - start;
         let max_bytes = (bytes > 0 || end == live.tail).then_some(bytes.min(max_bytes));
-        Ok(PageRequest { from, max_bytes })
+        Ok(PageRequest { from, max_bytes, end: Some(end) })
     }
 
     /// Returns the start of the message at which a read begins, or the tail. Unlike a read, it

@@ -202,8 +202,8 @@ impl Streamkeeper {
         Ok((handle, live))
     }
 
-    /// Returns the stream of a view, unless it has expired. Without an actor, expiry was checked
-    /// when the state was loaded.
+    /// Returns the stream of a view, unless it has expired or this handle is bound to another one.
+    /// Without an actor, expiry was checked when the state was loaded.
     fn unexpired<'a>(
         &self,
         handle: Option<&Handle>,
@@ -211,10 +211,9 @@ impl Streamkeeper {
     ) -> Result<&'a Live, ReadError> {
         let live = readable(view)?;
         let now = || self.system.runtime.clock.now();
-        match live.may_expire() && handle.is_some_and(|handle| handle.is_expired(live, now())) {
-            true => Err(ReadError::NotFound),
-            false => Ok(live),
-        }
+        let is_expired =
+            live.may_expire() && handle.is_some_and(|handle| handle.is_expired(live, now()));
+        if is_expired || !self.sees(live.id) { Err(ReadError::NotFound) } else { Ok(live) }
     }
 
     /// See [`ServerExt::page_at_hand`](crate::server::ServerExt::page_at_hand).
@@ -249,10 +248,18 @@ impl Streamkeeper {
         live: &Live,
         request: PageRequest,
     ) -> Result<Page, ReadError> {
-        match request.max_bytes {
-            Some(max_bytes) => self.page(live, request.from, max_bytes).await,
-            None => Ok(page_of(live, live.start(request.from)?, Vec::new())),
+        let Some(max_bytes) = request.max_bytes else {
+            return Ok(page_of(live, live.start(request.from)?, Vec::new()));
+        };
+        let mut page = self.page(live, request.from, max_bytes).await?;
+        // Storage may end a page early. A client that pages backwards would never see the rest.
+        while let Some(left) = request.left_after(&page) {
+            let rest = Box::pin(self.page(live, ReadFrom::At(page.next_offset), left)).await?;
+            let mut chunks = page.chunks;
+            chunks.extend(rest.chunks);
+            page = Page { start: page.start, chunks, ..rest };
         }
+        Ok(page)
     }
 
     /// Reads one page according to the view, so that offset, data and closure are consistent.

@@ -268,10 +268,10 @@ impl State {
         let Some(message) = message else { return Ok(()) };
         match message {
             Message::Create { creation, permits, reply } => self.create(*creation, permits, reply),
-            Message::Append { append, permits, reply } => {
-                self.append_in_order(AppendCall { append, permits, reply })
+            Message::Append { append, bound, permits, reply } => {
+                self.append_in_order(AppendCall { append, bound, permits, reply })
             }
-            Message::Delete { reply } => self.delete(reply),
+            Message::Delete { bound, reply } => self.delete(bound, reply),
             Message::Fork { fork, reply } => self.fork(&fork, reply),
             Message::Release { fork, reply } => self.release(fork, reply),
             Message::PlanCompaction { reply } => self.plan_compaction(reply),

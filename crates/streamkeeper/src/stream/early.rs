@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use streamkeeper_protocol::Producer;
 use streamkeeper_protocol::header::MAX_PRODUCER_NUMBER;
-use streamkeeper_protocol::stream::{Append, AppendRejection};
+use streamkeeper_protocol::stream::{Append, AppendRejection, StreamId};
 use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::ChildFailure;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -34,6 +34,7 @@ const MAX_EARLY: usize = 1024;
 /// An append with its permits and its reply.
 pub(super) struct AppendCall {
     pub(super) append: Arc<Append>,
+    pub(super) bound: Option<StreamId>,
     pub(super) permits: Permits,
     pub(super) reply: Reply<Result<Appended, AppendError>>,
 }

@@ -23,10 +23,15 @@ pub(crate) enum Message {
         permits: Permits,
         reply: Reply<Result<Created, CreateError>>,
     },
-    /// Appends messages, closes the stream, or both.
-    Append { append: Arc<Append>, permits: Permits, reply: Reply<Result<Appended, AppendError>> },
-    /// Deletes the stream.
-    Delete { reply: Reply<Result<(), DeleteError>> },
+    /// Appends messages, closes the stream, or both. `bound` restricts this to one incarnation.
+    Append {
+        append: Arc<Append>,
+        bound: Option<StreamId>,
+        permits: Permits,
+        reply: Reply<Result<Appended, AppendError>>,
+    },
+    /// Deletes the stream. `bound` restricts this to one incarnation.
+    Delete { bound: Option<StreamId>, reply: Reply<Result<(), DeleteError>> },
     /// Takes a reference on this stream for a fork.
     Fork { fork: Box<Fork>, reply: Reply<Result<Box<ForkGrant>, ForkError>> },
     /// Releases a fork's reference.
@@ -61,7 +66,7 @@ impl Message {
         match self {
             Self::Create { reply, .. } => reply.taken(),
             Self::Append { reply, .. } => reply.taken(),
-            Self::Delete { reply } => reply.taken(),
+            Self::Delete { reply, .. } => reply.taken(),
             Self::Fork { reply, .. } => reply.taken(),
             Self::Release { reply, .. } => reply.taken(),
             Self::PlanCompaction { reply } => reply.taken(),
@@ -91,7 +96,7 @@ impl Message {
         match self {
             Self::Create { reply, .. } => reply.send(Err(why.clone().into())),
             Self::Append { reply, .. } => reply.send(Err(why.clone().into())),
-            Self::Delete { reply } => reply.send(Err(why.clone().into())),
+            Self::Delete { reply, .. } => reply.send(Err(why.clone().into())),
             Self::Fork { reply, .. } => reply.send(Err(why.clone().into())),
             Self::Release { reply, .. } => reply.send(Err(why.clone())),
             Self::PlanCompaction { reply } => reply.send(Err(why.clone())),

@@ -71,7 +71,7 @@ impl State {
     ) -> Result<bool, ChildFailure> {
         let now = self.runtime.clock.now();
         // Clone the append, because it may have to wait or to be sent again.
-        let decision = decide_append(self.pending.as_ref(), Append::clone(&call.append), now);
+        let decision = decide_append(self.seen_by(call.bound), Append::clone(&call.append), now);
         let call = match &decision {
             Err(rejection) if may_wait && is_gap(rejection) => match self.wait_for_earlier(call) {
                 Ok(()) => return self.expire().map(|()| false),
@@ -138,11 +138,17 @@ impl State {
         more > 0 && state.tail.saturating_sub(state.earliest).saturating_add(more) > limit
     }
 
+    /// The pending state, unless a request is bound to another incarnation.
+    fn seen_by(&self, bound: Option<StreamId>) -> Option<&StreamState> {
+        self.pending.as_ref().filter(|state| bound.is_none_or(|bound| bound == state.id))
+    }
+
     pub(super) fn delete(
         &mut self,
+        bound: Option<StreamId>,
         reply: Reply<Result<(), DeleteError>>,
     ) -> Result<(), ChildFailure> {
-        match decide_delete(self.pending.as_ref(), self.runtime.clock.now()) {
+        match decide_delete(self.seen_by(bound), self.runtime.clock.now()) {
             Ok(record) => self.submit(record, PendingReply::Delete(reply, Ok(()))),
             Err(rejection) => {
                 self.pipeline.answer(PendingReply::Delete(reply, Err(rejection.into())));
@@ -210,6 +216,11 @@ impl State {
         }
     }
 
+    /// The id of the pending state. Only an existing stream accepts an append.
+    fn pending_id(&self) -> StreamId {
+        self.pending.as_ref().map_or(StreamId::new(uuid::Uuid::nil()), |state| state.id)
+    }
+
     fn appended_by(&self, record: &Record) -> Appended {
         let state = self.pending.as_ref();
         let (closes, producer) = match record {
@@ -220,6 +231,7 @@ impl State {
         let next_offset =
             state.map(|state| state.incarnation().offset(state.tail + added.unwrap_or(0)));
         Appended {
+            id: self.pending_id(),
             outcome: added.map_or(AppendOutcome::Closed, |_| AppendOutcome::Appended),
             next_offset: next_offset.unwrap_or_default(),
             closed: closes,
@@ -230,6 +242,7 @@ impl State {
     fn unchanged(&self, outcome: AppendOutcome, producer: Option<ProducerState>) -> Appended {
         let state = self.pending.as_ref();
         Appended {
+            id: self.pending_id(),
             outcome,
             next_offset: state.map(StreamState::next_offset).unwrap_or_default(),
             closed: state.is_some_and(|state| state.closed),
@@ -245,6 +258,7 @@ fn count_refusal(quota: &'static str) {
 
 fn exists(state: &StreamState) -> Created {
     Created {
+        id: state.id,
         fresh: false,
         content_type: state.config.content_type.clone(),
         next_offset: state.next_offset(),

@@ -89,7 +89,7 @@ pub(crate) async fn write_here(
         };
         let bytes = append.batch.as_ref().map_or(0, |batch| batch.payload().len());
         let permits = handle.admit(system.runtime.permit(bytes)?, bytes)?;
-        Ok(Message::Append { append, permits, reply })
+        Ok(Message::Append { append, bound: None, permits, reply })
     };
     let written = system.directory.call(&event.wake_stream, Open::Existing, append).await;
     written.map(|_| ()).map_err(|error: WriteError| error.to_string())

@@ -1,0 +1,64 @@
+//! `Stream-Incarnation`, an extension: binds a write to one life of a stream.
+
+use http::StatusCode;
+use http::header::HeaderMap;
+use streamkeeper::{StreamName, Streamkeeper};
+use streamkeeper_protocol::stream::StreamId;
+
+use crate::{Api, Problem, header};
+
+/// The system as a bound request sees it.
+pub(super) struct Binding(Option<Box<Streamkeeper>>);
+
+impl Binding {
+    /// Reads the header of a request.
+    pub(super) fn of(api: &Api, headers: &HeaderMap) -> Result<Self, Problem> {
+        Self::parse(api, header::get(headers, &header::STREAM_INCARNATION))
+    }
+
+    /// Parses the value of the header: an id, or the entity tag of a read, which begins with one.
+    pub(super) fn parse(api: &Api, value: Option<&[u8]>) -> Result<Self, Problem> {
+        let Some(value) = value else { return Ok(Self(None)) };
+        let text = std::str::from_utf8(value).unwrap_or_default();
+        let id = text.trim_start_matches("W/").trim_start_matches('"').split([':', '"']).next();
+        let id = id.and_then(|id| id.parse().ok()).ok_or_else(|| {
+            let detail = "Stream-Incarnation must be the value that PUT or HEAD has returned, or the ETag of a read; \
+                          nothing was done";
+            Problem::invalid("invalid_incarnation", detail)
+        })?;
+        Ok(Self::to(api, id))
+    }
+
+    pub(super) fn to(api: &Api, incarnation: StreamId) -> Self {
+        Self(Some(Box::new(api.keeper.bound_to(incarnation))))
+    }
+
+    pub(super) fn is_bound(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Returns the handle for all operations of the request.
+    pub(super) fn keeper<'a>(&'a self, api: &'a Api) -> &'a Streamkeeper {
+        self.0.as_deref().unwrap_or(&api.keeper)
+    }
+
+    /// Turns "not found" into "replaced" if another stream has the name.
+    pub(super) async fn explain(&self, api: &Api, name: &StreamName, problem: Problem) -> Problem {
+        let is_missed = self.is_bound() && problem.status == StatusCode::NOT_FOUND;
+        if !is_missed || Box::pin(api.keeper.metadata(name)).await.is_err() {
+            return problem;
+        }
+        let detail = "the stream of Stream-Incarnation no longer exists, and another one has its name; \
+                      nothing was done";
+        Problem::new(StatusCode::PRECONDITION_FAILED, "stream_replaced", detail)
+    }
+}
+
+/// Refuses the header for a creation, which would have to ignore it.
+pub(super) fn refuse(headers: &HeaderMap) -> Result<(), Problem> {
+    if headers.contains_key(header::STREAM_INCARNATION) {
+        let detail = "PUT does not take Stream-Incarnation, and nothing was done: If-None-Match: * requires a new stream";
+        return Err(Problem::invalid("unsupported_condition", detail));
+    }
+    Ok(())
+}
