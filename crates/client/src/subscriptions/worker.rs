@@ -275,23 +275,19 @@ where
         let mut offset = item.acked_offset.clone();
         let stream = lease.stream(item);
         while offset < item.tail_offset {
-            let batch = match stream.read(offset.clone()).await {
-                Ok(batch) => batch,
-                // Skip data that retention has removed, and deleted streams.
-                Err(ReadError::Gone { earliest, .. }) => {
-                    offset = earliest;
-                    continue;
+            offset = match stream.read(offset.clone()).await {
+                Ok(batch) if batch.data.is_empty() && batch.next_offset <= offset => break,
+                Ok(batch) => {
+                    if !batch.data.is_empty() {
+                        handle(item, &batch).await.map_err(Stopped::Work)?;
+                    }
+                    batch.next_offset
                 }
+                // Removed data is acknowledged, or it would stay pending and wake the worker again.
+                Err(ReadError::Gone { earliest, .. }) => earliest,
                 Err(ReadError::NotFound { .. } | ReadError::Deleted { .. }) => break,
                 Err(error) => return Err(Stopped::Work(error.into())),
             };
-            if batch.data.is_empty() && batch.next_offset <= offset {
-                break;
-            }
-            if !batch.data.is_empty() {
-                handle(item, &batch).await.map_err(Stopped::Work)?;
-            }
-            offset = batch.next_offset;
             let ack = Ack { stream: item.path.clone(), offset: offset.clone() };
             match offset < item.tail_offset {
                 true => lease.ack(&[ack]).await.map_err(Stopped::Lease)?,

@@ -41,6 +41,20 @@ async fn work_is_processed_once_and_again_if_it_failed() {
 }
 
 #[tokio::test]
+async fn work_that_was_trimmed_is_acknowledged() {
+    let bench = Bench::start().await;
+    let subscription = subscription(&bench).await;
+    let job = bench.stream("jobs/1", "text/plain").await;
+    job.append("a").await.unwrap();
+    let end = job.trim("now").await.unwrap().next_offset;
+    let working = spawn(subscription.worker("w1").run(async |_, _| panic!("there is no data")));
+    while subscription.get().await.unwrap().streams[0].acked_offset != end {
+        assert!(bench.proxy.seen("POST") < 20, "the worker claims the same work again and again");
+    }
+    working.abort();
+}
+
+#[tokio::test]
 async fn a_lease_is_for_one_worker() {
     let bench = Bench::start().await;
     let subscription = subscription(&bench).await;
