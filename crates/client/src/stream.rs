@@ -1,6 +1,7 @@
 //! A handle for one stream, and its operations.
 
 mod append;
+mod binding;
 mod create;
 mod erase;
 mod metadata;
@@ -15,6 +16,7 @@ use http::{HeaderName, Method};
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+pub(crate) use append::Attempts;
 pub use append::{Append, Appended};
 pub use create::{Create, Created, RetentionLimits};
 pub use erase::Erased;
@@ -54,6 +56,8 @@ pub struct Stream {
     parameters: Arc<[(String, Value)]>,
     /// The content type of the stream, if known. Appends need it.
     content_type: Arc<Mutex<Option<Arc<str>>>>,
+    /// The incarnation to which writes are bound.
+    incarnation: Option<Arc<str>>,
 }
 
 impl Client {
@@ -71,7 +75,7 @@ impl Stream {
         let url = format!("{}/{}", client.url(), utf8_percent_encode(path, PATH)).into();
         let content_type = Arc::default();
         let (extra, parameters) = (Arc::default(), Arc::default());
-        Self { client, path: path.into(), url, extra, parameters, content_type }
+        Self { client, path: path.into(), url, extra, parameters, content_type, incarnation: None }
     }
 
     /// The URL of the stream.
@@ -201,8 +205,10 @@ impl Stream {
 
     /// Deletes the stream and its data (PROTOCOL.md section 5.4).
     ///
-    /// `NotFound` counts as success if an earlier attempt of the same call may have deleted the
-    /// stream.
+    /// A stream that is missing or replaced counts as success if an earlier attempt of the same
+    /// call may have deleted it. A handle that is not [bound](Self::bind) first requests the
+    /// incarnation, so that a retry cannot delete a later stream. Closing, `trim` and `erase` do
+    /// the same.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -223,8 +229,8 @@ impl Stream {
     /// The stream does not exist, or the request failed.
     pub async fn delete(&self) -> Result<(), StreamError> {
         let call = self.call(Method::DELETE);
-        let response = self.client.execute(&call).await?;
-        let gone = response.status == 404 || response.status == 410;
+        let response = self.execute_bound(call.clone()).await?;
+        let gone = response.status == 404 || response.status == 410 || response.is_replaced();
         match response.status.is_success() || (response.in_doubt && gone) {
             true => Ok(()),
             false => Err(StreamError::from_response(call.context(), &response)),

@@ -26,7 +26,7 @@ use driver::Shared;
 pub use epochs::{EpochError, EpochStore, FileEpochs, StreamEpochs};
 pub use error::{Unwritten, WriterError};
 
-use crate::{InvalidOption, Stream, StreamOffset};
+use crate::{InvalidOption, Stream, StreamError, StreamOffset};
 
 /// The confirmation for one item.
 ///
@@ -120,6 +120,11 @@ impl Future for ReceiptFuture {
 /// an unknown outcome is sent again unchanged, and the server drops duplicates. If a batch fails
 /// permanently, the writer fails: it sends nothing more, and all pending receipts and later calls
 /// return the error. To continue, create a writer with a higher epoch.
+///
+/// With its first item the writer [binds](Stream::bind) itself to the stream that has the name. If
+/// that stream is replaced, the writer fails with
+/// [`AppendError::Replaced`](crate::AppendError::Replaced). A credential that may not read binds it
+/// with the first confirmation.
 ///
 /// Clones are handles for the same writer. When all handles are dropped, accepted items are still
 /// sent in the background while the runtime lives; [`detach`](Self::detach) waits for them.
@@ -241,7 +246,8 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// As for [`append`](Self::append) and [`close`](Self::close).
+    /// As for [`append`](Self::append) and [`close`](Self::close), or the writer was closed before
+    /// without this item.
     pub async fn close_with(
         &self,
         item: impl Into<Bytes>,
@@ -264,6 +270,11 @@ impl Writer {
 impl Writer {
     fn new(shared: Arc<Shared>) -> Self {
         Self { _handle: Arc::new(Handle(shared.clone())), shared }
+    }
+
+    /// Binds the writer now instead of with its first item.
+    pub(crate) async fn bind(&self) -> Result<(), StreamError> {
+        self.shared.bind().await.map(drop)
     }
 }
 

@@ -98,6 +98,13 @@ pub enum AppendError {
         /// The explanation from the server.
         detail: String,
     },
+    /// The request is [bound](crate::Stream::bind) to a stream that was deleted, and another stream
+    /// has its name now.
+    #[error("{context}: the stream was deleted and created again (stream_replaced)")]
+    Replaced {
+        /// The failed request.
+        context: RequestContext,
+    },
     /// Any other error.
     #[error(transparent)]
     Request(#[from] RequestError),
@@ -121,6 +128,7 @@ impl AppendError {
         has_seq: bool,
     ) -> Self {
         match response.status {
+            _ if response.is_replaced() => Self::Replaced { context },
             StatusCode::NOT_FOUND => Self::NotFound { context },
             StatusCode::GONE => Self::Deleted { context },
             StatusCode::PAYLOAD_TOO_LARGE => Self::TooLarge { context, detail: response.detail() },

@@ -198,6 +198,20 @@ impl RequestError {
         }
     }
 
+    /// Converts the failure of a preparing request into one of `request`, which was not sent.
+    pub(crate) fn before(mut self, request: RequestContext) -> Self {
+        match &mut self {
+            Self::Network { context, outcome_unknown, .. }
+            | Self::Timeout { context, outcome_unknown, .. }
+            | Self::Server { context, outcome_unknown, .. } => {
+                (*context, *outcome_unknown) = (request, false);
+            }
+            Self::RateLimited { context, .. } => *context = request,
+            _ => {}
+        }
+        self
+    }
+
     /// Marks the outcome as unknown if an earlier attempt may have been executed.
     pub(crate) fn in_doubt(mut self, doubt: bool) -> Self {
         match &mut self {

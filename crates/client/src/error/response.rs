@@ -52,6 +52,16 @@ impl BufferedResponse {
         self.flag(header_name::STREAM_CLOSED)
     }
 
+    pub(crate) fn incarnation(&self) -> Option<String> {
+        self.header(header_name::STREAM_INCARNATION).map(str::to_owned)
+    }
+
+    /// Whether the request was bound to an earlier stream of the name.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.status == StatusCode::PRECONDITION_FAILED
+            && self.code().is_some_and(|code| code == "stream_replaced")
+    }
+
     pub(crate) fn is_json(&self) -> bool {
         self.header(CONTENT_TYPE.as_str()).is_some_and(is_json)
     }

@@ -34,6 +34,13 @@ pub enum StreamError {
         /// The failed request.
         context: RequestContext,
     },
+    /// The request is [bound](crate::Stream::bind) to a stream that was deleted, and another stream
+    /// has its name now. That one was not changed.
+    #[error("{context}: the stream was deleted and created again (stream_replaced)")]
+    Replaced {
+        /// The failed request.
+        context: RequestContext,
+    },
     /// Any other error.
     #[error(transparent)]
     Request(#[from] RequestError),
@@ -52,6 +59,7 @@ impl StreamError {
 
     pub(crate) fn from_response(context: RequestContext, response: &BufferedResponse) -> Self {
         match response.status {
+            _ if response.is_replaced() => Self::Replaced { context },
             StatusCode::NOT_FOUND => Self::NotFound { context },
             StatusCode::GONE => Self::Deleted { context },
             _ => RequestError::from_response(context, response).into(),

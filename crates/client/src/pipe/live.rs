@@ -7,13 +7,14 @@ use bytes::Bytes;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::{Stream as Pieces, StreamExt};
 use http::{Method, StatusCode};
+use streamkeeper_protocol::{Offset, header_name};
 use tokio::time::{sleep, timeout};
 
 use super::reader::lines;
 use super::unconfirmed::Unconfirmed;
 use crate::error::BufferedResponse;
 use crate::request::{Call, Retries};
-use crate::{AppendError, ReadError, RequestError, Stream, StreamOffset};
+use crate::{AppendError, ReadError, RequestError, Stream, StreamError, StreamOffset};
 
 /// Time after which a request ends and the next one begins. Proxies cut requests that are not
 /// answered for longer.
@@ -35,9 +36,9 @@ pub struct LiveAppended {
     pub bytes: u64,
 }
 
-/// The reason why a live append failed, and the data that it has stored before.
+/// The reason why a live append failed, and the data that it is known to have stored before.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("{error}; {} bytes were stored before", stored.bytes)]
+#[error("{error}; at least {} bytes were stored before", stored.bytes)]
 #[non_exhaustive]
 pub struct LiveAppendError {
     /// The reason.
@@ -55,6 +56,8 @@ impl Stream {
     /// sends the rest. So no other client may append after the first data; that ends the live
     /// append with [`AppendError::OffsetMismatch`]. Needs a server with live appends, and a
     /// transport with [`send_live`](crate::Transport::send_live).
+    ///
+    /// The live append is [bound](Self::bind) to the stream that has the name when it begins.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -77,7 +80,9 @@ impl Stream {
     ///
     /// # Errors
     ///
-    /// The stream does not exist or is closed, another client appends to it, or a request failed.
+    /// The stream does not exist, is closed or replaced, another client appends to it, or a request
+    /// failed. After a lost connection, a trim of unconfirmed data is an error with the code
+    /// `offset_trimmed`.
     pub async fn append_live(
         &self,
         input: impl Pieces<Item = Bytes>,
@@ -88,19 +93,19 @@ impl Stream {
         let found = found?;
         let mut append = LiveAppend {
             // The offsets that the server would add to messages were not sent.
-            stream: self.clone().with_parameter("message-offsets", "false"),
+            stream: self.bound_to(found.incarnation).with_parameter("message-offsets", "false"),
             unconfirmed: Unconfirmed::new(&found.content_type),
             stored: LiveAppended { next_offset: found.next_offset, bytes: 0 },
             has_ended: false,
+            in_doubt: false,
         };
         let appended = match found.closed {
             true => Err(append.closed()),
             false => append.run(pin!(input)).await,
         };
-        match appended {
-            Ok(()) => Ok(append.stored),
-            Err(error) => Err(LiveAppendError { error, stored: append.stored }),
-        }
+        let Err(error) = appended else { return Ok(append.stored) };
+        let error = append.or_replaced(error, found.created_at).await;
+        Err(LiveAppendError { error, stored: append.stored })
     }
 }
 
@@ -111,6 +116,8 @@ struct LiveAppend {
     stored: LiveAppended,
     /// Whether the input has ended.
     has_ended: bool,
+    /// Whether a request may have stored data that no response has reported, or may still do so.
+    in_doubt: bool,
 }
 
 impl LiveAppend {
@@ -127,12 +134,14 @@ impl LiveAppend {
             if self.unconfirmed.is_empty() {
                 return Ok(());
             }
+            let before = self.stored.bytes;
             let Err(error) = self.request(&mut input).await else {
                 retries = Retries::default();
                 continue;
             };
-            let before = self.stored.bytes;
-            let found = self.find_stored().await;
+            self.in_doubt |= error.outcome_unknown();
+            // Without a doubt, data after ours is another client's, even if it looks the same.
+            let found = if self.in_doubt { self.find_stored().await } else { Ok(()) };
             let has_grown = self.stored.bytes > before;
             match error {
                 AppendError::Request(error) if error.is_retryable() => {
@@ -215,11 +224,12 @@ impl LiveAppend {
         let mut call = self.stream.call(Method::POST);
         call.header(STREAM_APPEND, "live")?;
         call.header("if-match", &format!("\"{}\"", self.stored.next_offset))?;
-        Ok(call)
+        self.stream.bound(call)
     }
 
     fn answered(&mut self, call: &Call, answer: BufferedResponse) -> Result<(), AppendError> {
         if !answer.status.is_success() {
+            self.confirm_part(&answer);
             return Err(AppendError::from_response(call.context(), &answer, "this", false));
         }
         let end = answer.next_offset().filter(|_| answer.header(STREAM_APPEND).is_some());
@@ -230,7 +240,24 @@ impl LiveAppend {
         };
         self.stored.bytes += self.unconfirmed.confirm_all() as u64;
         self.stored.next_offset = next_offset;
+        // The condition of an earlier request cannot hold any more.
+        self.in_doubt = false;
         Ok(())
+    }
+
+    /// Confirms the data that a request has stored before it failed.
+    fn confirm_part(&mut self, refusal: &BufferedResponse) {
+        let offset = |name| refusal.header(name)?.parse::<Offset>().ok();
+        let start = offset(header_name::STREAM_START_OFFSET);
+        if let Some((start, end)) = start.zip(offset(header_name::STREAM_NEXT_OFFSET)) {
+            // Positions count stored bytes, and messages are sent with their stored length.
+            let length = end.position().saturating_sub(start.position());
+            self.stored.bytes += self.unconfirmed.confirm_first(length) as u64;
+            self.stored.next_offset = end.to_string().into();
+            self.in_doubt &= length == 0;
+        }
+        // A proxy does not know how much the server has stored.
+        self.in_doubt |= refusal.header(STREAM_APPEND).is_none();
     }
 
     /// Reads which part of the unconfirmed data the stream has.
@@ -255,6 +282,23 @@ impl LiveAppend {
         }
     }
 
+    /// Returns `Replaced` for an error that a later stream of the name explains. Servers without
+    /// incarnations show such a stream by its creation time.
+    async fn or_replaced(&self, error: AppendError, created_at: Option<String>) -> AppendError {
+        let (AppendError::NotFound { context }
+        | AppendError::Deleted { context }
+        | AppendError::OffsetMismatch { context, .. }) = &error
+        else {
+            return error;
+        };
+        match self.stream.head().await.map(|found| found.created_at == created_at) {
+            Ok(false) | Err(StreamError::Replaced { .. }) => {
+                AppendError::Replaced { context: context.clone() }
+            }
+            _ => error,
+        }
+    }
+
     fn closed(&self) -> AppendError {
         let context = self.stream.call(Method::POST).context();
         AppendError::Closed { context, next_offset: Some(self.stored.next_offset.clone()) }
@@ -265,6 +309,13 @@ impl LiveAppend {
             ReadError::Request(error) => error.into(),
             ReadError::NotFound { context } => AppendError::NotFound { context },
             ReadError::Deleted { context } => AppendError::Deleted { context },
+            ReadError::Gone { context, .. } => AppendError::Request(RequestError::Server {
+                context,
+                status: StatusCode::GONE,
+                code: Some("offset_trimmed".to_owned()),
+                detail: "the connection was lost, and a trim has removed the data that shows how much is stored".to_owned(),
+                outcome_unknown: true,
+            }),
             error => self.undecided(error),
         }
     }

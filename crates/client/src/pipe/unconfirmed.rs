@@ -63,6 +63,12 @@ impl Unconfirmed {
         mem::take(&mut self.messages).len()
     }
 
+    /// Removes the first bytes, because the server has confirmed them. Returns how many there were.
+    pub(super) fn confirm_first(&mut self, bytes: u64) -> usize {
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(self.len());
+        self.messages.drain(..bytes).len()
+    }
+
     /// Removes data that was found in the stream. Returns whether it is the data that was sent.
     pub(super) fn confirm(&mut self, stored: &[u8]) -> bool {
         let is_ours = self.messages.starts_with(stored);

@@ -10,8 +10,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use streamkeeper_protocol::{Batch, ContentType, MessageSplitter};
 use tokio::io::AsyncWrite;
+use tokio::task::JoinHandle;
 
-use crate::{Stream, Writer, WriterError};
+use crate::{Stream, Writer, WriterError, task};
 
 /// Maximum number of bytes that one write takes.
 const PIECE_BYTES: usize = 64 << 10;
@@ -25,12 +26,16 @@ const MAX_MESSAGE_BYTES: usize = 16 << 20;
 /// Complete messages are sent by a [`Writer`], which repeats them after lost connections and
 /// restarts of the server. `flush` waits until the server has confirmed them. `shutdown` sends the
 /// rest, and closes the stream. A pipe that is dropped before leaves the stream open and loses an
-/// incomplete message.
+/// incomplete message; complete ones are still sent.
+///
+/// The first error stays: every later call returns it, and the stream is not closed.
 pub struct PipeWriter {
     writer: Writer,
     splitter: MessageSplitter,
     is_json: bool,
-    working: Option<Work>,
+    working: Option<JoinHandle<Result<(), WriterError>>>,
+    /// The result of the last work. No work follows an error.
+    result: Result<(), WriterError>,
     /// A flush of everything that was written.
     flushing: Option<Work>,
     has_ended: bool,
@@ -43,7 +48,8 @@ impl Stream {
     /// line of an event for `text/event-stream`, and at the end of a line for JSON. Other data is
     /// sent as it comes, but text only in whole characters.
     ///
-    /// Works with any server of the protocol.
+    /// Works with any server of the protocol. The writer is [bound](Self::bind) to the stream when
+    /// this returns.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -71,29 +77,46 @@ impl Stream {
     ///
     /// The stream does not exist, or the request failed.
     pub async fn pipe(&self, writer: Writer) -> Result<PipeWriter, crate::StreamError> {
+        writer.bind().await?;
         let known = self.content_type().await?;
         // A type that we cannot parse has no boundaries that we know.
         let content_type = ContentType::parse(&known).unwrap_or_default();
         let splitter = MessageSplitter::new(&content_type, MAX_MESSAGE_BYTES);
         let is_json = content_type.is_json();
-        let (working, flushing) = (None, None);
-        Ok(PipeWriter { writer, splitter, is_json, working, flushing, has_ended: false })
+        let (working, result, flushing) = (None, Ok(()), None);
+        Ok(PipeWriter { writer, splitter, is_json, working, result, flushing, has_ended: false })
     }
 }
 
 impl PipeWriter {
-    /// Waits until the writer has accepted earlier data.
+    /// Waits until the writer has accepted earlier data. Returns the first error of the pipe.
     fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Some(working) = &mut self.working {
-            let done = ready!(working.poll_unpin(context));
+            // The task is cancelled only with its runtime.
+            self.result = ready!(working.poll_unpin(context)).unwrap_or(Err(WriterError::Stopped));
             self.working = None;
-            done.map_err(io::Error::other)?;
         }
-        Poll::Ready(Ok(()))
+        self.result.clone().map_err(io::Error::other)?;
+        Poll::Ready(self.splitter.check().map_err(io::Error::other))
     }
 
-    fn begin(&mut self, work: impl Future<Output = Result<(), WriterError>> + Send + 'static) {
-        self.working = Some(work.boxed());
+    /// Passes messages to the writer. If that has to wait, a task continues, because the caller may
+    /// never poll the pipe again.
+    fn begin(&mut self, messages: Vec<Bytes>, closes: bool) {
+        let writer = self.writer.clone();
+        let mut work: Work = Box::pin(async move {
+            for message in messages {
+                writer.append(message).await?;
+            }
+            if closes { writer.close().await.map(drop) } else { Ok(()) }
+        });
+        let panicked = |panic| Err(WriterError::Panicked { panic, outcome_unknown: true });
+        match (&mut work).now_or_never() {
+            Some(result) => self.result = result,
+            None => {
+                self.working = Some(task::spawn(work, move |ended| ended.unwrap_or_else(panicked)))
+            }
+        }
     }
 
     /// The messages of a batch, except for empty lines of JSON.
@@ -120,19 +143,9 @@ impl AsyncWrite for PipeWriter {
         let length = piece.len();
         let complete = self.splitter.push(piece);
         let messages = self.messages(complete);
-        self.splitter.check().map_err(io::Error::other)?;
-        if !messages.is_empty() {
-            let writer = self.writer.clone();
-            self.begin(async move {
-                for message in messages {
-                    writer.append(message).await?;
-                }
-                Ok(())
-            });
-            // Usually the writer accepts them at once.
-            if let Poll::Ready(Err(error)) = self.poll_idle(context) {
-                return Poll::Ready(Err(error));
-            }
+        self.begin(messages, false);
+        if let Poll::Ready(Err(error)) = self.poll_idle(context) {
+            return Poll::Ready(Err(error));
         }
         Poll::Ready(Ok(length))
     }
@@ -151,13 +164,7 @@ impl AsyncWrite for PipeWriter {
         if !std::mem::replace(&mut self.has_ended, true) {
             let rest = self.splitter.finish();
             let rest = self.messages(rest);
-            let writer = self.writer.clone();
-            self.begin(async move {
-                for message in rest {
-                    writer.append(message).await?;
-                }
-                writer.close().await.map(drop)
-            });
+            self.begin(rest, true);
         }
         self.poll_idle(context)
     }

@@ -88,6 +88,15 @@ pub struct Appended {
     pub producer_epoch: Option<u64>,
 }
 
+/// The facts about the attempts of an append that a writer needs besides its result.
+#[derive(Debug, Default)]
+pub(crate) struct Attempts {
+    /// Whether an attempt may have been executed without a confirmation.
+    pub(crate) in_doubt: bool,
+    /// The incarnation of the stream, if the response has it.
+    pub(crate) incarnation: Option<String>,
+}
+
 impl Append {
     pub(super) fn new(stream: Stream, data: Bytes) -> Self {
         Self {
@@ -170,33 +179,37 @@ impl Append {
     }
 
     async fn send(self) -> Result<Appended, AppendError> {
-        self.send_with_doubt().await.0
+        self.send_recording(&mut Attempts::default()).await
     }
 
-    /// Sends the append. Also returns whether an attempt may have been executed without a
-    /// confirmation.
-    pub(crate) async fn send_with_doubt(self) -> (Result<Appended, AppendError>, bool) {
-        let mut in_doubt = false;
-        let result = self.send_recording_doubt(&mut in_doubt).await;
-        let doubt = in_doubt || result.as_ref().is_err_and(AppendError::outcome_unknown);
-        (result, doubt)
-    }
-
-    async fn send_recording_doubt(self, in_doubt: &mut bool) -> Result<Appended, AppendError> {
+    /// Sends the append, and fills in `attempts` if a final response arrives.
+    pub(crate) async fn send_recording(
+        self,
+        attempts: &mut Attempts,
+    ) -> Result<Appended, AppendError> {
         let content_type = match (&self.content_type, self.data.is_empty()) {
             (Some(content_type), _) => content_type.as_str().into(),
             (None, true) => "".into(),
             (None, false) => self.stream.content_type().await.map_err(AppendError::from)?,
         };
         let call = self.call(&content_type)?;
-        let response = self.stream.client.execute(&call).await?;
-        *in_doubt = response.in_doubt;
+        let context = call.context();
+        let response = match self.close && self.data.is_empty() && self.producer.is_none() {
+            true => self.stream.execute_bound(call).await?,
+            false => self.stream.client.execute(&self.stream.bound(call)?).await?,
+        };
+        *attempts = Attempts { in_doubt: response.in_doubt, incarnation: response.incarnation() };
         if response.status.is_success() {
             return Ok(appended(&response, self.producer.is_some()));
         }
         let has_seq = self.stream_seq.is_some();
-        let error = AppendError::from_response(call.context(), &response, &content_type, has_seq);
-        if matches!(error, AppendError::ContentTypeMismatch { .. } | AppendError::NotFound { .. }) {
+        let error = AppendError::from_response(context, &response, &content_type, has_seq);
+        if matches!(
+            error,
+            AppendError::ContentTypeMismatch { .. }
+                | AppendError::NotFound { .. }
+                | AppendError::Replaced { .. }
+        ) {
             // The stream may have been recreated with another content type.
             self.stream.learn_content_type(None);
         }
@@ -229,6 +242,7 @@ impl From<StreamError> for AppendError {
         match error {
             StreamError::NotFound { context } => Self::NotFound { context },
             StreamError::Deleted { context } => Self::Deleted { context },
+            StreamError::Replaced { context } => Self::Replaced { context },
             StreamError::Request(error) => Self::Request(error),
         }
     }

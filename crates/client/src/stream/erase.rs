@@ -58,7 +58,7 @@ impl Stream {
         if list.contains("now") {
             call.repeatable = Repeatable::IfNotExecuted;
         }
-        let response = self.client.execute(&call).await?;
+        let response = self.execute_bound(call.clone()).await?;
         if !response.status.is_success() {
             return Err(super::trim::refusal(&call, &response));
         }

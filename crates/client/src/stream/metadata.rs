@@ -56,6 +56,9 @@ pub struct Metadata {
     pub next_message: Option<u64>,
     /// The entity tag, if the server sends one.
     pub etag: Option<String>,
+    /// The identity of this stream among all that ever had its name, if the server reports it. See
+    /// [`Stream::with_incarnation`].
+    pub incarnation: Option<String>,
     extensions: String,
 }
 
@@ -87,7 +90,8 @@ impl Stream {
     ///
     /// # Errors
     ///
-    /// The stream does not exist, or the request failed.
+    /// The stream does not exist, the stream of a [bound](Self::bind) handle was replaced, or the
+    /// request failed.
     pub async fn head(&self) -> Result<Metadata, StreamError> {
         let call = self.call(Method::HEAD);
         let response = self.client.execute(&call).await?;
@@ -98,6 +102,12 @@ impl Stream {
             context: call.context(),
             reason: "it has no Stream-Next-Offset. Is the URL that of a stream?".to_owned(),
         })?;
+        let incarnation = response.incarnation();
+        // The server also accepts an entity tag, which contains the incarnation.
+        if self.incarnation().zip(incarnation.as_deref()).is_some_and(|(own, it)| !own.contains(it))
+        {
+            return Err(StreamError::Replaced { context: call.context() });
+        }
         let content_type = response.header("content-type").unwrap_or("application/octet-stream");
         self.learn_content_type(Some(content_type));
         let seconds = |name| response.number(name).map(Duration::from_secs);
@@ -120,6 +130,7 @@ impl Stream {
             created_at: response.header(header_name::STREAM_CREATED_AT).map(str::to_owned),
             next_message: response.number(header_name::STREAM_NEXT_MESSAGE),
             etag: response.header("etag").map(str::to_owned),
+            incarnation,
             extensions: response.header("stream-extensions").unwrap_or_default().to_owned(),
         })
     }

@@ -67,7 +67,7 @@ impl Stream {
         if offset.as_str().starts_with("now") {
             call.repeatable = Repeatable::IfNotExecuted;
         }
-        let response = self.client.execute(&call).await?;
+        let response = self.execute_bound(call.clone()).await?;
         match response.status.is_success() {
             true => Ok(trimmed(&call, &response)?),
             false => Err(refusal(&call, &response)),

@@ -17,7 +17,7 @@ use super::machine::{BatchLimits, BatchResult, Machine, Outcome};
 use super::open_batch::{Encoding, SealedBatch};
 use super::{Receipt, Unwritten, Writer, WriterError, WriterStats};
 use crate::error::is_json;
-use crate::{AppendError, Appended, Stream, StreamOffset};
+use crate::{Appended, Stream, StreamError, StreamOffset};
 
 type ReceiptSender = oneshot::Sender<Result<Receipt, WriterError>>;
 
@@ -44,7 +44,10 @@ pub(super) struct Options {
 /// State shared by the handles and the task.
 pub(super) struct Shared {
     options: Options,
-    encoding: OnceCell<Encoding>,
+    /// The stream of the options, bound if the server reports its incarnation.
+    stream: OnceCell<Stream>,
+    /// The encoding of batches, and the content type for which it was chosen.
+    encoding: OnceCell<(Encoding, Arc<str>)>,
     core: Mutex<Core>,
     /// Wakes the task when there is data to send, or when the writer stops.
     work: Notify,
@@ -65,6 +68,8 @@ struct Core {
     stats: WriterStats,
     /// `close` was called, so that calling it again is no error.
     closing: bool,
+    /// The item with which `close` was called.
+    last_item: Option<Bytes>,
     /// No more items are taken.
     stopped: bool,
 }
@@ -74,6 +79,7 @@ pub(super) fn start(options: Options) -> Writer {
     let machine = Machine::new(options.limits, options.epoch, options.auto_claim);
     let shared = Arc::new(Shared {
         options,
+        stream: OnceCell::new(),
         encoding: OnceCell::new(),
         core: Mutex::new(Core {
             machine,
@@ -82,6 +88,7 @@ pub(super) fn start(options: Options) -> Writer {
             last_offset: None,
             stats: WriterStats::default(),
             closing: false,
+            last_item: None,
             stopped: false,
         }),
         work: Notify::new(),
@@ -101,7 +108,7 @@ impl Shared {
         receipt: Option<ReceiptSender>,
     ) -> Result<(), WriterError> {
         let encoding = match self.encoding.get() {
-            Some(encoding) => *encoding,
+            Some((encoding, _)) => *encoding,
             // Boxed, because the future of a request is large and would enlarge that of every
             // append.
             None => Box::pin(self.learn_encoding()).await?,
@@ -152,14 +159,30 @@ impl Shared {
         u32::try_from(bytes.clamp(1, self.bound)).unwrap_or(u32::MAX)
     }
 
-    async fn learn_encoding(&self) -> Result<Encoding, WriterError> {
+    /// Returns the stream to which the writer is bound. The first call requests its incarnation.
+    pub(super) async fn bind(&self) -> Result<&Stream, StreamError> {
         let stream = &self.options.stream;
+        let bind = async || match stream.incarnation() {
+            Some(_) => Ok(stream.clone()),
+            None => match stream.bind().await {
+                // The credential may only append.
+                Err(StreamError::Request(error)) if !error.is_retryable() => Ok(stream.clone()),
+                bound => bound,
+            },
+        };
+        self.stream.get_or_try_init(bind).await
+    }
+
+    async fn learn_encoding(&self) -> Result<Encoding, WriterError> {
         let encoding = self.encoding.get_or_try_init(async || {
-            let content_type = stream.content_type().await.map_err(AppendError::from)?;
-            Ok(if is_json(&content_type) { Encoding::Json } else { Encoding::Bytes })
+            let content_type = match self.options.stream.known_content_type() {
+                Some(known) => known,
+                None => self.bind().await?.content_type().await?,
+            };
+            let encoding = if is_json(&content_type) { Encoding::Json } else { Encoding::Bytes };
+            Ok((encoding, content_type))
         });
-        let failed = |error| WriterError::Failed { error, outcome_unknown: false };
-        encoding.await.copied().map_err(failed)
+        encoding.await.map(|(encoding, _)| *encoding).map_err(not_sent)
     }
 
     pub(super) async fn flush(&self) -> Result<(), WriterError> {
@@ -196,7 +219,7 @@ impl Shared {
         last: Option<Bytes>,
     ) -> Result<Option<StreamOffset>, WriterError> {
         // Closing again waits for the first close, which has taken its last item.
-        if let Some(item) = last.filter(|_| !self.core.lock().closing) {
+        if let Some(item) = last.clone().filter(|_| !self.core.lock().closing) {
             self.append(item, None).await?;
         }
         {
@@ -208,7 +231,9 @@ impl Shared {
                 if core.stopped || !core.machine.close() {
                     return Err(WriterError::Stopped);
                 }
-                (core.closing, core.stopped) = (true, true);
+                (core.closing, core.stopped, core.last_item) = (true, true, last);
+            } else if last.is_some() && last != core.last_item {
+                return Err(WriterError::Stopped);
             }
         }
         self.work.notify_one();
@@ -319,6 +344,11 @@ impl Core {
             self.last_offset.clone_from(&receipt.next_offset);
         }
     }
+}
+
+/// The failure of the request that precedes the first batch.
+fn not_sent(error: StreamError) -> WriterError {
+    WriterError::Failed { error: error.into(), outcome_unknown: false }
 }
 
 /// Rejects an invalid item early: the server would refuse its whole batch.

@@ -62,6 +62,9 @@ fn advice(error: &AppendError) -> &'static str {
             ". Another writer of this name has used this epoch or a later one. Start a writer without an epoch, which \
              takes the next one, or with a later one"
         }
+        AppendError::SequenceGap { expected: 0, .. } => {
+            ". The server no longer knows this writer; the stream may have been deleted and created again"
+        }
         _ => "",
     }
 }

@@ -51,8 +51,9 @@ pub(crate) enum BatchOutcome<E> {
     /// The batch is in the stream.
     Written,
     /// The server has a batch with this number already, and `last_seq` is the last one that it has.
-    /// `error` is the one to report if that is a batch of another writer.
-    Repeated { last_seq: u64, error: E },
+    /// `error` is the one to report if that is a batch of another writer. `is_bound`: the request
+    /// cannot have reached a later stream of the name.
+    Repeated { last_seq: u64, is_bound: bool, error: E },
     /// The server misses batches before it.
     Gap { expected: u64, error: E },
     /// The server knows a later epoch.
@@ -251,14 +252,16 @@ impl<R> Machine<R> {
             return Outcome::Nothing;
         }
         if let Some(least) = self.claim_from {
-            return self.take_epoch(at, least, kind);
+            return self.take_epoch(at, least, kind, in_doubt);
         }
         let batch = &mut self.in_flight[at];
         batch.in_doubt |= in_doubt;
         match kind {
             // Another writer has used the epoch: the server has batches that this one has not sent.
-            BatchOutcome::Repeated { last_seq, error }
-                if last_seq >= self.next_seq || !(batch.in_doubt || self.claimed) =>
+            // Only in a stream where the epoch is this writer's own can a duplicate of a batch that
+            // was sent once come from a proxy that repeats requests.
+            BatchOutcome::Repeated { last_seq, is_bound, error }
+                if last_seq >= self.next_seq || !(batch.in_doubt || (self.claimed && is_bound)) =>
             {
                 batch.status = Status::ToSend;
                 self.fail(error)
@@ -282,11 +285,19 @@ impl<R> Machine<R> {
 
     /// Takes the epoch from the response to the batch that asked for it. That batch is then sent as
     /// the first one of the next epoch.
-    fn take_epoch<E>(&mut self, at: usize, least: u64, kind: BatchOutcome<E>) -> Outcome<R, E> {
+    fn take_epoch<E>(
+        &mut self,
+        at: usize,
+        least: u64,
+        kind: BatchOutcome<E>,
+        in_doubt: bool,
+    ) -> Outcome<R, E> {
         let batch = &mut self.in_flight[at];
         let next = match kind {
             BatchOutcome::Gap { expected: 0, .. } => 0,
             BatchOutcome::Gap { .. } => 1,
+            // An earlier writer has asked in the same way, and the server has written its batch.
+            BatchOutcome::Repeated { .. } if !in_doubt => 1,
             BatchOutcome::Stale { current, .. } if current < MAX_NUMBER => current + 1,
             BatchOutcome::Stale { error, .. } | BatchOutcome::Failed(error) => {
                 batch.status = Status::ToSend;

@@ -146,7 +146,9 @@ impl World {
         let Some(Carried { order, in_doubt }) = self.carried.remove(&seq) else { return };
         let kind = match reply {
             Reply::Written => BatchOutcome::Written,
-            Reply::Repeated(last_seq) => BatchOutcome::Repeated { last_seq, error: "repeated" },
+            Reply::Repeated(last_seq) => {
+                BatchOutcome::Repeated { last_seq, is_bound: false, error: "repeated" }
+            }
             Reply::Gap(expected) => BatchOutcome::Gap { expected, error: "gap" },
             Reply::Stale(current) => BatchOutcome::Stale { current, error: "stale" },
             Reply::Refused => BatchOutcome::Failed("refused"),
@@ -278,7 +280,7 @@ fn first_result(kind: BatchOutcome<&'static str>, in_doubt: bool) -> Outcome<(),
 
 #[test]
 fn an_epoch_that_was_used_before_is_an_error() {
-    let repeated = |last_seq| BatchOutcome::Repeated { last_seq, error: "used" };
+    let repeated = |last_seq| BatchOutcome::Repeated { last_seq, is_bound: true, error: "used" };
     // An attempt whose answer was lost, and then its repetition.
     assert!(matches!(first_result(repeated(0), true), Outcome::Written(_)));
     // Never sent before; or sent, but the server knows more than this writer has sent.
@@ -287,6 +289,33 @@ fn an_epoch_that_was_used_before_is_an_error() {
         let Outcome::Failed { error: "used", unwritten } = outcome else { panic!("{outcome:?}") };
         assert_eq!(unwritten[0].1, in_doubt);
     }
+}
+
+#[test]
+fn a_duplicate_of_a_batch_that_was_sent_once_needs_a_binding() {
+    for (is_bound, in_doubt, is_written) in
+        [(false, false, false), (false, true, true), (true, false, true)]
+    {
+        let mut machine = Machine::<()>::new(ONE_EACH, 0, false);
+        (0..2).for_each(|number| assert!(machine.push(&item(number), None)));
+        machine.next_order();
+        machine.complete(result(0, BatchOutcome::Written, false));
+        machine.next_order();
+        let repeated = BatchOutcome::Repeated { last_seq: 1, is_bound, error: "used" };
+        let outcome = machine.complete(result(1, repeated, in_doubt));
+        assert_eq!(matches!(outcome, Outcome::Written(_)), is_written, "{outcome:?}");
+    }
+}
+
+#[test]
+fn a_duplicate_of_the_request_for_the_epoch_is_sent_again_in_the_next_epoch() {
+    let mut machine = Machine::<()>::new(ONE_EACH, 0, true);
+    machine.push(&item(0), None);
+    machine.next_order();
+    let repeated = BatchOutcome::Repeated { last_seq: MAX_NUMBER, is_bound: false, error: "used" };
+    assert!(matches!(machine.complete(result(MAX_NUMBER, repeated, false)), Outcome::Nothing));
+    let first = machine.next_order().unwrap();
+    assert_eq!((first.epoch, first.seq, first.body), (1, 0, item(0)));
 }
 
 #[test]

@@ -11,8 +11,10 @@ mod epochs;
 mod following;
 mod kit;
 mod listing;
+mod piping;
 mod reading;
 mod redirecting;
+mod replacing;
 mod retrying;
 #[cfg(feature = "ractor")]
 mod supervising;

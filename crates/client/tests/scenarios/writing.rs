@@ -63,6 +63,17 @@ async fn bytes_follow_each_other_and_detach_leaves_the_stream_open() {
 }
 
 #[tokio::test]
+async fn closing_again_succeeds_only_without_new_data() {
+    let bench = Bench::start().await;
+    let writer = bench.stream("a", "text/plain").await.writer("w").start().unwrap();
+    let end = writer.close_with("last").await.unwrap();
+    assert_eq!(writer.close_with("last").await.unwrap(), end);
+    assert_eq!(writer.close().await.unwrap(), end);
+    assert!(matches!(writer.close_with("later").await, Err(WriterError::Stopped)));
+    assert_eq!(bench.content("a").await, "last");
+}
+
+#[tokio::test]
 async fn accepted_items_are_sent_after_the_handles_are_dropped() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "text/plain").await;

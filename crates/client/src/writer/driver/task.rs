@@ -8,12 +8,14 @@ use futures::{FutureExt, StreamExt};
 use http::Method;
 use tokio::time::sleep_until;
 
-use super::{Options, Shared};
+use super::{Options, Shared, not_sent};
+use crate::stream::Attempts;
 use crate::writer::WriterError;
 use crate::writer::machine::{BatchOutcome, BatchResult, SendOrder};
-use crate::{AppendError, Appended, RequestContext, task};
+use crate::{AppendError, Appended, RequestContext, Stream, task};
 
-type Sent = (BatchResult<WriterError>, Option<Appended>);
+/// The result of a batch, its confirmation, and the incarnation that the response reports.
+type Sent = (BatchResult<WriterError>, Option<Appended>, Option<String>);
 
 /// Starts the task. If it ends before its work is done, by a panic or with its runtime, everybody
 /// who waits learns it.
@@ -35,11 +37,32 @@ impl Drop for Guard {
     }
 }
 
+/// Waits for the first item. Returns `false` if the writer stops without one.
+async fn has_work(shared: &Shared) -> bool {
+    loop {
+        let (is_idle, stopped) = {
+            let core = shared.core.lock();
+            (core.machine.is_idle(), core.stopped)
+        };
+        if !is_idle || stopped {
+            return !is_idle;
+        }
+        shared.work.notified().await;
+    }
+}
+
 async fn run(shared: &Arc<Shared>) {
+    if !has_work(shared).await {
+        return;
+    }
+    let mut stream = match shared.bind().await {
+        Ok(stream) => stream.clone(),
+        Err(error) => return shared.abort(not_sent(error)),
+    };
     let mut sending: FuturesUnordered<BoxFuture<'static, Sent>> = FuturesUnordered::new();
     loop {
         while let Some(order) = next_order(shared) {
-            sending.push(send(shared.clone(), order).boxed());
+            sending.push(send(shared.clone(), stream.clone(), order).boxed());
         }
         let (done, exhausted, linger_until) = {
             let core = shared.core.lock();
@@ -59,7 +82,8 @@ async fn run(shared: &Arc<Shared>) {
         tokio::select! {
             () = shared.work.notified() => {}
             Some(sent) = sending.next() => {
-                let (result, appended) = sent;
+                let (result, appended, incarnation) = sent;
+                stream = stream.bound_to(incarnation);
                 if !shared.complete(result, appended) {
                     return;
                 }
@@ -84,36 +108,55 @@ fn next_order(shared: &Shared) -> Option<SendOrder> {
     order
 }
 
-async fn send(shared: Arc<Shared>, order: SendOrder) -> Sent {
+async fn send(shared: Arc<Shared>, stream: Stream, order: SendOrder) -> Sent {
     let options = &shared.options;
     let SendOrder { epoch, seq, body, close } = order;
     let has_items = !body.is_empty();
-    let mut append = options.stream.append(body).producer(&options.producer_id, epoch, seq);
+    let mut append = stream.append(body).producer(&options.producer_id, epoch, seq);
+    if let Some((_, content_type)) = shared.encoding.get() {
+        append = append.content_type(&**content_type);
+    }
     if close {
         append = append.close();
     }
-    let (result, in_doubt) = append.send_with_doubt().await;
+    let confirmed = shared.core.lock().last_offset.clone();
+    let mut attempts = Attempts::default();
+    let result = append.send_recording(&mut attempts).await;
+    let mut in_doubt =
+        attempts.in_doubt || result.as_ref().is_err_and(AppendError::outcome_unknown);
     let (kind, appended) = match result {
+        // The end of a stream never moves back. The batch is in a later stream of the name.
+        Ok(Appended { duplicate: false, next_offset: end @ Some(_), .. })
+            if has_items && end <= confirmed =>
+        {
+            in_doubt = true;
+            (failed(AppendError::Replaced { context: context(options) }, in_doubt), None)
+        }
         Ok(appended) => {
             // A close without data is answered like a duplicate.
             let repeats = appended.duplicate && (has_items || !appended.closed);
+            let is_bound = stream.incarnation().is_some();
             let kind = match appended.producer_seq.filter(|_| repeats) {
-                Some(last_seq) => BatchOutcome::Repeated { last_seq, error: used(options, epoch) },
+                Some(last_seq) => {
+                    BatchOutcome::Repeated { last_seq, is_bound, error: used(options, epoch) }
+                }
                 None => BatchOutcome::Written,
             };
             (kind, Some(appended))
         }
         Err(error) => (failed(error, in_doubt), None),
     };
-    (BatchResult { epoch, seq, kind, in_doubt }, appended)
+    (BatchResult { epoch, seq, kind, in_doubt }, appended, attempts.incarnation)
+}
+
+fn context(options: &Options) -> RequestContext {
+    RequestContext { method: Method::POST, url: options.stream.url().into() }
 }
 
 /// Another writer of this name has used the epoch, and the server takes the items for a repetition.
 fn used(options: &Options, epoch: u64) -> WriterError {
-    let url = options.stream.url().into();
-    let context = RequestContext { method: Method::POST, url };
     WriterError::Failed {
-        error: AppendError::StaleEpoch { context, current: epoch },
+        error: AppendError::StaleEpoch { context: context(options), current: epoch },
         outcome_unknown: false,
     }
 }

@@ -37,6 +37,14 @@ impl Bench {
         self.client.stream(path)
     }
 
+    /// Deletes a stream, and creates a text stream of the same name.
+    pub(crate) async fn replace(&self, path: &str, data: &'static str) {
+        let stream = self.direct.stream(path);
+        // The test may have deleted it already.
+        let _ = stream.delete().await;
+        assert!(stream.create().content_type("text/plain").data(data).await.unwrap().created);
+    }
+
     /// The content of the stream, read without the proxy.
     pub(crate) async fn content(&self, path: &str) -> String {
         let whole = self.direct.stream(path).read_all("-1").await.unwrap();
