@@ -17,9 +17,9 @@ pub const MIN_LEFT_OUT_BYTES: usize = NULL.len() + 2;
 
 /// Overwrites a stored message of a stream.
 ///
-/// JSON becomes `null`, or `0` if that does not fit. Text becomes spaces and keeps its last line
-/// breaks, which separate it from the next message. Other data becomes zeros. In a folded table the
-/// message is left out.
+/// JSON becomes `null`, or `0` if that does not fit; so does each line of newline-delimited JSON.
+/// Text becomes spaces and keeps the line breaks at its ends, which separate it from other
+/// messages. Other data becomes zeros. In a folded table the message is left out.
 ///
 /// ```
 /// use streamkeeper_protocol::{ContentType, blank, stream::StreamConfig};
@@ -34,12 +34,11 @@ pub fn erase(message: &mut [u8], config: &StreamConfig) {
         SseEncoding::Json if config.folded && message.len() >= MIN_LEFT_OUT_BYTES => {
             leave_out(message);
         }
-        SseEncoding::Json if message.len() > NULL.len() => pad(message, NULL, b' '),
-        SseEncoding::Json => pad(message, b"0", b' '),
-        SseEncoding::Text => {
-            let breaks = message.iter().rev().take_while(|byte| b"\r\n".contains(byte)).count();
-            let text = message.len() - breaks;
-            message[..text].fill(b' ');
+        SseEncoding::Json => write_stored_null(message, b' '),
+        SseEncoding::Text => between_breaks(message).fill(b' '),
+        SseEncoding::Base64 if config.content_type.is_json_lines() => {
+            let lines = message.split_mut(|byte| *byte == b'\n');
+            lines.for_each(|line| write_null(between_breaks(line), b' '));
         }
         SseEncoding::Base64 => message.fill(0),
     }
@@ -47,15 +46,30 @@ pub fn erase(message: &mut [u8], config: &StreamConfig) {
 
 /// Overwrites a stored JSON message of at least [`MIN_LEFT_OUT_BYTES`], so that readers skip it.
 pub fn leave_out(message: &mut [u8]) {
-    pad(message, NULL, TAB);
+    write_stored_null(message, TAB);
 }
 
-/// Writes a JSON value, padding and the comma.
-fn pad(message: &mut [u8], value: &[u8], padding: u8) {
-    let Some((comma, rest)) = message.split_last_mut() else { return };
+/// Overwrites a JSON value with `null`, or `0` if that does not fit, and padding.
+fn write_null(value: &mut [u8], padding: u8) {
+    let null = if value.len() >= NULL.len() { NULL } else { b"0" };
+    value.fill(padding);
+    value.iter_mut().zip(null).for_each(|(byte, null)| *byte = *null);
+}
+
+/// Like [`write_null`], with the comma of the stored form.
+fn write_stored_null(message: &mut [u8], padding: u8) {
+    let Some((comma, value)) = message.split_last_mut() else { return };
     *comma = b',';
-    rest.fill(padding);
-    rest.iter_mut().zip(value).for_each(|(byte, value)| *byte = *value);
+    write_null(value, padding);
+}
+
+/// A text without the line breaks at its ends.
+fn between_breaks(mut text: &mut [u8]) -> &mut [u8] {
+    while let [b'\r' | b'\n', ..] = text {
+        text = &mut text[1..];
+    }
+    let breaks = text.iter().rev().take_while(|byte| b"\r\n".contains(byte)).count();
+    text.split_at_mut(text.len() - breaks).0
 }
 
 /// Whether a stored JSON message, with or without its comma, is left out.
@@ -105,6 +119,21 @@ mod tests {
         assert_eq!(erased("text/plain", false, "é\nb\r\n"), "    \r\n");
         assert_eq!(erased("text/event-stream", false, "data: x\n\n"), "       \n\n");
         assert_eq!(erased("image/png", false, "ab\n"), "\0\0\0");
+    }
+
+    #[test]
+    fn the_lines_around_an_erased_message_stay_apart() {
+        for lines in ["application/x-ndjson", "Application/NDJSON; a=b", "application/jsonl"] {
+            for (message, blank) in [
+                ("{\"a\":1}\n", "null   \n"),
+                ("\n[1,\r2]", "\nnull  "),
+                ("true\r\n\r\n12\r\n", "null\r\n\r\n0 \r\n"),
+            ] {
+                assert_eq!(erased(lines, false, message), blank, "{lines}");
+            }
+        }
+        assert_eq!(erased("text/event-stream", false, "\n\ndata: x"), "\n\n       ");
+        assert_eq!(erased("text/plain", false, "\n"), "\n");
     }
 
     #[test]

@@ -130,6 +130,13 @@ impl ContentType {
         }
     }
 
+    /// Whether data of this type has a JSON value in each line.
+    pub fn is_json_lines(&self) -> bool {
+        const TYPES: [&str; 3] =
+            ["application/x-ndjson", "application/ndjson", "application/jsonl"];
+        TYPES.iter().any(|lines| essence_of(self.as_str()).eq_ignore_ascii_case(lines))
+    }
+
     /// The encoding of data of this type in server-sent events (section 5.8).
     pub fn sse_encoding(&self) -> SseEncoding {
         if self.is_json() {
