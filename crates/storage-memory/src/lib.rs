@@ -210,6 +210,11 @@ impl Eraser for MemoryStorage {
         Ok(())
     }
 
+    async fn erase_ended(&self, _: &StreamName) -> Result<bool, StorageError> {
+        // The end of a stream frees its messages.
+        Ok(true)
+    }
+
     fn revision(&self) -> Revision {
         self.revision.get()
     }

@@ -51,6 +51,8 @@ macro_rules! storage_contract {
             known_numbers_count_all_messages_before
             messages_that_only_forks_read_keep_their_numbers
             erasing_changes_only_the_given_messages
+            a_soft_deleted_stream_can_be_erased
+            erasing_ended_streams_changes_no_other
         );
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn a_read_beside_a_deletion_is_whole_or_not_found() {

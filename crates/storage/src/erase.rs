@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
+use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 
 use crate::StorageError;
@@ -17,9 +18,19 @@ pub trait Eraser: Send + Sync {
     ///
     /// Returns when the backend has no copy of these messages any more, nor of those before
     /// the [kept](streamkeeper_protocol::stream::StreamState::kept) position. After an error or a
-    /// crash each message is erased or unchanged, and the call can be repeated. A dropped call may
-    /// still be executed.
+    /// crash each message is erased or unchanged, the erased ones are the first ones, and the call
+    /// can be repeated. A dropped call may still be executed.
+    ///
+    /// If the backend drops changes of folded tables, each call for such a table changes the
+    /// revision, even without ranges: caches may still have the dropped changes.
     async fn erase(&self, id: StreamId, ranges: Vec<Range<u64>>) -> Result<(), StorageError>;
+
+    /// Removes every copy of the messages of the incarnations of a name that have ended. Nothing
+    /// that can be read changes. Returns `false` if the backend cannot do this, as by default.
+    async fn erase_ended(&self, name: &StreamName) -> Result<bool, StorageError> {
+        let _ = name;
+        Ok(false)
+    }
 
     /// The current revision. Does not block.
     fn revision(&self) -> Revision;

@@ -1,5 +1,5 @@
 //! Erasing: the segments that contain some messages are rewritten with blanks in their place. So
-//! are those with messages that the stream has dropped, which cannot be named any more.
+//! are those with messages that cannot be named any more: a stream has dropped them, or has ended.
 //!
 //! No record is written. Each rewrite replaces a file atomically, so after a crash a message is
 //! erased or unchanged. Only the thread that compacts may erase.
@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
+use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamConfig, StreamId, StreamState};
 use streamkeeper_storage::{IoFailure, StorageError};
 
@@ -18,6 +19,8 @@ use crate::files::filed::{Cover, FiledReader, FooterEntry};
 #[derive(Default)]
 pub(crate) struct Erasures {
     streams: BTreeMap<StreamId, Erasure>,
+    /// The names whose earlier incarnations are erased.
+    pub(super) ended: BTreeSet<StreamName>,
     /// The number of this pass among all of the log, from 1; 0 for a plain merge.
     pub(super) number: u64,
 }
@@ -34,6 +37,15 @@ pub(super) struct Erasure {
 impl Erasures {
     pub(super) fn of(&self, id: StreamId) -> Option<&Erasure> {
         self.streams.get(&id)
+    }
+
+    fn has_folded_table(&self) -> bool {
+        self.streams.values().any(|erasure| erasure.config.folded)
+    }
+
+    /// Whether the index may know nothing of some messages, so that all files must be examined.
+    fn is_thorough(&self) -> bool {
+        !self.ended.is_empty() || self.has_folded_table()
     }
 }
 
@@ -93,11 +105,17 @@ impl Engine {
         let has_filed = self.clear_journal(&erasures)?;
         let mut covers = self.with_messages(&erasures);
         covers.extend(self.with_dropped_messages(&erasures)?);
+        if erasures.has_folded_table() {
+            // Caches may have changes that no file has any more. Only a rewrite changes their keys.
+            covers.extend(self.filed.read().keys().next_back());
+        }
         let pair = self.small_newest_pair().filter(|_| has_filed);
         covers.retain(|cover| pair.is_none_or(|pair| !pair.contains(cover)));
+        // Oldest first, so that a crash never leaves a change of a row without the later ones.
         for covers in covers.into_iter().map(|cover| vec![cover]).chain(pair.map(Vec::from)) {
             self.with_reserve(|| self.merge_once(&covers, &erasures))?;
         }
+        self.cache.clear();
         self.remove_replaced().map_err(|error| IoFailure::storage_error("erasing failed", &error))
     }
 
@@ -116,6 +134,7 @@ impl Engine {
             })
         };
         let last = erasures.streams.iter().filter_map(last_segment).max();
+        let last = erasures.is_thorough().then_some(current).or(last);
         self.free_spare();
         self.end_journal(last)?;
         while self.sealed().first().is_some_and(|oldest| Some(*oldest) <= last) {
@@ -137,14 +156,15 @@ impl Engine {
         covers
     }
 
-    /// The filed segments with messages that the streams have dropped. Only their footers still
-    /// list these.
+    /// The filed segments with messages that the streams have dropped, or of those that have ended.
+    /// Only their footers still list these.
     fn with_dropped_messages(&self, erasures: &Erasures) -> Result<Vec<Cover>, StorageError> {
         let mut covers = Vec::new();
-        if erasures.streams.values().all(|erasure| erasure.kept == 0) {
+        if erasures.ended.is_empty() && erasures.streams.values().all(|erasure| erasure.kept == 0) {
             return Ok(covers);
         }
-        let has_garbage = |filed: &&Filed| filed.dead.load(Ordering::Relaxed) > 0;
+        let is_thorough = erasures.is_thorough();
+        let has_garbage = |filed: &&Filed| is_thorough || filed.dead.load(Ordering::Relaxed) > 0;
         let readers: Vec<FiledReader> = self
             .filed
             .read()
@@ -153,8 +173,10 @@ impl Engine {
             .map(|filed| filed.reader.clone())
             .collect();
         let has_dropped = |FooterEntry { id, live }: FooterEntry| {
-            let first = live.and_then(|(_, _, runs)| runs.first().map(|run| run.first));
-            erasures.of(id).zip(first).is_some_and(|(erasure, first)| first < erasure.kept)
+            let Some((name, _, runs)) = live else { return false };
+            let kept = erasures.of(id).map_or(0, |erasure| erasure.kept);
+            runs.first().is_some_and(|run| run.first < kept)
+                || (erasures.ended.contains(&name) && self.index.get(id).is_none())
         };
         for reader in readers {
             if reader.footer()?.into_iter().any(has_dropped) {

@@ -78,6 +78,11 @@ impl BlockCache {
         }
     }
 
+    /// Drops all blocks.
+    pub(crate) fn clear(&self) {
+        self.0.iter().for_each(|blocks| blocks.cache.clear());
+    }
+
     /// Returns the block at an offset, and reads it if necessary.
     pub(crate) fn block(
         &self,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use streamkeeper_protocol::stream::{Record, StreamConfig};
 use streamkeeper_protocol::{Batch, ContentType, Timestamp};
+use streamkeeper_storage::Chunk;
 use uuid::Uuid;
 
 use super::*;
@@ -135,6 +136,7 @@ async fn an_erasure_that_a_power_loss_interrupts_can_be_repeated() {
         let gone: Vec<u64> = (0..40).filter(|n| found[*n as usize] != message(*n)).collect();
         assert_eq!(found, expected(40, &gone), "after {calls} calls");
         assert!(gone.iter().all(|number| ERASED.contains(number)), "after {calls} calls");
+        assert!(ERASED.starts_with(&gone), "after {calls} calls");
         assert_eq!(log.revision() == Revision::default(), gone.is_empty(), "after {calls} calls");
         if is_done {
             assert_eq!(gone, ERASED);
@@ -163,6 +165,65 @@ async fn an_erasure_also_removes_what_the_stream_has_dropped() {
         let left: Vec<u64> = (0..count).filter(|number| copies(&env, *number) > 0).collect();
         assert_eq!(left, Vec::from_iter(dropped..count), "{dropped} of {count}");
     }
+}
+
+/// Writes the messages of [`filled`] between those of another stream, and deletes their stream.
+/// Returns the name of the other one, which has too much data for the log to remove the garbage.
+async fn deleted_beside_another(env: &SimEnv, count: u64) -> (LogStorage, StreamName) {
+    let (log, mut stream) = filled(env, 0).await;
+    let (name, id) = (StreamName::new("other").unwrap(), StreamId::new(Uuid::from_u128(2)));
+    let (config, at) = (StreamConfig::default(), Timestamp::from_millis(0));
+    let mut record = Record::Created { id, config, origin: None, batch: None, closed: false, at };
+    for number in 0..count {
+        log.commit(Entry { name: name.clone(), id, follows: number, record }).await.unwrap();
+        stream.append(&log, message(number), 0).await;
+        log.settle();
+        let batch = Batch::one(Bytes::from(vec![number as u8; 600]));
+        record = Record::Appended { batch, producer: None, seq: None, closes: false, at };
+    }
+    stream.commit(&log, Record::Deleted).await;
+    (log, name)
+}
+
+#[tokio::test]
+async fn a_deleted_stream_leaves_every_file_whenever_the_power_fails() {
+    const COUNT: u64 = 24;
+    let left = |env: &SimEnv| (0..COUNT).filter(|number| copies(env, *number) > 0).count() as u64;
+    let name = StreamName::new("s").unwrap();
+    for calls in 1.. {
+        let env = SimEnv::new(calls);
+        let (log, other) = deleted_beside_another(&env, COUNT).await;
+        let state = log.load(&other).await.unwrap().unwrap();
+        let all = Range { name: None, id: state.id, from: 0, until: u64::MAX, max_bytes: 1 << 20 };
+        let before = Chunk::join(&log.read(all.clone()).await.unwrap()).unwrap();
+        assert_eq!((before.end(), left(&env)), (state.tail, COUNT));
+        env.crash_at(calls);
+        let is_done = log.erase_ended(&name).await.is_ok();
+        env.crash();
+        drop(log);
+        assert!(!is_done || left(&env) == 0, "after {calls} calls");
+
+        let log = open(&env);
+        assert_eq!(log.load(&name).await, Ok(None), "after {calls} calls");
+        assert_eq!(log.erase_ended(&name).await, Ok(true));
+        assert_eq!(left(&env), 0, "after {calls} calls");
+        assert_eq!(log.load(&other).await, Ok(Some(state)), "after {calls} calls");
+        assert_eq!(Chunk::join(&log.read(all).await.unwrap()), Some(before), "after {calls} calls");
+        if is_done {
+            assert!(calls > 10, "the erasure took only {calls} calls");
+            return;
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_erasure_empties_the_cache_of_blocks() {
+    let (log, _) = filled(&SimEnv::new(1), 40).await;
+    let cached = || log.engine.cache.stats().bytes;
+    assert_eq!(Written::messages(&log).await.len(), 40);
+    assert!(cached() > 0);
+    log.erase(Written::ID, vec![position(2)]).await.unwrap();
+    assert_eq!(cached(), 0);
 }
 
 #[tokio::test]

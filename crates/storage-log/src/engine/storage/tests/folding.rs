@@ -94,3 +94,19 @@ async fn changes_of_transactions_stay_for_a_minute() {
     let kept = kept(&log, TRANSACTION).await;
     assert!(kept.ends_with(&(540..600).collect::<Vec<_>>()) && kept.len() < 500, "{kept:?}");
 }
+
+#[tokio::test]
+async fn each_erasure_of_a_folded_table_changes_the_revision_for_good() {
+    let env = SimEnv::new(1);
+    let mut log = open(&env);
+    table(&log, true).await.append(&log, change(0, ""), 0).await;
+    for _ in 0..3 {
+        let before = log.revision();
+        log.erase(Written::ID, Vec::new()).await.unwrap();
+        env.crash();
+        drop(log);
+        log = open(&env);
+        assert!(log.revision().get() > before.get());
+        assert_eq!(kept(&log, "").await, [0]);
+    }
+}
