@@ -2,6 +2,7 @@
 
 pub(crate) mod compression;
 mod copied_messages;
+mod erasable_cache;
 mod file_page;
 pub(crate) mod get;
 pub(crate) mod group;

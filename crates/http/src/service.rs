@@ -65,16 +65,17 @@ impl StreamService {
     pub fn new(keeper: Streamkeeper, options: HttpConfig) -> Self {
         let budget = Budget::new(options.outgoing_bytes, options.outgoing_patience);
         let arriving = Arc::new(body::ArrivingPool::new(options.max_arriving_bytes));
-        let compression = Compression::new(options.compressed_page_bytes);
+        let compression = Compression::new(options.compressed_page_bytes, &keeper);
         let live_readers = LiveReaderLimits::new(&options);
         let live_appends = Arc::new(LiveAppends::new(&options));
-        let page_cache = Arc::new(PageCache::new(options.outgoing_bytes));
+        let page_cache = Arc::new(PageCache::new(options.outgoing_bytes, Some(&keeper)));
+        let offset_cache = OffsetCache::new(&keeper);
         let api = Api {
             keeper,
             options,
             budget,
             compression,
-            offset_cache: OffsetCache::new(),
+            offset_cache,
             page_cache,
             arriving,
             live_readers,

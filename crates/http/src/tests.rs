@@ -1,6 +1,7 @@
 //! Tests the service in other programs, and under load that a real server rarely has.
 
 mod embedding;
+mod erase;
 mod order;
 mod pipes;
 mod turns;

@@ -4,6 +4,7 @@
 //! becomes an array by adding a bracket on each side. Numbers, keys and escapes stay byte for byte
 //! as they were written.
 
+mod erased_rows;
 mod fold;
 mod members;
 mod scanner;
@@ -16,6 +17,7 @@ use scanner::Scanner;
 
 pub(crate) use members::{members, string_length, text};
 
+pub use erased_rows::ErasedRows;
 pub use fold::Fold;
 pub use scanner::MAX_DEPTH;
 pub use state_message::{has_transaction, may_have_offsets, offset_place};

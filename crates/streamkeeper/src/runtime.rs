@@ -7,6 +7,7 @@ mod clock;
 mod closing;
 mod config;
 mod events;
+mod message_caches;
 mod permits;
 mod reply;
 mod rng;
@@ -27,6 +28,8 @@ pub(crate) use self::closing::ShutdownSignal;
 pub use self::config::SystemConfig;
 pub use self::events::{EVENT_BACKLOG, Events, SupervisionEvent};
 pub(crate) use self::events::{EventBus, seconds};
+pub use self::message_caches::MessageCache;
+use self::message_caches::MessageCaches;
 pub(crate) use self::permits::{Guard, PermitNotifier, Pool};
 pub use self::permits::{Permit, REQUEST_OVERHEAD};
 use self::permits::{pool, sibling_pool};
@@ -53,6 +56,7 @@ pub(crate) struct Runtime {
     pub(crate) tasks: TaskScope,
     /// Memory budget of all tail caches.
     pub(crate) tail_caches: Arc<CacheBudget>,
+    pub(crate) message_caches: MessageCaches,
     pub(crate) pending: Arc<Pool>,
     /// Announced appends of producers that have not reached their streams yet.
     pub(crate) arrivals: Arrivals,
@@ -80,6 +84,7 @@ impl Runtime {
             closing: ShutdownSignal::default(),
             tasks: TaskScope::new(count),
             tail_caches: CacheBudget::new(config.recent_bytes),
+            message_caches: MessageCaches::default(),
             pending: pool(config.pending_bytes),
             arrivals: Arrivals::new(seed),
             rng: Rng::new(seed),

@@ -4,9 +4,11 @@
 //! need it.
 
 use std::future::Future;
+use std::sync::Weak;
 
 use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 
+pub use crate::runtime::MessageCache;
 use crate::{
     AppendError, AppendRequest, Appended, CreateError, CreateRequest, Created, NumberedOffset,
     Page, Permit, ReadError, Streamkeeper, Unavailable,
@@ -95,6 +97,9 @@ pub trait ServerExt: sealed::Sealed {
     /// the server's random choices.
     fn random(&self) -> u64;
 
+    /// Registers a cache that each [erasure](Streamkeeper::erase) empties before it returns.
+    fn add_cache(&self, cache: Weak<dyn MessageCache>);
+
     /// Waits until live reads and live appends are asked to end, for a shutdown. Cancel safe.
     fn live_requests_end(&self) -> impl Future<Output = ()> + Send;
 }
@@ -146,6 +151,10 @@ impl ServerExt for Streamkeeper {
 
     fn random(&self) -> u64 {
         self.next_random()
+    }
+
+    fn add_cache(&self, cache: Weak<dyn MessageCache>) {
+        self.add_message_cache(cache);
     }
 
     async fn live_requests_end(&self) {

@@ -34,8 +34,8 @@ pub(crate) struct Compression {
 
 impl Compression {
     /// `most_bytes` is the maximum page size. Larger pages are sent uncompressed.
-    pub(crate) fn new(most_bytes: u64) -> Self {
-        Self { most_bytes, blocks: Arc::default() }
+    pub(crate) fn new(most_bytes: u64, keeper: &Streamkeeper) -> Self {
+        Self { most_bytes, blocks: Arc::new(Blocks::new(Some(keeper))) }
     }
 
     /// Whether to compress a page of this size for clients that accept it.

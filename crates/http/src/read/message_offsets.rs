@@ -10,12 +10,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use streamkeeper::{Offset, Page, SharedChunk};
+use streamkeeper::{Offset, Page, SharedChunk, Streamkeeper};
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::{Batch, json};
 use streamkeeper_storage::{Chunk, Revision};
 
 use crate::fairness::budget::Budget;
+use crate::read::erasable_cache::ErasableCache;
 use crate::read::table_cache::TableCache;
 
 /// Maximum memory for cached history with offsets.
@@ -53,7 +54,7 @@ fn each_chunk(
 /// sending it, and all clients of a sync engine load the same history.
 #[derive(Clone)]
 pub(crate) struct OffsetCache {
-    chunks: Arc<Cache<ChunkKey, Option<Chunk>, Memory>>,
+    chunks: Arc<ErasableCache<ChunkKey, Option<Chunk>, Memory>>,
     /// Tables for the same clients, without the changes that they do not need.
     pub(crate) tables: TableCache,
 }
@@ -62,10 +63,10 @@ pub(crate) struct OffsetCache {
 type ChunkKey = (Revision, StreamId, Range<u64>);
 
 impl OffsetCache {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(keeper: &Streamkeeper) -> Self {
         let estimated = KEPT_BYTES / USUAL_BYTES;
         let chunks = Cache::with_weighter(estimated as usize, KEPT_BYTES, Memory);
-        Self { chunks: Arc::new(chunks), tables: TableCache::default() }
+        Self { chunks: ErasableCache::new(chunks, Some(keeper)), tables: TableCache::new(keeper) }
     }
 
     /// Like the function [`page`], but uses the cache. For readers of history.
@@ -112,7 +113,7 @@ impl OffsetCache {
             return kept.map(SharedChunk::new);
         }
         let changed = change();
-        self.chunks.insert(key, changed.as_ref().map(|changed| changed.chunk.clone()));
+        self.chunks.insert(revision, key, changed.as_ref().map(|changed| changed.chunk.clone()));
         changed
     }
 }

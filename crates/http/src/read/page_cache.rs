@@ -11,9 +11,11 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use quick_cache::sync::Cache;
 use quick_cache::{OptionsBuilder, UnitWeighter, Weighter};
-use streamkeeper::Page;
+use streamkeeper::{Page, Streamkeeper};
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::{FilePart, Revision};
+
+use crate::read::erasable_cache::ErasableCache;
 
 /// Maximum size of a page. Copying it delays other tasks for some 200 µs.
 const MAX_PAGE_BYTES: u64 = 512 << 10;
@@ -55,17 +57,20 @@ pub(crate) struct KeptPage {
 
 /// The cache of pages.
 pub(crate) struct PageCache {
-    pages: Cache<PageKey, Arc<KeptPage>, Memory>,
+    pages: Arc<ErasableCache<PageKey, Arc<KeptPage>, Memory>>,
+    /// The capacity of `pages`.
+    bytes: u64,
     /// The number of loads of the latest pages that are not kept.
     loads: Cache<PageKey, u8>,
 }
 
 impl PageCache {
     /// Creates the cache of a service with `outgoing_bytes` for its responses.
-    pub(crate) fn new(outgoing_bytes: usize) -> Self {
+    pub(crate) fn new(outgoing_bytes: usize, keeper: Option<&Streamkeeper>) -> Self {
         let bytes = outgoing_bytes as u64 / OUTGOING_PART;
         let memory = Memory { least: bytes.div_ceil(MAX_PAGES as u64) };
-        Self { pages: cache(bytes, memory), loads: cache(MAX_PAGES as u64, UnitWeighter) }
+        let pages = ErasableCache::new(cache(bytes, memory), keeper);
+        Self { pages, bytes, loads: cache(MAX_PAGES as u64, UnitWeighter) }
     }
 
     pub(crate) fn get(&self, key: &PageKey) -> Option<Arc<KeptPage>> {
@@ -81,10 +86,10 @@ impl PageCache {
             return self.loads.insert(key, loads);
         }
         self.loads.remove(&key);
-        if 2 * (key.positions.end - key.positions.start) < self.pages.capacity() {
+        if 2 * (key.positions.end - key.positions.start) < self.bytes {
             let body = Bytes::from(body.map(|piece| &piece[..]).collect::<Vec<_>>().concat());
             let file = file_in_memory(&body).map(Arc::new);
-            self.pages.insert(key, Arc::new(KeptPage { body, file }));
+            self.pages.insert(key.revision, key, Arc::new(KeptPage { body, file }));
         }
     }
 }
@@ -177,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_page_is_kept_after_several_loads() {
-        let cache = PageCache::new(256 << 20);
+        let cache = PageCache::new(256 << 20, None);
         load(&cache, 1, LOADS - 1);
         assert!(cache.get(&key(1)).is_none());
         load(&cache, 1, 1);
@@ -188,7 +193,7 @@ mod tests {
     #[test]
     fn pages_are_limited_in_number_and_in_size() {
         for (outgoing, most) in [(1 << 30, MAX_PAGES), (8 << 20, 5), (1 << 20, 0), (0, 0)] {
-            let cache = PageCache::new(outgoing);
+            let cache = PageCache::new(outgoing, None);
             (0..100).for_each(|stream| load(&cache, stream, LOADS));
             let kept = cache.pages.len();
             assert!(kept <= most && kept >= most / 2, "{kept} pages for {outgoing} bytes");
@@ -198,7 +203,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn only_buffers_of_the_body_are_found_in_the_file() {
-        let cache = PageCache::new(256 << 20);
+        let cache = PageCache::new(256 << 20, None);
         load(&cache, 1, LOADS);
         let kept = cache.get(&key(1)).unwrap();
         let (copy, body, equal) = (FileCopy::of(&kept), kept.body.clone(), kept.body.to_vec());

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use streamkeeper::Streamkeeper;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::Revision;
 
 use crate::read::copied_messages::CopiedMessages;
+use crate::read::erasable_cache::ErasableCache;
 
 /// Maximum memory for kept tables.
 const KEPT_BYTES: u64 = 16 << 20;
@@ -28,22 +30,20 @@ pub(crate) type TableKey = (Revision, StreamId, u64);
 
 /// The cache of folded tables.
 #[derive(Clone)]
-pub(crate) struct TableCache(Arc<Cache<TableKey, Arc<FoldedTable>, Memory>>);
-
-impl Default for TableCache {
-    fn default() -> Self {
-        let estimated = KEPT_BYTES / USUAL_BYTES;
-        Self(Arc::new(Cache::with_weighter(estimated as usize, KEPT_BYTES, Memory)))
-    }
-}
+pub(crate) struct TableCache(Arc<ErasableCache<TableKey, Arc<FoldedTable>, Memory>>);
 
 impl TableCache {
+    pub(crate) fn new(keeper: &Streamkeeper) -> Self {
+        let estimated = (KEPT_BYTES / USUAL_BYTES) as usize;
+        Self(ErasableCache::new(Cache::with_weighter(estimated, KEPT_BYTES, Memory), Some(keeper)))
+    }
+
     pub(crate) fn get(&self, key: TableKey) -> Option<Arc<FoldedTable>> {
         self.0.get(&key)
     }
 
     pub(crate) fn insert(&self, key: TableKey, table: FoldedTable) {
-        self.0.insert(key, Arc::new(table));
+        self.0.insert(key.0, key, Arc::new(table));
     }
 }
 

@@ -8,7 +8,10 @@ use super::parameters;
 use super::position::Position;
 use crate::request::read_query::ReadQuery;
 use crate::request::target::Target;
-use crate::{Problem, response};
+use crate::{Action, Api, Denied, Problem, Resource, response};
+
+/// Maximum number of forks that an error names.
+const NAMED_FORKS: usize = 10;
 
 /// The messages that a request names.
 pub(super) struct Erasure {
@@ -35,6 +38,7 @@ impl Erasure {
         self,
         keeper: &Streamkeeper,
         name: &StreamName,
+        target: &Target,
     ) -> Result<Response, Problem> {
         let mut request = EraseRequest::new();
         let resolve = async |position: Position| -> Result<ReadFrom, Problem> {
@@ -49,9 +53,53 @@ impl Erasure {
         if let Some(filter) = self.query.filter {
             request = request.matching(*filter);
         }
-        let erased = keeper.erase(name, request).await?;
+        let erased = match keeper.erase(name, request.clone()).await {
+            Err(EraseError::Shared { sources, .. }) => {
+                authorize_sources(&sources, target).await?;
+                keeper.erase(name, request.in_sibling_forks()).await?
+            }
+            erased => erased?,
+        };
         Ok(response::removed(erased.messages, erased.bytes))
     }
+}
+
+/// Checks that the caller may change the other forks of some sources. Creating a fork takes only
+/// the permission to read, which must not lead to that.
+async fn authorize_sources(sources: &[StreamName], target: &Target) -> Result<(), Problem> {
+    let Target { request, authorization, .. } = target;
+    for source in sources {
+        match authorization.authorize(Action::Delete, Resource::Stream(source), request).await {
+            Err(Denied::Forbidden | Denied::Hidden) => {
+                let detail = "other forks share these inherited messages, so erasing them needs the permission to \
+                              delete their source; nothing was erased";
+                return Err(Problem { detail: detail.into(), ..Denied::Forbidden.into() });
+            }
+            allowed => allowed?,
+        }
+    }
+    Ok(())
+}
+
+/// Answers `Stream-Erase: deleted`.
+pub(super) async fn deleted(
+    api: &Api,
+    name: &StreamName,
+    target: &Target,
+) -> Result<Response, Problem> {
+    let Err(error) = api.keeper.erase_deleted(name).await else {
+        return Ok(response::removed(0, 0));
+    };
+    let mut problem = Problem::from(error.clone());
+    if let (EraseError::KeptForForks { mut forks, .. }, true) = (error, api.options.listing) {
+        forks.truncate(NAMED_FORKS);
+        for fork in target.authorization.visible(forks, &target.request).await? {
+            if let Some(fork) = fork.as_str().strip_prefix(&target.prefix) {
+                problem.detail = format!("{}; fork {fork:?}", problem.detail).into();
+            }
+        }
+    }
+    Err(problem)
 }
 
 /// Parses the position of a single message. An offset alone is refused: reads return the offset
@@ -75,7 +123,10 @@ impl From<EraseError> for Problem {
             EraseError::Read(error) => return error.clone().into(),
             EraseError::NoMessage => (StatusCode::BAD_REQUEST, "no_message"),
             EraseError::NotJson => (StatusCode::BAD_REQUEST, "json_required"),
-            EraseError::Inherited { .. } => (StatusCode::CONFLICT, "message_inherited"),
+            EraseError::Inherited { .. } | EraseError::Shared { .. } => {
+                (StatusCode::CONFLICT, "message_inherited")
+            }
+            EraseError::KeptForForks { .. } => (StatusCode::CONFLICT, "kept_for_forks"),
             EraseError::Unsupported => (StatusCode::NOT_IMPLEMENTED, "erase_unsupported"),
             _ => (StatusCode::BAD_REQUEST, "invalid_offset"),
         };

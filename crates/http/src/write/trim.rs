@@ -8,7 +8,7 @@ use http::header::HeaderMap;
 use streamkeeper::{ReadError, ReadFrom, StreamName, Streamkeeper};
 
 use super::binding::Binding;
-use super::erase::Erasure;
+use super::erase::{self, Erasure};
 use super::parameters;
 use super::position::Position;
 use crate::request::body::Ticket;
@@ -35,14 +35,14 @@ pub(crate) async fn handle(
     strict_headers::unconditional(target.headers())?;
     let removal = Removal::of(&target)?;
     let binding = Binding::of(api, target.headers())?;
-    drop(target);
     if let Some(ticket) = ticket {
         ticket.wait(api.options.max_body_time).await?;
     }
     let keeper = binding.keeper(api);
     let answer = match removal {
         Removal::Before(first_kept) => trim(keeper, name, first_kept).await,
-        Removal::Erase(erasure) => Box::pin(erasure.execute(keeper, name)).await,
+        Removal::Erase(erasure) => Box::pin(erasure.execute(keeper, name, &target)).await,
+        Removal::Deleted => Box::pin(erase::deleted(api, name, &target)).await,
     };
     match answer {
         Ok(response) => Ok(response),
@@ -94,6 +94,8 @@ enum Removal {
     /// All before the first one that is to be kept.
     Before(Position),
     Erase(Erasure),
+    /// Those that cannot be read any more.
+    Deleted,
 }
 
 impl Removal {
@@ -104,6 +106,10 @@ impl Removal {
                 parameters::refuse(target, "a trim", |_, _| true)?;
                 Position::parse(std::str::from_utf8(first_kept).unwrap_or_default())
                     .map(Self::Before)
+            }
+            (None, Some(b"deleted")) => {
+                parameters::refuse(target, "erasing what is deleted", |_, _| true)?;
+                Ok(Self::Deleted)
             }
             (None, Some(messages)) => Erasure::of(messages, target).map(Self::Erase),
             (Some(_), Some(_)) => {

@@ -69,7 +69,7 @@ impl Streamkeeper {
         }
     }
 
-    async fn remove_if_expired(&self, name: &StreamName) -> Result<bool, Unavailable> {
+    pub(super) async fn remove_if_expired(&self, name: &StreamName) -> Result<bool, Unavailable> {
         let directory = &self.system.directory;
         let state = self.system.runtime.storage.load_without_producers(name).await;
         let is_there = match state {

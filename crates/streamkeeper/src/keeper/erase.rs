@@ -2,26 +2,29 @@
 //!
 //! The state of the stream does not change, so its actor is not involved.
 
+mod deleted;
+mod forks;
+mod search;
+
 use std::ops::Range;
+use std::sync::Weak;
 
-use streamkeeper_protocol::{Filter, Offset, ReadFrom};
-use streamkeeper_storage::{Revision, StorageError};
+use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_protocol::{Filter, Offset, ReadFrom, StreamName};
+use streamkeeper_storage::{Eraser, Revision, StorageError};
 
+use self::forks::{Source, first_own};
+use self::search::Search;
 use super::Streamkeeper;
-use crate::stream::Live;
+use crate::runtime::MessageCache;
 use crate::{IntoStreamName, InvalidName, ReadError};
-
-/// Number of bytes that are examined without a pause.
-const PAGE_BYTES: u64 = 64 << 10;
-
-/// Maximum number of separate ranges per call of the storage. Each takes 16 bytes.
-const MAX_RANGES: usize = 1 << 16;
 
 /// The messages that [`Streamkeeper::erase`] is to erase. Positions mean the same as for reads.
 #[derive(Debug, Clone, Default)]
 pub struct EraseRequest {
     parts: Vec<(ReadFrom, Option<ReadFrom>)>,
     filter: Option<Filter>,
+    in_siblings: bool,
 }
 
 impl EraseRequest {
@@ -49,6 +52,12 @@ impl EraseRequest {
     #[must_use]
     pub fn matching(self, filter: Filter) -> Self {
         Self { filter: Some(filter), ..self }
+    }
+
+    /// Erases inherited messages even if their source has other forks, which lose them, too.
+    #[must_use]
+    pub fn in_sibling_forks(self) -> Self {
+        Self { in_siblings: true, ..self }
     }
 }
 
@@ -83,15 +92,33 @@ pub enum EraseError {
     /// The request has a filter, and the stream is not JSON.
     #[error("a filter needs a stream of application/json; nothing was erased")]
     NotJson,
-    /// The stream is a fork, and a message belongs to its source.
+    /// The stream is a fork, and a source can still read one of the messages.
     #[error(
-        "the messages before {own} are inherited: erase them in the source, which changes all its forks; nothing was erased"
+        "the messages before {own} are inherited, and a source still has some of them: erase them there, which changes all its forks; nothing was erased"
     )]
     Inherited {
         /// The offset of the fork's first own message.
         own: Offset,
     },
-    /// The storage has no [`Eraser`](streamkeeper_storage::Eraser).
+    /// A message is inherited from sources that have other forks, and the request is not
+    /// [for them](EraseRequest::in_sibling_forks).
+    #[error("the messages are inherited from a source that has other forks; nothing was erased")]
+    #[non_exhaustive]
+    Shared {
+        /// The sources with other forks.
+        sources: Vec<StreamName>,
+    },
+    /// Forks still read some [deleted](Streamkeeper::erase_deleted) messages. The others are
+    /// erased.
+    #[error(
+        "forks still read some of the deleted messages, and the others are erased: erase them in a fork, or delete the forks and repeat this"
+    )]
+    #[non_exhaustive]
+    KeptForForks {
+        /// The names of these forks, as far as the storage knows them.
+        forks: Vec<StreamName>,
+    },
+    /// The storage has no [`Eraser`].
     #[error("this storage cannot erase single messages; trim or delete the stream instead")]
     Unsupported,
 }
@@ -124,6 +151,9 @@ impl Streamkeeper {
     /// Replaces messages by [blanks](streamkeeper_protocol::blank::erase) of the same length, so
     /// that offsets and message numbers stay. Forks of the stream lose them, too.
     ///
+    /// A fork erases inherited messages that no source can read any more. In a folded table, a
+    /// change that readers need takes the earlier changes of its row with it.
+    ///
     /// Returns once the storage has no copy of them, nor of the messages that the stream has
     /// dropped. The log rewrites files for that. Works for closed streams, and does not renew the
     /// TTL.
@@ -151,131 +181,70 @@ impl Streamkeeper {
         name: impl IntoStreamName,
         request: EraseRequest,
     ) -> Result<EraseReport, EraseError> {
-        let (_, live) = self.find_live(&name.into_stream_name()?).await?;
-        let eraser = self.system.runtime.storage.eraser().ok_or(EraseError::Unsupported)?;
+        let name = &name.into_stream_name()?;
+        let (_, live) = self.find_live(name).await?;
+        self.eraser()?;
         if request.filter.is_some() && !live.config.content_type.is_json() {
             return Err(EraseError::NotJson);
         }
-        let mut search = Search::new(self, &live, &request).await?;
-        while let Some(ranges) = search.next().await? {
-            // These messages are before the tail, so they do not enter the cache again.
-            live.recent.clear();
-            eraser.erase(live.id, ranges).await?;
+        let search = Search::new(self, &live, &request).await?;
+        let streams = self.sources(name, live.id, search.first_from(0), live.tail).await?;
+        let mut shared = Vec::new();
+        for Source { name, state, until } in &streams[1..] {
+            if self.system.directory.is_readable(name).await?
+                && search.names_any(state.earliest..*until).await?
+            {
+                return Err(EraseError::Inherited {
+                    own: live.offset(first_own(&streams[0].state)),
+                });
+            }
+            if state.forks.len() > 1 && !request.in_siblings && search.names_any(0..*until).await? {
+                shared.push(name.clone());
+            }
         }
-        metrics::counter!("streamkeeper_erased_messages_total").increment(search.found.messages);
-        Ok(search.found)
+        if !shared.is_empty() {
+            return Err(EraseError::Shared { sources: shared });
+        }
+        let mut found = EraseReport::default();
+        for stream in streams.iter().rev() {
+            search.erase_in(stream, &mut found).await?;
+        }
+        metrics::counter!("streamkeeper_erased_messages_total").increment(found.messages);
+        Ok(found)
+    }
+
+    fn eraser(&self) -> Result<&dyn Eraser, EraseError> {
+        self.system.runtime.storage.eraser().ok_or(EraseError::Unsupported)
+    }
+
+    /// Erases the messages of an incarnation that begin in some sorted ranges, in the storage and
+    /// in all caches.
+    async fn erase_ranges(
+        &self,
+        name: &StreamName,
+        id: StreamId,
+        ranges: Vec<Range<u64>>,
+    ) -> Result<(), EraseError> {
+        let view = self.system.directory.running(name).map(|handle| handle.view());
+        // These messages are before the tail, so they do not enter this cache again.
+        view.iter().filter_map(|view| view.live()).for_each(|live| live.recent.clear());
+        let erased = self.eraser()?.erase(id, ranges).await;
+        self.clear_caches();
+        Ok(erased?)
+    }
+
+    fn clear_caches(&self) {
+        self.system.runtime.message_caches.clear(self.revision());
+    }
+
+    /// See [`ServerExt::add_cache`](crate::server::ServerExt::add_cache).
+    pub(crate) fn add_message_cache(&self, cache: Weak<dyn MessageCache>) {
+        self.system.runtime.message_caches.add(cache);
     }
 
     /// The revision of the stored messages. Programs that cache messages get it before they read,
     /// and make it a part of their keys.
     pub fn revision(&self) -> Revision {
         self.system.runtime.storage.eraser().map(|eraser| eraser.revision()).unwrap_or_default()
-    }
-}
-
-/// The search for the messages of a request.
-struct Search<'a> {
-    keeper: &'a Streamkeeper,
-    live: &'a Live,
-    filter: Option<&'a Filter>,
-    /// The positions that are not examined yet, last first. `None` at the end.
-    left: Option<Vec<Range<u64>>>,
-    /// The position after the last examined message.
-    at: u64,
-    found: EraseReport,
-}
-
-impl<'a> Search<'a> {
-    async fn new(
-        keeper: &'a Streamkeeper,
-        live: &'a Live,
-        request: &'a EraseRequest,
-    ) -> Result<Self, EraseError> {
-        let position = async |from| match from {
-            ReadFrom::Since(_) => Err(EraseError::InexactPosition),
-            from => Ok(keeper.beginning(live, from).await?),
-        };
-        let mut left = Vec::with_capacity(request.parts.len());
-        for (from, until) in &request.parts {
-            let start = position(*from).await?;
-            let end = match until {
-                None if !Self::names_message(keeper, live, *from, start).await? => {
-                    return Err(EraseError::NoMessage);
-                }
-                None => start + 1,
-                Some(until) => position(*until).await?,
-            };
-            if end < start {
-                return Err(EraseError::ReversedRange);
-            }
-            left.push(start..end);
-        }
-        left.sort_by_key(|range| std::cmp::Reverse(range.start));
-        let (filter, found) = (request.filter.as_ref(), EraseReport::default());
-        Ok(Self { keeper, live, filter, left: Some(left), at: 0, found })
-    }
-
-    /// Whether a position names the message at `start`. Reads move a position outside of the stream
-    /// to the nearest message, which must not be erased instead.
-    async fn names_message(
-        keeper: &Streamkeeper,
-        live: &Live,
-        position: ReadFrom,
-        start: u64,
-    ) -> Result<bool, ReadError> {
-        let next = match position {
-            ReadFrom::Last(count) => ReadFrom::Last(count.saturating_sub(1)),
-            ReadFrom::Before(end, _) if end.position() > live.tail => return Ok(false),
-            ReadFrom::Before(end, count) => ReadFrom::Before(end, count.saturating_sub(1)),
-            _ => return Ok(start < live.tail),
-        };
-        Ok(start < keeper.beginning(live, next).await?)
-    }
-
-    /// Returns the sorted ranges of the next messages. The first result may be empty: the storage
-    /// may still have copies of messages that the stream has dropped.
-    async fn next(&mut self) -> Result<Option<Vec<Range<u64>>>, EraseError> {
-        let Some(mut left) = self.left.take() else { return Ok(None) };
-        let mut ranges = Vec::new();
-        while let Some(part) = left.last() {
-            self.at = self.at.max(part.start);
-            if self.at >= part.end {
-                left.pop();
-            } else if ranges.len() >= MAX_RANGES {
-                self.left = Some(left);
-                break;
-            } else {
-                self.examine_page(part.end, &mut ranges).await?;
-                tokio::task::yield_now().await;
-            }
-        }
-        Ok(Some(ranges))
-    }
-
-    /// Adds the matching messages of the next page that begin before `end`.
-    async fn examine_page(
-        &mut self,
-        end: u64,
-        ranges: &mut Vec<Range<u64>>,
-    ) -> Result<(), EraseError> {
-        let live = self.live;
-        let own = live.lineage.iter().flat_map(|all| all.last()).map(|last| last.until).next();
-        let from = ReadFrom::At(live.offset(self.at));
-        let page = self.keeper.page(live, from, PAGE_BYTES.min(end - self.at)).await?;
-        self.at = page.next_offset.position();
-        let matches = |data: &[u8]| self.filter.is_none_or(|filter| filter.matches(data));
-        for message in page.messages().filter(|message| matches(&message.data)) {
-            let (start, end) = (message.start.position(), message.offset.position());
-            if let Some(own) = own.filter(|own| start < *own) {
-                return Err(EraseError::Inherited { own: live.offset(own) });
-            }
-            self.found.messages += 1;
-            self.found.bytes += end - start;
-            match ranges.last_mut() {
-                Some(last) if last.end == start => last.end = end,
-                _ => ranges.push(start..end),
-            }
-        }
-        Ok(())
     }
 }

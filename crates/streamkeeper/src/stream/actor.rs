@@ -430,6 +430,8 @@ impl State {
                 && self.views.latest().live().is_some()
             {
                 self.host.check_forks(&self.key.name, state);
+                // Forks read from storage, and an erasure cannot reach this cache any more.
+                self.incarnation.iter().for_each(|incarnation| incarnation.recent.clear());
             }
             self.views.publish(view.clone());
             if let (true, View::Live(live)) = (effect.truncates, &**view) {

@@ -7,9 +7,11 @@ use bytes::Bytes;
 use flate2::{Compress, Compression, Crc, FlushCompress};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use streamkeeper::Page;
+use streamkeeper::{Page, Streamkeeper};
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::Revision;
+
+use crate::read::erasable_cache::ErasableCache;
 
 /// Size of the independently compressed blocks. Larger blocks reduce the output by 5 %, but occupy
 /// the thread for longer.
@@ -67,16 +69,21 @@ impl Block {
 
 /// The cache of recently sent blocks.
 #[derive(Debug)]
-pub(super) struct Blocks(Cache<BlockKey, Arc<Block>, Memory>);
+pub(super) struct Blocks(Arc<ErasableCache<BlockKey, Arc<Block>, Memory>>);
 
 impl Default for Blocks {
     fn default() -> Self {
-        let estimated = KEPT_BYTES / u64::from(BLOCK_BYTES);
-        Self(Cache::with_weighter(estimated as usize, KEPT_BYTES, Memory))
+        Self::new(None)
     }
 }
 
 impl Blocks {
+    /// Creates the cache for all readers of a system, or without one for a single response.
+    pub(super) fn new(keeper: Option<&Streamkeeper>) -> Self {
+        let estimated = (KEPT_BYTES / u64::from(BLOCK_BYTES)) as usize;
+        Self(ErasableCache::new(Cache::with_weighter(estimated, KEPT_BYTES, Memory), keeper))
+    }
+
     /// Returns a cached block.
     pub(super) fn get(&self, key: &BlockKey) -> Option<Arc<Block>> {
         self.0.get(key)
@@ -85,7 +92,7 @@ impl Blocks {
     /// Compresses a block and caches it.
     pub(super) fn add(&self, key: BlockKey, data: &[Bytes]) -> Arc<Block> {
         let block = Arc::new(Block::new(&data.concat()));
-        self.0.insert(key, block.clone());
+        self.0.insert(key.revision, key, block.clone());
         block
     }
 }

@@ -1,0 +1,71 @@
+//! Erasing the messages that cannot be read any more, and so cannot be named.
+
+use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::stream::StreamState;
+
+use super::EraseError;
+use super::forks::first_own;
+use crate::{IntoStreamName, ReadError, Streamkeeper};
+
+impl Streamkeeper {
+    /// Erases all that was deleted under a name: streams that were deleted or have expired, and
+    /// messages that were trimmed. Nothing that can be read changes, so the name may be unused, or
+    /// belong to a new stream.
+    ///
+    /// Returns once the storage has no copy of these messages. Those that forks still read stay,
+    /// and the result is [`EraseError::KeptForForks`]. Messages that a deleted fork has inherited
+    /// belong to the name of its source. Cancel safe, and safe to repeat.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use streamkeeper::{CreateRequest, Streamkeeper};
+    ///
+    /// let keeper = Streamkeeper::builder().start().await?;
+    /// keeper.create("users/ada", CreateRequest::text().body("secret")).await?;
+    /// keeper.delete("users/ada").await?;
+    /// keeper.erase_deleted("users/ada").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn erase_deleted(&self, name: impl IntoStreamName) -> Result<(), EraseError> {
+        let (name, eraser) = (&name.into_stream_name()?, self.eraser()?);
+        self.remove_if_expired(name).await.map_err(ReadError::from)?;
+        let kept_for = match self.system.runtime.storage.load_without_producers(name).await? {
+            Some(state) => self.erase_unread(name, &state).await?,
+            None => None,
+        };
+        if !eraser.erase_ended(name).await? {
+            return Err(EraseError::Unsupported);
+        }
+        self.clear_caches();
+        kept_for.map_or(Ok(()), |forks| Err(EraseError::KeptForForks { forks }))
+    }
+
+    /// Erases the messages of a stream that neither it nor a fork can read. Returns the known names
+    /// of the forks if only forks read some messages.
+    async fn erase_unread(
+        &self,
+        name: &StreamName,
+        state: &StreamState,
+    ) -> Result<Option<Vec<StreamName>>, EraseError> {
+        let end = if state.soft_deleted { state.tail } else { state.earliest };
+        if end <= first_own(state) {
+            return Ok(None);
+        }
+        let mut heirs = self.heirs(state).await?;
+        heirs.retain(|heir| heir.positions.start < end);
+        heirs.sort_by_key(|heir| heir.positions.start);
+        let (mut unread, mut at) = (Vec::new(), state.kept().max(first_own(state)));
+        for read in heirs.iter().map(|heir| heir.positions.clone()).chain([end..end]) {
+            unread.extend((at < read.start).then_some(at..read.start));
+            at = at.max(read.end);
+        }
+        match self.erase_ranges(name, state.id, unread).await {
+            // The stream has ended meanwhile.
+            Ok(()) | Err(EraseError::Read(ReadError::NotFound)) => {}
+            Err(error) => return Err(error),
+        }
+        Ok((!heirs.is_empty()).then(|| heirs.into_iter().filter_map(|heir| heir.name).collect()))
+    }
+}

@@ -1,0 +1,88 @@
+//! The streams that share messages with a stream: its sources and its forks.
+
+use std::ops::Range;
+
+use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::stream::{StreamId, StreamState};
+
+use crate::{ReadError, Streamkeeper};
+
+/// A stream, or one of the sources that it descends from.
+pub(super) struct Source {
+    pub(super) name: StreamName,
+    pub(super) state: StreamState,
+    /// The position up to which the stream has the messages of this source.
+    pub(super) until: u64,
+}
+
+/// A fork that can read messages of a stream.
+pub(super) struct Heir {
+    /// `None` while the fork is being created.
+    pub(super) name: Option<StreamName>,
+    pub(super) positions: Range<u64>,
+}
+
+/// The position of a stream's first own message.
+pub(super) fn first_own(state: &StreamState) -> u64 {
+    state.origin.as_ref().map_or(0, |origin| origin.point())
+}
+
+impl Streamkeeper {
+    /// Returns a stream, followed by its sources as far as they have positions from `from` on.
+    pub(super) async fn sources(
+        &self,
+        name: &StreamName,
+        id: StreamId,
+        from: u64,
+        mut until: u64,
+    ) -> Result<Vec<Source>, ReadError> {
+        let (mut sources, mut next) = (Vec::new(), Some((name.clone(), id)));
+        while let Some((name, id)) = next {
+            let state = self.load_incarnation(&name, id).await?.ok_or(ReadError::NotFound)?;
+            let inherited = until.min(first_own(&state));
+            let origin = state.origin.as_ref().filter(|_| from < inherited);
+            next = origin.map(|origin| (origin.source.clone(), origin.source_id));
+            sources.push(Source { name, state, until });
+            until = inherited;
+        }
+        Ok(sources)
+    }
+
+    /// Finds the forks of a stream, and their forks, that still read any of its messages.
+    pub(super) async fn heirs(&self, source: &StreamState) -> Result<Vec<Heir>, ReadError> {
+        let (runtime, directory) = (&self.system.runtime, &self.system.directory);
+        let forks_of = |state: &StreamState, until| -> Vec<(StreamId, Range<u64>)> {
+            state.forks.iter().map(|(id, keeps)| (*id, *keeps..until)).collect()
+        };
+        let (mut heirs, mut left) = (Vec::new(), forks_of(source, source.tail));
+        while let Some((id, positions)) = left.pop() {
+            let name = runtime.storage.name_of(id);
+            let fork = match &name {
+                Some(name) => self.load_incarnation(name, id).await?,
+                None => None,
+            };
+            if let Some(fork) = fork {
+                let until = positions.end.min(first_own(&fork));
+                left.extend(forks_of(&fork, until));
+                let positions = fork.earliest..until;
+                heirs.extend((!fork.soft_deleted).then_some(Heir { name, positions }));
+            } else if runtime.fork_sources.is_some()
+                || directory.unknown_forks(vec![id]).await.is_empty()
+            {
+                // It is being created or on another system, so it may read all that is kept for it.
+                heirs.push(Heir { name, positions });
+            }
+        }
+        heirs.retain(|heir| heir.positions.start.max(first_own(source)) < heir.positions.end);
+        Ok(heirs)
+    }
+
+    async fn load_incarnation(
+        &self,
+        name: &StreamName,
+        id: StreamId,
+    ) -> Result<Option<StreamState>, ReadError> {
+        let state = self.system.runtime.storage.load_without_producers(name).await?;
+        Ok(state.filter(|state| state.id == id))
+    }
+}

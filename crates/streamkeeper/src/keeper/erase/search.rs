@@ -1,0 +1,226 @@
+//! The search for the messages of a request, in a stream and in its sources.
+
+use std::ops::Range;
+
+use streamkeeper_protocol::json::ErasedRows;
+use streamkeeper_protocol::{Filter, ReadFrom};
+
+use super::forks::{Source, first_own};
+use super::{EraseError, EraseReport, EraseRequest};
+use crate::stream::Live;
+use crate::{ReadError, Streamkeeper};
+
+/// Number of bytes that are examined without a pause.
+const PAGE_BYTES: u64 = 64 << 10;
+
+/// Maximum number of separate ranges per call of the storage. Each takes 16 bytes.
+const MAX_RANGES: usize = if cfg!(test) { 2 } else { 1 << 16 };
+
+/// Memory for the rows of a folded table. Further rows need another pass over the table.
+const ROWS_BYTES: usize = if cfg!(test) { 500 } else { 32 << 20 };
+
+/// Takes the positions and the data of a message. Returns whether to continue.
+type Visitor<'a> = dyn FnMut(Range<u64>, &[u8]) -> bool + Send + 'a;
+
+/// The messages that a request names.
+pub(super) struct Search<'a> {
+    keeper: &'a Streamkeeper,
+    live: &'a Live,
+    filter: Option<&'a Filter>,
+    /// Sorted, and without overlaps.
+    parts: Vec<Range<u64>>,
+}
+
+impl<'a> Search<'a> {
+    pub(super) async fn new(
+        keeper: &'a Streamkeeper,
+        live: &'a Live,
+        request: &'a EraseRequest,
+    ) -> Result<Self, EraseError> {
+        let position = async |from| match from {
+            ReadFrom::Since(_) => Err(EraseError::InexactPosition),
+            from => Ok(keeper.beginning(live, from).await?),
+        };
+        let mut parts = Vec::with_capacity(request.parts.len());
+        for (from, until) in &request.parts {
+            let start = position(*from).await?;
+            let end = match until {
+                None if !Self::names_message(keeper, live, *from, start).await? => {
+                    return Err(EraseError::NoMessage);
+                }
+                None => start + 1,
+                Some(until) => position(*until).await?,
+            };
+            if end < start {
+                return Err(EraseError::ReversedRange);
+            }
+            parts.push(start..end);
+        }
+        parts.sort_by_key(|part| part.start);
+        let mut covered = 0;
+        parts.retain_mut(|part| {
+            (part.start, covered) = (part.start.max(covered), part.end.max(covered));
+            part.start < part.end
+        });
+        Ok(Self { keeper, live, filter: request.filter.as_ref(), parts })
+    }
+
+    /// Whether a position names the message at `start`. Reads move a position outside of the stream
+    /// to the nearest message, which must not be erased instead.
+    async fn names_message(
+        keeper: &Streamkeeper,
+        live: &Live,
+        position: ReadFrom,
+        start: u64,
+    ) -> Result<bool, ReadError> {
+        let next = match position {
+            ReadFrom::Last(count) => ReadFrom::Last(count.saturating_sub(1)),
+            ReadFrom::Before(end, _) if end.position() > live.tail => return Ok(false),
+            ReadFrom::Before(end, count) => ReadFrom::Before(end, count.saturating_sub(1)),
+            _ => return Ok(start < live.tail),
+        };
+        Ok(start < keeper.beginning(live, next).await?)
+    }
+
+    /// The first named position from another one on; the tail if there is none.
+    pub(super) fn first_from(&self, from: u64) -> u64 {
+        let part = self.parts.get(self.parts.partition_point(|part| part.end <= from));
+        part.map_or(self.live.tail, |part| part.start.max(from))
+    }
+
+    fn names(&self, message: &Range<u64>, data: &[u8]) -> bool {
+        self.first_from(message.start) < message.end
+            && self.filter.is_none_or(|filter| filter.matches(data))
+    }
+
+    /// Whether the request names any message between two positions.
+    pub(super) async fn names_any(&self, positions: Range<u64>) -> Result<bool, ReadError> {
+        let mut is_found = false;
+        let mut visit = |message, data: &[u8]| {
+            is_found = self.names(&message, data);
+            !is_found
+        };
+        self.scan(positions, false, &mut visit).await?;
+        Ok(is_found)
+    }
+
+    /// Erases the named messages that a stream stores, oldest first, and counts them.
+    pub(super) async fn erase_in(
+        &self,
+        Source { name, state, until }: &Source,
+        found: &mut EraseReport,
+    ) -> Result<(), EraseError> {
+        let first = first_own(state).max(self.live.earliest);
+        let mut points = None;
+        if state.config.folded {
+            let heirs = self.keeper.heirs(state).await?;
+            points = Some(heirs.iter().map(|heir| heir.positions.end).collect::<Vec<_>>());
+        }
+        let (mut from, mut ranges) = (first, Vec::<Range<u64>>::new());
+        while self.first_from(from) < *until {
+            let (mut rows, end) = match &points {
+                Some(points) => self.rows(self.first_from(from)..*until, points.clone()).await?,
+                None => (ErasedRows::default(), *until),
+            };
+            let has_rows = rows.bytes() > 0;
+            let mut at = if has_rows { first } else { from };
+            while at < end {
+                let mut visit = |message: Range<u64>, data: &[u8]| {
+                    if (message.start >= from && self.names(&message, data))
+                        || (has_rows && rows.includes(message.start, data))
+                    {
+                        found.messages += 1;
+                        found.bytes += message.end - message.start;
+                        match ranges.last_mut() {
+                            Some(last) if last.end == message.start => last.end = message.end,
+                            _ => ranges.push(message),
+                        }
+                    }
+                    ranges.len() < MAX_RANGES
+                };
+                at = self.scan(at..end, has_rows, &mut visit).await?;
+                if at < *until && !ranges.is_empty() {
+                    self.keeper.erase_ranges(name, state.id, std::mem::take(&mut ranges)).await?;
+                }
+            }
+            from = end;
+        }
+        // Without ranges, the storage may still have copies of messages that the stream has dropped.
+        if !ranges.is_empty() || state.id == self.live.id {
+            self.keeper.erase_ranges(name, state.id, ranges).await?;
+        }
+        Ok(())
+    }
+
+    /// Finds the rows of the named changes of a folded table. Also returns the position before
+    /// which they have all found room.
+    async fn rows(
+        &self,
+        positions: Range<u64>,
+        fork_points: Vec<u64>,
+    ) -> Result<(ErasedRows, u64), ReadError> {
+        let (mut rows, mut end) = (ErasedRows::new(fork_points), positions.end);
+        let mut visit = |message: Range<u64>, data: &[u8]| {
+            if rows.bytes() >= ROWS_BYTES {
+                end = end.min(message.start);
+            }
+            rows.examine(message.start, data, message.start < end && self.names(&message, data));
+            true
+        };
+        self.scan(positions, true, &mut visit).await?;
+        Ok((rows, end))
+    }
+
+    /// Visits the messages between two positions: `all`, or at least those of the named parts.
+    /// Returns the position at which to continue.
+    async fn scan(
+        &self,
+        Range { start: mut at, end }: Range<u64>,
+        all: bool,
+        visit: &mut Visitor<'_>,
+    ) -> Result<u64, ReadError> {
+        loop {
+            at = if all { at } else { self.first_from(at) };
+            if at >= end {
+                return Ok(end);
+            }
+            let from = ReadFrom::At(self.live.offset(at));
+            let page = self.keeper.page(self.live, from, PAGE_BYTES.min(end - at)).await?;
+            for message in page.messages() {
+                let (start, next) = (message.start.position(), message.offset.position());
+                if !visit(start..next, &message.data) {
+                    return Ok(next);
+                }
+            }
+            at = page.next_offset.position();
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::CreateRequest;
+
+    #[tokio::test]
+    async fn rows_and_ranges_beyond_the_limits_are_erased_in_several_passes() {
+        let change = |n: u64| {
+            let (value, headers) =
+                (json!({ "n": n, "odd": n % 2 }), json!({ "operation": "upsert" }));
+            json!({ "type": "t", "key": (n % 20).to_string(), "value": value, "headers": headers })
+        };
+        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let body = Value::from_iter((0..60).map(change)).to_string();
+        keeper.create("table", CreateRequest::json().folded().body(body)).await.unwrap();
+
+        let all = EraseRequest::new().range(ReadFrom::Start, ReadFrom::Now);
+        let newest = all.matching("value.odd=1,value.n>=40".parse().unwrap());
+        assert_eq!(keeper.erase("table", newest).await.unwrap().messages, 30);
+        let left = keeper.read_all("table").await.unwrap();
+        let left: Vec<Value> = left.iter().map(|message| message.json().unwrap()).collect();
+        assert_eq!(left, Vec::from_iter((0..60).step_by(2).map(change)));
+    }
+}
