@@ -17,8 +17,10 @@ use clap::Args;
 use streamkeeper_archive::bucket::Bucket;
 use streamkeeper_storage_log::{BackupReport, Repair};
 use tokio::sync::mpsc;
+use url::{Host, Url};
 
 pub(crate) use self::upload::open;
+use crate::durable;
 use crate::log::Location;
 use crate::progress;
 use crate::verbs;
@@ -58,7 +60,7 @@ pub(crate) struct Backup {
     unchecked: bool,
 
     /// File with the token for the URL. The token needs the grant admin:*. Alternatively, set the
-    /// token itself in STREAM_AUTH
+    /// token itself in STREAM_AUTH, unless STREAM_URL names another host or port
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }
@@ -142,7 +144,10 @@ async fn download(url: &str, authorization: Option<String>, target: &Path) -> Re
     // An error means that a provider is already installed.
     drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
     let url = format!("{url}/v1/admin/backup");
-    let client = reqwest::Client::builder().build().map_err(Failure::general)?;
+    // A proxy would see the token, and cannot reach this machine.
+    let client = reqwest::Client::builder();
+    let client = if is_local(&url) { client.no_proxy() } else { client };
+    let client = client.build().map_err(Failure::general)?;
     let mut request = client.get(&url);
     if let Some(authorization) = authorization {
         request = request.header("authorization", authorization);
@@ -197,13 +202,25 @@ async fn download(url: &str, authorization: Option<String>, target: &Path) -> Re
     let unpacked = unpacking.await.map_err(Failure::general)?;
     let written = arrived.and(
         unpacked
-            .and_then(|()| fs::rename(&partial, target))
+            .and_then(|()| durable::rename(&partial, target))
             .map_err(|error| Failure::general(format!("{}: {error}", partial.display()))),
     );
     if written.is_err() {
         drop(fs::remove_dir_all(&partial));
     }
     written
+}
+
+/// Whether the host of a URL is this machine.
+fn is_local(url: &str) -> bool {
+    Url::parse(url).is_ok_and(|url| match url.host() {
+        Some(Host::Domain(name)) => {
+            name.trim_end_matches('.').rsplit('.').next() == Some("localhost")
+        }
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.to_canonical().is_loopback(),
+        None => false,
+    })
 }
 
 fn unpack(chunks: mpsc::Receiver<io::Result<Bytes>>, dir: &Path) -> io::Result<()> {

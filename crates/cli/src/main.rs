@@ -6,6 +6,7 @@ mod cli;
 mod cluster;
 mod config;
 mod doctor;
+mod durable;
 mod findings;
 mod help;
 mod hints;

@@ -12,6 +12,7 @@ use streamkeeper_server::Timestamp;
 use streamkeeper_storage_log::{Repair, check};
 
 use crate::backup::open;
+use crate::durable;
 use crate::progress;
 use crate::verbs;
 use crate::verbs::exit::Failure;
@@ -87,10 +88,7 @@ impl Restore {
         bar.finish_and_clear();
         let Some(restored) = restored? else { return Ok(()) };
         let is_clean = checked(&partial)?;
-        let renamed = fs::rename(&partial, target).and_then(|()| {
-            let parent = target.parent().filter(|parent| !parent.as_os_str().is_empty());
-            fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
-        });
+        let renamed = durable::rename(&partial, target);
         renamed.map_err(|error| Failure::general(format!("{}: {error}", target.display())))?;
         let (read, time) = (ByteSize::b(restored.read_bytes), restored.time.to_rfc3339());
         note(format_args!("{}: {read} read, the state of {time}", target.display()));

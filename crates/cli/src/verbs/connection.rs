@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use streamkeeper_client::{Client, InvalidOption, RetryPolicy, Stream};
-use url::Url;
 
 use super::address::base;
 use super::credential;
@@ -218,15 +217,14 @@ pub(crate) fn authorization(
     Ok(Some(header))
 }
 
-/// The value of `Authorization` for the address for operators, which has the host of the server but
-/// another port.
+/// The value of `Authorization` for the address for operators. Another port may be another program,
+/// so the token of STREAM_URL does not go there.
 pub(crate) fn authorization_of_operator(
     url: &str,
     token_file: Option<&PathBuf>,
 ) -> Result<Option<String>, Failure> {
     let other = ServerChoice::of_url(url).target()?.other;
-    let host = |url: &str| Url::parse(url).ok()?.host_str().map(str::to_owned);
-    match other.filter(|other| token_file.is_none() && host(other) != host(url)) {
+    match other.filter(|_| token_file.is_none()) {
         Some(other) => {
             if variable().is_some() {
                 note(not_sent(url, &other));

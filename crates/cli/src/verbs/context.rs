@@ -175,7 +175,7 @@ impl Contexts {
         let json = serde_json::to_vec_pretty(self).map_err(Failure::general)?;
         // Replaced atomically, because another command may read the file at the same time.
         let new = path.with_extension("json.new");
-        fs::write(&new, json).and_then(|()| fs::rename(&new, &path)).map_err(on)
+        fs::write(&new, json).and_then(|()| crate::durable::rename(&new, &path)).map_err(on)
     }
 }
 

@@ -259,6 +259,8 @@ fn exports_and_backups_get_no_token_of_another_server() {
     for arguments in [
         &["log", "export", other.url.as_str(), "--retry-for", "0s"][..],
         &["backup", elsewhere.as_str(), target],
+        // Another port of the same host.
+        &["backup", other.url.as_str(), target],
     ] {
         let mut verb = command(&prod.url, arguments);
         let said = text(&verb.env("STREAM_AUTH", "SECRET").output().expect("it runs").stderr);
@@ -266,8 +268,9 @@ fn exports_and_backups_get_no_token_of_another_server() {
         let seen = other.seen();
         assert!(seen.starts_with("GET ") && !seen.contains("SECRET"), "{seen}");
     }
-    // Operators have another port of the same host.
-    let mut backup = command(&prod.url, &["backup", &format!("{}/observer/", other.url), target]);
+    let mut backup = command(&other.url, &["backup", &format!("{}/observer/", other.url), target]);
+    // Requests to this machine use no proxy.
+    backup.env("http_proxy", &prod.url).env_remove("no_proxy").env_remove("NO_PROXY");
     let said = text(&backup.env("STREAM_AUTH", "SECRET").output().expect("it runs").stderr);
     assert!(said.contains("--admin-listen"), "{said}");
     let seen = other.seen();
