@@ -7,8 +7,11 @@ use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
+
 use super::colour;
 use super::exit::Failure;
+use super::form::Form;
 
 /// The output of data.
 pub(crate) struct Output {
@@ -17,6 +20,7 @@ pub(crate) struct Output {
     /// Whether the last line has no line end.
     is_open: bool,
     has_colours: bool,
+    is_terminal: bool,
 }
 
 impl Output {
@@ -27,6 +31,7 @@ impl Output {
             file: None,
             is_open: false,
             has_colours: io::stdout().is_terminal() && !is_set("NO_COLOR"),
+            is_terminal: io::stdout().is_terminal(),
         }
     }
 
@@ -43,6 +48,7 @@ impl Output {
             file: Some(path.to_owned()),
             is_open: false,
             has_colours: false,
+            is_terminal: false,
         })
     }
 
@@ -52,16 +58,21 @@ impl Output {
         written.map_err(|error| self.failed(error))
     }
 
+    /// Writes text, escaped on a terminal, where it could overwrite the names beside it.
+    pub(crate) fn text(&mut self, text: &[u8]) -> Result<(), Failure> {
+        if self.is_terminal { self.bytes(escaped(text).as_bytes()) } else { self.bytes(text) }
+    }
+
     pub(crate) fn line(&mut self, text: impl AsRef<[u8]>) -> Result<(), Failure> {
-        self.bytes(text.as_ref())?;
+        self.text(text.as_ref())?;
         self.bytes(b"\n")
     }
 
     /// Writes JSON, with colours on a terminal. `NO_COLOR` turns them off.
     pub(crate) fn json(&mut self, text: &[u8]) -> Result<(), Failure> {
         match self.has_colours {
-            true => self.bytes(&colour::json(text)),
-            false => self.bytes(text),
+            true => self.bytes(&colour::json(escaped(text).as_bytes())),
+            false => self.text(text),
         }
     }
 
@@ -72,8 +83,13 @@ impl Output {
 
     pub(crate) fn finish(mut self) -> Result<(), Failure> {
         self.flush()?;
+        // Only regular files can be synced, and opening a FIFO would wait.
+        if let Some(path) = self.file.as_ref().filter(|path| path.is_file()) {
+            let synced = File::options().write(true).open(path).and_then(|file| file.sync_all());
+            synced.map_err(|error| self.failed(error))?;
+        }
         // On a terminal, messages and the prompt begin on a new line.
-        if self.is_open && self.file.is_none() && io::stdout().is_terminal() {
+        if self.is_open && self.is_terminal {
             note("");
         }
         Ok(())
@@ -90,6 +106,31 @@ impl Output {
     }
 }
 
+/// The data of a message for a template. It is escaped on a terminal, and the template is not.
+pub(super) fn for_template(form: &Form, data: &Bytes) -> Bytes {
+    match form {
+        Form::Template(_) if io::stdout().is_terminal() => escaped(data).into(),
+        _ => data.clone(),
+    }
+}
+
+/// Escapes the characters that control a terminal or the direction of text, as in JSON. Tabs and
+/// line ends stay. Bytes that are not UTF-8 become `\xff`.
+fn escaped(text: &[u8]) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for chunk in text.utf8_chunks() {
+        for letter in chunk.valid().replace("\r\n", "\n").chars() {
+            let turns = matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+            match turns || letter.is_control() && !matches!(letter, '\n' | '\t') {
+                true => shown += &format!("\\u{:04x}", u32::from(letter)),
+                false => shown.push(letter),
+            }
+        }
+        shown += &chunk.invalid().escape_ascii().to_string();
+    }
+    shown
+}
+
 /// Quotes a text as one shell word.
 pub(crate) fn for_shell(text: &str) -> Cow<'_, str> {
     // Only a zero byte cannot be quoted, and no argument holds one.
@@ -98,5 +139,19 @@ pub(crate) fn for_shell(text: &str) -> Cow<'_, str> {
 
 /// Prints a message to standard error. Ignores errors: standard error may be closed.
 pub(crate) fn note(text: impl Display) {
+    let text = text.to_string();
+    let text = if io::stderr().is_terminal() { escaped(text.as_bytes()) } else { text };
     let _ = writeln!(io::stderr(), "{text}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_text_that_controls_a_terminal_is_escaped() {
+        assert_eq!(escaped("ü\t\\ 😀\r\n".as_bytes()), "ü\t\\ 😀\n");
+        assert_eq!(escaped(b"a\rb\x1b[2K\x08\x7f\x9b"), r"a\u000db\u001b[2K\u0008\u007f\x9b");
+        assert_eq!(escaped("\"\u{9b}\u{202e}\"".as_bytes()), r#""\u009b\u202e""#);
+    }
 }

@@ -18,7 +18,7 @@ use super::form::{Form, Template};
 use super::incoming::{Incoming, LiveMode};
 use super::items::{self, Item, Items, Split};
 use super::nearest::or_nearest;
-use super::output::{Output, for_shell, note};
+use super::output::{Output, for_shell, for_template, note};
 use super::position::{self, MESSAGE_OFFSETS, PAGE_SIZE};
 use super::selection;
 
@@ -122,7 +122,7 @@ impl Tail {
         let counts_bytes =
             found.has_extension(PAGE_SIZE) && self.live != LiveMode::Sse && !found.folded;
         let shown = |item: &Item, end: &StreamOffset| {
-            form.of(&item.data, item.end(end, counts_bytes).as_ref(), json)
+            form.of(&for_template(&form, &item.data), item.end(end, counts_bytes).as_ref(), json)
         };
         let selected = self.conditions.as_ref().map(|conditions| conditions.select(&pages));
         let batches = selected.as_ref().unwrap_or(&pages).follow(from.clone(), live).skip_ahead();
@@ -168,7 +168,8 @@ impl Tail {
             end = Some(batch.next_offset);
         };
         if let (Some(rest), Some(end)) = (items.rest(), &end) {
-            out.bytes(&shown(&rest, end))?;
+            let rest = shown(&rest, end);
+            if form.is_json(json) { out.json(&rest) } else { out.bytes(&rest) }?;
         }
         out.finish()?;
         if let (Some(_), Some(offset)) = (&failed, end) {

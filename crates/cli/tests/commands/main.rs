@@ -12,5 +12,7 @@ mod newcomer;
 mod operators;
 mod ordinary;
 mod servers;
+#[cfg(target_os = "linux")]
+mod terminal;
 mod tools;
 mod verbs;

@@ -12,7 +12,7 @@ use crate::verbs::exit::{Code, Failure};
 use crate::verbs::form::Form;
 use crate::verbs::incoming::Incoming;
 use crate::verbs::items::{Item, Items, Split};
-use crate::verbs::output::{Output, note};
+use crate::verbs::output::{Output, for_template, note};
 
 impl Tail {
     /// Prints the updates of all streams that the command line names.
@@ -165,20 +165,20 @@ impl Printer {
         if self.form == Form::Plain {
             if self.open.as_ref() != Some(stream) {
                 self.end_line()?;
-                self.out.bytes(format!("{stream}: ").as_bytes())?;
+                self.out.text(format!("{stream}: ").as_bytes())?;
             }
             self.open = (!item.data.ends_with(b"\n")).then(|| stream.clone());
-            return self.text(&item.data, is_json);
+            return if is_json { self.out.json(&item.data) } else { self.out.text(&item.data) };
         }
         // The server converts text to UTF-8, which may change its length.
         let counts_bytes = is_json || update.data.is_ascii();
         let end = update.offset.as_ref().and_then(|offset| item.end(offset, counts_bytes));
-        let text = self.form.of_one(stream).of(&item.data, end.as_ref(), is_json);
-        self.text(&text, self.form.is_json(is_json))
-    }
-
-    fn text(&mut self, text: &[u8], is_json: bool) -> Result<(), Failure> {
-        if is_json { self.out.json(text) } else { self.out.bytes(text) }
+        let text = self.form.of_one(stream).of(
+            &for_template(&self.form, &item.data),
+            end.as_ref(),
+            is_json,
+        );
+        if self.form.is_json(is_json) { self.out.json(&text) } else { self.out.bytes(&text) }
     }
 
     /// Ends a line that another stream, or a message, interrupts.
