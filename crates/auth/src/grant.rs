@@ -11,6 +11,9 @@ use crate::{Permission, Permissions};
 /// Characters that are escaped in names: separators of grants, and `*`, which marks a prefix.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'*').add(b',');
 
+/// The placeholder for the subject of a token.
+const SUBJECT: &str = "{sub}";
+
 /// Permissions that are allowed on one name, or on all names with a prefix.
 ///
 /// As text: actions with commas between them, or `*` for all but `admin`; a colon; the scope. A
@@ -66,6 +69,24 @@ impl AccessGrant {
     /// Whether the grant allows an action on a stream.
     pub fn allows(&self, action: Permission, name: &str) -> bool {
         self.actions.contain(action) && self.scope.contains(name)
+    }
+
+    /// Replaces `{sub}` in the name by the subject of a token. Its characters have no special
+    /// meaning.
+    ///
+    /// Returns `None` if the grant would include streams of another subject: if `subject` is empty
+    /// or has a slash, or if the grant is a prefix without a slash after `{sub}`.
+    pub fn for_subject(&self, subject: &str) -> Option<Self> {
+        let (Scope::Name(text) | Scope::Prefix(text)) = &self.scope;
+        let Some((_, rest)) = text.rsplit_once(SUBJECT) else { return Some(self.clone()) };
+        let name = text.replace(SUBJECT, subject);
+        let scope = match self.scope {
+            _ if subject.is_empty() || subject.contains('/') => return None,
+            Scope::Prefix(_) if !rest.contains('/') => return None,
+            Scope::Prefix(_) => Scope::Prefix(name),
+            Scope::Name(_) => Scope::Name(name),
+        };
+        Some(Self { actions: self.actions, scope })
     }
 }
 

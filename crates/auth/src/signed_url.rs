@@ -1,9 +1,9 @@
 //! URLs that carry a permission: for browsers whose `EventSource` cannot send headers.
 //!
 //! The signature is HMAC-SHA-256 over method, path, query and expiry, with a key that is derived
-//! from the secret of an API key. The URL may do what that key may do, for one method and path,
-//! until it expires. Parameters that a reader changes while it follows a stream (`offset`, `live`,
-//! `cursor`, `timeout`) are not signed.
+//! from the secret of an API key. The URL may do what that key may do, for one operation, until it
+//! expires. Parameters that a reader changes while it follows a stream, and those that only shape
+//! the response, are not signed. `docs/security.md` specifies the signed text.
 //!
 //! The signature covers the decoded URL, because clients and proxies change the percent-encoding:
 //! `(` becomes `%28`.
@@ -23,8 +23,16 @@ pub const EXPIRES: &str = "ds-expires";
 /// The parameter with the signature.
 pub const SIGNATURE: &str = "ds-signature";
 
+/// The parameter that marks a URL which names its operation. Those of earlier releases do not.
+pub const VERSION: &str = "ds-v";
+/// The parameter of a URL that had `live=sse` when it was signed.
+pub const LIVE: &str = "ds-live";
+
 /// Parameters that readers change.
 const UNSIGNED: [&str; 5] = ["offset", "live", "cursor", "timeout", SIGNATURE];
+
+/// Parameters that only shape the response. Earlier releases signed them.
+const SHAPING: [&str; 5] = ["missing", "closed", "keep-alive", "page-size", "message-offsets"];
 
 /// Bytes that are percent-encoded in the signed text: all but the unreserved characters (RFC 3986,
 /// section 2.3).
@@ -80,7 +88,8 @@ impl<'a> SignedUrl<'a> {
         let signature = URL_SAFE_NO_PAD.decode(self.signature).map_err(|_| Rejected::Malformed)?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, signing_key);
         let is_signed = |text: String| hmac::verify(&key, text.as_bytes(), &signature).is_ok();
-        if !is_signed(signed_text(method, path, query))
+        if !is_signed(signed_text(method, path, query, &SHAPING))
+            && !is_signed(signed_text(method, path, query, &[]))
             && !is_signed(literal_text(method, path, query))
         {
             return Err(Rejected::Mismatch);
@@ -116,24 +125,32 @@ pub fn sign(
 ) -> String {
     let seconds = expires_at.as_millis() / 1000;
     let separator = if query.is_empty() { "" } else { "&" };
-    let query = format!("{query}{separator}{KEY}={}&{EXPIRES}={seconds}", secret.id);
+    let follows = parameters(query).any(|parameter| parameter == ["live", "sse"]);
+    let live = if follows { format!("&{LIVE}=sse") } else { String::new() };
+    let id = secret.id;
+    let query = format!("{query}{separator}{KEY}={id}&{EXPIRES}={seconds}&{VERSION}=2{live}");
     let key = hmac::Key::new(hmac::HMAC_SHA256, &secret.signing_key());
-    let signature = hmac::sign(&key, signed_text(method, path, &query).as_bytes());
+    let signature = hmac::sign(&key, signed_text(method, path, &query, &SHAPING).as_bytes());
     format!("{path}?{query}&{SIGNATURE}={}", URL_SAFE_NO_PAD.encode(signature))
 }
 
 /// The text that is signed, identical for every percent-encoding of a URL. Its lines are
 /// unambiguous: no part contains a line break.
-fn signed_text(method: &str, path: &str, query: &str) -> String {
+fn signed_text(method: &str, path: &str, query: &str, omitted: &[&str]) -> String {
     let path = percent_encode(&decoded(path), PATH).to_string();
-    let parameters = query.split('&').filter(|one| !one.is_empty()).map(|one| {
+    let is_signed = |name: &str| !UNSIGNED.contains(&name) && !omitted.contains(&name);
+    let signed = parameters(query).filter(|[name, _]| is_signed(name));
+    text(method, &path, signed.map(|parameter| parameter.join("=")).collect())
+}
+
+/// The names and values of a query, in the encoding of the signed text.
+fn parameters(query: &str) -> impl Iterator<Item = [String; 2]> {
+    query.split('&').filter(|one| !one.is_empty()).map(|one| {
         let (name, value) = one.split_once('=').unwrap_or((one, ""));
         // Forms encode a space as a plus.
         [name, value]
             .map(|text| percent_encode(&decoded(&text.replace('+', " ")), PARAMETER).to_string())
-    });
-    let parameters = parameters.filter(|[name, _]| !UNSIGNED.contains(&name.as_str()));
-    text(method, &path, parameters.map(|parameter| parameter.join("=")).collect())
+    })
 }
 
 /// The text that earlier releases signed: the URL as it was written.

@@ -12,10 +12,15 @@ use crate::key::lifetime;
 
 /// Sign a URL, for an EventSource or a link
 ///
-/// The URL grants the permissions of the key, for this method and path, until it expires or the key
-/// is revoked. Clients can add the parameters offset, live, cursor and timeout. The key must have
-/// been created with --sign. Pass it in the variable STREAMKEEPER_KEY, so that it does not appear
-/// in process lists.
+/// The URL allows one operation with the permissions of the key, until it expires or the key is
+/// revoked. Clients can add the parameters offset, live, cursor, timeout, missing, closed,
+/// keep-alive, page-size and message-offsets. To follow many streams, sign the URL with live=sse.
+///
+/// Headers that select another operation must be in the URL as ds-header-NAME=VALUE, such as
+/// ds-header-stream-closed=true to close a stream, or ds-header-stream-forked-from=PATH for a fork.
+///
+/// The key must have been created with --sign. Pass it in the variable STREAMKEEPER_KEY, so that it
+/// does not appear in process lists.
 #[derive(Debug, Args)]
 pub(crate) struct Sign {
     /// URL of a stream, such as https://streams.example/v1/stream/chat

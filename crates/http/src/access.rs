@@ -73,6 +73,21 @@ pub trait Authorizer: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Whether the credential of an open request was revoked since its caller was identified. The
+    /// request then ends. Called before each piece of data, and once per
+    /// [`HttpConfig::sse_lifetime`](crate::HttpConfig::sse_lifetime) while the request is idle, so
+    /// it must be fast and must not block. Default: `false`.
+    fn is_revoked(&self, caller: &Caller) -> bool {
+        let _ = caller;
+        false
+    }
+
+    /// Whether some callers have a [`Caller::name_prefix`]. A URL then names different streams for
+    /// different credentials, so public pages get `Vary: Authorization, Cookie`. Default: `false`.
+    fn has_name_prefixes(&self) -> bool {
+        false
+    }
+
     /// Whether everyone may read a stream, so that shared caches may store its pages. With `false`,
     /// which is the default, pages are `private`, whatever
     /// [`HttpConfig::cache`](crate::HttpConfig::cache) says.
@@ -89,7 +104,7 @@ pub struct Caller {
     /// Prefix for every name that the caller uses. It follows the prefix of the service
     /// ([`StreamService::name_prefix`](crate::StreamService::name_prefix)).
     pub name_prefix: String,
-    /// Expiry time of the credential. Live reads end at this time.
+    /// Expiry time of the credential. Open requests end at this time.
     pub expires_at: Option<Timestamp>,
     identity: Option<Arc<dyn Any + Send + Sync>>,
 }
@@ -130,7 +145,7 @@ pub struct Access<'a> {
     pub request: &'a Parts,
     /// The sender of the request.
     pub caller: &'a Caller,
-    /// Whether a denial only omits an entry from a listing, so that no request fails.
+    /// Whether a denial fails no request, as when it only omits an entry from a listing.
     pub is_filter: bool,
 }
 
@@ -154,6 +169,8 @@ pub enum Action {
     AppendAndClose,
     /// `DELETE` of a stream.
     Delete,
+    /// Erasing messages of the source of a fork, by a request for the fork.
+    EraseInherited,
     /// `GET` at the mount point, which lists streams. Checked for the prefix, and then for each
     /// name on the page. Denied names are omitted.
     List,
@@ -216,6 +233,11 @@ pub enum Denied {
     },
     /// 403: the client lacks the permission.
     Forbidden,
+    /// 403 like [`Self::Forbidden`], with the reason.
+    Insufficient {
+        /// The explanation for the client, such as the permission that it lacks.
+        detail: Cow<'static, str>,
+    },
     /// 404: the client may not know whether the stream exists.
     Hidden,
     /// 429: the client has sent too many requests or too many bytes.

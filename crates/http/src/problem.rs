@@ -231,7 +231,9 @@ impl From<Denied> for Problem {
                     .with_value(WWW_AUTHENTICATE, INVALID_TOKEN)
             }
             Denied::Forbidden => {
-                let detail = "the credential does not allow this";
+                Denied::Insufficient { detail: "the credential does not allow this".into() }.into()
+            }
+            Denied::Insufficient { detail } => {
                 Self::new(StatusCode::FORBIDDEN, "insufficient_scope", detail)
                     .with_value(WWW_AUTHENTICATE, INSUFFICIENT_SCOPE)
             }

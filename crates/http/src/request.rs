@@ -6,6 +6,7 @@ pub(crate) mod condition;
 pub(crate) mod control_route;
 pub(crate) mod cors;
 pub(crate) mod host;
+pub(crate) mod lease;
 pub(crate) mod list_query;
 pub(crate) mod origin;
 pub(crate) mod read_query;

@@ -11,6 +11,7 @@ use futures::stream;
 use http::StatusCode;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue,
+    VARY,
 };
 use http::request::Parts;
 use http_body::Frame;
@@ -36,6 +37,8 @@ const STALE_SECONDS: u64 = 300;
 pub(crate) enum Caching {
     /// Immutable while the stream exists, which is at least this number of seconds.
     History(CacheVisibility, u64),
+    /// The same for shared caches, at a URL that names other streams for some credentials.
+    PerCredential(u64),
     /// The next response may differ.
     NoStore,
 }
@@ -56,15 +59,19 @@ impl Caching {
             Expiry::Ttl(ttl) => ttl.seconds(),
             Expiry::At(at) => at.since(api.keeper.now()).as_secs(),
         };
-        match seconds {
-            0 => Self::NoStore,
-            _ => Self::History(authorization.cache(name, &api.options), seconds),
+        let varies = || api.authorizer.as_ref().is_some_and(|one| one.has_name_prefixes());
+        match authorization.cache(name, &api.options) {
+            _ if seconds == 0 => Self::NoStore,
+            CacheVisibility::Public if varies() => Self::PerCredential(seconds),
+            visibility => Self::History(visibility, seconds),
         }
     }
 
     pub(crate) fn header(self) -> HeaderValue {
         let (visibility, seconds) = match self {
-            Self::History(CacheVisibility::Public, seconds) => ("public", seconds),
+            Self::History(CacheVisibility::Public, seconds) | Self::PerCredential(seconds) => {
+                ("public", seconds)
+            }
             Self::History(CacheVisibility::Private, seconds) => ("private", seconds),
             Self::NoStore => return HeaderValue::from_static("no-store"),
         };
@@ -118,6 +125,8 @@ pub(crate) fn empty(status: StatusCode) -> Response {
 /// 304, for a page that the client already has.
 pub(crate) fn not_modified(page: &Page) -> Response {
     let mut response = empty(StatusCode::NOT_MODIFIED);
+    // Caches add it to a page that they have stored without it.
+    protect(response.headers_mut(), &page.content_type);
     position(response.headers_mut(), page);
     response
 }
@@ -204,7 +213,10 @@ fn is_active(content_type: &ContentType) -> bool {
         "application/ndjson",
         "application/x-ndjson",
     ];
-    content_type.as_static().is_none() && !INERT.contains(&content_type.essence().as_str())
+    // Browsers read a value with a comma as a list, and use its last type.
+    content_type.as_static().is_none()
+        && (content_type.as_str().contains(',')
+            || !INERT.contains(&content_type.essence().as_str()))
 }
 
 /// Adds the reader's position after a page.
@@ -259,6 +271,9 @@ pub(crate) fn limits(headers: &mut HeaderMap, metadata: &Metadata) {
 /// Adds the caching headers of a page and its entity tag.
 pub(crate) fn caching(headers: &mut HeaderMap, caching: Caching, etag: Option<ETag>) {
     headers.insert(CACHE_CONTROL, caching.header());
+    if let Caching::PerCredential(_) = caching {
+        headers.append(VARY, HeaderValue::from_static("Authorization, Cookie"));
+    }
     if let Some(etag) = etag {
         headers.insert(ETAG, header::etag(etag));
     }

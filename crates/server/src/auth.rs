@@ -5,6 +5,8 @@ mod decide;
 mod keys;
 mod quota;
 mod rate;
+mod sender;
+mod signed;
 mod token_cache;
 mod tokens;
 
@@ -17,7 +19,7 @@ use async_trait::async_trait;
 use http::Method;
 use http::request::Parts;
 use parking_lot::RwLock;
-use streamkeeper::{Clock, StreamName, Streamkeeper, SystemClock, Timestamp};
+use streamkeeper::{Clock, StreamName, Streamkeeper, SystemClock};
 use streamkeeper_auth::signed_url::SignedUrl;
 use streamkeeper_auth::{
     AccessGrant, KeyFileError, Permission, Permissions, Principal, Rejected, Scope,
@@ -31,9 +33,10 @@ use self::keys::Keys;
 use self::quota::Quotas;
 use self::rate::RateLimit;
 pub(crate) use self::rate::network;
+use self::sender::{Proof, Sender};
 use self::token_cache::TokenCache;
 use self::tokens::{NoPrincipal, Tokens};
-use crate::config::{AuthConfig, LimitConfig};
+use crate::config::{LimitConfig, ServerConfig};
 use crate::reload_report::ReloadReport;
 
 /// Prefix of API keys.
@@ -81,30 +84,10 @@ struct Inner {
     clock: Arc<dyn Clock>,
 }
 
-/// The result of authenticating a request. Does not implement `Debug`, because it may contain a
-/// secret.
-enum Sender {
-    /// The credential is valid.
-    Known {
-        principal: Arc<Principal>,
-        /// The token by which the sender is recognized next time; empty for other credentials.
-        token: Box<[u8]>,
-    },
-    /// The request has no credential.
-    Anonymous,
-    /// The request has a token, but the keys of its issuer are not available yet.
-    Unavailable,
-    /// The credential is invalid. It may be the token of a subscription worker, which is verified
-    /// elsewhere.
-    Rejected(Rejected),
-}
-
 impl Gatekeeper {
     /// Creates the gatekeeper for a configuration. `None` if it restricts neither access nor rates.
-    pub(crate) fn open(
-        config: &AuthConfig,
-        limits: &LimitConfig,
-    ) -> Result<Option<Self>, AuthError> {
+    pub(crate) fn open(config: &ServerConfig) -> Result<Option<Self>, AuthError> {
+        let ServerConfig { auth: config, limits, routes, .. } = config;
         let rate = request_rate(limits);
         let byte_rate = byte_rate(limits);
         let quotas = Quotas::new(&limits.quota);
@@ -115,7 +98,7 @@ impl Gatekeeper {
         let token_cache = Arc::new(TokenCache::new());
         let keys = config.keys.as_deref().map(|path| Keys::open(path, token_cache.clone()));
         let keys = keys.transpose()?;
-        let tokens = Tokens::open(&config.jwt, token_cache.clone())?;
+        let tokens = Tokens::open(&config.jwt, &routes.jwt_grant, token_cache.clone())?;
         let everything =
             || AccessGrant { actions: Permissions::STREAMS, scope: Scope::Prefix(String::new()) };
         let grants = match config.is_on() {
@@ -184,22 +167,36 @@ impl Gatekeeper {
         }
     }
 
-    /// Admits an operator and returns its id. An operator needs the grant `admin:*`, because the
-    /// admin pages show all streams. Rate limits do not apply. Denials are not concealed, because
-    /// they reveal no stream.
-    pub(crate) async fn admit_operator(&self, request: &Parts) -> Result<Option<String>, Denied> {
+    /// Admits an operator and returns its id and its caller. An operator needs the grant `admin:*`,
+    /// because the admin pages show all streams. Rate limits do not apply. Denials are not
+    /// concealed, because they reveal no stream.
+    pub(crate) async fn admit_operator(
+        &self,
+        request: &Parts,
+    ) -> Result<(Option<String>, Caller), Denied> {
         let sender = self.inner.sender(request).await;
         let is_operator = |principal: &Principal| principal.may_all(Permission::Admin, "");
-        let decided = self.inner.decide(Some(&*sender), is_operator);
-        if matches!(decided, Err(Denied::Unauthenticated { .. })) {
-            failed("missing");
-        }
-        if decided == Err(Denied::Forbidden) {
-            failed("forbidden");
-            let (principal, path) = (sender.principal(), request.uri.path());
-            tracing::info!(principal, path, "operator access denied");
-        }
-        decided.map(|()| sender.principal().map(str::to_owned))
+        let detail = match self.inner.decide(Some(&*sender), is_operator) {
+            Ok(()) if sender.is_signed() && signed::depends_on_body(request) => signed::BODY,
+            Ok(()) => return Ok((sender.principal().map(str::to_owned), sender.caller())),
+            Err(Denied::Forbidden) => "the credential lacks the grant `admin:*`",
+            Err(denied) => {
+                if matches!(denied, Denied::Unauthenticated { .. }) {
+                    failed("missing");
+                }
+                return Err(denied);
+            }
+        };
+        failed("forbidden");
+        let (principal, path) = (sender.principal(), request.uri.path());
+        tracing::info!(principal, path, "operator access denied");
+        Err(Denied::Insufficient { detail: detail.into() })
+    }
+
+    /// Whether the credential of an open request has expired or was revoked.
+    pub(crate) fn has_ended(&self, caller: &Caller) -> bool {
+        caller.expires_at.is_some_and(|end| end <= self.inner.clock.now())
+            || self.is_revoked(caller)
     }
 
     /// Refreshes the keys of the issuer and counts the usage for quotas. Never returns.
@@ -217,34 +214,6 @@ impl Gatekeeper {
             }
         };
         tokio::join!(tokens, quotas);
-    }
-}
-
-impl Sender {
-    /// The id of the principal, for logs and rate limits.
-    fn principal(&self) -> Option<&str> {
-        match self {
-            Self::Known { principal, .. } => Some(&principal.id),
-            _ => None,
-        }
-    }
-
-    /// Expiry time of the credential.
-    fn expires_at(&self) -> Option<Timestamp> {
-        match self {
-            Self::Known { principal, .. } => principal.expires_at,
-            _ => None,
-        }
-    }
-
-    /// The caller as the stream service sees it.
-    fn caller(self: Arc<Self>) -> Caller {
-        let tenant = match &*self {
-            Self::Known { principal, .. } => principal.tenant.clone(),
-            _ => String::new(),
-        };
-        let expires_at = self.expires_at();
-        Caller::known(self).name_prefix(tenant).expires_at(expires_at)
     }
 }
 
@@ -288,14 +257,18 @@ impl Inner {
     }
 
     async fn sender(&self, request: &Parts) -> Arc<Sender> {
-        let found = match Credential::of(request) {
+        let proof = match Credential::of(request) {
             Ok(Some(Credential::Token(token))) => return self.sender_of_token(token).await,
-            Ok(Some(Credential::Url(url))) => self.of_url(&url, request).map(Some),
-            Ok(None) => self.of_certificate(request),
-            Err(rejected) => Err(rejected),
+            Ok(Some(Credential::Url(_))) => Proof::of_url(&request.method, &request.uri),
+            Ok(None) => match request.extensions.get::<ClientCertificate>() {
+                Some(ClientCertificate(names)) => Proof::Certificate(names.clone()),
+                None => return Arc::new(Sender::Anonymous),
+            },
+            Err(rejected) => return Arc::new(Sender::Rejected(rejected)),
         };
-        Arc::new(match found {
-            Ok(Some(principal)) => Sender::Known { principal, token: Box::default() },
+        let keys_before = self.token_cache.keys();
+        Arc::new(match self.verify(&proof) {
+            Ok(Some(principal)) => Sender::known(principal, proof, keys_before),
             Ok(None) => Sender::Anonymous,
             Err(rejected) => Sender::Rejected(rejected),
         })
@@ -321,20 +294,27 @@ impl Inner {
         }
     }
 
-    fn of_url(&self, url: &SignedUrl<'_>, request: &Parts) -> Result<Arc<Principal>, Rejected> {
-        let keys = self.keys.as_ref().ok_or(Rejected::Unknown)?.table();
-        // A signature for GET is also valid for HEAD.
-        let method = if request.method == "HEAD" { "GET" } else { request.method.as_str() };
-        let query = request.uri.query().unwrap_or_default();
-        keys.verify_url(url, method, request.uri.path(), query, self.clock.now())
-    }
-
-    fn of_certificate(&self, request: &Parts) -> Result<Option<Arc<Principal>>, Rejected> {
-        let certificate = request.extensions.get::<ClientCertificate>();
-        let (Some(ClientCertificate(names)), Some(keys)) = (certificate, &self.keys) else {
-            return Ok(None);
-        };
-        keys.table().of_certificate(names, self.clock.now())
+    /// Verifies a credential with the current keys. `None` for a certificate with unknown names.
+    fn verify(&self, proof: &Proof) -> Result<Option<Arc<Principal>>, Rejected> {
+        let (keys, now) = (self.keys.as_ref().map(Keys::table), self.clock.now());
+        match proof {
+            Proof::Certificate(names) => {
+                keys.map_or(Ok(None), |keys| keys.of_certificate(names, now))
+            }
+            Proof::Url(method, path, query) => {
+                let (url, keys) = SignedUrl::find(query)?.zip(keys).ok_or(Rejected::Unknown)?;
+                keys.verify_url(&url, method.as_str(), path, query, now).map(Some)
+            }
+            Proof::Token(token) => {
+                let token = String::from_utf8_lossy(token);
+                match &self.tokens {
+                    Some(tokens) if !token.starts_with(KEY_MARK) => {
+                        tokens.verify_now(&token, now).map(Some).map_err(|_| Rejected::Unknown)
+                    }
+                    _ => keys.ok_or(Rejected::Unknown)?.verify(&token, now).map(Some),
+                }
+            }
+        }
     }
 }
 
@@ -362,12 +342,12 @@ impl Authorizer for Gatekeeper {
     /// Checks only the sender's own grants. Everything else is decided by `authorize`, which also
     /// considers anonymous grants.
     fn allows(&self, access: Access<'_>) -> bool {
-        let Some(Sender::Known { principal, .. }) = access.caller.identity::<Sender>() else {
+        let Some(sender @ Sender::Known { principal, .. }) = access.caller.identity() else {
             return false;
         };
         let counts = self.inner.quotas.is_some()
             && matches!(access.action, Action::Create | Action::Subscribe);
-        !counts && decide::allows(principal, &access)
+        !counts && !sender.is_signed() && decide::allows(principal, &access)
     }
 
     async fn authorize(&self, access: Access<'_>) -> Result<(), Denied> {
@@ -377,7 +357,12 @@ impl Authorizer for Gatekeeper {
             return Ok(());
         }
         let sender = access.caller.identity::<Sender>();
-        let decided = self.inner.decide(sender, |principal| decide::allows(principal, &access));
+        let uncovered =
+            sender.filter(|one| one.is_signed()).and_then(|_| signed::uncovered(&access));
+        let decided = match uncovered {
+            Some(_) => Err(Denied::Forbidden),
+            None => self.inner.decide(sender, |principal| decide::allows(principal, &access)),
+        };
         if let (Ok(()), Some(quotas)) = (&decided, &self.inner.quotas) {
             return match (access.action, access.resource) {
                 (Action::Create, Resource::Stream(name)) => {
@@ -401,10 +386,25 @@ impl Authorizer for Gatekeeper {
             let (principal, action) = (sender.and_then(Sender::principal), access.action);
             tracing::info!(principal, ?action, path = access.request.uri.path(), "access denied");
         }
-        match self.inner.conceal {
-            true => Err(Denied::Hidden),
-            false => Err(Denied::Forbidden),
-        }
+        let detail = match sender {
+            _ if self.inner.conceal => return Err(Denied::Hidden),
+            Some(Sender::Known { principal, .. }) if !access.is_filter => {
+                uncovered.or_else(|| decide::lack(principal, &access))
+            }
+            _ => None,
+        };
+        Err(detail.map_or(Denied::Forbidden, |text| Denied::Insufficient { detail: text.into() }))
+    }
+
+    fn is_revoked(&self, caller: &Caller) -> bool {
+        let Inner { token_cache, .. } = &*self.inner;
+        let sender = caller.identity::<Sender>();
+        sender
+            .is_some_and(|one| one.is_revoked(token_cache.keys(), |proof| self.inner.verify(proof)))
+    }
+
+    fn has_name_prefixes(&self) -> bool {
+        self.inner.keys.as_ref().is_some_and(|keys| keys.table().has_tenants())
     }
 
     fn admit_body(&self, access: Access<'_>, bytes: usize) -> Result<(), Denied> {

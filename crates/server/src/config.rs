@@ -131,6 +131,11 @@ impl ServerConfig {
         if let Some(message) = self.auth.jwt.contradiction() {
             return Err(ContradictoryConfig { message: message.to_owned() });
         }
+        if !self.routes.jwt_grant.is_empty() && self.auth.jwt.jwks.is_none() {
+            let message =
+                "--jwt-grant applies to tokens: give --jwt-issuer, --jwt-audience and --jwks";
+            return Err(ContradictoryConfig { message: message.to_owned() });
+        }
         if self.connections.redirect_listen.is_some() && !self.tls.is_on() {
             let message = "--redirect-listen needs TLS, where it sends clients to: give --tls-cert and --tls-key";
             return Err(ContradictoryConfig { message: message.to_owned() });

@@ -75,7 +75,7 @@ impl Server {
             let config = &memory::fitted(config);
             // Before the storage opens files, because it raises the limit of open files.
             let limits = ConnectionLimits::of(config, longest_live(config));
-            let gatekeeper = Gatekeeper::open(&config.auth, &config.limits)?;
+            let gatekeeper = Gatekeeper::open(config)?;
             let tls = ServerTls::open(config)?;
 
             // A start that cannot listen must not fence the server that has the archive. Without

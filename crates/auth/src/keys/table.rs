@@ -16,6 +16,7 @@ pub struct KeyTable {
     by_id: HashMap<String, Key>,
     /// Key ids by certificate name.
     by_certificate: HashMap<String, String>,
+    has_tenants: bool,
 }
 
 #[derive(Debug)]
@@ -40,6 +41,7 @@ impl KeyTable {
                 reason: reason.to_owned(),
             };
             let key = Key::new(entry)?;
+            table.has_tenants |= !entry.tenant.is_empty();
             if let Some(certificate) = entry.certificate.as_ref().filter(|_| !key.is_revoked)
                 && table.by_certificate.insert(certificate.clone(), entry.id.clone()).is_some()
             {
@@ -60,6 +62,11 @@ impl KeyTable {
     /// Whether there is no key.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
+    }
+
+    /// Whether a key is confined to a tenant.
+    pub fn has_tenants(&self) -> bool {
+        self.has_tenants
     }
 
     /// Returns the principal of a secret.

@@ -141,6 +141,22 @@ fn signatures_of_earlier_releases_are_valid() {
 }
 
 #[test]
+fn the_vectors_of_the_specification_are_correct() {
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/security.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    assert!(page.contains(EARLIER_SECRET));
+    let secret = Secret::parse(EARLIER_SECRET).unwrap();
+    for (path, query) in [
+        ("/v1/stream/chat/1", ""),
+        ("/v1/stream/users/%C3%BC(1)/chat", "where=to=a+b&offset=-1&live=sse&keep-alive=15"),
+    ] {
+        let expires_at = Timestamp::from_millis(1_800_000_000_000);
+        let url = signed_url::sign(secret.parts(), "GET", path, query, expires_at);
+        assert!(page.contains(&url), "{url}");
+    }
+}
+
+#[test]
 fn a_certificate_stands_for_a_principal() {
     let grants: Grants = "read:a".parse().unwrap();
     let table = table(vec![KeyEntry::for_certificate("ci", "spiffe://example/ci", &grants, NOW)]);

@@ -14,6 +14,7 @@ use crate::read::page_cache::{FileCopy, PageKey};
 use crate::read::selection::Selection;
 use crate::read::{long_poll, numbered, raw, selected_page, sse};
 use crate::request::condition::Conditions;
+use crate::request::lease::Lease;
 use crate::request::read_query::{Mode, ReadQuery};
 use crate::request::target::Target;
 use crate::response::{self, Caching, ReusedHeaders};
@@ -98,10 +99,10 @@ pub(super) async fn answer(api: &Api, name: StreamName, read: Read) -> Result<Re
         }
         Mode::Sse => {
             let last_event = sse::last_event_id(target.headers())?;
-            let expires_at = target.authorization.expires_at();
+            let lease = Lease::new(api, &target.authorization);
             drop(target);
             let slot = api.live_readers.admit(&api.keeper, &name)?;
-            Box::pin(sse::handle(api, name, query, last_event, expires_at, slot)).await
+            Box::pin(sse::handle(api, name, query, last_event, lease, slot)).await
         }
         Mode::Raw => Box::pin(raw::handle(api, target, name, query)).await,
     }
@@ -238,6 +239,7 @@ fn respond(
                 true => api.compression.begin_selected(&page),
                 false => api.compression.begin(&page, query.message_offsets, revision, &api.keeper),
             });
+            let large = large.map(|body| body.within(Lease::new(api, &target.authorization)));
             messages(&page, large, gzip, ReusedHeaders::of(target.request))
         }
     };

@@ -18,6 +18,7 @@ use self::event_id::Positions;
 pub(crate) use self::merge::merge;
 use self::source::Source;
 use crate::read::{listing, sse};
+use crate::request::lease::Lease;
 use crate::request::list_query::GroupQuery;
 use crate::request::target::Target;
 use crate::response;
@@ -75,8 +76,8 @@ pub(super) async fn handle(
     let start = Start::of(target.headers(), &query)?;
     let continues = start.resumed.is_some();
     let source = Source::open(api, target, query, start).await?;
-    let expires_at = target.authorization.expires_at();
-    let mut connection = Connection::new(api, source, expires_at, slot);
+    let lease = Lease::new(api, &target.authorization);
+    let mut connection = Connection::new(api, source, lease, slot);
     if connection.begin(continues).await && continues {
         // All streams are closed, and the reader knows. Only 204 stops an `EventSource` from
         // reconnecting.

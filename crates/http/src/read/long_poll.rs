@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use axum::response::Response;
+use futures::FutureExt;
 use http::StatusCode;
 use streamkeeper::server::ServerExt;
 use streamkeeper::{Page, ReadFrom, StreamName};
@@ -14,8 +15,9 @@ use crate::config::MAX_WAIT;
 use crate::fairness::budget::{MemoryPermit, SMALL_BYTES};
 use crate::read::selected_page;
 use crate::read::selection::Selection;
-use crate::request::authorization::Authorization;
+use crate::request::authorization::{Authorization, lapsed};
 use crate::request::condition::Conditions;
+use crate::request::lease::Lease;
 use crate::request::read_query::ReadQuery;
 use crate::response::{self, Caching, ReusedHeaders};
 use crate::{Api, Problem, header};
@@ -96,21 +98,28 @@ pub(crate) async fn handle(
     let limit = options.long_poll_timeout.min(MAX_WAIT);
     let timeout = query.timeout.map_or(limit, |timeout| timeout.min(limit));
     // The wait ends when the credential expires. The next request then gets 401.
-    let timeout = match authorization.expires_at() {
-        Some(expires_at) => timeout.min(expires_at.since(keeper.now())),
-        None => timeout,
-    };
+    let lease = Lease::new(api, &authorization);
+    let timeout = lease.left().map_or(timeout, |left| left.min(timeout));
     let revision = keeper.revision();
-    let (page, permit) = match Selection::of(&query) {
-        Some(selection) => read_selected(api, &name, &query, selection, timeout).await?,
-        None => {
-            let (page, permit) = read(api, &name, &query, timeout).await?;
-            match query.message_offsets && page.content_type.is_json() {
-                true => (add_offsets(api, page, revision).await, permit),
-                false => (page, permit),
+    let reading = async {
+        match Selection::of(&query) {
+            Some(selection) => read_selected(api, &name, &query, selection, timeout).await,
+            None => {
+                let (page, permit) = read(api, &name, &query, timeout).await?;
+                Ok(match query.message_offsets && page.content_type.is_json() {
+                    true => (add_offsets(api, page, revision).await, permit),
+                    false => (page, permit),
+                })
             }
         }
     };
+    let revoked = lease.ended().map(|()| authorization.is_revoked());
+    let read = tokio::select! {
+        biased;
+        read = reading => Some(read?).filter(|_| !authorization.is_revoked()),
+        true = revoked => None,
+    };
+    let (page, permit) = read.ok_or_else(lapsed)?;
     // A page without a selected message may end before the tail.
     let mut response = match page.chunks.is_empty() && page.up_to_date {
         true => {

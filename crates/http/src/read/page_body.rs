@@ -17,6 +17,7 @@ use streamkeeper_storage::{FilePart, Revision};
 use crate::fairness::budget::{Budget, BudgetExhausted, MemoryPermit};
 use crate::read::file_page::FilePage;
 use crate::read::message_offsets::OffsetCache;
+use crate::request::lease::Lease;
 use crate::{Api, Problem};
 
 /// Number of bytes per read.
@@ -58,7 +59,7 @@ pub(crate) async fn open(
     let pieces = VecDeque::from(source.first(permit).await?);
     let rest = (source.reader.left() > 0).then_some(source);
     let shares = Shares::new(budget);
-    Ok((page, PageBody { rest, pieces, reading: None, shares, left }))
+    Ok((page, PageBody { rest, pieces, reading: None, shares, left, lease: Lease::default() }))
 }
 
 /// The difference between stored data and the response body.
@@ -186,6 +187,7 @@ pub(crate) struct PageBody {
     shares: Shares,
     /// Number of bytes that are not sent yet, if known.
     left: Option<u64>,
+    lease: Lease,
 }
 
 impl PageBody {
@@ -193,7 +195,19 @@ impl PageBody {
     pub(crate) fn of(pieces: Vec<Bytes>, budget: Budget) -> Self {
         let left = pieces.iter().map(|piece| piece.len() as u64).sum();
         let shares = Shares::new(budget);
-        Self { rest: None, pieces: pieces.into(), reading: None, shares, left: Some(left) }
+        Self {
+            rest: None,
+            pieces: pieces.into(),
+            reading: None,
+            shares,
+            left: Some(left),
+            lease: Lease::default(),
+        }
+    }
+
+    /// Aborts the body when the lease ends.
+    pub(crate) fn within(self, lease: Lease) -> Self {
+        Self { lease, ..self }
     }
 
     /// The whole body if it is in memory. Call it before anything is sent.
@@ -231,7 +245,7 @@ impl PageBody {
     /// Takes the data that was read but not sent, and the file parts that follow it. `None` if the
     /// following data is not in files.
     pub(crate) fn take_files(&mut self) -> Option<(VecDeque<Bytes>, VecDeque<FilePart>)> {
-        let source = self.rest.as_mut()?;
+        let source = self.rest.as_mut().filter(|_| !self.lease.has_ended())?;
         let mut parts = source.reader.next_in_files(PIECE_BYTES);
         let last = parts.last_mut()?;
         let read = std::mem::take(&mut self.pieces);
@@ -306,6 +320,10 @@ impl http_body::Body for PageBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let this = self.get_mut();
+        if !this.is_end_stream() && this.lease.has_ended() {
+            let cause = "the credential has expired or was revoked";
+            return Poll::Ready(Some(Err(axum::Error::new(cause))));
+        }
         loop {
             if let Some(share) = ready!(this.shares.poll_next(&mut this.pieces, cx)) {
                 this.left = this.left.map(|left| left.saturating_sub(share.len() as u64));

@@ -18,6 +18,7 @@ use self::body::RawBody;
 use self::parameters::Parameters;
 use self::range::{Part, part};
 use crate::fairness::budget::SMALL_BYTES;
+use crate::request::lease::Lease;
 use crate::request::read_query::ReadQuery;
 use crate::request::target::Target;
 use crate::response::{self, Caching};
@@ -53,7 +54,7 @@ pub(crate) async fn handle(
     if target.request.version < Version::HTTP_11 && !metadata.closed {
         return Err(old_version());
     }
-    let expires_at = target.authorization.expires_at();
+    let lease = Lease::new(api, &target.authorization);
     let wanted = RequestedRange::new(target.headers(), &query, &parameters, &metadata);
     // The request would keep the connection's read buffer in memory.
     drop(target);
@@ -93,7 +94,7 @@ pub(crate) async fn handle(
             seek(api, &name, follower, first).await?
         }
     };
-    let body = RawBody::new(api, follower, skipped, parameters.keep_alive, expires_at, slot);
+    let body = RawBody::new(api, follower, skipped, parameters.keep_alive, lease, slot);
     *response.body_mut() = Body::from_stream(body.into_stream());
     Ok(response)
 }

@@ -16,9 +16,7 @@ use futures::stream;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use streamkeeper::server::ServerExt;
-use streamkeeper::{
-    Follower, Offset, Page, ReadFrom, SharedChunk, StreamName, Streamkeeper, Timestamp,
-};
+use streamkeeper::{Follower, Offset, Page, ReadFrom, SharedChunk, StreamName, Streamkeeper};
 use streamkeeper_protocol::sse::{
     Control, SseEncoding, control_event, control_event_after, data_event,
 };
@@ -34,6 +32,7 @@ use crate::fairness::budget::SMALL_BYTES;
 use crate::read::live_readers::LiveReaderSlot;
 use crate::read::message_offsets::{self, OffsetCache};
 use crate::read::selection;
+use crate::request::lease::Lease;
 use crate::request::read_query::ReadQuery;
 use crate::response::{self, Caching};
 use crate::{Api, HttpConfig, Problem, header};
@@ -59,8 +58,8 @@ pub(super) const RECYCLED: Bytes = Bytes::from_static(b": end of lifetime\nretry
 /// server is unreachable.
 pub(super) const RECONNECTED: Bytes = Bytes::from_static(b": reconnected\nretry: 3000\n\n");
 
-/// The last event of a connection whose credential has expired. Readers skip events that they do
-/// not know; their next request gets 401.
+/// The last event of a connection whose credential has expired or was revoked. Readers skip events
+/// that they do not know; their next request gets 401.
 pub(super) const EXPIRED: Bytes =
     Bytes::from_static(b"event: expired\ndata:{\"code\":\"credential_expired\"}\n\n");
 
@@ -88,7 +87,7 @@ pub(crate) async fn handle(
     name: StreamName,
     query: ReadQuery,
     last_event: Option<ReadFrom>,
-    expires_at: Option<Timestamp>,
+    lease: Lease,
     slot: LiveReaderSlot,
 ) -> Result<Response, Problem> {
     let Api { keeper, options, .. } = api;
@@ -108,12 +107,12 @@ pub(crate) async fn handle(
     }
     let encoding = DataEncoding::of(follower.content_type());
     let now = Instant::now();
-    let left = expires_at.map(|expires_at| expires_at.since(keeper.now()));
     let mut events = Events {
         keeper: keeper.clone(),
         encoding,
         outgoing: Outgoing::new(api.budget.clone()),
-        timer: ConnectionTimer::begin(options, keeper.random(), now, left),
+        timer: ConnectionTimer::begin(options, keeper.random(), now, lease.left()),
+        lease,
         cursor: Cursor::next(keeper.now(), query.cursor, keeper.random()),
         cursor_at: now,
         began,
@@ -228,6 +227,7 @@ struct Events {
     encoding: DataEncoding,
     outgoing: Outgoing,
     timer: ConnectionTimer,
+    lease: Lease,
     cursor: Cursor,
     /// The time of the last check of the cursor.
     cursor_at: Instant,
@@ -275,6 +275,10 @@ impl Events {
                 },
             };
             match page {
+                _ if self.lease.has_ended() => {
+                    self.ended = true;
+                    return Some(EXPIRED);
+                }
                 Ok(Some(page)) => self.take(page, revision),
                 // Closed, deleted, or out of memory: the client's next request gets the reason.
                 Ok(None) | Err(_) => self.ended = true,

@@ -8,7 +8,7 @@ use streamkeeper::protocol::subscription::{Delivery, Description, SubscriptionCo
 use streamkeeper::{StreamName, Timestamp};
 
 use crate::access::{Access, Action, Authorizer, Caller, Denied, Resource};
-use crate::{CacheVisibility, HttpConfig, Problem};
+use crate::{Api, CacheVisibility, HttpConfig, Problem};
 
 /// The sender of a request and the authorizer that decides about it. Without an authorizer
 /// everything is allowed.
@@ -76,10 +76,25 @@ impl Authorization {
         self.caller.expires_at
     }
 
+    /// Whether the caller's credential was revoked during the request.
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.authorizer.as_ref().is_some_and(|authorizer| authorizer.is_revoked(&self.caller))
+    }
+
+    /// Checks that the credential is still valid, for a request that has waited.
+    pub(crate) fn check_valid(&self, api: &Api) -> Result<(), Problem> {
+        match self.expires_at().is_some_and(|end| end <= api.keeper.now()) || self.is_revoked() {
+            true => Err(lapsed()),
+            false => Ok(()),
+        }
+    }
+
     /// The caches that may store pages of a stream.
     pub(crate) fn cache(&self, stream: &StreamName, options: &HttpConfig) -> CacheVisibility {
         match &self.authorizer {
             Some(authorizer) if !authorizer.is_public(stream) => CacheVisibility::Private,
+            // The URL names another stream for other callers.
+            _ if !self.name_prefix().is_empty() => CacheVisibility::Private,
             _ => options.cache,
         }
     }
@@ -88,6 +103,12 @@ impl Authorization {
     pub(crate) fn allows(&self, action: Action, resource: Resource<'_>, request: &Parts) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
         authorizer.allows(self.access(action, resource, request))
+    }
+
+    /// Whether an action is allowed, for a request that does not fail without it.
+    pub(crate) async fn may(&self, action: Action, stream: &StreamName, request: &Parts) -> bool {
+        let filter = Self { is_filter: true, ..self.clone() };
+        filter.authorize(action, Resource::Stream(stream), request).await.is_ok()
     }
 
     /// Authorizes an action.
@@ -189,9 +210,16 @@ impl Authorization {
         subscription: &Description,
         request: &Parts,
     ) -> Result<(), Problem> {
-        self.check_config(&subscription.config, request).await?;
-        let links = subscription.links.iter().map(|link| &link.path).collect();
-        self.check_links(links, request).await
+        let checked = async {
+            self.check_config(&subscription.config, request).await?;
+            let links = subscription.links.iter().map(|link| &link.path).collect();
+            self.check_links(links, request).await
+        };
+        checked.await.map_err(|problem| match problem.status() {
+            // The reason would reveal a stream of the subscription.
+            StatusCode::FORBIDDEN => Denied::Forbidden.into(),
+            _ => problem,
+        })
     }
 
     /// Whether the caller may read an existing subscription, so that a listing has it.
@@ -214,4 +242,10 @@ impl Authorization {
     pub(crate) fn is_checked(&self) -> bool {
         self.authorizer.is_some()
     }
+}
+
+/// 401 for a request that has outlasted its credential.
+pub(crate) fn lapsed() -> Problem {
+    let detail = "the credential has expired or was revoked during the request; nothing was done";
+    Denied::InvalidCredential { detail: detail.into() }.into()
 }

@@ -28,6 +28,7 @@ pub(crate) use self::order::Ticket;
 
 use self::pace::Pace;
 use crate::request::strict_headers;
+use crate::request::target::Target;
 use crate::{Api, Problem};
 
 /// Maximum number of bytes of a refused body that are read anyway, so that the client is not cut
@@ -59,22 +60,24 @@ pub(crate) struct ReadBody {
 /// that it does not block the other bodies of its connection.
 pub(crate) async fn read_in_turn<B>(
     api: &Api,
-    parts: &Parts,
+    target: &Target,
     body: B,
     ticket: Option<&Ticket>,
 ) -> Result<ReadBody, Problem>
 where
     B: Body<Data = Bytes, Error: ToString> + Unpin,
 {
+    let parts = &target.request;
     // From now on, later appends of the producer wait for this one.
     let announced = producer(parts).map(|producer| api.keeper.announce(&producer));
-    let mut read = read(api, parts, body, ticket).await?;
+    let mut read = read(api, target, body, ticket).await?;
     if let Some(ticket) = ticket {
         if !ticket.is_ready() {
             // Until its turn, the body counts as still arriving.
             let mut arriving = Arriving::new(&api.arriving, parts.extensions.get());
             arriving.grow(read.bytes.len())?;
             ticket.wait(api.options.max_body_time).await?;
+            target.authorization.check_valid(api)?;
         }
         read.permit.hold((announced, ticket.submission_guard()));
     } else if announced.is_some() {
@@ -98,20 +101,20 @@ pub(crate) fn producer(parts: &Parts) -> Option<ProducerId> {
 /// of the body arrives.
 pub(crate) async fn read<B>(
     api: &Api,
-    parts: &Parts,
+    target: &Target,
     mut body: B,
     ticket: Option<&Ticket>,
 ) -> Result<ReadBody, Problem>
 where
     B: Body<Data = Bytes, Error: ToString> + Unpin,
 {
-    let refused = match take(api, parts, &mut body).await {
+    let refused = match take(api, target, &mut body).await {
         Ok(read) => return Ok(read),
         Err(refused) => refused,
     };
     ticket.into_iter().for_each(Ticket::release);
     match refused {
-        Refused::Unread(problem) => refuse(api, parts, body, problem).await,
+        Refused::Unread(problem) => refuse(api, &target.request, body, problem).await,
         Refused::InPart(problem) => {
             Box::pin(discard(api, body)).await;
             Err(problem)
@@ -128,18 +131,18 @@ enum Refused {
     Ended(Problem),
 }
 
-async fn take<B>(api: &Api, parts: &Parts, body: &mut B) -> Result<ReadBody, Refused>
+async fn take<B>(api: &Api, target: &Target, body: &mut B) -> Result<ReadBody, Refused>
 where
     B: Body<Data = Bytes, Error: ToString> + Unpin,
 {
     let limit = api.options.max_body_bytes;
-    let checked = strict_headers::check(&parts.headers);
-    let coding = checked.and_then(|()| encoding::of(&parts.headers)).map_err(Refused::Unread)?;
+    let checked = strict_headers::check(target.headers());
+    let coding = checked.and_then(|()| encoding::of(target.headers())).map_err(Refused::Unread)?;
     // The size that the client has announced, if any.
     if body.size_hint().lower() > limit as u64 {
         return Err(Refused::Unread(Problem::body_too_large(limit)));
     }
-    let mut read = collect(api, parts.extensions.get(), body, limit).await?;
+    let mut read = collect(api, target, body, limit).await?;
     if let Some(coding) = coding.filter(|_| !read.bytes.is_empty()) {
         let decoded = encoding::decode(coding, read.bytes, limit, &mut read.permit);
         read.bytes = Box::pin(decoded).await.map_err(Refused::Ended)?;
@@ -171,7 +174,7 @@ where
 
 async fn collect<B>(
     api: &Api,
-    connection: Option<&ConnectionBodies>,
+    target: &Target,
     body: &mut B,
     limit: usize,
 ) -> Result<ReadBody, Refused>
@@ -201,6 +204,8 @@ where
         }
         // Only bodies that arrive in several parts count against the limit for incomplete bodies.
         if !body.is_end_stream() {
+            target.authorization.check_valid(api).map_err(Refused::Ended)?;
+            let connection = target.request.extensions.get();
             let arriving = arriving.get_or_insert_with(|| Arriving::new(&api.arriving, connection));
             arriving.grow(length + data.len()).map_err(overloaded)?;
         }
@@ -213,6 +218,7 @@ where
             joined.extend_from_slice(&data);
         }
     }
+    target.authorization.check_valid(api).map_err(Refused::Ended)?;
     // Most bodies arrive in one piece, which is a part of the connection's read buffer. A large one
     // is not copied. A small one is, because it would keep the whole buffer in memory.
     let bytes = if joined.is_empty() {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::Problem;
-use crate::request::read_query::parameter;
+use crate::request::read_query::{parameter, refuse};
 
 /// Maximum number of names per page.
 pub(crate) const MAX_LIMIT: usize = 1000;
@@ -34,6 +34,12 @@ impl ListQuery {
     pub(crate) fn parse(query: &str) -> Result<Self, Problem> {
         let (mut prefix, mut after, mut limit) = (None, None, None);
         let group = GroupQuery::parse(query)?;
+        match group {
+            Some(_) => {
+                refuse(query, &["where", "fold", "after", "limit"], "a read of many streams")
+            }
+            None => refuse(query, &["where", "fold", "stream"], "a listing"),
+        }?;
         for (key, value) in query.split('&').filter_map(parameter) {
             let slot = match &*key {
                 "prefix" => &mut prefix,
@@ -60,8 +66,7 @@ impl ListQuery {
 }
 
 impl GroupQuery {
-    /// Parses a query string; `None` without `live=sse`. A listing ignores these parameters, as it
-    /// does all that it does not know.
+    /// Parses a query string; `None` without `live=sse`.
     fn parse(query: &str) -> Result<Option<Self>, Problem> {
         if !query
             .split('&')
@@ -117,7 +122,7 @@ mod tests {
     #[test]
     fn only_a_live_listing_knows_streams_and_offsets() {
         let group = |query| ListQuery::parse(query).unwrap().group;
-        for listing in ["offset=1&offset=2", "live=long-poll", "live", "live=SSE&stream=a"] {
+        for listing in ["offset=1&offset=2", "live=long-poll", "live", "live=SSE"] {
             assert_eq!(group(listing), None, "{listing}");
         }
         let all = group("live=sse&offset=now").unwrap();

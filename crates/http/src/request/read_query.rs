@@ -134,6 +134,24 @@ fn parse_filter(text: &str, mode: Mode) -> Result<Box<Filter>, Problem> {
     Ok(Box::new(filter))
 }
 
+/// Checks the filter of a request that returns no messages.
+pub(crate) fn check_filter(query: &str) -> Result<(), Problem> {
+    let mut filters = query.split('&').filter_map(parameter).filter(|(name, _)| name == "where");
+    filters.try_for_each(|(_, text)| parse_filter(&text, Mode::CatchUp).map(drop))
+}
+
+/// Refuses parameters that restrict other requests, and that this kind of `request` cannot apply.
+pub(crate) fn refuse(query: &str, names: &[&str], request: &str) -> Result<(), Problem> {
+    let mut given = query.split('&').filter_map(parameter).map(|(name, _)| name);
+    let Some(name) = given.find(|name| names.contains(&&**name)) else { return Ok(()) };
+    let code = match &*name {
+        "where" => "invalid_where",
+        "fold" => "invalid_fold",
+        _ => "unknown_parameter",
+    };
+    Err(Problem::invalid(code, format!("`{name}` does not apply to {request}; nothing was done")))
+}
+
 /// Parses the number in `message:50`. Numbers that are too large become `u64::MAX`, because no
 /// stream has so many messages.
 pub(crate) fn message(offset: &str) -> Option<u64> {

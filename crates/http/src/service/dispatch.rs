@@ -22,9 +22,10 @@ use crate::request::control_route::ControlRoute;
 use crate::request::cors::{self, CorsPolicy};
 use crate::request::host::{self, Addressing};
 use crate::request::list_query::ListQuery;
+use crate::request::read_query;
 use crate::request::target::{Destination, Target};
 use crate::write::{delete, live, post, put, trim};
-use crate::{Api, HttpConfig, Problem, subscriptions};
+use crate::{Api, HttpConfig, Problem, header, subscriptions};
 
 /// The body of a request.
 pub(super) trait RequestBody:
@@ -161,7 +162,22 @@ fn destination(target: &Target, options: &HttpConfig) -> Result<Destination, Pro
     if matches!(below, "" | "/") && *method == Method::GET && options.listing {
         return ListQuery::parse(uri.query().unwrap_or_default()).map(Destination::Listing);
     }
+    check_selection(&target.request)?;
     target.name(below.strip_prefix('/').unwrap_or(below)).map(Destination::Stream)
+}
+
+/// Refuses a selection of messages where a request would affect all of them. Reads and `PATCH`
+/// parse their whole query. Appends and creations select nothing, and may use the URL of a read.
+fn check_selection(request: &Parts) -> Result<(), Problem> {
+    let Some(query) = request.uri.query() else { return Ok(()) };
+    match request.method {
+        Method::HEAD => read_query::check_filter(query),
+        Method::DELETE => read_query::refuse(query, &["where"], "the deletion of a stream"),
+        Method::PUT if request.headers.contains_key(header::STREAM_FORKED_FROM) => {
+            read_query::refuse(query, &["where", "fold"], "a fork")
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Whether the request addresses this server.
@@ -188,7 +204,7 @@ fn dispatch<B: RequestBody>(
         },
         Destination::Listing(query) => list(api, cors_policy, target, query),
         Destination::Control(route) => finish(cors_policy, async move {
-            let body = body::read(&api, &target.request, body, None).await;
+            let body = body::read(&api, &target, body, None).await;
             subscriptions::answer(&api, &route, &target.request, &target.authorization, body).await
         }),
     }
@@ -211,7 +227,7 @@ fn dispatch_with_body<B: RequestBody>(
             live::handle(&api, target, name, body, ticket).await
         }),
         Method::PUT => finish(cors_policy, async move {
-            let body = body::read_in_turn(&api, &target.request, body, ticket.as_ref()).await;
+            let body = body::read_in_turn(&api, &target, body, ticket.as_ref()).await;
             api.respond(match body {
                 Ok(body) => put::handle(&api, target, name, body).await,
                 Err(problem) => Err(problem),
@@ -220,8 +236,7 @@ fn dispatch_with_body<B: RequestBody>(
         _ => finish(cors_policy, async move {
             // The early return keeps the result of reading out of this future. It then stays below
             // 1 KiB, up to which the allocator of the binary has a fast path.
-            let body = match body::read_in_turn(&api, &target.request, body, ticket.as_ref()).await
-            {
+            let body = match body::read_in_turn(&api, &target, body, ticket.as_ref()).await {
                 Ok(body) => body,
                 Err(problem) => return api.respond(Err(problem)),
             };
@@ -244,7 +259,11 @@ fn dispatch_without_body(
                 // If the wait times out, the read returns the data that is stored by then.
                 _ = ticket.wait(api.options.max_body_time).await;
             }
-            let Ok(response) = dispatch_without_body(api, cors_policy, target, name).await;
+            let answer = match target.authorization.check_valid(&api) {
+                Ok(()) => dispatch_without_body(api, cors_policy, target, name),
+                Err(problem) => finish_now(cors_policy, api.respond(Err(problem))),
+            };
+            let Ok(response) = answer.await;
             response
         }),
         Method::GET => match get::try_now(&api, target, &name) {
@@ -257,11 +276,19 @@ fn dispatch_without_body(
             let query = target.request.uri.query().unwrap_or_default();
             api.respond(head::handle(&api, &name, query).await)
         }),
-        Method::DELETE => finish(cors_policy, async move {
-            api.respond(delete::handle(&api, target, &name, ticket.as_ref()).await)
-        }),
-        Method::PATCH => finish(cors_policy, async move {
-            api.respond(trim::handle(&api, target, &name, ticket.as_ref()).await)
+        Method::DELETE | Method::PATCH => finish(cors_policy, async move {
+            let ticket = ticket.as_ref();
+            let answer = async {
+                if let Some(ticket) = ticket.filter(|_| target.authorization.is_checked()) {
+                    ticket.wait(api.options.max_body_time).await?;
+                    target.authorization.check_valid(&api)?;
+                }
+                match target.request.method {
+                    Method::DELETE => delete::handle(&api, target, &name, ticket).await,
+                    _ => trim::handle(&api, target, &name, ticket).await,
+                }
+            };
+            api.respond(answer.await)
         }),
         _ => finish_now(cors_policy, Problem::method_not_allowed().into_response()),
     }

@@ -9,7 +9,7 @@ use quick_cache::sync::Cache;
 use streamkeeper::Clock;
 use streamkeeper_auth::Principal;
 
-use super::Sender;
+use super::sender::{Proof, Sender};
 
 /// Maximum number of cached senders.
 const MAX_SENDERS: usize = 4096;
@@ -36,7 +36,7 @@ pub(super) struct TokenCache {
 
 /// Identifies the keys with which tokens are verified. Numbers are never reused within the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct KeySet(u64);
+pub(super) struct KeySet(pub(super) u64);
 
 /// A sender, and the keys with which its token was verified.
 #[derive(Clone)]
@@ -54,7 +54,9 @@ impl KeySet {
 
 impl CachedSender {
     fn matches(&self, token: &[u8], keys: KeySet, clock: &dyn Clock) -> bool {
-        let Sender::Known { token: known, principal } = &*self.sender else { return false };
+        let Sender::Known { proof: Proof::Token(known), principal, .. } = &*self.sender else {
+            return false;
+        };
         let ends = principal.expires_at;
         self.keys == keys
             && constant_time_eq(known, token)
@@ -93,7 +95,7 @@ impl TokenCache {
         principal: Arc<Principal>,
         keys: KeySet,
     ) -> Arc<Sender> {
-        let sender = Arc::new(Sender::Known { principal, token: token.into() });
+        let sender = Arc::new(Sender::known(principal, Proof::Token(token.into()), keys));
         if let Some(end) = token.last_chunk()
             && token.len() <= MAX_TOKEN_BYTES
         {

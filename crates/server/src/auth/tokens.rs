@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use streamkeeper::Timestamp;
 use streamkeeper_auth::jwt::{self, JwtError, TokenKeys, TokenPolicy};
-use streamkeeper_auth::{Principal, Rejected};
+use streamkeeper_auth::{AccessGrant, Principal, Rejected};
 use streamkeeper_webhook::{Fetcher, UrlPolicy};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -32,6 +32,8 @@ const MAX_SET_BYTES: usize = 256 << 10;
 /// Verifies the tokens of one issuer.
 pub(super) struct Tokens {
     policy: TokenPolicy,
+    /// The grants of every valid token, with placeholders.
+    grants: Vec<AccessGrant>,
     source: Source,
     keys: RwLock<Arc<TokenKeys>>,
     token_cache: Arc<TokenCache>,
@@ -77,6 +79,7 @@ impl From<Rejected> for NoPrincipal {
 impl Tokens {
     pub(super) fn open(
         config: &JwtConfig,
+        grants: &[AccessGrant],
         token_cache: Arc<TokenCache>,
     ) -> Result<Option<Self>, AuthError> {
         let JwtConfig { jwt_issuer: Some(issuer), jwt_audience: Some(audience), jwks: Some(jwks) } =
@@ -105,7 +108,14 @@ impl Tokens {
         let is_known = matches!(source, Source::File { .. });
         let (state, _) = watch::channel(FetchState { is_running: false, ended: 0, is_known });
         let fetches = Fetches { requested: Notify::new(), last: Mutex::new(None), state };
-        Ok(Some(Self { policy, source, keys: RwLock::new(Arc::new(keys)), token_cache, fetches }))
+        Ok(Some(Self {
+            policy,
+            grants: grants.to_vec(),
+            source,
+            keys: RwLock::new(Arc::new(keys)),
+            token_cache,
+            fetches,
+        }))
     }
 
     /// Verifies a token and returns its principal.
@@ -120,9 +130,8 @@ impl Tokens {
         }
         let mut fetched = false;
         loop {
-            let keys = self.keys.read().clone();
-            match jwt::verify(token, &keys, &self.policy, now) {
-                Ok(principal) => return Ok(Arc::new(principal)),
+            match self.verify_now(token, now) {
+                Ok(principal) => return Ok(principal),
                 Err(JwtError::Rejected(rejected)) => return Err(NoPrincipal::Rejected(rejected)),
                 Err(JwtError::UnknownKey) if !fetched => {
                     fetched = true;
@@ -135,6 +144,19 @@ impl Tokens {
             true => Err(NoPrincipal::Rejected(Rejected::Unknown)),
             false => Err(NoPrincipal::Unavailable),
         }
+    }
+
+    /// Verifies a token with the current keys.
+    pub(super) fn verify_now(
+        &self,
+        token: &str,
+        now: Timestamp,
+    ) -> Result<Arc<Principal>, JwtError> {
+        let keys = self.keys.read().clone();
+        let principal = jwt::verify(token, &keys, &self.policy, now)?;
+        let added = self.grants.iter().filter_map(|grant| grant.for_subject(&principal.id));
+        let grants = principal.grants.iter().cloned().chain(added).collect();
+        Ok(Arc::new(Principal { grants, ..principal }))
     }
 
     /// Waits for the running fetch, or starts one if the last one is long enough ago.

@@ -1,7 +1,9 @@
-//! The URL paths of the server.
+//! The URL paths of the server, and the streams below them that belong to each user.
 
 use clap::Args;
+use streamkeeper_auth::AccessGrant;
 
+use super::path::bare;
 use super::value;
 use super::variable::variables;
 
@@ -23,4 +25,43 @@ pub struct RouteConfig {
         value_parser = value::base_path
     )]
     pub base_path: Vec<String>,
+
+    /// Grants for every valid token of --jwt-issuer, in addition to its own. {sub} stands for its
+    /// subject, such as in `read:users/{sub}/`. May be repeated, or be a list with spaces
+    // Not in `JwtConfig`, because programs that write all fields of that struct must still compile.
+    #[arg(
+        long,
+        env = "STREAMKEEPER_JWT_GRANT",
+        help_heading = "Authentication",
+        value_name = "GRANT",
+        value_delimiter = ' ',
+        value_parser = subject_grant
+    )]
+    pub jwt_grant: Vec<AccessGrant>,
+}
+
+/// Parses a grant that may contain `{sub}`.
+fn subject_grant(text: &str) -> Result<AccessGrant, String> {
+    let grant = bare(text).parse::<AccessGrant>().map_err(|error| error.to_string())?;
+    match grant.for_subject("x") {
+        Some(filled) if !filled.to_string().contains(['{', '}']) => Ok(grant),
+        Some(_) => Err("the only placeholder is {sub}, as in read:users/{sub}/".to_owned()),
+        None => Err("a prefix needs a slash after {sub}, or `ada` would get the streams of `adam`"
+            .to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_grant_that_would_include_other_subjects_is_refused() {
+        for good in ["read:users/{sub}/", "*:{sub}/chat-*", "read:inbox/{sub}", "read:news/"] {
+            assert!(subject_grant(good).is_ok(), "{good}");
+        }
+        for bad in ["read:users/{sub}*", "read:{sub}-*", "read:users/{user}/", "{sub}"] {
+            assert!(subject_grant(bad).is_err(), "{bad}");
+        }
+    }
 }

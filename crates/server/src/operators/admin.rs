@@ -9,10 +9,12 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use futures::StreamExt;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use streamkeeper_http::{AllowedHosts, Problem};
+use http_body::Body as _;
+use streamkeeper_http::{AllowedHosts, Caller, Problem};
 use streamkeeper_observer::{Gate, Wish};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
@@ -79,10 +81,20 @@ impl OperatorGate {
         }
     }
 
-    async fn check(&self, request: &Parts) -> Result<Operator, Response> {
-        let Some(gatekeeper) = &self.gatekeeper else { return Ok(Operator(None)) };
+    async fn check(&self, request: &Parts) -> Result<(Option<String>, Caller), Response> {
+        let Some(gatekeeper) = &self.gatekeeper else { return Ok(Default::default()) };
         let admitted = gatekeeper.admit_operator(request).await;
-        admitted.map(Operator).map_err(|denied| Problem::from(denied).into_response())
+        admitted.map_err(|denied| Problem::from(denied).into_response())
+    }
+
+    /// Aborts a body, at the latest at its end, when the credential has expired or was revoked.
+    fn while_valid(&self, caller: Caller, body: Body) -> Body {
+        let Some(gatekeeper) = self.gatekeeper.clone() else { return body };
+        let pieces = body.into_data_stream().chain(stream::iter([Ok(Bytes::new())]));
+        Body::from_stream(pieces.map(move |piece| match gatekeeper.has_ended(&caller) {
+            true => Err(axum::Error::new("the credential has expired or was revoked")),
+            false => piece,
+        }))
     }
 }
 
@@ -100,9 +112,16 @@ impl Gate for OperatorGate {
 async fn require(State(gate): State<OperatorGate>, request: Request, next: Next) -> Response {
     let (mut parts, body): (Parts, Body) = request.into_parts();
     match gate.check(&parts).await {
-        Ok(operator) => {
-            parts.extensions.insert(operator);
-            next.run(Request::from_parts(parts, body)).await
+        Ok((name, caller)) => {
+            parts.extensions.insert(Operator(name));
+            let body =
+                if body.is_end_stream() { body } else { gate.while_valid(caller.clone(), body) };
+            next.run(Request::from_parts(parts, body)).await.map(|body| {
+                match body.size_hint().exact() {
+                    Some(_) => body,
+                    None => gate.while_valid(caller, body),
+                }
+            })
         }
         Err(refused) => refused,
     }

@@ -81,14 +81,11 @@ impl Operation {
     }
 }
 
-/// Returns the query from the value of `live=` on, which starts with the mode of a live read.
-/// `None` if the parameter is missing.
+/// Returns the value of the parameter `live`, the mode of a live read.
 fn live<B>(request: &Request<B>) -> Option<&[u8]> {
     // A simple scan, because queries are short: a string search would cost several times as much.
-    const KEY: &[u8] = b"live=";
-    let query = request.uri().query()?.as_bytes();
-    let at = query.windows(KEY.len()).position(|window| window == KEY)?;
-    Some(&query[at + KEY.len()..])
+    let mut parameters = request.uri().query()?.as_bytes().split(|byte| *byte == b'&');
+    parameters.find_map(|parameter| parameter.strip_prefix(b"live="))
 }
 
 /// The counters of requests, looked up once instead of for each request.

@@ -52,9 +52,23 @@ impl Issuer {
 
     /// Issues a token whose header names the key `kid`.
     pub(crate) fn token_by(&self, kid: &str, scope: &str, expires_at: Timestamp) -> String {
+        self.issue(kid, "alice", scope, expires_at)
+    }
+
+    /// Issues the token of a login, which has no grants.
+    pub(crate) fn login(&self, subject: &str, expires_at: Timestamp) -> String {
+        self.issue(&self.kid, subject, "openid profile", expires_at)
+    }
+
+    /// Replaces the published keys by those of another issuer.
+    pub(crate) fn withdraw(&self) {
+        std::fs::write(self.file(), Self::new("other").jwks()).expect("written");
+    }
+
+    fn issue(&self, kid: &str, subject: &str, scope: &str, expires_at: Timestamp) -> String {
         let header = json!({ "alg": "EdDSA", "typ": "at+jwt", "kid": kid });
         let claims = json!({
-            "iss": ISSUER, "aud": AUDIENCE, "sub": "alice", "scope": scope,
+            "iss": ISSUER, "aud": AUDIENCE, "sub": subject, "scope": scope,
             "exp": expires_at.as_millis() / 1000,
         });
         let text = format!("{}.{}", encoded(&header), encoded(&claims));

@@ -10,6 +10,8 @@ mod limits;
 mod listeners;
 mod live;
 mod operators;
+mod reads;
+mod signatures;
 mod table;
 mod tokens;
 mod transport;

@@ -129,6 +129,11 @@ impl Case<'_> {
             Kind::Header => self.request(&path).bearer_auth(secret.reveal()),
             Kind::Url => {
                 let method = if self.row.method == "HEAD" { "GET" } else { self.row.method };
+                let headers = self.row.headers.iter();
+                let pins =
+                    headers.map(|(name, value)| format!("ds-header-{name}={}", self.named(value)));
+                let pins = pins.collect::<Vec<_>>().join("&");
+                let path = if pins.is_empty() { path } else { format!("{path}?{pins}") };
                 self.request(&signed(secret, method, &path, ends))
             }
             Kind::Cookie if !reads => return None,
@@ -242,7 +247,10 @@ async fn each_route_with_each_kind_of_credential() {
             for secret in &denied {
                 check("denied", case.send(kind, secret, false).await, 403);
             }
-            check("allowed", case.send(kind, &enough, false).await, row.allowed);
+            // A signature does not cover the streams in a body.
+            let is_uncovered = kind == Kind::Url && row.body.contains("T/");
+            let allowed = if is_uncovered { 403 } else { row.allowed };
+            check("allowed", case.send(kind, &enough, false).await, allowed);
         }
         wrong.extend(by_certificate(&server, &authority, &root, row).await);
         wrong.extend(by_token(&server, &issuer, &root, row).await);

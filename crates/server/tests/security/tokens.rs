@@ -54,3 +54,36 @@ async fn without_the_issuers_keys_a_token_is_not_judged() {
     // Other credentials still work.
     assert_eq!(server.send(&key, "GET", "/v1/stream/x").await.status(), 404);
 }
+
+#[tokio::test]
+async fn a_login_token_gets_the_streams_of_its_subject_only() {
+    let issuer = Issuer::new("a");
+    let server = start(Keys::new(), |config| {
+        issuer.apply(config);
+        let grants = ["read:users/{sub}/", "read:inbox/{sub}", "read:news"];
+        config.routes.jwt_grant = grants.map(|grant| grant.parse().expect("a grant")).into();
+    })
+    .await;
+    // 404: the stream may be read, and does not exist.
+    for (subject, name, expected) in [
+        ("ada", "users/ada/chat", 404),
+        ("ada", "inbox/ada", 404),
+        ("ada", "news", 404),
+        ("ada", "users/adam/chat", 403),
+        ("ada", "inbox/adam", 403),
+        ("auth0|1 2", "users/auth0%7C1%202/chat", 404),
+        ("ada/chat", "users/ada/chat/1", 403),
+        ("ada/", "inbox/ada/1", 403),
+        ("*", "inbox/ada", 403),
+        ("*", "users/ada/chat", 403),
+        ("*", "users/*/chat", 404),
+        ("%61da", "users/ada/chat", 403),
+        ("ada%2Fchat", "users/ada/chat/1", 403),
+        ("x read:*", "users/ada/chat", 403),
+        ("", "users//chat", 403),
+    ] {
+        let read = server.request("GET", &format!("/v1/stream/{name}"));
+        let answer = send(read.bearer_auth(issuer.login(subject, future()))).await;
+        assert_eq!(answer.status(), expected, "{subject} reads {name}");
+    }
+}

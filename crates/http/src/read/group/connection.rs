@@ -4,7 +4,6 @@ use std::convert::Infallible;
 
 use bytes::Bytes;
 use futures::stream;
-use streamkeeper::Timestamp;
 use streamkeeper::server::ServerExt;
 use tokio::time::Instant;
 
@@ -12,10 +11,12 @@ use super::source::Source;
 use crate::Api;
 use crate::read::live_readers::LiveReaderSlot;
 use crate::read::sse::{ConnectionTimer, EXPIRED, KEEP_ALIVE, RECONNECTED, RECYCLED, TimerEvent};
+use crate::request::lease::Lease;
 
 pub(super) struct Connection {
     source: Source,
     timer: ConnectionTimer,
+    lease: Lease,
     /// Prepared events; the last one is sent first.
     first: Vec<Bytes>,
     has_ended: bool,
@@ -23,15 +24,10 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(
-        api: &Api,
-        source: Source,
-        expires_at: Option<Timestamp>,
-        slot: LiveReaderSlot,
-    ) -> Self {
-        let left = expires_at.map(|expires_at| expires_at.since(api.keeper.now()));
+    pub(super) fn new(api: &Api, source: Source, lease: Lease, slot: LiveReaderSlot) -> Self {
+        let left = lease.left();
         let timer = ConnectionTimer::begin(&api.options, api.keeper.random(), Instant::now(), left);
-        Self { source, timer, first: Vec::new(), has_ended: false, _slot: slot }
+        Self { source, timer, lease, first: Vec::new(), has_ended: false, _slot: slot }
     }
 
     /// Prepares the first event. Returns whether there is nothing to report, now or later.
@@ -63,6 +59,10 @@ impl Connection {
             tokio::select! {
                 biased;
                 event = self.source.next() => {
+                    if self.lease.has_ended() {
+                        self.has_ended = true;
+                        return Some(EXPIRED);
+                    }
                     self.timer.last = Instant::now();
                     self.has_ended = event.is_none();
                     return event;

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use futures::future::OptionFuture;
 use futures::stream;
-use streamkeeper::{Follower, Page, Timestamp};
+use streamkeeper::{Follower, Page};
 use tokio::time::{Instant, sleep_until};
 
 use crate::Api;
-use crate::config::MAX_WAIT;
 use crate::read::live_readers::LiveReaderSlot;
 use crate::read::sse::outgoing::{NoPage, Outgoing};
+use crate::request::lease::Lease;
 
 /// The comment that an idle event stream gets.
 const KEEP_ALIVE: Bytes = Bytes::from_static(b": keep-alive\n\n");
@@ -26,7 +27,7 @@ pub(super) enum EndReason {
     NoPage(#[from] NoPage),
     #[error("the server shuts down")]
     ShuttingDown,
-    #[error("the credential has expired")]
+    #[error("the credential has expired or was revoked")]
     Expired,
 }
 
@@ -37,8 +38,7 @@ pub(super) struct RawBody {
     /// Number of bytes that the client already has.
     skipped: u64,
     has_ended: bool,
-    /// The end of the client's credential.
-    expires_at: Option<Instant>,
+    lease: Lease,
     comments: Option<Comments>,
     _slot: LiveReaderSlot,
 }
@@ -63,17 +63,16 @@ impl RawBody {
         follower: Follower,
         skipped: u64,
         keep_alive: Option<Duration>,
-        expires_at: Option<Timestamp>,
+        lease: Lease,
         slot: LiveReaderSlot,
     ) -> Self {
         let now = Instant::now();
-        let left = expires_at.map(|expires_at| expires_at.since(api.keeper.now()));
         Self {
             follower,
             outgoing: Outgoing::new(api.budget.clone()),
             skipped,
             has_ended: false,
-            expires_at: left.map(|left| now + left.min(MAX_WAIT)),
+            lease,
             comments: keep_alive.map(|idle| Comments {
                 idle,
                 next: now + idle,
@@ -94,11 +93,8 @@ impl RawBody {
 
     async fn next(&mut self) -> Result<Option<Bytes>, EndReason> {
         while !self.has_ended {
-            // Checked before each page, because a reader that is behind never waits.
-            if self.expires_at.is_some_and(|end| end <= Instant::now()) {
-                return Err(EndReason::Expired);
-            }
             match self.wait().await {
+                _ if self.lease.has_ended() => return Err(EndReason::Expired),
                 Waited::Page(Ok(Some(page))) => {
                     let Some(piece) = self.take(page) else { continue };
                     if let Some(comments) = &mut self.comments {
@@ -122,13 +118,12 @@ impl RawBody {
     async fn wait(&mut self) -> Waited {
         let next_comment = self.comments.as_ref().map(|comments| comments.next);
         let page = self.outgoing.next(&mut self.follower);
-        let Some(time) = next_comment.into_iter().chain(self.expires_at).min() else {
-            return Waited::Page(page.await);
-        };
+        let comment = OptionFuture::from(next_comment.map(sleep_until));
         tokio::select! {
             biased;
             page = page => Waited::Page(page),
-            () = sleep_until(time) => Waited::Time,
+            Some(()) = comment => Waited::Time,
+            () = self.lease.ended() => Waited::Time,
         }
     }
 

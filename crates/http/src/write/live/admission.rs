@@ -5,11 +5,12 @@ use std::time::Duration;
 use http::request::Parts;
 use http::{HeaderValue, Method};
 use streamkeeper::server::ServerExt;
-use streamkeeper::{StreamName, Timestamp};
+use streamkeeper::{LiveAppendRequest, Offset, StreamName};
 use tokio::time::{Instant, timeout};
 
-use super::body::PIECE_BYTES;
+use super::body::{PIECE_BYTES, expired};
 use crate::request::authorization::Authorization;
+use crate::request::lease::Lease;
 use crate::request::target::Target;
 use crate::{Action, Api, Denied, Problem};
 
@@ -32,9 +33,8 @@ impl Admission {
         Self { authorization, name, request }
     }
 
-    /// Expiry time of the sender's credential.
-    pub(super) fn expires_at(&self) -> Option<Timestamp> {
-        self.authorization.expires_at()
+    pub(super) fn lease(&self, api: &Api) -> Lease {
+        Lease::new(api, &self.authorization)
     }
 
     /// Checks a piece of the body by its size. Waits if the sender is too fast.
@@ -57,12 +57,28 @@ impl Admission {
             if timeout(retry_after, api.keeper.live_requests_end()).await.is_ok() {
                 break;
             }
+            self.authorization.check_valid(api).map_err(|_| expired())?;
             denied = match admitted() {
                 Ok(()) => return Ok(()),
                 Err(denied) => denied,
             };
         }
         Err(denied.into())
+    }
+}
+
+/// Limits a `PUT` to the first messages of its new stream, which ends at `tail`, unless its sender
+/// may also append: another writer's message then ends the request.
+pub(super) async fn limit_creator(
+    request: LiveAppendRequest,
+    target: &Target,
+    name: &StreamName,
+    tail: Offset,
+) -> LiveAppendRequest {
+    let action = if request.close { Action::AppendAndClose } else { Action::Append };
+    match target.authorization.may(action, name, &target.request).await {
+        true => request,
+        false => request.if_match(tail),
     }
 }
 

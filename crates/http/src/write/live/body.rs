@@ -10,13 +10,13 @@ use futures::FutureExt;
 use http::StatusCode;
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
-use streamkeeper::Timestamp;
 use streamkeeper::server::ServerExt;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 
 use crate::config::MAX_WAIT;
 use crate::request::body::Arriving;
+use crate::request::lease::Lease;
 use crate::{Api, Denied, Problem};
 
 /// Data that has arrived is joined to pieces of about this size, which are stored in one step. The
@@ -34,8 +34,7 @@ const SHARE_BYTES: usize = 256 << 10;
 pub(super) struct LiveBody<'a, B> {
     api: &'a Api,
     body: B,
-    /// The end of the sender's credential.
-    expires_at: Option<Instant>,
+    lease: Lease,
     /// The memory for an incomplete message.
     reserved: Option<Arriving<'a>>,
     /// The data for the next piece.
@@ -54,13 +53,11 @@ impl<'a, B> LiveBody<'a, B>
 where
     B: Body<Data = Bytes, Error: ToString> + Unpin,
 {
-    pub(super) fn new(api: &'a Api, body: B, expires_at: Option<Timestamp>) -> Self {
-        let left = expires_at.map(|expires_at| expires_at.since(api.keeper.now()));
-        let expires_at = left.map(|left| Instant::now() + left.min(MAX_WAIT));
+    pub(super) fn new(api: &'a Api, body: B, lease: Lease) -> Self {
         Self {
             api,
             body,
-            expires_at,
+            lease,
             reserved: None,
             arrived: Vec::new(),
             large_piece: None,
@@ -83,17 +80,21 @@ where
         if self.api.keeper.live_requests_end().now_or_never().is_some() {
             return Err(shutting_down());
         }
-        // A fast writer never has to wait, so the deadline of the wait does not end it.
-        if self.expires_at.is_some_and(|expires_at| expires_at <= Instant::now()) {
-            return Err(expired());
-        }
         if self.since_yield >= SHARE_BYTES {
             self.since_yield = 0;
             self.api.budget.yield_now().await;
         }
-        if self.arrived.is_empty() {
-            let Some(first) = self.data().await? else { return Ok(None) };
+        if self.arrived.is_empty()
+            && let Some(first) = self.data().await?
+        {
             self.arrived.extend_from_slice(&first);
+        }
+        // Also at the end of the body, which may close the stream.
+        if self.lease.has_ended() {
+            return Err(expired());
+        }
+        if self.arrived.is_empty() {
+            return Ok(None);
         }
         self.collect(&mut Context::from_waker(Waker::noop()));
         self.unstored_piece = self.large_piece.take();
@@ -147,11 +148,10 @@ where
     }
 
     async fn wait(&mut self) -> Result<Option<Result<Frame<Bytes>, B::Error>>, Problem> {
-        let idle = match self.api.options.live_append_idle {
+        let deadline = match self.api.options.live_append_idle {
             Duration::ZERO => None,
             idle => Some(Instant::now() + idle.min(MAX_WAIT)),
         };
-        let deadline = idle.into_iter().chain(self.expires_at).min();
         let too_late = async {
             match deadline {
                 Some(deadline) => sleep_until(deadline).await,
@@ -162,10 +162,8 @@ where
             biased;
             frame = self.body.frame() => Ok(frame),
             () = self.api.keeper.live_requests_end() => Err(shutting_down()),
-            () = too_late => Err(match deadline == self.expires_at {
-                true => expired(),
-                false => idle_for(self.api.options.live_append_idle),
-            }),
+            () = self.lease.ended() => Err(expired()),
+            () = too_late => Err(idle_for(self.api.options.live_append_idle)),
         }
     }
 
@@ -207,8 +205,8 @@ fn shutting_down() -> Problem {
     Problem::unavailable(StatusCode::SERVICE_UNAVAILABLE, "shutting_down", detail)
 }
 
-fn expired() -> Problem {
-    let detail = "the credential has expired during the live append; continue at Stream-Next-Offset with a new one";
+pub(super) fn expired() -> Problem {
+    let detail = "the credential has expired or was revoked during the live append; continue at Stream-Next-Offset with a new one";
     Denied::InvalidCredential { detail: detail.into() }.into()
 }
 

@@ -1,0 +1,93 @@
+//! The sender of a request, and what is needed to verify its credential again.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use http::{Method, Uri};
+use streamkeeper_auth::{Principal, Rejected};
+use streamkeeper_http::Caller;
+
+use super::token_cache::KeySet;
+
+/// The result of authenticating a request. Does not implement `Debug`, because it may contain a
+/// secret.
+pub(super) enum Sender {
+    /// The credential is valid.
+    Known {
+        principal: Arc<Principal>,
+        proof: Proof,
+        /// The newest [`KeySet`] with which the credential is known to be valid.
+        verified: AtomicU64,
+    },
+    /// The request has no credential.
+    Anonymous,
+    /// The request has a token, but the keys of its issuer are not available yet.
+    Unavailable,
+    /// The credential is invalid. It may be the token of a subscription worker, which is verified
+    /// elsewhere.
+    Rejected(Rejected),
+}
+
+/// A credential that outlives the head of its request.
+pub(super) enum Proof {
+    Token(Box<[u8]>),
+    /// A signed URL, as its path and query.
+    Url(Method, Box<str>, Box<str>),
+    /// The names in a client certificate.
+    Certificate(Arc<[String]>),
+}
+
+impl Proof {
+    pub(super) fn of_url(method: &Method, uri: &Uri) -> Self {
+        // A signature for GET is also valid for HEAD.
+        let method = if method == Method::HEAD { Method::GET } else { method.clone() };
+        Self::Url(method, uri.path().into(), uri.query().unwrap_or_default().into())
+    }
+}
+
+impl Sender {
+    pub(super) fn known(principal: Arc<Principal>, proof: Proof, keys: KeySet) -> Self {
+        Self::Known { principal, proof, verified: AtomicU64::new(keys.0) }
+    }
+
+    /// The id of the principal, for logs and rate limits.
+    pub(super) fn principal(&self) -> Option<&str> {
+        match self {
+            Self::Known { principal, .. } => Some(&principal.id),
+            _ => None,
+        }
+    }
+
+    /// Whether the credential is a signed URL.
+    pub(super) fn is_signed(&self) -> bool {
+        matches!(self, Self::Known { proof: Proof::Url(..), .. })
+    }
+
+    /// The caller as the stream service sees it.
+    pub(super) fn caller(self: Arc<Self>) -> Caller {
+        let Self::Known { principal, .. } = &*self else { return Caller::known(self) };
+        let (tenant, expires_at) = (principal.tenant.clone(), principal.expires_at);
+        Caller::known(self).name_prefix(tenant).expires_at(expires_at)
+    }
+
+    /// Whether a change of the keys has made the credential invalid, or has taken a grant from it.
+    /// Calls `verify` once for each change.
+    pub(super) fn is_revoked(
+        &self,
+        keys: KeySet,
+        verify: impl FnOnce(&Proof) -> Result<Option<Arc<Principal>>, Rejected>,
+    ) -> bool {
+        let Self::Known { principal: old, proof, verified } = self else { return false };
+        if verified.load(Ordering::Relaxed) == keys.0 {
+            return false;
+        }
+        let Ok(Some(new)) = verify(proof) else { return true };
+        let keeps_grants = old.grants.iter().all(|grant| new.grants.iter().any(|one| one == grant));
+        let is_valid = keeps_grants && new.tenant == old.tenant;
+        // Open requests do not know a changed expiry, so it is verified each time.
+        if is_valid && new.expires_at == old.expires_at {
+            verified.store(keys.0, Ordering::Relaxed);
+        }
+        !is_valid
+    }
+}

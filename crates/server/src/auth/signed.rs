@@ -1,0 +1,69 @@
+//! The operation that a signed URL covers, where its method, path and query leave a choice.
+
+use http::Method;
+use http::request::Parts;
+use streamkeeper_auth::signed_url::{LIVE, VERSION};
+use streamkeeper_http::{Access, Action, Resource};
+
+/// Prefix of the parameters by which a URL prescribes a header: `ds-header-stream-closed=true`.
+const HEADER: &str = "ds-header-";
+
+/// The refusal of a request whose body selects what it does.
+pub(super) const BODY: &str =
+    "a signature does not cover the body of this request: send a key or a token instead";
+
+/// Whether a request to the admin API or about a subscription has a body that selects what it does.
+/// URLs of earlier releases were made for any body.
+pub(super) fn depends_on_body(request: &Parts) -> bool {
+    let mut parameters = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes());
+    matches!(request.method, Method::PUT | Method::POST | Method::PATCH)
+        && parameters.any(|(name, _)| name == VERSION)
+}
+
+/// The reason why the signature in the URL of a request does not cover an access; `None` if it
+/// does.
+pub(super) fn uncovered(access: &Access<'_>) -> Option<String> {
+    let Access { request, action, resource, .. } = *access;
+    // Decoded like the signed text, so that no spelling hides a parameter.
+    let parameters = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes());
+    let has = |wanted: &str| parameters.into_iter().any(|(name, _)| name == wanted);
+    for (name, value) in parameters {
+        let Some(header) = name.strip_prefix(HEADER) else { continue };
+        if !request.headers.get_all(header).iter().map(|one| one.as_bytes()).eq([value.as_bytes()])
+        {
+            return Some(format!("the URL is signed for the header `{header}: {value}`"));
+        }
+    }
+    let needs = |header: &str| {
+        (!has(&format!("{HEADER}{header}"))).then(|| {
+            format!("the URL is not signed for the header {header}: sign it with the parameter {HEADER}{header}=VALUE")
+        })
+    };
+    match action {
+        Action::Fork => needs("stream-forked-from"),
+        Action::EraseInherited => Some("the URL is signed for the fork, not for its source".into()),
+        // A signature of an earlier release may have been made for any of the following.
+        _ if !has(VERSION) => None,
+        Action::Append | Action::AppendAndClose if request.method == Method::PUT => {
+            needs("stream-append")
+        }
+        Action::Close | Action::AppendAndClose => needs("stream-closed"),
+        Action::Delete => {
+            let names = request.headers.keys().map(|name| name.as_str());
+            // The incarnation only restricts.
+            names
+                .filter(|name| name.starts_with("stream-") && *name != "stream-incarnation")
+                .find_map(needs)
+        }
+        // A listing refuses `stream`, so such a URL has only one use.
+        Action::List if matches!(resource, Resource::Streams { .. }) && !has("stream") => {
+            let follows =
+                parameters.into_iter().any(|(name, value)| name == "live" && value == "sse");
+            let detail =
+                "the URL is signed either to list streams, or with live=sse to follow them";
+            (follows != has(LIVE)).then(|| detail.to_owned())
+        }
+        Action::ManageSubscription if depends_on_body(request) => Some(BODY.to_owned()),
+        _ => None,
+    }
+}

@@ -1,0 +1,129 @@
+//! A signed URL covers one operation.
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::hmac;
+use streamkeeper_auth::Secret;
+
+use crate::security::kit::{Keys, Running, future, send, signed, start};
+
+const CLOSE: (&str, &str) = ("stream-closed", "true");
+const FORK: (&str, &str) = ("stream-forked-from", "/v1/stream/a");
+
+/// A server with the streams `a` and `b`, and a key with all grants.
+async fn prepared() -> (Running, Secret) {
+    let keys = Keys::new();
+    let root = keys.valid("*,admin:*");
+    let server = start(keys, |config| {
+        config.connections.admin_listen = Some("127.0.0.1:0".parse().expect("an address"));
+        config.connections.admin_actions = true;
+    })
+    .await;
+    server.create(&root, "a").await;
+    server.create(&root, "b").await;
+    (server, root)
+}
+
+async fn status(server: &Running, method: &str, url: &str, headers: &[(&str, &str)]) -> u16 {
+    let request = server.request(method, url).header("content-length", "0");
+    let request =
+        headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+    send(request).await.status().as_u16()
+}
+
+/// Signs as earlier releases do. `query` is sorted, and follows the parameters of the signature.
+fn signed_earlier(secret: &Secret, method: &str, path: &str, query: &str) -> String {
+    let query = format!("ds-expires=4000000000&ds-key={}{query}", secret.parts().id);
+    let key = hmac::Key::new(hmac::HMAC_SHA256, &secret.parts().signing_key());
+    let signature = hmac::sign(&key, format!("{method}\n{path}\n{query}").as_bytes());
+    format!("{path}?{query}&ds-signature={}", URL_SAFE_NO_PAD.encode(signature))
+}
+
+#[tokio::test]
+async fn a_header_that_selects_another_operation_must_be_signed() {
+    let (server, root) = prepared().await;
+    for (method, name, (header, value), other, done) in [
+        ("PUT", "fork", FORK, "/v1/stream/b", 201),
+        ("PATCH", "a", ("stream-erase", "message:0"), "message:0..now", 200),
+        ("PATCH", "b", ("stream-earliest-offset", "-1"), "now", 200),
+        ("POST", "b", CLOSE, "false", 204),
+    ] {
+        let path = format!("/v1/stream/{name}");
+        let plain = signed(&root, method, &path, future());
+        for url in [plain.clone(), plain.replace("ds-v", "ds%2Dv")] {
+            assert_eq!(status(&server, method, &url, &[(header, value)]).await, 403, "{url}");
+        }
+        let pin = format!("ds-header-{header}={value}");
+        for url in [format!("{plain}&{pin}"), plain.replace("&ds-v=2", "")] {
+            assert_eq!(status(&server, method, &url, &[(header, value)]).await, 401, "{url}");
+        }
+        let url = signed(&root, method, &format!("{path}?{pin}"), future());
+        for headers in [&[(header, other)][..], &[(header, value), (header, other)], &[]] {
+            assert_eq!(status(&server, method, &url, headers).await, 403, "{headers:?}");
+        }
+        assert_eq!(status(&server, method, &url, &[(header, value)]).await, done, "{url}");
+    }
+}
+
+#[tokio::test]
+async fn a_url_either_lists_streams_or_follows_them() {
+    let (server, root) = prepared().await;
+    let sign = |url: &str| signed(&root, "GET", url, future());
+    for mount in ["/v1/stream", "/v1/stream/", "/v1/stream/?prefix=a"] {
+        let listing = sign(mount);
+        let joint = if mount.contains('?') { '&' } else { '?' };
+        let following = sign(&format!("{mount}{joint}live=sse&offset=-1"));
+        for (url, expected) in [
+            (format!("{listing}&live=sse&offset=-1"), 403),
+            (format!("{listing}&l%69ve=%73se&offset=-1"), 403),
+            (format!("{listing}&live=raw&live=sse&offset=-1"), 403),
+            (following.replacen("live=sse&", "", 1), 403),
+            (following.replace("offset=-1", "offset=now"), 200),
+            (listing, 200),
+        ] {
+            assert_eq!(status(&server, "GET", &url, &[]).await, expected, "{url}");
+        }
+    }
+    let named = sign("/v1/stream/?stream=a");
+    assert_eq!(status(&server, "GET", &named, &[]).await, 400);
+    assert_eq!(status(&server, "GET", &format!("{named}&live=sse&offset=-1"), &[]).await, 200);
+}
+
+#[tokio::test]
+async fn a_reader_may_change_the_parameters_that_shape_the_response() {
+    let (server, root) = prepared().await;
+    let url = signed(&root, "GET", "/v1/stream/none?keep-alive=15&live=sse", future());
+    let url = url.replacen("keep-alive=15&live=sse", "keep-alive=5&live=raw&offset=-1", 1);
+    let shaped = format!("{url}&missing=204&closed=204&page-size=9&message-offsets=false");
+    assert_eq!(status(&server, "GET", &shaped, &[]).await, 204);
+    assert_eq!(status(&server, "GET", &format!("{url}&fold=key"), &[]).await, 401);
+}
+
+#[tokio::test]
+async fn signatures_of_earlier_releases_allow_what_they_were_made_for() {
+    let (server, root) = prepared().await;
+    let sign =
+        |method, name, query| signed_earlier(&root, method, &format!("/v1/stream/{name}"), query);
+    for (method, url, headers, expected) in [
+        ("GET", sign("GET", "a", "&page-size=9"), &[][..], 200),
+        ("GET", sign("GET", "", "&prefix=a"), &[], 200),
+        ("GET", sign("GET", "", "&prefix=a") + "&live=sse&offset=-1", &[], 200),
+        ("GET", sign("GET", "", "&stream=a") + "&live=sse&offset=-1", &[], 200),
+        ("GET", sign("GET", "", "&stream=a"), &[], 400),
+        ("POST", sign("POST", "b", ""), &[CLOSE], 204),
+        ("PUT", sign("PUT", "new", ""), &[FORK], 403),
+        ("PUT", sign("PUT", "new", ""), &[], 201),
+    ] {
+        assert_eq!(status(&server, method, &url, headers).await, expected, "{method} {url}");
+    }
+}
+
+#[tokio::test]
+async fn a_signed_url_of_the_admin_api_creates_no_key() {
+    let (server, root) = prepared().await;
+    let url =
+        |method| format!("{}{}", server.admin, signed(&root, method, "/v1/admin/keys", future()));
+    assert_eq!(send(server.client.get(url("GET"))).await.status(), 200);
+    let post = server.client.post(url("POST")).header("content-type", "application/json");
+    assert_eq!(send(post.body(r#"{"grants":["*:*"]}"#)).await.status(), 403);
+}
