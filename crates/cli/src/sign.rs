@@ -33,7 +33,7 @@ pub(crate) struct Sign {
 
     /// HTTP method. GET also allows HEAD
     #[arg(long, value_name = "METHOD", default_value = "GET", ignore_case = true,
-          value_parser = ["GET", "PUT", "POST", "DELETE"])]
+          value_parser = ["GET", "PUT", "POST", "PATCH", "DELETE"])]
     method: String,
 
     /// Secret of the key

@@ -166,13 +166,12 @@ fn destination(target: &Target, options: &HttpConfig) -> Result<Destination, Pro
     target.name(below.strip_prefix('/').unwrap_or(below)).map(Destination::Stream)
 }
 
-/// Refuses a selection of messages where a request would affect all of them. Reads and `PATCH`
-/// parse their whole query. Appends and creations select nothing, and may use the URL of a read.
+/// Refuses a selection of messages where a request would affect all of them. `GET`, `PATCH` and
+/// `DELETE` check their own query. Appends and creations select nothing, and may use a read's URL.
 fn check_selection(request: &Parts) -> Result<(), Problem> {
     let Some(query) = request.uri.query() else { return Ok(()) };
     match request.method {
         Method::HEAD => read_query::check_filter(query),
-        Method::DELETE => read_query::refuse(query, &["where"], "the deletion of a stream"),
         Method::PUT if request.headers.contains_key(header::STREAM_FORKED_FROM) => {
             read_query::refuse(query, &["where", "fold"], "a fork")
         }

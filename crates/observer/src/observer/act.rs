@@ -27,9 +27,17 @@ pub(super) struct Form {
 pub(super) async fn admit(state: &ObserverState, request: Request) -> Result<Form, Response> {
     let (request, body) = request.into_parts();
     let refuse = |status: StatusCode| layout::refusal(PATH, status.into_response());
-    let admitted = state.gate.admit(&request, Wish::Act).await;
-    admitted.map_err(|refused| layout::refusal(PATH, refused))?;
+    let admitted = async || {
+        state
+            .gate
+            .admit(&request, Wish::Act)
+            .await
+            .map_err(|refused| layout::refusal(PATH, refused))
+    };
+    admitted().await?;
     let body = body::to_bytes(body, MOST_BYTES).await;
+    // The credential may have ended while the body arrived.
+    admitted().await?;
     let form = Form::parse(&body.map_err(|_| refuse(StatusCode::BAD_REQUEST))?);
     match state.acts && is_ours(state, &request, &form) {
         true => Ok(form),

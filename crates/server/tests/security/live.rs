@@ -19,10 +19,13 @@ impl Upload {
     async fn begin(base: &str, request: &str, key: &Secret, headers: &str) -> Self {
         let socket = TcpStream::connect(base.trim_start_matches("http://")).await;
         let mut upload = Self(socket.expect("a connection"));
+        let credential = match request.contains("ds-signature") {
+            true => String::new(),
+            false => format!("Authorization: Bearer {}\r\n", key.reveal()),
+        };
         let head = format!(
-            "{request} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {}\r\n{headers}\
-             Transfer-Encoding: chunked\r\nExpect: 100-continue\r\n\r\n",
-            key.reveal()
+            "{request} HTTP/1.1\r\nHost: localhost\r\n{credential}{headers}\
+             Transfer-Encoding: chunked\r\nExpect: 100-continue\r\n\r\n"
         );
         upload.0.write_all(head.as_bytes()).await.expect("sent");
         assert_eq!(upload.status().await, 100, "{request}");
@@ -157,6 +160,7 @@ async fn a_body_that_ends_after_the_revocation_changes_nothing() {
         (&server.url, "POST /v1/stream/a", &closing, "", 401),
         (&server.url, "PUT /v1/stream/new", text, "late", 401),
         (&server.url, "PUT /v1/stream/__ds/subscriptions/s", json, subscription, 401),
+        (&server.admin, "POST /observer/act", text, "act=delete&name=a", 401),
         (&server.admin, "POST /v1/admin/keys", json, r#"{"grants":["*:*"]}"#, 400),
     ] {
         let mut upload = Upload::begin(base, request, &key, headers).await;
@@ -197,14 +201,16 @@ async fn a_live_put_needs_append_to_write_after_others() {
     let keys = Keys::new();
     let (root, creator) = (keys.valid("*:*"), keys.valid("create:*"));
     let server = start(keys, |_| {}).await;
-    for (name, key, interrupts, status, expected) in [
-        ("a", &creator, false, 201, "late"),
-        ("b", &creator, true, 412, "owner,"),
-        ("c", &root, true, 201, "owner,late"),
+    let put = |path: &str| signed(&root, "PUT", path, future());
+    for (name, path, key, interrupts, status, expected) in [
+        ("a", "/v1/stream/a".to_owned(), &creator, false, 201, "late"),
+        ("b", "/v1/stream/b".to_owned(), &creator, true, 412, "owner,"),
+        ("c", "/v1/stream/c".to_owned(), &root, true, 201, "owner,late"),
+        ("d", put("/v1/stream/d"), &root, true, 412, "owner,"),
+        ("e", put("/v1/stream/e?ds-header-stream-append=live"), &root, true, 201, "owner,late"),
     ] {
-        let (request, headers) =
-            (format!("PUT /v1/stream/{name}"), format!("{LIVE}Content-Type: text/plain\r\n"));
-        let mut upload = Upload::begin(&server.url, &request, key, &headers).await;
+        let headers = format!("{LIVE}Content-Type: text/plain\r\n");
+        let mut upload = Upload::begin(&server.url, &format!("PUT {path}"), key, &headers).await;
         if interrupts {
             append(&server, &root, name, "owner,").await;
         }
