@@ -1,14 +1,16 @@
 #!/usr/bin/env node
 // @ts-check
-// Starts the binary of this platform with the same arguments, and ends with its exit status.
+// Runs the binary of this platform with the same arguments, signals and exit status.
 "use strict"
 
 const { spawn } = require("node:child_process")
+const fs = require("node:fs")
 const { constants } = require("node:os")
 const { binaryPath } = require("../binary.js")
+const { guard } = require("../test-server/guard.js")
 
 /** @type {NodeJS.Signals[]} */
-const FORWARDED = ["SIGINT", "SIGTERM", "SIGHUP"]
+const FORWARDED = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGCONT", "SIGWINCH"]
 
 /** @param {unknown} error @returns {never} */
 function fail(error) {
@@ -25,15 +27,37 @@ function locate() {
   }
 }
 
-const server = spawn(locate(), process.argv.slice(2), { stdio: "inherit" })
-for (const signal of FORWARDED) {
-  process.on(signal, () => {
-    // A terminal sends SIGINT and SIGHUP to the whole process group. The server takes a second one as "stop at once".
-    const sentToGroup = process.stdin.isTTY && signal !== "SIGTERM"
-    if (!sentToGroup) server.kill(signal)
-  })
+/** Whether the path alone finds a program. `execve` searches no PATH, and aborts if it fails. @param {string} path */
+function isProgram(path) {
+  try {
+    fs.accessSync(path, fs.constants.X_OK)
+    return path.includes("/") && fs.statSync(path).isFile()
+  } catch {
+    return false
+  }
 }
-server.on("error", fail)
-server.on("exit", (status, signal) => {
-  process.exit(status ?? 128 + (signal ? constants.signals[signal] : 0))
-})
+
+/**
+ * The child has a process group of its own, so it gets a signal to ours only once: the server takes a second one as
+ * "stop at once".
+ *
+ * @param {string} path
+ * @param {string[]} flags
+ */
+function runAsChild(path, flags) {
+  const child = spawn(path, flags, { stdio: "inherit", detached: true })
+  guard(child)
+  for (const signal of FORWARDED) process.on(signal, () => child.kill(signal))
+  process.on("SIGTSTP", () => {
+    child.kill("SIGSTOP")
+    process.kill(process.pid, "SIGSTOP")
+  })
+  child.on("error", fail)
+  child.on("exit", (status, signal) => process.exit(status ?? 128 + (signal ? constants.signals[signal] : 0)))
+}
+
+const path = locate()
+const flags = process.argv.slice(2)
+// Since Node.js 22.15 the binary can take the place of this process.
+if ("execve" in process && typeof process.execve === "function" && isProgram(path)) process.execve(path, [path, ...flags], process.env)
+else runAsChild(path, flags)

@@ -31,8 +31,9 @@ function guarded() {
   guard.on("error", () => {})
   // Neither the guard nor its pipe keeps this process running.
   guard.unref()
-  const input = /** @type {import("node:net").Socket} */ (guard.stdin)
-  input.unref()
+  // In Bun the pipe is no socket, and does not keep it running either.
+  const input = /** @type {Partial<import("node:net").Socket>} */ (guard.stdin)
+  input.unref?.()
   return folder
 }
 
