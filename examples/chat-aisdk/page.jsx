@@ -1,4 +1,5 @@
 import { useChat } from "@ai-sdk/react"
+import { useState } from "react"
 import { createRoot } from "react-dom/client"
 
 const id = location.pathname.slice(1)
@@ -6,22 +7,32 @@ const response = await fetch(`/api/chat/${id}`)
 const [saved, loadError] = response.ok ? [await response.json()] : [[], await response.text()]
 
 function Chat() {
-  const { messages, sendMessage, status, error } = useChat({ id, messages: saved, resume: true })
-  const isBusy = status === "submitted" || status === "streaming"
+  // An answer that is stopped ends without an error and without a finish reason.
+  const [isStopped, setStopped] = useState(false)
+  const onFinish = ({ finishReason, isError }) => setStopped(!finishReason && !isError)
+  const chat = useChat({ id, messages: saved, resume: true, onFinish })
+  const isBusy = chat.status === "submitted" || chat.status === "streaming"
+
+  // `chat.stop` only leaves an answer. The next question replaces it, and the stop route ends it.
+  const ask = (text) => chat.stop().then(() => chat.sendMessage({ text }))
+  const regenerate = () => chat.stop().then(() => chat.regenerate())
+  const stop = () => fetch(`/api/chat/${id}/stop`, { method: "POST" })
 
   function submit(event) {
     event.preventDefault()
-    if (isBusy) return fetch(`/api/chat/${id}/stop`, { method: "POST" })
-    sendMessage({ text: event.target.text.value })
+    ask(event.target.text.value)
     event.target.reset()
   }
 
   return (
     <form onSubmit={submit}>
-      {messages.map(({ id, role, parts }) => <p key={id} className={role}>{parts.map((part) => part.text)}</p>)}
-      <p role="alert">{error?.message ?? loadError}</p>
-      <input name="text" aria-label="Your message" autoFocus />
-      <button>{isBusy ? "Stop" : "Send"}</button>
+      {chat.messages.map(({ id, role, parts }) => <p key={id} className={role}>{parts.map((part) => part.text)}</p>)}
+      <p role="status">{isBusy ? "Writing" : isStopped && "Stopped"}</p>
+      <p role="alert">{chat.error?.message ?? loadError}</p>
+      <input name="text" aria-label="Your message" autoFocus required />
+      <button>Send</button>
+      <button type="button" onClick={stop} disabled={!isBusy}>Stop</button>
+      <button type="button" onClick={regenerate} disabled={!chat.messages.length}>Regenerate</button>
     </form>
   )
 }

@@ -1,21 +1,17 @@
-// Serves the page and the routes of `chat.js`.
-
+import { createHash, randomUUID } from "node:crypto"
 import { serve } from "@hono/node-server"
-import { generateId } from "ai"
 import { build } from "esbuild"
 import { Hono } from "hono"
+import { getCookie, setCookie } from "hono/cookie"
+import { AnswerError } from "streamkeeper/answers"
 import { load, resume, send, stop } from "./chat.js"
-import { note } from "./model.js"
 
-const { outputFiles } = await build({
-  absWorkingDir: import.meta.dirname,
-  entryPoints: ["page.jsx"],
-  bundle: true,
-  format: "esm",
-  jsx: "automatic",
-  minify: true,
-  write: false,
-})
+/** Each browser is a user. Return the user of your login here. */
+function user(c) {
+  const session = getCookie(c, "session")
+  return session ? createHash("sha256").update(session).digest("hex").slice(0, 32) : null
+}
+
 const page = `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -25,25 +21,34 @@ const page = `<!doctype html>
   body { max-width: 40rem; margin: 2rem auto; padding: 0 1rem; font: 1rem/1.5 system-ui }
   p { white-space: pre-wrap }
   .user { margin-left: 25%; padding: 0.5rem 1rem; border-radius: 1rem; background: #e8eef7 }
-  input { width: 80% }
+  input { width: 60% }
 </style>
-<small>${note}</small>
 <main></main>
 <script type="module" src="/page.js"></script>`
+const bundle = { absWorkingDir: import.meta.dirname, entryPoints: ["page.jsx"], format: "esm", jsx: "automatic" }
+let script
 
 const app = new Hono()
-app.post("/api/chat", (c) => send(c.req.raw))
-app.get("/api/chat/:id", (c) => load(c.req.param("id")))
-app.get("/api/chat/:id/stream", (c) => resume(c.req.param("id")))
-app.post("/api/chat/:id/stop", (c) => stop(c.req.param("id")))
-app.get("/page.js", (c) => c.body(outputFiles[0].text, 200, { "Content-Type": "text/javascript" }))
-app.get("/", (c) => c.redirect(`/${generateId()}`))
-app.get("/:id", (c) => c.html(page))
+app.use("/api/*", (c, next) => (user(c) ? next() : c.text("Open the page first.", 401)))
+app.post("/api/chat", (c) => send(c.req.raw, user(c)))
+app.get("/api/chat/:id", (c) => load(c.req.param("id"), user(c)))
+app.get("/api/chat/:id/stream", (c) => resume(c.req.param("id"), user(c), c.req.raw))
+app.post("/api/chat/:id/stop", (c) => stop(c.req.param("id"), user(c)))
+app.get("/page.js", async (c) => {
+  script ??= build({ ...bundle, bundle: true, minify: true, write: false })
+  return c.body((await script).outputFiles[0].text, 200, { "Content-Type": "text/javascript" })
+})
+app.get("/", (c) => c.redirect(`/${randomUUID()}`))
+app.get("/:id", (c) => {
+  if (!user(c)) setCookie(c, "session", randomUUID(), { httpOnly: true, sameSite: "Lax", maxAge: 365 * 86400 })
+  return c.html(page)
+})
 // The page shows the text of a response that has failed.
 app.onError((error, c) => {
   console.error(error)
-  if (error.message !== "fetch failed") return c.text("The request failed. The terminal of the chat shows why.", 500)
-  return c.text("Streamkeeper does not answer. Start it, or check STREAM_URL, and reload this page.", 503)
+  if (!(error instanceof AnswerError)) return c.text("The request failed. The terminal of the chat shows why.", 500)
+  if (error.code === "invalid_name") return c.text("A chat cannot have this id.", 400)
+  return c.text(`Streamkeeper cannot be used (${error.code}). Check that it runs, STREAM_URL and STREAM_AUTH.`, 503)
 })
 serve({ fetch: app.fetch, hostname: "127.0.0.1", port: Number(process.env.PORT ?? 3000) }, ({ port }) => {
   console.log(`listening on http://127.0.0.1:${port}`)

@@ -3,7 +3,7 @@
 //!
 //! Skipped, with a message, without Node.js; the test of the page also without Chromium.
 //! `STREAMKEEPER_ELIXIR_CLIENT` names the folder with the compiled Elixir client, whose test is
-//! skipped otherwise.
+//! skipped otherwise. The files in `answers` describe their long forms.
 
 use std::env;
 use std::fs;
@@ -24,6 +24,11 @@ const CODE: &[&str] = &[
 #[test]
 fn server_for_tests() {
     run("test-server.test.mjs");
+}
+
+#[test]
+fn signals_of_the_npm_command() {
+    run("command.test.mjs");
 }
 
 #[test]
@@ -84,9 +89,34 @@ fn random_histories_of_folded_tables() {
 }
 
 #[test]
+fn functions_for_answers() {
+    run("answers/verbs.test.mjs");
+}
+
+#[test]
+fn chat_while_things_go_wrong() {
+    run("answers/chat.test.mjs");
+}
+
+#[test]
+fn chat_behind_proxies() {
+    run("answers/proxies.test.mjs");
+}
+
+#[test]
+fn chat_with_random_kills() {
+    run("answers/kills.test.mjs");
+}
+
+#[test]
+fn chat_of_the_guide() {
+    run("answers/guide.test.mjs");
+}
+
+#[test]
 fn chat_in_a_browser() {
     if Path::new(CHROMIUM).exists() {
-        run("chat-aisdk.test.mjs");
+        run("answers/browser.test.mjs");
     } else {
         eprintln!("SKIPPED: there is no {CHROMIUM}");
     }
@@ -155,7 +185,10 @@ fn run(file: &str) {
         .env("STREAMKEEPER_BIN", binary::path().expect("the binary is built"))
         .env_remove("MODEL")
         .output();
-    succeeded(file, &output.expect("node runs"));
+    let report = succeeded(file, &output.expect("node runs"));
+    for line in report.lines().filter(|line| line.contains("# there is no ")) {
+        eprintln!("SKIPPED: {}", line.trim());
+    }
 }
 
 /// Returns the standard output of a program that has succeeded.

@@ -16,11 +16,14 @@ const ROUNDS = 10
 
 /** One life of a stream. All writes of the package go through this class. */
 class Life {
+  #headers
+
   /** @param {Stream} stream @param {Headers} headers of a response about this life */
   constructor(stream, headers) {
+    this.#headers = headers
     this.stream = stream
-    /** Other servers and earlier releases do not name their lives. */
-    this.id = headers.get("stream-incarnation")
+    /** A page has it in its entity tag. Other servers do not name their lives. */
+    this.id = headers.get("stream-incarnation") ?? /"([0-9a-f]{32}):/.exec(headers.get("etag") ?? "")?.[1]
     this.contentType = headers.get("content-type") ?? ""
     this.isClosed = headers.get("stream-closed") === "true"
     /** The end of the stream at the time of the response. */
@@ -28,8 +31,13 @@ class Life {
   }
 
   /** Sends a write, which the server refuses with 412 if the name has another life. @param {import("./request.js").Init} init */
-  write(init, stream = this.stream) {
-    return request(stream, { ...init, headers: { ...init.headers, ...(this.id && { "Stream-Incarnation": this.id }) } })
+  write(init) {
+    return request(this.stream, { ...init, headers: { ...init.headers, ...(this.id && { "Stream-Incarnation": this.id }) } })
+  }
+
+  /** The same life, with another time for which its requests are repeated. @param {number} retryMs @returns {Life} */
+  retrying(retryMs) {
+    return new Life({ ...this.stream, retryMs }, this.#headers)
   }
 
   async delete() {

@@ -83,6 +83,7 @@ function refusal({ url }, method, { status, text }) {
   const message = `${method} ${url}: ${status} ${detail(text).slice(0, 500)}`.trimEnd()
   if (status === 401) return new AnswerError("unauthorized", `${message} (the key is missing or wrong)`, { status })
   if (status === 403) return new AnswerError("forbidden", `${message} (the key lacks a grant)`, { status })
+  if (text.includes("invalid_stream_name")) return new AnswerError("invalid_name", message, { status })
   return new AnswerError(isTemporary(status) ? "unavailable" : "refused", message, { status })
 }
 

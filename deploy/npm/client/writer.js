@@ -42,6 +42,11 @@ class Writer {
     this.offset = life.offset
   }
 
+  /** Whether it takes more messages. */
+  get isOpen() {
+    return this.#state === "open"
+  }
+
   /**
    * Sends the first append, and rejects if the server refuses it.
    *
@@ -52,7 +57,7 @@ class Writer {
    */
   async open(message) {
     try {
-      await this.#append([message], { "Stream-Seq": "0" }, this.#life.stream)
+      await this.#append([message], { "Stream-Seq": "0" }, this.#life)
       this.#next()
     } catch (error) {
       if (!isReplaced(error)) throw error
@@ -109,8 +114,8 @@ class Writer {
     }
     const messages = this.#batch()
     const closes = this.#state === "closing" && !this.#waiting.length
-    const stream = { ...this.#life.stream, retryMs: this.#options.retryMs }
-    this.#sending = this.#append(messages, closes ? { "Stream-Closed": "true" } : {}, stream)
+    const life = this.#life.retrying(this.#options.retryMs)
+    this.#sending = this.#append(messages, closes ? { "Stream-Closed": "true" } : {}, life)
       .then(
         () => (closes ? this.abandon() : undefined),
         (error) => this.#fail(error),
@@ -126,8 +131,8 @@ class Writer {
     return this.#waiting.splice(0, count)
   }
 
-  /** @param {string[]} messages @param {Record<string, string>} extra @param {import("./request.js").Stream} stream */
-  async #append(messages, extra, stream) {
+  /** @param {string[]} messages @param {Record<string, string>} extra @param {import("./lives.js").Life} life */
+  async #append(messages, extra, life) {
     const body = messages.length ? this.#options.join(messages) : undefined
     const headers = {
       ...extra,
@@ -136,9 +141,9 @@ class Writer {
       "Producer-Epoch": "0",
       "Producer-Seq": String(this.#number++),
     }
-    const reply = await this.#life.write({ method: "POST", headers, body, accept: [409, ...GONE] }, stream)
+    const reply = await life.write({ method: "POST", headers, body, accept: [409, ...GONE] })
     if (!reply.ok) {
-      const message = `POST ${stream.url}: ${reply.status} another client has closed, deleted or replaced the stream`
+      const message = `POST ${life.stream.url}: ${reply.status} another client has closed, deleted or replaced the stream`
       throw new AnswerError("replaced", message, { status: reply.status })
     }
     this.offset = reply.headers.get("stream-next-offset") ?? this.offset

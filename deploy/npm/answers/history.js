@@ -1,0 +1,95 @@
+// @ts-check
+// The messages of a chat, in the JSON stream NAME/history. A record keeps the first `from` messages and replaces the others.
+"use strict"
+
+const { AnswerError, hasStatus } = require("../client/error.js")
+const { GONE, Life, find } = require("../client/lives.js")
+const { readPage, storedPages } = require("../client/pages.js")
+const { request } = require("../client/request.js")
+const { toJson } = require("../client/text.js")
+
+/** @typedef {import("../client/request.js").Stream} Stream */
+
+const JSON_TYPE = { "Content-Type": "application/json" }
+
+/** Attempts to append while other writers change the history. */
+const ROUNDS = 20
+
+/** @param {Stream} answer */
+const historyOf = (answer) => ({ ...answer, url: `${answer.url}/history` })
+
+/** The messages and the end of a history, if it exists. @param {Stream} stream */
+async function read(stream) {
+  try {
+    const first = await readPage(stream, "-1")
+    /** @type {unknown[]} */
+    const messages = []
+    let tail = first.offset
+    for await (const page of storedPages(stream, first)) {
+      for (const record of records(stream, page.text)) {
+        messages.splice(record.from)
+        for (const message of record.messages) messages.push(message)
+      }
+      tail = page.offset
+    }
+    return { life: new Life(stream, first.headers), messages, tail }
+  } catch (error) {
+    if (hasStatus(error, 404)) return undefined
+    throw error
+  }
+}
+
+/** @param {Stream} stream @param {string} text @returns {{ from: number, messages: unknown[] }[]} */
+function records({ url }, text) {
+  const foreign = () => new AnswerError("refused", `${url} is not the history of a chat. It was left as it is`)
+  let values
+  try {
+    // An erased record may be null.
+    values = JSON.parse(text).filter((/** @type {unknown} */ value) => value !== null)
+  } catch {
+    throw foreign()
+  }
+  for (const { from, messages } of values) if (!Number.isInteger(from) || from < 0 || !Array.isArray(messages)) throw foreign()
+  return values
+}
+
+/** @param {Stream} answer */
+async function load(answer) {
+  return (await read(historyOf(answer)))?.messages ?? []
+}
+
+/**
+ * Copies the messages now, and returns the function that makes them the history.
+ *
+ * The append is conditional on the end that was read before the check of the answer's life. So a late save of a replaced
+ * answer either comes before those of the next answer, or is dropped.
+ *
+ * @param {Life} answer
+ * @param {readonly unknown[]} messages
+ */
+function save(answer, messages) {
+  if (!Array.isArray(messages)) throw new AnswerError("invalid_option", "`save` takes the array of all messages of the chat")
+  const texts = messages.map((message) => toJson(message ?? null))
+  const stream = historyOf(answer.stream)
+  return async () => {
+    for (let round = 0; round < ROUNDS; round++) {
+      const history = await read(stream)
+      const current = await find(answer.stream)
+      if (!current || current.id !== answer.id) return
+      if (!history) {
+        await request(stream, { method: "PUT", headers: JSON_TYPE })
+        continue
+      }
+      const saved = history.messages.map(toJson)
+      let from = 0
+      while (from < texts.length && texts[from] === saved[from]) from++
+      if (from === texts.length && from === saved.length) return
+      const body = `{"from":${from},"messages":[${texts.slice(from).join(",")}]}`
+      const headers = { ...JSON_TYPE, "If-Match": history.tail }
+      if ((await history.life.write({ method: "POST", headers, body, accept: GONE })).ok) return
+    }
+    throw new AnswerError("refused", `${stream.url} was changed by other requests ${ROUNDS} times in a row. Nothing was saved`)
+  }
+}
+
+module.exports = { load, save }

@@ -1,0 +1,19 @@
+// Run by ./check, which installs these packages.
+"use strict"
+
+const js = require("@eslint/js")
+const globals = require("globals")
+
+module.exports = [
+  js.configs.recommended,
+  {
+    languageOptions: { sourceType: "commonjs" },
+    rules: { eqeqeq: "error", "no-var": "error", "prefer-const": "error", strict: ["error", "global"] },
+  },
+  { ignores: ["answers/", "client/", "resumable-stream/"].map((folder) => `${folder}**`), languageOptions: { globals: globals.node } },
+  {
+    // This code also runs where there are only web APIs.
+    files: ["answers/**", "client/**", "resumable-stream/**"],
+    languageOptions: { globals: globals["shared-node-browser"] },
+  },
+]

@@ -1,0 +1,26 @@
+// The declarations as an application sees them. ./check compiles this file; it is never run.
+
+import { AnswerError, createAnswers, sign } from "streamkeeper/answers"
+import { createResumableStreamContext } from "streamkeeper/resumable-stream"
+
+const { keep, load, resume, stop } = createAnswers({ format: "ai-sdk", ttl: 60 })
+
+export const routes: Promise<Response>[] = [
+  keep("chats/1", new Response()),
+  keep(["users", "ada", "1"], async ({ signal, save }) => {
+    await save(await load<{ role: string }>("chats/1"))
+    return fetch("http://localhost", { signal })
+  }),
+  resume("chats/1", new Request("http://localhost")),
+  stop("chats/1"),
+]
+export const url: Promise<string> = sign(new URL("http://localhost"), "key", new Date())
+export const isDown = (error: unknown): boolean => error instanceof AnswerError && error.code === "unavailable"
+export const context = createResumableStreamContext({ url: "http://localhost" })
+
+// @ts-expect-error: the function must return a response
+keep("chats/1", () => "text")
+// @ts-expect-error: there is no such format
+createAnswers({ format: "xml" })
+// @ts-expect-error: there is no such code
+new AnswerError("other", "message")
