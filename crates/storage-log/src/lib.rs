@@ -16,6 +16,7 @@ pub use engine::storage::follow::{FiledFile, JournalFollower};
 pub use engine::{LogOptions, OpenReport};
 pub use error::OpenError;
 pub use files::format::check_format;
+pub use files::history::History;
 pub use files::journal::{JournalPosition, JournalRange};
 pub use tools::backup::{
     BackupError, BackupReport, HeldFile, HeldFiled, HeldJournal, HeldLog, backup, hold,

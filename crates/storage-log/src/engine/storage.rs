@@ -11,6 +11,7 @@
 mod compaction;
 mod erasing;
 pub(crate) mod follow;
+mod history;
 mod in_flight;
 mod queue;
 
@@ -39,6 +40,7 @@ use crate::engine::condition::CLOSED;
 use crate::engine::{Engine, LogOptions, OpenReport, Submission};
 use crate::env::Env;
 use crate::env::real::RealEnv;
+use crate::files::history::History;
 
 /// Maximum number of commits per sync.
 const MAX_BATCH: usize = 8192;
@@ -65,6 +67,7 @@ pub struct LogStorage {
     fence: OnceLock<String>,
     erase_permits: Arc<Semaphore>,
     revision: Arc<SharedRevision>,
+    history: Mutex<History>,
 }
 
 #[expect(
@@ -107,6 +110,7 @@ impl LogStorage {
 
     /// Starts the threads of a log.
     fn start(engine: Arc<Engine>) -> Result<Self, OpenError> {
+        let history = Mutex::new(history::begin_run(&engine)?);
         let queue = Arc::new(Queue::default());
         let in_flight = Arc::new(InFlight::default());
         let (jobs, compaction) = mpsc::channel();
@@ -135,6 +139,7 @@ impl LogStorage {
             fence: OnceLock::new(),
             erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
             revision,
+            history,
         })
     }
 

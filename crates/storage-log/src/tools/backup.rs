@@ -16,6 +16,7 @@ use self::snapshot::MAX_TRIES;
 use crate::OpenError;
 use crate::env::{Env, File, RealEnv};
 use crate::files::format::{FORMAT, Format};
+use crate::files::history::History;
 use crate::files::journal;
 
 /// Number of bytes that are copied at a time.
@@ -138,6 +139,9 @@ fn copy(log: &Path, target: &Path) -> Result<BackupReport, BackupError> {
         report.copied_bytes += write(&**file, end, &path)?;
     }
     report.copied_bytes += copy_keys(&log.join(KEYS), &target.join(KEYS))?;
+    if let Some(history) = History::read(&RealEnv, log).map_err(BackupError::on(log))? {
+        history.write(&RealEnv, target).map_err(BackupError::on(target))?;
+    }
     // This is read last, because a server that has started since may have written a newer version.
     let format = format_of(log)?;
     let path = target.join(FORMAT);

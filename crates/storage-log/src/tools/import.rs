@@ -18,11 +18,13 @@ use crate::OpenError;
 use crate::engine::{LOCK, RESERVE};
 use crate::env::{Env, LockGuard, RealEnv};
 use crate::files::format::{FORMAT, Format};
+use crate::files::history::{HISTORY, NEW_HISTORY};
 use crate::files::manifest::MANIFEST;
 use crate::tools::check::QUARANTINE;
 
 /// The names in the directory of a log. The last one marks the directory as a log.
-const OURS: [&str; 7] = [LOCK, RESERVE, QUARANTINE, "journal", "filed", MANIFEST, FORMAT];
+const OURS: [&str; 9] =
+    [LOCK, RESERVE, QUARANTINE, "journal", "filed", HISTORY, NEW_HISTORY, MANIFEST, FORMAT];
 /// A directory that file systems create themselves.
 const NOT_OURS: &str = "lost+found";
 /// Staging directory of an import that fills an existing directory.

@@ -8,6 +8,7 @@ use super::{BackupError, FILED, JOURNAL, KEYS, format_of, snapshot};
 use crate::env::{Env, File, RealEnv};
 use crate::files::filed::Cover;
 use crate::files::format::{Format, filed_salt};
+use crate::files::history::History;
 use crate::files::journal;
 
 /// The files of a log at one moment. Together they contain everything that was acknowledged before
@@ -24,6 +25,8 @@ pub struct HeldLog {
     pub journal: Vec<HeldJournal>,
     /// Names and contents of the files with webhook keys.
     pub keys: Vec<(String, Vec<u8>)>,
+    /// The history; `None` if only earlier versions have opened the log.
+    pub history: Option<History>,
 }
 
 /// A filed segment.
@@ -109,11 +112,12 @@ pub fn hold(log: &Path) -> Result<HeldLog, BackupError> {
         journal.push(HeldJournal { number: *number, salt, file });
     }
     let keys = read_keys(&log.join(KEYS))?;
+    let history = History::read(&RealEnv, log).map_err(BackupError::on(log))?;
     // This is read last, because a server that has started since may have written a newer version.
     let Format::Known(format) = format_of(log)? else {
         return Err(BackupError::NoLog(log.to_owned()));
     };
-    Ok(HeldLog { format, filed, journal, keys })
+    Ok(HeldLog { format, filed, journal, keys, history })
 }
 
 fn held_filed(cover: Cover, file: &Arc<dyn File>) -> io::Result<HeldFiled> {
