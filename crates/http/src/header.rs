@@ -40,6 +40,7 @@ pub(crate) const STREAM_MAX_BYTES: HeaderName = HeaderName::from_static(name::ST
 pub(crate) const STREAM_CREATED_AT: HeaderName = HeaderName::from_static(name::STREAM_CREATED_AT);
 pub(crate) const STREAM_MESSAGE_COUNT: HeaderName =
     HeaderName::from_static(name::STREAM_MESSAGE_COUNT);
+pub(crate) const STREAM_FORK_COUNT: HeaderName = HeaderName::from_static("stream-fork-count");
 pub(crate) const STREAM_BYTES: HeaderName = HeaderName::from_static(name::STREAM_BYTES);
 pub(crate) const STREAM_EARLIEST_OFFSET: HeaderName =
     HeaderName::from_static(name::STREAM_EARLIEST_OFFSET);

@@ -394,4 +394,7 @@ pub struct Metadata {
     pub next_offset: Offset,
     /// Whether it is closed.
     pub closed: bool,
+    /// Number of its forks, which keep its name in use after a deletion.
+    #[serde(skip)]
+    pub fork_count: u64,
 }

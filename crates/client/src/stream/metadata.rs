@@ -59,6 +59,9 @@ pub struct Metadata {
     /// The identity of this stream among all that ever had its name, if the server reports it. See
     /// [`Stream::with_incarnation`].
     pub incarnation: Option<String>,
+    /// Number of forks, which keep the name in use after a deletion; 0 if the server does not
+    /// report it.
+    pub fork_count: u64,
     extensions: String,
 }
 
@@ -131,6 +134,7 @@ impl Stream {
             next_message: response.number(header_name::STREAM_NEXT_MESSAGE),
             etag: response.header("etag").map(str::to_owned),
             incarnation,
+            fork_count: response.number("stream-fork-count").unwrap_or(0),
             extensions: response.header("stream-extensions").unwrap_or_default().to_owned(),
         })
     }

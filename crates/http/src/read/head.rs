@@ -52,6 +52,9 @@ pub(crate) async fn handle(api: &Api, name: &StreamName, query: &str) -> Result<
     if metadata.earliest_offset != Offset::ZERO {
         headers.insert(header::STREAM_EARLIEST_OFFSET, header::offset(metadata.earliest_offset));
     }
+    if metadata.fork_count > 0 {
+        headers.insert(header::STREAM_FORK_COUNT, header::value(metadata.fork_count));
+    }
     if metadata.closed {
         headers.insert(header::STREAM_CLOSED, header::TRUE);
     }

@@ -356,6 +356,7 @@ impl Metadata {
             earliest_offset: live.offset(live.earliest),
             next_offset: live.offset(live.tail),
             closed: live.closed,
+            fork_count: live.fork_count.into(),
         }
     }
 }

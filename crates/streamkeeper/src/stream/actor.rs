@@ -370,7 +370,7 @@ impl State {
             }
             _ => {}
         }
-        let visible = !matches!(record, Record::Touched { .. } | Record::ForkAdded { .. });
+        let visible = !matches!(record, Record::Touched { .. });
         let truncates = matches!(record, Record::Truncated { .. });
         let chunk = self.pending.as_ref().zip(record.into_batch());
         let chunk =

@@ -37,6 +37,7 @@ pub(crate) struct Live {
     /// Number of own messages that were dropped.
     pub(crate) dropped: u64,
     pub(crate) closed: bool,
+    pub(crate) fork_count: u32,
     /// Time of the last use according to the stream's records.
     touched_at: Timestamp,
 }
@@ -99,6 +100,7 @@ impl View {
                 written: state.messages,
                 dropped: state.dropped,
                 closed: state.closed,
+                fork_count: u32::try_from(state.forks.len()).unwrap_or(u32::MAX),
                 touched_at: state.touched_at,
             }),
         })
