@@ -13,9 +13,10 @@ use crate::{Producer, ProducerId, Timestamp};
 /// A producer takes about 55 bytes of memory plus its id, while the stream's task runs.
 pub const MAX_PRODUCERS: usize = 500_000;
 
-/// Time for which a stream remembers an idle producer: as long as the stream exists.
+/// Time for which a stream remembers an idle producer: as long as the stream exists. The value is
+/// a century, so that it can be added to a time.
 #[deprecated(note = "a stream remembers its producers as long as it exists")]
-pub const PRODUCER_LIFETIME: Duration = Duration::MAX;
+pub const PRODUCER_LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// The state of one idempotent producer (section 5.2.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,6 +141,12 @@ mod tests {
         let mut updated = earlier;
         updated.update(&changed);
         assert_eq!(updated, producers);
+    }
+
+    #[test]
+    #[expect(deprecated, reason = "programs still use it")]
+    fn the_lifetime_can_be_added_to_a_time() {
+        assert!(std::time::UNIX_EPOCH.checked_add(PRODUCER_LIFETIME).is_some());
     }
 
     proptest! {
