@@ -232,3 +232,20 @@ test("errors say what is not possible, and what to do", async () => {
   assert.equal((await fetch(`${await server.start()}/v1/stream/a`)).status, 500)
   await server.stop()
 })
+
+test("the server starts where the input of a child process is no socket, as in Bun", async () => {
+  const program = `
+    const children = require("node:child_process")
+    const { spawn } = children
+    children.spawn = (...all) => {
+      const child = spawn(...all)
+      child.stdin?.unref()
+      if (child.stdin) child.stdin.unref = undefined
+      return child
+    }
+    const server = new (require("streamkeeper").DurableStreamTestServer)({ port: 0 })
+    server.start().then(() => server.stop())
+  `
+  const parent = spawn(process.execPath, ["-e", program], { cwd: import.meta.dirname, stdio: "inherit" })
+  assert.deepEqual(await once(parent, "exit"), [0, null])
+})

@@ -5,8 +5,11 @@
 const { AnswerError } = require("./error.js")
 const { GONE, uniqueId } = require("./lives.js")
 
-/** An append takes more messages until they have this length, so that no server finds it too large. */
+/** Characters that may wait for an append before the source should pause. */
 const FULL = 1 << 20
+
+/** Characters of the messages that share an append. Even at three bytes each, they pass the 1 MB that nginx allows. */
+const BATCH = 1 << 18
 
 /**
  * @typedef {object} Options
@@ -126,7 +129,11 @@ class Writer {
   #batch() {
     let count = 0
     let length = 0
-    while (count < this.#waiting.length && length < FULL) length += this.#waiting[count++].length
+    for (const message of this.#waiting) {
+      if (count && length + message.length + count > BATCH) break
+      length += message.length
+      count++
+    }
     this.#waitingLength -= length
     return this.#waiting.splice(0, count)
   }

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { test } from "node:test"
@@ -21,6 +21,14 @@ test("the guide has the files and the packages of the example, and its routes ta
     const installed = JSON.parse(readFileSync(join(example, "node_modules", name, "package.json"), "utf8"))
     assert.ok(`${installed.version}.`.startsWith(`${version}.`), `${name} is ${installed.version}`)
   }
+})
+
+test("no document shows a streamed request whose body Node.js would keep for a redirect", () => {
+  const docs = join(example, "../../docs")
+  const pages = readdirSync(docs).filter((name) => name.endsWith(".md"))
+  const calls = pages.flatMap((name) => readFileSync(join(docs, name), "utf8").match(/fetch\(.*duplex.*/g) ?? [])
+  assert.ok(calls.length)
+  for (const call of calls) assert.match(call, /redirect: "error"/)
 })
 
 test("the chat of the guide answers in an empty folder", async (context) => {

@@ -10,6 +10,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, describe, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
+import { createAnswers } from "streamkeeper/answers"
 import { Program } from "../../browser/kit.mjs"
 import { Chat, TIMES, eventually, isLong, prints, startApplication, words } from "./kit.mjs"
 
@@ -94,6 +95,12 @@ describe("proxies", { concurrency: true }, () => {
       const reloaded = whole.resume(first)
       // These words arrive only if the proxy passes them on before the response has ended.
       const silent = [await stopped.ask(first, "b 9 10 pause=2:600000").has(2), await stopped.resume(second).has(2)]
+
+      // Many events at once, as after a restart of the server, must not exceed the proxy's limit for a request.
+      const burst = `data: ${"€".repeat(1000)}\n\n`.repeat(500)
+      const response = new Response(burst, { headers: { "Content-Type": "text/event-stream" } })
+      const kept = await createAnswers({ url: `http://${streams}/v1/stream` }).keep(name, response)
+      assert.equal((await kept.text()).match(/^data: €+$/gm).length, 500)
 
       await sleep(PAUSE)
       await stopped.stop(second)
