@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
-"""Builds a Python wheel that contains the binary of one platform.
+"""Builds a Python wheel: the module, with the binary of one platform or without a binary.
 
-    deploy/python/build.py VERSION OUT linux-x64=path/to/streamkeeper
+deploy/python/build.py VERSION OUT linux-x64=path/to/streamkeeper
+deploy/python/build.py VERSION OUT
 """
 
 from __future__ import annotations
 
 import base64
 import hashlib
+import re
 import sys
 import zipfile
 from pathlib import Path
@@ -35,23 +37,25 @@ def metadata(version: str) -> str:
     readme = (HERE / "README.md").read_text()
     return (
         f"Metadata-Version: 2.1\nName: streamkeeper\nVersion: {version}\n"
-        "Summary: Server for the Durable Streams protocol: append-only byte logs over HTTP\n"
+        "Summary: Resumable AI answers for ASGI applications, and a server for the Durable Streams protocol\n"
         "Home-page: https://github.com/streamkeeper/streamkeeper\nLicense: MIT\n"
+        "Classifier: Typing :: Typed\nRequires-Dist: httpx>=0.27,<1\n"
         f"Requires-Python: >=3.8\nDescription-Content-Type: text/markdown\n\n{readme}"
     )
 
 
-def build(version: str, out: Path, name: str, binary: bytes) -> Path:
+def build(version: str, out: Path, platform: str = "any", binary: bytes | None = None) -> Path:
     """Writes the wheel and returns its path."""
-    tag = f"py3-none-{platform_tag(name, binary)}"
+    tag = f"py3-none-{platform}"
     info = f"streamkeeper-{version}.dist-info"
-    tags = "".join(f"Tag: py3-none-{part}\n" for part in platform_tag(name, binary).split("."))
-    files: list[tuple[str, bytes, int]] = [
+    tags = "".join(f"Tag: py3-none-{part}\n" for part in platform.split("."))
+    about = f"Wheel-Version: 1.0\nGenerator: streamkeeper\nRoot-Is-Purelib: {str(binary is None).lower()}\n{tags}"
+    module = [*sorted(HERE.glob("streamkeeper/*.py")), HERE / "streamkeeper/py.typed"]
+    files = [(f"streamkeeper/{file.name}", file.read_bytes(), 0o644) for file in module]
+    if binary is not None:
         # pip installs scripts into the folder of programs, without a Python process in between.
-        (f"streamkeeper-{version}.data/scripts/streamkeeper", binary, 0o755),
-        (f"{info}/METADATA", metadata(version).encode(), 0o644),
-        (f"{info}/WHEEL", f"Wheel-Version: 1.0\nGenerator: streamkeeper\nRoot-Is-Purelib: false\n{tags}".encode(), 0o644),
-    ]
+        files.append((f"streamkeeper-{version}.data/scripts/streamkeeper", binary, 0o755))
+    files += [(f"{info}/METADATA", metadata(version).encode(), 0o644), (f"{info}/WHEEL", about.encode(), 0o644)]
     record = ""
     for path, content, _ in files:
         digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=").decode()
@@ -69,12 +73,23 @@ def build(version: str, out: Path, name: str, binary: bytes) -> Path:
     return wheel
 
 
+def build_wheel(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
+    """Builds the wheel without a binary for `pip install deploy/python` (PEP 517), with the workspace's version."""
+    manifest = (HERE.parent.parent / "Cargo.toml").read_text(encoding="utf-8")
+    version = re.findall(r'^version = "(.+)"$', manifest, re.MULTILINE)[0]
+    return build(version, Path(wheel_directory)).name
+
+
 def main(arguments: list[str]) -> None:
     """Builds the wheel and prints its path."""
-    if len(arguments) != 3:
+    if len(arguments) == 2:
+        print(build(arguments[0], Path(arguments[1])))
+    elif len(arguments) == 3:
+        name, file = parse_binary(arguments[2])
+        binary = file.read_bytes()
+        print(build(arguments[0], Path(arguments[1]), platform_tag(name, binary), binary))
+    else:
         raise SystemExit(__doc__)
-    name, binary = parse_binary(arguments[2])
-    print(build(arguments[0], Path(arguments[1]), name, binary.read_bytes()))
 
 
 if __name__ == "__main__":

@@ -1,0 +1,71 @@
+"""The messages of a chat, in a JSON stream beside its answer.
+
+A record `{"from": N, "messages": [...]}` replaces all messages from number N on, so each one is stored once.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Sequence
+
+from ._errors import AnswerError
+from ._events import encode
+from ._stream import MISSING, START, Page, Stream
+
+_JSON = {"content-type": "application/json"}
+_MAX_ROUNDS = 20
+
+
+async def load(answer: Stream) -> list[Any]:
+    """The saved messages."""
+    messages, _ = await _read(_history_of(answer), answer.options.start_timeout)
+    return messages
+
+
+async def save(answer: Stream, incarnation: str | None, messages: Sequence[object]) -> None:
+    """Makes these the saved messages, unless a newer answer has replaced this one."""
+    history, patience = _history_of(answer), answer.options.retry_timeout
+    wanted = json.loads(encode(list(messages)))
+    for _ in range(_MAX_ROUNDS):
+        saved, end = await _read(history, patience)
+        # Checked after the read: if a newer answer saves from now on, the append below is refused.
+        current = await answer.request("HEAD", patience, accept=MISSING)
+        if not current.is_success or current.headers.get("stream-incarnation") != incarnation:
+            return
+        if saved == wanted:
+            return
+        if end is None:
+            await history.request("PUT", patience, headers=_JSON)
+            continue
+        common = next((n for n, (a, b) in enumerate(zip(saved, wanted)) if a != b), min(len(saved), len(wanted)))
+        response = await history.request(
+            "POST",
+            patience,
+            headers={**_JSON, "if-match": end.offset},
+            incarnation=end.incarnation,
+            body=encode({"from": common, "messages": wanted[common:]}),
+            accept=(412, *MISSING),
+        )
+        if response.is_success:
+            return
+    raise AnswerError("refused", f"POST {history.url}: other clients keep changing the history")
+
+
+def _history_of(answer: Stream) -> Stream:
+    return Stream(answer.options, f"{answer.url}/history")
+
+
+async def _read(history: Stream, patience: float) -> tuple[list[Any], Page | None]:
+    """The messages, and the last page if the stream exists."""
+    messages: list[Any] = []
+    offset = START
+    while page := await history.read(offset, patience):
+        try:
+            for record in json.loads(page.data):
+                messages[record["from"] :] = record["messages"]
+        except (ValueError, LookupError, TypeError):
+            raise AnswerError("refused", f"GET {history.url}: this stream is not the history of a chat") from None
+        if page.up_to_date:
+            return messages, page
+        offset = page.offset
+    return [], None

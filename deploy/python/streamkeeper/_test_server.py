@@ -1,0 +1,112 @@
+"""A real server for the tests of an application."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import sysconfig
+import tempfile
+import time
+from pathlib import Path
+
+_START_SECONDS = 60
+
+# Standard input ends when this process does, however it ends. Each line is the id of the running server, or empty.
+_GUARD = 'while read -r line; do server=$line; done; [ -z "$server" ] || kill -9 "$server"; rm -rf "$1"'
+
+
+def binary_path() -> Path:
+    """Returns the path of the `streamkeeper` binary: `STREAMKEEPER_BIN`, the one of this wheel, or one on `PATH`."""
+    folders = os.pathsep.join([sysconfig.get_path("scripts"), os.environ.get("PATH", "")])
+    found = os.environ.get("STREAMKEEPER_BIN") or shutil.which("streamkeeper", path=folders)
+    if not found:
+        raise FileNotFoundError(
+            "the streamkeeper binary is not installed: install the wheel for this platform, or set STREAMKEEPER_BIN"
+        )
+    return Path(found)
+
+
+class TestServer:
+    """Runs the binary on a free port of 127.0.0.1, with temporary data: `with TestServer() as server`.
+
+    The server and its data do not outlive this process.
+
+    Args:
+        flags: More flags of the binary, such as `"--keys", "keys.json"`.
+    """
+
+    __test__ = False  # keeps pytest from collecting it
+
+    url: str
+    """The base of the streams, for `Answers` or `STREAM_URL`. It stays the same after `kill` and `start`."""
+
+    def __init__(self, *flags: str | os.PathLike[str]) -> None:
+        self._flags = flags
+        self._port = 0
+        self._process: subprocess.Popen[bytes] | None = None
+        self._guard: subprocess.Popen[bytes] | None = None
+
+    def __enter__(self) -> TestServer:
+        try:
+            self.start()
+        except BaseException:
+            self.stop()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def start(self) -> None:
+        """Starts the server, and waits until it listens. After `kill`, it has the same address and data."""
+        if self._process:
+            raise RuntimeError("the server is running already")
+        binary = binary_path()
+        if not self._guard:
+            self._folder = Path(tempfile.mkdtemp(prefix="streamkeeper-"))
+            command = ["/bin/sh", "-c", _GUARD, "sh", str(self._folder)]
+            self._guard = subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0, start_new_session=True)
+        # Settings of another server on this machine do not apply.
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("STREAMKEEPER_")}
+        log = self._folder / "log"
+        with log.open("wb") as output:
+            self._process = process = subprocess.Popen(
+                [binary, "--listen", f"127.0.0.1:{self._port}", "--data-dir", self._folder / "data", *self._flags],
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+            )
+        self._register(str(process.pid))
+        deadline = time.monotonic() + _START_SECONDS
+        while not (found := re.search(r"listening on (https?)://\S+:(\d+)\D", log.read_text(errors="replace"))):
+            if process.poll() is not None or time.monotonic() > deadline:
+                self.kill()
+                raise RuntimeError(f"the server did not start:\n{log.read_text(errors='replace')[-2000:]}")
+            time.sleep(0.01)
+        self._port = int(found[2])
+        self.url = f"{found[1]}://127.0.0.1:{self._port}/v1/stream"
+
+    def kill(self) -> None:
+        """Ends the server as `kill -9` does, and keeps its data."""
+        if self._process:
+            self._process.kill()
+            self._process.wait()
+            self._process = None
+            self._register("")
+
+    def stop(self) -> None:
+        """Ends the server, and removes its data."""
+        self.kill()
+        if self._guard:
+            # A forked child may hold the guard's input open, so its end is not waited for.
+            self._guard.kill()
+            self._guard.communicate()
+            self._guard = None
+            shutil.rmtree(self._folder, ignore_errors=True)
+
+    def _register(self, process_id: str) -> None:
+        if self._guard and self._guard.stdin:
+            self._guard.stdin.write(f"{process_id}\n".encode())
