@@ -3,7 +3,7 @@
 
 use std::io;
 
-use streamkeeper_conformance::{nats, node, package_dir};
+use streamkeeper_conformance::{nats, node, package_dir, python};
 
 /// Folders with npm packages, relative to this package.
 const FOLDERS: [&str; 6] = [
@@ -23,6 +23,10 @@ fn main() -> io::Result<()> {
                 node::install_in(&package_dir().join(folder))?;
             }
         }
+    }
+    match python::missing() {
+        Some(why) => eprintln!("no Python packages: {why}"),
+        None => eprintln!("Python packages: {}", python::install()?.display()),
     }
     match nats::missing() {
         Some(why) => eprintln!("no NATS server: {why}"),

@@ -6,4 +6,5 @@ mod blackbox;
 mod browser;
 mod docs;
 mod frameworks;
+mod python;
 mod releases;

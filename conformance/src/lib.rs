@@ -9,6 +9,7 @@ pub mod binary;
 pub mod gaps;
 pub mod nats;
 pub mod node;
+pub mod python;
 pub mod report;
 pub mod server;
 pub mod signing_proxy;
@@ -20,11 +21,21 @@ pub use server::Server;
 
 use std::env;
 use std::fs;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
 /// The folder of this package: `package.json`, the JavaScript tests and `known-gaps.json`.
 pub fn package_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// The target directory of cargo, where the programs that tests need are installed.
+fn target_dir() -> io::Result<PathBuf> {
+    // target/debug/deps/test, target/debug/examples/example or target/release/program
+    let executable = env::current_exe()?;
+    let is_profile = |folder: &&Path| !folder.ends_with("deps") && !folder.ends_with("examples");
+    let profile = executable.ancestors().skip(1).find(is_profile);
+    Ok(profile.and_then(Path::parent).ok_or(io::ErrorKind::NotFound)?.to_owned())
 }
 
 /// Whether this is a run in CI, where a missing tool is an error.

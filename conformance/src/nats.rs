@@ -48,12 +48,7 @@ pub fn install() -> io::Result<PathBuf> {
     if let Some(path) = env::var_os(OVERRIDE) {
         return Ok(path.into());
     }
-    // target/debug/deps/test, target/debug/examples/example or target/release/program
-    let executable = env::current_exe()?;
-    let is_profile = |folder: &&Path| !folder.ends_with("deps") && !folder.ends_with("examples");
-    let profile = executable.ancestors().skip(1).find(is_profile);
-    let target = profile.and_then(Path::parent).ok_or(io::ErrorKind::NotFound)?;
-    let dir = target.join(format!("nats-server-{VERSION}"));
+    let dir = crate::target_dir()?.join(format!("nats-server-{VERSION}"));
     let binary = dir.join("bin/nats-server");
     // Tests run in many processes. The first one installs the binary.
     let lock = File::create(dir.with_extension("lock"))?;

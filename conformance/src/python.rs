@@ -1,0 +1,49 @@
+//! Finds Python on this machine, and installs the pinned packages of `tests/python` into a virtual
+//! environment in the target directory.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+/// Exits with a message unless this Python can run the pinned packages.
+const CHECK: &str = "import sys, ensurepip, venv
+sys.exit(sys.version_info < (3, 11) and f'found {sys.version}')";
+
+/// The reason why the Python tests cannot run here; `None` if they can.
+pub fn missing() -> Option<String> {
+    let error = run(Command::new("python3").args(["-c", CHECK])).err()?;
+    Some(format!("Python 3.11 or newer with venv is needed: {error}"))
+}
+
+/// Installs the packages, unless they are installed already, and returns their interpreter.
+///
+/// # Errors
+///
+/// `venv` or `pip install` fails; the error holds its output.
+pub fn install() -> io::Result<PathBuf> {
+    let requirements = crate::package_dir().join("../tests/python/requirements.txt");
+    let dir = crate::target_dir()?.join("python");
+    let (interpreter, installed) = (dir.join("bin/python"), dir.join("requirements.txt"));
+    // Each test may be a process of its own.
+    let lock_file = File::open(&requirements)?;
+    lock_file.lock()?;
+    let wanted = fs::read(&requirements)?;
+    if !interpreter.exists() || !fs::read(&installed).is_ok_and(|pinned| pinned == wanted) {
+        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&dir))?;
+        // The tests import few of the modules, so compiling all of them would waste time.
+        let pip = ["-m", "pip", "install", "--quiet", "--no-deps", "--no-compile", "-r"];
+        run(Command::new(&interpreter).args(pip).arg(&requirements))?;
+        fs::write(installed, wanted)?;
+    }
+    Ok(interpreter)
+}
+
+fn run(command: &mut Command) -> io::Result<()> {
+    let output = command.stdin(Stdio::null()).output()?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let (program, said) = (command.get_program(), String::from_utf8_lossy(&output.stderr));
+    Err(io::Error::other(format!("{}: {}\n{said}", program.display(), output.status)))
+}

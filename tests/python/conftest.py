@@ -1,0 +1,30 @@
+"""A server and two workers that the tests share. `STREAMKEEPER_BIN` names the binary."""
+
+import pytest
+
+import streamkeeper
+from kit import Application
+
+
+@pytest.fixture(scope="session")
+def server():
+    with streamkeeper.TestServer() as server:
+        yield server
+
+
+@pytest.fixture(scope="session")
+def first(server):
+    # With a rare heartbeat, only the watch for a stop can end a silent model in time.
+    with Application("chat", server.url, HEARTBEAT=100, DEAD_AFTER=200) as worker:
+        yield worker
+
+
+@pytest.fixture(scope="session")
+def second(server):
+    with Application("chat", server.url, HEARTBEAT=100, DEAD_AFTER=200) as worker:
+        yield worker
+
+
+@pytest.fixture
+def answers(server):
+    return streamkeeper.Answers(server.url, auth="")

@@ -1,0 +1,93 @@
+"""The code of `docs/answers-python.md`, in an empty folder, with the package installed as the guide does it."""
+
+import os
+import re
+import socket
+import subprocess
+import sys
+from contextlib import contextmanager
+from types import SimpleNamespace
+
+import pytest
+
+import streamkeeper
+from kit import ROOT, Chat, fetch, until
+
+BLOCKS = re.findall(r"^```(\w+)\n(.*?)^```$", (ROOT / "docs/answers-python.md").read_text(), re.MULTILINE | re.DOTALL)
+
+
+def block(start):
+    return next(text for _, text in BLOCKS if text.startswith(start))
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("guide")
+    # The other packages are those of the tests, so no network is needed.
+    pip = ["-m", "pip", "install", "--quiet", "--no-index", "--no-deps", "--target", folder, ROOT / "deploy/python"]
+    subprocess.run([sys.executable, *pip], check=True)
+    for language, text in BLOCKS:
+        if file := language == "python" and re.match(r"# (\w+\.py)\n", text):
+            (folder / file[1]).write_text(text)
+    return folder
+
+
+def shell(folder, commands):
+    environment = {**os.environ, "CLONE": str(ROOT), "STREAMKEEPER": str(streamkeeper.binary_path())}
+    commands = f'streamkeeper() {{ "$STREAMKEEPER" "$@"; }}\n{commands}'
+    return subprocess.run(
+        ["bash", "-c", commands], cwd=folder, env=environment, stdout=subprocess.PIPE, text=True
+    ).stdout
+
+
+@contextmanager
+def uvicorn(folder, app, **environment):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        command = [sys.executable, "-m", "uvicorn", app, "--fd", str(listener.fileno())]
+        environment = {**os.environ, "STREAM_AUTH": "", **environment}
+        with subprocess.Popen(command, cwd=folder, env=environment, pass_fds=[listener.fileno()]) as process:
+            try:
+                worker = SimpleNamespace(url=f"http://127.0.0.1:{listener.getsockname()[1]}")
+                assert fetch(f"{worker.url}/openapi.json")[0] == 200
+                yield worker
+            finally:
+                process.kill()
+
+
+def test_the_first_application_prints_what_the_guide_shows(folder, server):
+    sessions = [(text, BLOCKS[number + 1][1]) for number, (_, text) in enumerate(BLOCKS) if text.startswith("curl")]
+    assert len(sessions) == 2
+    with uvicorn(folder, "main:app", STREAM_URL=server.url) as worker:
+        for commands, output in sessions:
+            # The client leaves after the first line instead of after a second, which a busy machine may need to start.
+            commands = re.sub(r"--max-time 1 (\S+) >", r"-N \1 | head -1 >", commands)
+            assert shell(folder, commands.replace("localhost:8000", worker.url)) == output
+
+
+def test_the_complete_chat_works_with_the_key_of_the_guide(folder):
+    shell(folder, block("cp ").splitlines()[0])
+    key = shell(folder, block("export STREAM_AUTH").splitlines()[0] + '\necho "$STREAM_AUTH"').strip()
+    with (
+        streamkeeper.TestServer("--keys", folder / "keys.json") as server,
+        uvicorn(folder, "app:app", STREAM_URL=server.url, STREAM_AUTH=key) as worker,
+    ):
+        chat = Chat()
+        status, headers, page = fetch(f"{worker.url}/{chat.id}")
+        assert (status, "session=" in headers["set-cookie"], b"EventSource" in page) == (200, True, True)
+        for question in ("first", "second"):
+            chat.ask(worker, question).shows("A script").leave()
+        chat.stop(worker)
+        assert chat.resume(worker).end().text.startswith("A script")
+        assert until(lambda: chat.history(worker)[1:], "saved answer")[0].startswith("A script")
+
+
+def test_the_test_of_the_guide_passes(folder):
+    subprocess.run([sys.executable, "-m", "pytest", "-q", "test_job.py"], cwd=folder, check=True)
+    assert (folder / "streamkeeper/py.typed").exists()
+
+
+def test_excerpts_are_from_the_example():
+    excerpts = [text for language, text in BLOCKS if language == "python" and not text.startswith("# ")]
+    assert excerpts
+    for text in excerpts:
+        assert text in (ROOT / "examples/chat-fastapi/app.py").read_text()

@@ -1,0 +1,115 @@
+"""Responses that are not answers, and mistakes in the use of the middleware."""
+
+import asyncio
+import socket
+from types import SimpleNamespace
+from urllib.parse import urlsplit
+
+import pytest
+
+import streamkeeper
+from kit import FAILED, Application, Tab, fetch, new_tag, until
+
+
+@pytest.fixture(scope="module")
+def worker(server):
+    with Application("mistakes", server.url) as worker:
+        yield worker
+
+
+@pytest.fixture
+def ask(worker, server):
+    def ask(kind):
+        name = new_tag()
+        return Tab(f"{worker.url}/{kind}/{name}", {"a": 1}), name, f"{server.url}/{name}"
+
+    return ask
+
+
+def test_a_request_without_keep_is_cancelled_when_its_client_leaves(worker, ask):
+    tab, name, url = ask("unkept")
+    until(lambda: tab.data, "event")
+    tab.leave()
+    worker.says(f"aborted {name}")
+    assert (tab.raw, fetch(url)[0]) == (f"data: {name}0 \n\n".encode(), 404)
+
+
+def test_another_status_is_passed_on_and_not_kept(ask):
+    tab, _, url = ask("refusal")
+    assert (tab.end().status, b"no tokens left" in tab.raw, fetch(url)[0]) == (429, True, 404)
+
+
+def test_an_exception_before_the_response_is_a_500_and_ends_the_answer(worker, ask):
+    tab, _, url = ask("exception")
+    assert (tab.end().status, FAILED.encode() in fetch(url)[2]) == (500, True)
+    worker.says("a bug before the response")
+
+
+@pytest.mark.parametrize(("kind", "cause"), [("json", "not application/json"), ("compressed", "before compression")])
+def test_a_response_without_events_is_an_error(worker, ask, kind, cause):
+    tab, _, url = ask(kind)
+    assert (tab.end().status, fetch(url)[0]) == (500, 404)
+    worker.says(cause)
+
+
+def test_a_second_keep_is_an_error(ask):
+    tab, _, url = ask("twice")
+    assert (tab.end().raw.startswith(b"invalid_option"), fetch(url)[0]) == (True, 404)
+
+
+def test_an_event_above_the_limit_fails_the_answer(worker, ask):
+    tab, _, _ = ask("huge")
+    assert (tab.end().data[0], len(tab.data), FAILED in tab.data[1]) == ("small", 2, True)
+    worker.says("larger than 8388608 bytes")
+
+
+def test_a_failed_background_task_does_not_change_the_answer(worker, ask):
+    tab, _, url = ask("background")
+    worker.says("ZeroDivisionError")
+    assert (tab.end().data, fetch(url)[2]) == (["whole"], b": streamkeeper\n\ndata: whole\n\n")
+
+
+def test_the_headers_of_the_response_stay(ask):
+    tab, _, _ = ask("late-body")
+    assert (tab.end().data, tab.response.headers["x-own"]) == (['{"a": 1}'], "header")
+
+
+def test_the_request_body_can_be_read_after_the_client_has_left(worker, server):
+    name, address = new_tag(), urlsplit(worker.url)
+    with socket.create_connection((address.hostname, address.port)) as client:
+        client.sendall(f"POST /late-body/{name} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\n\r\nbody".encode())
+        worker.says(f"kept {name}")
+    until(lambda: fetch(f"{server.url}/{name}")[2].endswith(b"data: body\n\n"), "answer")
+
+
+@pytest.mark.parametrize(("given", "cause"), [(SimpleNamespace(scope={}), "add_middleware"), (object(), "WSGI")])
+def test_keep_without_the_middleware_says_what_to_do(answers, given, cause):
+    with pytest.raises(streamkeeper.AnswerError, match=cause):
+        asyncio.run(answers.keep(given, "chat"))
+
+
+def test_a_cancelled_request_ends_its_answer_as_interrupted(answers):
+    name, sent = new_tag(), []
+
+    async def app(scope, receive, send):
+        await answers.keep(SimpleNamespace(scope=scope), name)
+        await send({"type": "http.response.start", "status": 200, "headers": [(b"content-type", b"text/event-stream")]})
+        await send({"type": "http.response.body", "body": b"data: 1\n\ndata: half", "more_body": True})
+        request.cancel()
+        await asyncio.Event().wait()
+
+    async def send(message):
+        sent.append(message)
+
+    async def main():
+        nonlocal request
+        incoming = asyncio.Queue()
+        incoming.put_nowait({"type": "http.request"})
+        request = asyncio.create_task(streamkeeper.ResumableMiddleware(app)({"type": "http"}, incoming.get, send))
+        await asyncio.wait([request])
+
+    request = None
+    asyncio.run(main())
+    stored = fetch(answers.url(name))[2]
+    assert request.cancelled()
+    assert stored.startswith(b": streamkeeper\n\ndata: 1\n\n: streamkeeper interrupted\n")
