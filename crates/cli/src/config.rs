@@ -81,7 +81,7 @@ fn show(out: &mut impl Write, matches: &ArgMatches, file: &ConfigFile) -> io::Re
             continue;
         }
         let quoted: Vec<String> =
-            values.iter().map(|value| format!("{:?}", without_secret(value))).collect();
+            values.iter().map(|value| toml_string(&without_secret(value))).collect();
         let value = match (is_switch(flag), quoted.as_slice()) {
             (true, _) => matches.get_flag(id).to_string(),
             (false, []) => {
@@ -94,6 +94,11 @@ fn show(out: &mut impl Write, matches: &ArgMatches, file: &ConfigFile) -> io::Re
         writeln!(out, "{name} = {value} # {source}")?;
     }
     Ok(())
+}
+
+/// A basic string of TOML. It has the escapes of JSON, and also needs one for DEL.
+fn toml_string(text: &str) -> String {
+    serde_json::Value::from(text).to_string().replace('\u{7f}', "\\u007f")
 }
 
 /// A value without the names, passwords and tokens that its URLs hold.

@@ -122,6 +122,16 @@ fn the_example_has_every_key_and_is_valid() {
 }
 
 #[test]
+fn a_shown_configuration_can_be_read_whatever_characters_it_has() {
+    let line =
+        |text: &str| text.lines().find(|line| line.starts_with("data-dir")).unwrap().to_owned();
+    let text = shown(&["--data-dir", "a\u{301}\u{200b}\u{1b}\u{7f}\"\\z"], &[]);
+    let (_dir, path) = file(&line(&text));
+    let again = shown(&["--config", &path], &[]);
+    assert_eq!(line(&again), line(&text).replace("# --data-dir", "# file"));
+}
+
+#[test]
 fn a_file_that_is_not_there_is_told_with_its_flag() {
     let output = run(&["--config", "/no/such/file"], &[]);
     let error = String::from_utf8(output.stderr).unwrap();
