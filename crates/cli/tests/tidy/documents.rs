@@ -42,6 +42,26 @@ fn the_configuration_page_lists_every_flag_with_its_variable_and_default() {
 }
 
 #[test]
+fn every_metric_has_a_description() {
+    let list = "crates/server/src/telemetry/descriptions.rs";
+    let described = literals(&code(list));
+    let files = sources("crates").into_iter();
+    let files = files.filter(|file| file.contains("/src/") && !file.starts_with("crates/bench/"));
+    let mut wrong = Vec::new();
+    for file in files {
+        let code = code(&file);
+        let calls = ["counter!(", "gauge!(", "histogram!("].map(|call| code.split(call).skip(1));
+        let names = calls
+            .into_iter()
+            .flatten()
+            .filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next());
+        let missing = names.filter(|name| !described.contains(*name));
+        wrong.extend(missing.map(|name| format!("{file} records {name}: describe it in {list}")));
+    }
+    report(wrong);
+}
+
+#[test]
 fn the_dashboard_shows_metrics_that_exist() {
     let crates = sources("crates").into_iter().filter(|file| file.contains("/src/"));
     let made: BTreeSet<String> = crates.flat_map(|file| literals(&code(&file))).collect();
