@@ -20,8 +20,12 @@ impl Tail {
         let form = Form::chosen(self.format.as_ref(), self.connection.output)?;
         let (client, updates) = self.updates()?;
         let mut updates = Incoming::new(updates.map_err(explain), true);
-        let counts_lines = self.from.is_none() && self.conditions.is_none() && self.messages > 0;
-        let mut backlog = Backlog::new(client.clone(), counts_lines.then_some(self.messages));
+        let counts_lines = self.from.is_none() && self.messages > 0;
+        let mut backlog = Backlog::new(
+            client.clone(),
+            counts_lines.then_some(self.messages),
+            self.conditions.clone(),
+        );
         let mut unread = Vec::new();
         let conditions = self.conditions.clone();
         let mut printer = Printer { out: Output::stdout(), form, conditions, open: None };
