@@ -151,6 +151,19 @@ async fn another_input_after_a_failure_is_appended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_run_that_has_failed_does_not_count_for_the_next_stream() {
+    let bench = Bench::start().await;
+    bench.create("s", "text/plain").await;
+    let arguments = ["s", "--producer", "till", "--batch", "2", "--linger", "1h"];
+    ended(&bench.append(1, "a\nb\nc\nd\n", &arguments).await, 6);
+    bench.client.stream("s").delete().await.unwrap();
+    bench.create("s", "text/plain").await;
+    bench.client.stream("s").append("other\n").producer("till", 0, 0).await.unwrap();
+    ended(&bench.append(ALL, "a\nb\nc\nd\n", &arguments).await, 0);
+    assert_eq!(bench.text("s").await, "other\na\nb\nc\nd\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_closing_run_that_has_failed_is_repeated() {
     let bench = Bench::start().await;
     bench.create("s", "text/plain").await;

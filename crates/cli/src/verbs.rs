@@ -3,6 +3,7 @@
 pub(crate) mod address;
 mod append;
 mod bench;
+mod binding;
 mod colour;
 mod conditions;
 pub(crate) mod connection;

@@ -6,6 +6,7 @@ use clap::Args;
 use futures::TryStreamExt;
 use streamkeeper_client::Client;
 
+use super::binding::Binding;
 use super::connection::Connection;
 use super::exit::{Code, Failure};
 use super::nearest::or_nearest;
@@ -22,12 +23,15 @@ pub(crate) struct Delete {
     streams: Vec<String>,
 
     /// Delete all streams whose names start with this, after a question
-    #[arg(long, conflicts_with = "stream")]
+    #[arg(long, conflicts_with_all = ["stream", "incarnation"])]
     prefix: Option<String>,
 
     /// Do not ask
     #[arg(long, short)]
     yes: bool,
+
+    #[command(flatten)]
+    binding: Binding,
 
     #[command(flatten)]
     connection: Connection,
@@ -43,7 +47,7 @@ impl Delete {
         let found: Vec<(Client, String)> = found.collect::<Result<_, _>>()?;
         let mut done = Ok(());
         for (client, path) in &found {
-            match or_nearest(client, path, delete(client, path).await).await {
+            match or_nearest(client, path, self.delete(client, path).await).await {
                 Ok(()) => {}
                 Err(failure) if failure.code == Code::NotFound => done = Err(failure.reported()),
                 Err(failure) => return Err(failure),
@@ -73,7 +77,7 @@ impl Delete {
             return Err(Failure::general("nothing was deleted"));
         }
         for name in &names {
-            match delete(&client, name).await {
+            match self.delete(&client, name).await {
                 // Another client has deleted it, or it has expired.
                 Err(failure) if failure.code == Code::NotFound => {}
                 deleted => deleted?,
@@ -81,13 +85,13 @@ impl Delete {
         }
         Ok(())
     }
-}
 
-async fn delete(client: &Client, path: &str) -> Result<(), Failure> {
-    let stream = client.stream(path);
-    stream.delete().await?;
-    note(format_args!("deleted: {}", stream.url()));
-    Ok(())
+    async fn delete(&self, client: &Client, path: &str) -> Result<(), Failure> {
+        let stream = self.binding.apply(client.stream(path)).await?;
+        stream.delete().await?;
+        note(format_args!("deleted: {}", stream.url()));
+        Ok(())
+    }
 }
 
 /// Asks on the terminal whether to delete the streams.

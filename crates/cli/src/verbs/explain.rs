@@ -175,12 +175,19 @@ fn deleted(context: &RequestContext) -> Failure {
     Failure::new(Code::NotFound, format!("{}: {what}", context.url))
 }
 
+fn replaced(context: &RequestContext) -> Failure {
+    let what = "the stream was deleted and created again (stream_replaced), and this command belongs to the earlier one. \
+                `streamkeeper head` shows the new one.";
+    Failure::new(Code::Conflict, format!("{}: {what}", context.url))
+}
+
 impl From<StreamError> for Failure {
     fn from(error: StreamError) -> Self {
         match error {
             StreamError::Request(error) => error.into(),
             StreamError::NotFound { context } => missing(&context),
             StreamError::Deleted { context } => deleted(&context),
+            StreamError::Replaced { context } => replaced(&context),
             _ => Self::general(error),
         }
     }
@@ -238,6 +245,7 @@ impl From<AppendError> for Failure {
                 return Self::missing_with(sentences(&[&format!("{}: {what}", context.url)]), hint);
             }
             AppendError::Deleted { context } => return deleted(&context),
+            AppendError::Replaced { context } => return replaced(&context),
             AppendError::Closed { context, .. } => {
                 let next = "A closed stream takes no more data: append to another one";
                 (Code::Conflict, context, "not written: the stream is closed".to_owned(), next)

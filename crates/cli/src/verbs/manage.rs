@@ -8,6 +8,7 @@ use serde_json::json;
 use streamkeeper_client::{CreateError, Created, RetentionLimits, Stream};
 use streamkeeper_server::{Clock, SystemClock, Timestamp};
 
+use super::binding::{self, Binding};
 use super::connection::{Connection, Format};
 use super::exit::Failure;
 use super::items::{has_lines, with_line_end};
@@ -226,6 +227,10 @@ pub(crate) struct Head {
     /// Path of the stream, or its URL
     stream: String,
 
+    /// Print only the ID that distinguishes this stream from earlier and later ones of its name
+    #[arg(long, conflicts_with = "output")]
+    incarnation: bool,
+
     #[command(flatten)]
     connection: Connection,
 }
@@ -235,6 +240,11 @@ impl Head {
         let (client, path) = self.connection.locate(&self.stream)?;
         let stream = client.stream(&path);
         let found = or_nearest(&client, &path, stream.head().await).await?;
+        if self.incarnation {
+            let mut out = Output::stdout();
+            out.line(binding::reported(&stream, found)?)?;
+            return out.finish();
+        }
         let seconds = |time: Option<Duration>| time.map(|time| time.as_secs());
         // A whole number of seconds has no decimal places.
         let number = |time: Duration| match time.subsec_nanos() {
@@ -285,13 +295,16 @@ pub(crate) struct Close {
     stream: String,
 
     #[command(flatten)]
+    binding: Binding,
+
+    #[command(flatten)]
     connection: Connection,
 }
 
 impl Close {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (client, path) = self.connection.locate(&self.stream)?;
-        let stream = client.stream(&path);
+        let stream = self.binding.apply(client.stream(&path)).await?;
         let closed = or_nearest(&client, &path, stream.close().await).await?;
         let end = closed.next_offset.map_or_else(String::new, |end| format!(" at {end}"));
         note(format_args!("closed: {}{end}", stream.url()));

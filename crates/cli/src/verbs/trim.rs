@@ -4,6 +4,7 @@ use clap::Args;
 use serde_json::json;
 use streamkeeper_client::{Client, RequestError, Stream, StreamError, StreamOffset, Trimmed};
 
+use super::binding::Binding;
 use super::connection::{Connection, Format};
 use super::exit::Failure;
 use super::explain::POSITIONS;
@@ -28,13 +29,16 @@ pub(crate) struct Trim {
     before: String,
 
     #[command(flatten)]
+    binding: Binding,
+
+    #[command(flatten)]
     connection: Connection,
 }
 
 impl Trim {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (client, path) = self.connection.locate(&self.stream)?;
-        let stream = client.stream(&path);
+        let stream = self.binding.apply(client.stream(&path)).await?;
         let first_kept = first_kept(&client, &stream, &self.before).await?;
         let trimmed = stream.trim(first_kept).await.map_err(|error| explained(error, &self.before));
         let trimmed = or_nearest(&client, &path, trimmed).await?;

@@ -7,10 +7,12 @@ mod hints;
 mod kit;
 mod lines;
 mod live;
+mod matches;
 mod mistakes;
 mod newcomer;
 mod operators;
 mod ordinary;
+mod replaced;
 mod servers;
 #[cfg(target_os = "linux")]
 mod terminal;

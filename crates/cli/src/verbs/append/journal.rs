@@ -3,7 +3,8 @@
 //!
 //! When the command is run again, it recognizes the same input by the journal, so that no message
 //! is written twice. The file has a line with the version, and for each batch a line with its
-//! epoch, its sequence number and the hashes of its messages.
+//! epoch, its sequence number and the hashes of its messages. In version 2 the first line ends with
+//! the incarnation of the stream. Version 1 is written if that is unknown.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -12,10 +13,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ring::digest::{SHA256, digest};
+use streamkeeper_client::Stream;
 
 use crate::verbs::exit::Failure;
 
 const VERSION: &str = "streamkeeper append 1";
+
+/// The beginning of the first line, if the incarnation follows.
+const BOUND_VERSION: &str = "streamkeeper append 2 ";
 
 /// The first 8 bytes of the SHA-256 of a message.
 pub(super) type Hash = u64;
@@ -33,34 +38,40 @@ pub(super) struct Sent {
 pub(super) struct Journal {
     path: PathBuf,
     file: Arc<File>,
+    first_line: String,
 }
 
 impl Journal {
     /// Opens the journal of a producer of a stream. Returns the batches that the last run has sent
-    /// if it failed.
+    /// if it failed, unless it has sent them to an earlier stream of the name.
     ///
     /// `None` if another run has the journal open, or if it cannot be stored.
-    pub(super) fn open(stream: &str, producer: &str) -> Option<(Self, Vec<Sent>)> {
-        let name = hex(digest(&SHA256, format!("{stream}\n{producer}").as_bytes()).as_ref());
+    pub(super) fn open(stream: &Stream, producer: &str) -> Option<(Self, Vec<Sent>)> {
+        let url = stream.url();
+        let name = hex(digest(&SHA256, format!("{url}\n{producer}").as_bytes()).as_ref());
         let path = directory()?.join(name);
-        Self::open_at(path).ok()
+        Self::open_at(path, stream.incarnation()).ok()
     }
 
-    fn open_at(path: PathBuf) -> io::Result<(Self, Vec<Sent>)> {
+    fn open_at(path: PathBuf, incarnation: Option<&str>) -> io::Result<(Self, Vec<Sent>)> {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let mut file = File::options().read(true).append(true).create(true).open(&path)?;
         file.try_lock()?;
         let mut text = String::new();
         file.read_to_string(&mut text)?;
-        let journal = Self { path, file: Arc::new(file) };
-        let sent = read(&text).unwrap_or_default();
+        let earlier = text.lines().next().and_then(|line| line.strip_prefix(BOUND_VERSION));
+        let is_replaced = incarnation.zip(earlier).is_some_and(|(now, earlier)| now != earlier);
+        let first_line =
+            incarnation.or(earlier).map_or(VERSION.to_owned(), |id| format!("{BOUND_VERSION}{id}"));
+        let journal = Self { path, file: Arc::new(file), first_line };
+        let sent = read(&text).filter(|_| !is_replaced).unwrap_or_default();
         journal.keep(&sent)?;
         Ok((journal, sent))
     }
 
     /// Replaces the content of the journal.
     pub(super) fn keep(&self, sent: &[Sent]) -> io::Result<()> {
-        let mut text = format!("{VERSION}\n");
+        let mut text = format!("{}\n", self.first_line);
         sent.iter().for_each(|sent| text.push_str(&line(sent)));
         self.file.set_len(0)?;
         (&*self.file).write_all(text.as_bytes())
@@ -107,7 +118,8 @@ fn line(Sent { epoch, seq, messages }: &Sent) -> String {
 /// that was not sent.
 fn read(text: &str) -> Option<Vec<Sent>> {
     let mut lines = text.split_inclusive('\n').map_while(|line| line.strip_suffix('\n'));
-    let is_known = lines.next()? == VERSION;
+    let is_known =
+        lines.next().is_some_and(|line| line == VERSION || line.starts_with(BOUND_VERSION));
     let mut batches: Vec<Sent> = Vec::new();
     for sent in lines.map_while(read_line).filter(|_| is_known) {
         // A batch that is sent again has a second line.
@@ -146,23 +158,38 @@ mod tests {
     fn the_next_run_finds_what_a_run_has_sent() {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join("new/journal");
-        let (journal, before) = Journal::open_at(path.clone()).expect("it opens");
+        let (journal, before) = Journal::open_at(path.clone(), None).expect("it opens");
         assert_eq!(before, []);
         journal.note(7, 0, &["a\n".into(), "b\n".into()]).expect("it is written");
         journal.note(7, 1, &["c".into()]).expect("it is written");
-        assert!(Journal::open_at(path.clone()).is_err(), "another run has it");
+        assert!(Journal::open_at(path.clone(), None).is_err(), "another run has it");
         drop(journal);
 
         let expected = [sent(7, 0, &["a\n", "b\n"]), sent(7, 1, &["c"])];
-        let (journal, before) = Journal::open_at(path.clone()).expect("it opens");
+        let (journal, before) = Journal::open_at(path.clone(), None).expect("it opens");
         assert_eq!(before, expected);
         journal.keep(&before[..1]).expect("it is written");
         drop(journal);
-        let (journal, before) = Journal::open_at(path.clone()).expect("it opens");
+        let (journal, before) = Journal::open_at(path.clone(), None).expect("it opens");
         assert_eq!(before, expected[..1]);
         journal.finish().expect("it is removed");
         drop(journal);
-        assert_eq!(Journal::open_at(path).expect("it opens").1, []);
+        assert_eq!(Journal::open_at(path, None).expect("it opens").1, []);
+    }
+
+    #[test]
+    fn a_journal_belongs_to_one_incarnation() {
+        let home = tempfile::tempdir().expect("a directory");
+        let path = home.path().join("journal");
+        // As version 1 stores one batch with the message "a".
+        fs::write(&path, "streamkeeper append 1\n7 0 ca978112ca1bbdca\n").expect("it is written");
+        let found = |incarnation| Journal::open_at(path.clone(), incarnation).expect("it opens").1;
+        for incarnation in [Some("first"), None, Some("first")] {
+            assert_eq!(found(incarnation), [sent(7, 0, &["a"])], "{incarnation:?}");
+        }
+        let stored = fs::read_to_string(&path).expect("it is read");
+        assert_eq!(stored, "streamkeeper append 2 first\n7 0 ca978112ca1bbdca\n");
+        assert_eq!(found(Some("second")), []);
     }
 
     #[test]
@@ -184,7 +211,7 @@ mod tests {
             let read = read(&whole[..whole.len() - cut]);
             assert_eq!(read, Some(vec![sent(1, 0, &["a"])]), "{cut}");
         }
-        assert_eq!(read("streamkeeper append 2\n1 0 00\n"), None);
+        assert_eq!(read("streamkeeper append 3\n1 0 00\n"), None);
         assert_eq!(read(""), None);
     }
 }

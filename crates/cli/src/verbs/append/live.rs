@@ -101,6 +101,6 @@ fn explained(failed: LiveAppendError) -> Failure {
     };
     match stored.bytes {
         0 => failure,
-        bytes => failure.then(format!("{} of the input are written", ByteSize::b(bytes))),
+        bytes => failure.then(format!("At least {} of the input were written", ByteSize::b(bytes))),
     }
 }

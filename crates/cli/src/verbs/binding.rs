@@ -1,0 +1,42 @@
+//! `--incarnation`: binds a command that writes to one stream of all that ever had its name.
+
+use clap::Args;
+use streamkeeper_client::{Metadata, RequestError, Stream, StreamError};
+
+use super::exit::Failure;
+
+/// The condition that the stream was not replaced.
+#[derive(Debug, Args)]
+pub(super) struct Binding {
+    /// Change nothing if the stream was deleted and created again since `head --incarnation`
+    /// printed this ID
+    #[arg(long, value_name = "ID", value_parser = incarnation)]
+    incarnation: Option<String>,
+}
+
+/// Refuses a mistyped id, which would look like that of a replaced stream.
+fn incarnation(text: &str) -> Result<String, &'static str> {
+    match text.len() == 32 && text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        true => Ok(text.to_ascii_lowercase()),
+        false => Err("expected the 32 hex digits that `streamkeeper head --incarnation` prints"),
+    }
+}
+
+impl Binding {
+    /// Binds the stream if the flag is given. Refuses a server that would ignore the binding.
+    pub(super) async fn apply(&self, stream: Stream) -> Result<Stream, Failure> {
+        let Some(incarnation) = &self.incarnation else { return Ok(stream) };
+        let stream = stream.with_incarnation(incarnation);
+        match stream.head().await {
+            // The token may only write.
+            Err(StreamError::Request(RequestError::Forbidden { .. })) => Ok(stream),
+            found => reported(&stream, found?).map(|_| stream),
+        }
+    }
+}
+
+/// The incarnation of a stream, which other servers do not report.
+pub(super) fn reported(stream: &Stream, found: Metadata) -> Result<String, Failure> {
+    let what = "this server does not support --incarnation. Nothing was changed.";
+    found.incarnation.ok_or_else(|| Failure::general(format!("{}: {what}", stream.url())))
+}
