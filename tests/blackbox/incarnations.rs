@@ -1,7 +1,7 @@
 //! A deleted and recreated stream is a new incarnation: offsets and tags of the old one are not
 //! valid for it.
 
-use streamkeeper_testkit::binary::{PATIENT, Shared};
+use streamkeeper_testkit::binary::{PATIENT, Shared, address_of, start};
 use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::{Request, Stream};
 
@@ -129,8 +129,9 @@ async fn a_bound_write_never_changes_a_successor() {
 
 #[tokio::test]
 async fn a_bound_write_changes_its_own_stream() {
-    let server = Shared::with(PATIENT);
-    let stream = Stream::create(server.address(), "application/json").await;
+    // An erasure changes the entity tags of all streams of a server.
+    let server = start(&[]);
+    let stream = Stream::create(address_of(&server), "application/json").await;
     let first = stream.send(&stream.post("0").producer("first", 0, 0)).await.expect(200);
     let id = incarnation(&stream).await;
     assert_eq!(first.header("stream-incarnation"), Some(&*id), "for keys that may only append");

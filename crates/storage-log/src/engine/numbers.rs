@@ -14,7 +14,7 @@ struct Around {
     runs: Vec<(FiledReader, Run)>,
     /// The earliest position whose messages are kept.
     kept: u64,
-    /// The end of the last run. Later messages are in the journal.
+    /// The position from which the kept messages are in the journal.
     filed_end: u64,
 }
 
@@ -36,7 +36,7 @@ impl Engine {
         let begin = match nearest {
             Some((reader, run)) => self.counts.block(reader, run, position)?.position.max(kept),
             None if known.position <= position => return Ok(Some(known)),
-            None => filed_end.max(kept),
+            None => filed_end,
         };
         if (begin..=position).contains(&known.position) {
             return Ok(Some(known));
@@ -80,7 +80,7 @@ impl Engine {
             Ok((reader.clone(), *run))
         });
         let runs = runs.collect::<Result<_, StorageError>>()?;
-        Ok(Some(Around { known, runs, kept, filed_end }))
+        Ok(Some(Around { known, runs, kept, filed_end: filed_end.max(kept) }))
     }
 
     /// Number of messages of consecutive runs that begin before a position.
