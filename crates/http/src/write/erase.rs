@@ -69,11 +69,15 @@ impl Erasure {
 async fn authorize_sources(sources: &[StreamName], target: &Target) -> Result<(), Problem> {
     let Target { request, authorization, .. } = target;
     for source in sources {
-        match authorization.authorize(Action::Delete, Resource::Stream(source), request).await {
-            Err(Denied::Forbidden | Denied::Hidden) => {
+        match authorization
+            .authorize(Action::EraseInherited, Resource::Stream(source), request)
+            .await
+        {
+            // The reason of the authorizer would reveal the name of the source.
+            Err(Denied::Forbidden | Denied::Insufficient { .. } | Denied::Hidden) => {
                 let detail = "other forks share these inherited messages, so erasing them needs the permission to \
                               delete their source; nothing was erased";
-                return Err(Problem { detail: detail.into(), ..Denied::Forbidden.into() });
+                return Err(Denied::Insufficient { detail: detail.into() }.into());
             }
             allowed => allowed?,
         }
