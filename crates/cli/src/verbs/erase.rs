@@ -16,7 +16,7 @@ use super::position::PAGE_SIZE;
 /// Erase messages: overwrite them on the server's disk, also in forks
 ///
 /// JSON becomes `null`, text spaces, and other data zeros. Offsets and message numbers stay.
-/// Messages that were trimmed leave the disk, too.
+/// Messages that were trimmed leave the disk, too. For a deleted stream, use --deleted.
 #[derive(Debug, Args)]
 pub(crate) struct Erase {
     /// Path of the stream, or its URL
@@ -35,6 +35,11 @@ pub(crate) struct Erase {
     #[arg(long, conflicts_with = "messages")]
     all: bool,
 
+    /// Erase only what cannot be read any more: the deleted and expired streams of this name, and
+    /// trimmed messages
+    #[arg(long, conflicts_with_all = ["messages", "conditions", "all"])]
+    deleted: bool,
+
     /// Erase a message even if it has several lines, because they were appended together
     #[arg(long)]
     all_lines: bool,
@@ -46,16 +51,19 @@ pub(crate) struct Erase {
 /// The range of all messages.
 const ALL: &str = "-1..now";
 
-/// Codes of errors whose details say what happened and what to do. All but the first are errors of
-/// the command line.
-const REFUSALS: [&str; 5] =
-    ["erase_unsupported", "invalid_offset", "json_required", "message_inherited", "no_message"];
+/// The messages that cannot be read any more.
+const DELETED: &str = "deleted";
+
+/// Codes of errors whose details say what happened and what to do: those of the server's state, and
+/// those of the command line.
+const FAILURES: [&str; 2] = ["erase_unsupported", "kept_for_forks"];
+const REFUSALS: [&str; 4] = ["invalid_offset", "json_required", "message_inherited", "no_message"];
 
 impl Erase {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        if self.messages.is_empty() && self.conditions.is_none() && !self.all {
+        if self.messages.is_empty() && self.conditions.is_none() && !self.all && !self.deleted {
             return Err(Failure::usage(
-                "name the messages to erase, such as now-1 or message:7, or give --where 'user=ada' or --all",
+                "name the messages to erase, such as now-1 or message:7, or give --where 'user=ada', --all or --deleted",
             ));
         }
         let (client, path) = self.connection.locate(&self.stream)?;
@@ -64,10 +72,12 @@ impl Erase {
             expect_single_lines(&stream, messages).await?;
         }
         let selected = self.conditions.map_or(stream.clone(), |only| only.select(&stream));
-        let messages = if self.messages.is_empty() { vec![ALL.into()] } else { self.messages };
+        let unnamed = if self.deleted { DELETED } else { ALL };
+        let messages = if self.messages.is_empty() { vec![unnamed.into()] } else { self.messages };
+        let is_deleted = messages == [DELETED];
         let erased = selected.erase(messages).await.map_err(explained);
         let erased = or_nearest(&client, &path, erased).await?;
-        report(&stream, erased, self.connection.output)
+        report(&stream, erased, is_deleted, self.connection.output)
     }
 }
 
@@ -109,9 +119,13 @@ fn explained(error: StreamError) -> Failure {
         }
         StreamError::Request(RequestError::Server {
             context, code: Some(code), detail, ..
-        }) if REFUSALS.contains(&code.as_str()) => {
+        }) if FAILURES.iter().chain(&REFUSALS).any(|known| *known == code) => {
             let message = format!("{}: {detail}", context.url);
-            if code == REFUSALS[0] { Failure::general(message) } else { Failure::usage(message) }
+            if FAILURES.contains(&code.as_str()) {
+                Failure::general(message)
+            } else {
+                Failure::usage(message)
+            }
         }
         StreamError::Request(RequestError::Server { context, status, .. })
             if status.as_u16() == 405 =>
@@ -125,13 +139,19 @@ fn explained(error: StreamError) -> Failure {
     }
 }
 
-fn report(stream: &Stream, erased: Erased, format: Format) -> Result<(), Failure> {
+fn report(
+    stream: &Stream,
+    erased: Erased,
+    is_deleted: bool,
+    format: Format,
+) -> Result<(), Failure> {
     let (url, size) = (stream.url(), bytesize::ByteSize(erased.bytes));
     if format == Format::Json {
         let value = json!({"url": url, "messages": erased.messages, "bytes": erased.bytes});
         return print_object(&value, format);
     }
     note(match erased.messages {
+        0 if is_deleted => format!("erased: all that was deleted of {url}"),
         0 => format!("nothing to erase: {url} has no such messages"),
         1 => format!("erased: 1 message ({size}) of {url}"),
         count => format!("erased: {count} messages ({size}) of {url}"),

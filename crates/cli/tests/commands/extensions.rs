@@ -245,6 +245,19 @@ fn messages_are_erased_by_position_and_by_conditions() {
 }
 
 #[test]
+fn a_deleted_stream_is_erased_once_no_fork_reads_it() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "chat", "--data", "secret"]);
+    server.does(&["fork", "chat", "copy"]);
+    server.does(&["delete", "chat"]);
+    refused(&server, &["erase", "chat", "--deleted", "--all"], 2, "--all");
+    refused(&server, &["erase", "chat", "--deleted"], 1, "fork \"copy\"");
+    server.does(&["delete", "copy"]);
+    let said = text(&server.run(&["erase", "chat", "--deleted"]).stderr);
+    assert!(said.starts_with("erased: all that was deleted of http://"), "{said}");
+}
+
+#[test]
 fn lines_that_were_appended_together_are_erased_only_on_request() {
     let server = Server::in_memory(&[]);
     server.does(&["create", "log", "--data", "a\nb"]);
