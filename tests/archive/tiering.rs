@@ -96,6 +96,24 @@ async fn an_erasure_reaches_the_archive_and_its_history() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_stream_is_erased_in_the_archive_and_its_cache() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let server = place.start("data", &store, &[TIERED]).expect("a server");
+    append(&server, "ada", "a secret").await;
+    server.terminate().expect("a clean end");
+    let content = write_history(&store, &place).await;
+    let server = place.start("data", &store, &[TIERED, "--archive-history=1s"]).expect("a server");
+    assert!(read_all(&mut Client::new(server.address), "ada").await == b"a secret");
+    let cached = async || place.metric("data", "streamkeeper_archive_cache_bytes").await;
+    until("the cache", async || cached().await > 0.0).await;
+    assert_eq!(send(&server, Request::new("DELETE", "ada")).await.status, 204);
+    let erase = Request::new("PATCH", "ada").header("Stream-Erase", "deleted");
+    assert_eq!(send(&server, erase).await.status, 200);
+    until("the deletion", async || !store.contains("a secret") && cached().await == 0.0).await;
+    assert!(read_all(&mut Client::new(server.address), "long").await == content);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tools_refuse_the_directory_and_name_the_way_to_a_complete_one() {
     let (store, place) = (S3Server::start(), Place::new());
     write_history(&store, &place).await;

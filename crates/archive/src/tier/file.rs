@@ -54,6 +54,13 @@ impl OffloadedFile {
     }
 }
 
+impl Drop for OffloadedFile {
+    fn drop(&mut self) {
+        // The log may have replaced the segment to erase messages in it.
+        self.pieces.forget(self.stub.object);
+    }
+}
+
 impl File for OffloadedFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let range = self.range(offset, buffer.len() as u64);

@@ -138,6 +138,12 @@ impl Pieces {
         }
     }
 
+    /// Drops the cached pieces of a segment.
+    pub(super) fn forget(&self, object: FiledObject) {
+        self.cache.retain(|(name, _), _| *name != object.name);
+        self.measure();
+    }
+
     /// Whether a read has failed recently, and none has succeeded since.
     pub(super) fn is_failing(&self) -> bool {
         self.failed.lock().is_some_and(|failed| failed.elapsed() < FAILING)
