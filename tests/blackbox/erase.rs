@@ -1,6 +1,11 @@
 //! Erasing messages with PATCH.
 
+mod deleted;
+mod forks;
+mod tables;
+
 use std::io::Read;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use flate2::read::GzDecoder;
@@ -13,6 +18,11 @@ use streamkeeper_testkit::{Request, Response, Stream};
 async fn erase(stream: &Stream, messages: &str, query: &str) -> Response {
     let request = Request::new("PATCH", format!("{}?{query}", stream.path));
     stream.send(&request.header("Stream-Erase", messages)).await
+}
+
+async fn trim(stream: &Stream, first_kept: &str) {
+    let request = Request::new("PATCH", &stream.path).header("Stream-Earliest-Offset", first_kept);
+    stream.send(&request).await.expect(200);
 }
 
 /// Creates a stream of the messages `a;` to `f;`.
@@ -101,6 +111,42 @@ async fn forks_lose_the_messages_of_their_source_but_cannot_erase_them() {
     assert_eq!(source.text().await, "a;  c;d;e;f;");
 }
 
+#[tokio::test]
+async fn an_erased_line_leaves_the_others_and_changes_the_tag_of_a_raw_read() {
+    let server = Shared::with(PATIENT);
+    let stream = Stream::create(server.address(), "application/x-ndjson").await;
+    for lines in ["{\"n\":1}\n", "{\"n\":2}\r\n3\n", "{\"n\":4}\n"] {
+        stream.append(lines).await;
+    }
+    stream.close().await;
+    let raw = || stream.get("offset=-1&live=raw");
+    let before = stream.send(&raw()).await.expect(200);
+    erase(&stream, "message:1", "").await.expect(200);
+    let rest =
+        raw().header("Range", "bytes=10-").header("If-Range", before.header("etag").unwrap());
+    assert_eq!(stream.send(&rest).await.expect(200).text(), "{\"n\":1}\nnull   \r\n0\n{\"n\":4}\n");
+}
+
+/// The page cache has its pages in files in memory, which Linux shows.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_erasure_closes_the_files_of_the_page_cache() {
+    let server = streamkeeper_testkit::binary::start(&[]);
+    let stream = Stream::create(address_of(&server), "text/plain").await;
+    stream.append("secret".repeat(20_000)).await;
+    for _ in 0..6 {
+        stream.read("").await.expect(200);
+    }
+    let has_page = || {
+        let files = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).unwrap();
+        let mut targets = files.filter_map(|file| std::fs::read_link(file.ok()?.path()).ok());
+        targets.any(|target| target.to_string_lossy().contains("streamkeeper-page"))
+    };
+    assert!(has_page());
+    erase(&stream, "message:0", "").await.expect(200);
+    assert!(!has_page());
+}
+
 /// The bodies of all kinds of reads, each of which has its own cache.
 async fn all_reads(stream: &Stream) -> Vec<String> {
     let gzip = stream.send(&stream.get("").header("Accept-Encoding", "gzip")).await.expect(200);
@@ -115,13 +161,17 @@ async fn all_reads(stream: &Stream) -> Vec<String> {
 }
 
 fn has_secret(dir: &Path) -> bool {
+    has_text(dir, "secret")
+}
+
+fn has_text(dir: &Path, text: &str) -> bool {
     std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).any(|path| {
         if path.is_dir() {
-            return has_secret(&path);
+            return has_text(&path, text);
         }
         // The reserve is large, and never written. Compaction may remove a file at any time.
         let bytes = (!path.ends_with("RESERVE")).then(|| std::fs::read(&path).ok()).flatten();
-        bytes.is_some_and(|bytes| String::from_utf8_lossy(&bytes).contains("secret"))
+        bytes.is_some_and(|bytes| String::from_utf8_lossy(&bytes).contains(text))
     })
 }
 

@@ -1,0 +1,92 @@
+//! Erasing changes of tables.
+
+use super::*;
+
+const JSON: &str = "application/json";
+
+fn change(key: &str, value: Value) -> Value {
+    json!({ "type": "t", "key": key, "value": value, "headers": { "operation": "upsert" } })
+}
+
+async fn folded(address: SocketAddr) -> Stream {
+    let table = Stream::fresh(address, JSON);
+    table.send(&table.put().header("Stream-Fold", "key")).await.expect(201);
+    table
+}
+
+/// Appends a change of the row `ada` for each number.
+async fn set(table: &Stream, numbers: std::ops::Range<u64>) {
+    let changes = numbers.map(|n| change("ada", json!({ "n": n })));
+    table.append(Value::from_iter(changes).to_string()).await;
+}
+
+/// The numbers in the changes that a table needs.
+async fn numbers(table: &Stream) -> Vec<u64> {
+    let changes: Vec<Value> = serde_json::from_slice(&table.read("fold=key").await.body).unwrap();
+    changes.iter().filter_map(|change| change["value"]["n"].as_u64()).collect()
+}
+
+#[tokio::test]
+async fn a_row_of_a_folded_table_ends_with_its_newest_change() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&["--data-dir", dir.path().to_str().unwrap()]).unwrap();
+    for is_compacted in [false, true] {
+        let table = folded(address_of(&server)).await;
+        table.append(change("bob", json!({ "n": 100 })).to_string()).await;
+        set(&table, 1..4).await;
+        if is_compacted {
+            erase(&table, "deleted", "").await.expect(200);
+        }
+        set(&table, 4..7).await;
+        erase(&table, "now-2", "").await.expect(200);
+        assert_eq!(numbers(&table).await, [100, 6]);
+        erase(&table, "-1..now", "where=value.n=6").await.expect(200);
+        assert_eq!(numbers(&table).await, [100]);
+    }
+}
+
+#[tokio::test]
+async fn a_fork_gets_no_older_change_of_an_erased_row() {
+    let server = Shared::with(PATIENT);
+    let (table, fork) = (folded(server.address()).await, Stream::fresh(server.address(), JSON));
+    set(&table, 0..3).await;
+    fork.send(&fork.put_fork(&table)).await.expect(201);
+    set(&table, 3..4).await;
+    set(&fork, 9..10).await;
+    erase(&fork, "now-1", "").await.expect(200);
+    assert_eq!(numbers(&fork).await, [2]);
+    erase(&table, "message:2", "").await.expect(200);
+    assert_eq!([numbers(&table).await, numbers(&fork).await], [vec![3], vec![]]);
+}
+
+#[tokio::test]
+async fn a_table_with_its_history_returns_to_the_previous_change() {
+    let server = Shared::with(PATIENT);
+    let table = Stream::create(server.address(), JSON).await;
+    set(&table, 0..3).await;
+    erase(&table, "now-1", "").await.expect(200);
+    assert_eq!(numbers(&table).await, [1]);
+}
+
+#[tokio::test]
+async fn a_change_that_only_caches_have_is_erased() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&["--data-dir", dir.path().to_str().unwrap()]).unwrap();
+    let table = folded(address_of(&server)).await;
+    // The second change pushes the first one out of the tail cache.
+    for text in ["secret", "public"] {
+        table.append(change("ada", json!({ "text": text.repeat(7000) })).to_string()).await;
+    }
+    let read = || table.get("offset=-1&live=long-poll");
+    let before = table.send(&read()).await.expect(200);
+    assert!(before.text().contains("secret") && before.up_to_date());
+
+    // Compacts the journal, which drops the first change.
+    erase(&Stream::fresh(table.address, JSON), "deleted", "").await.expect(200);
+    let if_changed = read().header("If-None-Match", before.header("etag").unwrap());
+    table.send(&if_changed).await.expect(304);
+    let erased = erase(&table, "message:0", "").await.expect(200);
+    assert_eq!(erased.text(), r#"{"messages":0,"bytes":0}"#);
+    let text = table.send(&if_changed).await.expect(200).text();
+    assert!(text.contains("public") && !text.contains("secret"));
+}
