@@ -7,6 +7,7 @@ mod import;
 mod lines;
 mod remote_export;
 mod remote_import;
+mod text;
 
 use std::path::Path;
 use std::process::ExitCode;

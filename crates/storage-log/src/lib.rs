@@ -22,7 +22,7 @@ pub use tools::backup::{
     BackupError, BackupReport, HeldFile, HeldFiled, HeldJournal, HeldLog, backup, hold,
 };
 pub use tools::check::{CheckReport, Finding, Repair, Repaired, check, check_in};
-pub use tools::export::{ExportError, ExportReport, export, export_in};
+pub use tools::export::{ExportError, ExportReport, ExportTarget, export, export_for, export_in};
 pub use tools::import::{ImportError, ImportReport, import};
 
 /// The simulated disks are large. The system's allocator returns their memory each time, which

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use bytesize::ByteSize;
-use clap::Args;
-use streamkeeper_storage_log::{ExportError, ExportReport};
+use clap::{Args, ValueEnum};
+use streamkeeper_storage_log::{ExportError, ExportReport, ExportTarget};
 
 use super::{Location, ended, refused, remote_export};
 use crate::progress;
@@ -45,8 +45,21 @@ pub(crate) struct Export {
     #[arg(long)]
     force: bool,
 
+    /// Write an export that this older release can import. Only needed for a directory with
+    /// folded tables. For 0.1.0 they become ordinary streams, in which dropped changes are null
+    #[arg(long = "for", value_name = "RELEASE")]
+    release: Option<Older>,
+
     #[command(flatten)]
     access: Access,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Older {
+    #[value(name = "0.1.0")]
+    V0_1_0,
+    #[value(name = "0.1.1")]
+    V0_1_1,
 }
 
 /// The numbers of exported or imported items.
@@ -119,8 +132,13 @@ impl Export {
 
     fn write(&self, output: &mut impl Write) -> Result<Summary, Failure> {
         let mut output = NamedOutput { output, name: self.output.display().to_string() };
+        let release = match self.release {
+            Some(Older::V0_1_0) => ExportTarget::V0_1_0,
+            Some(Older::V0_1_1) => ExportTarget::V0_1_1,
+            None => ExportTarget::Current,
+        };
         match Location::of(&self.source) {
-            Location::Directory(dir) => write_log(dir, &self.prefix, &mut output),
+            Location::Directory(dir) => write_log(release, dir, &self.prefix, &mut output),
             Location::Server(url) => {
                 let client = self.access.client(url)?;
                 verbs::block_on(remote_export::write(&client, &self.prefix, &mut output))
@@ -129,10 +147,15 @@ impl Export {
     }
 }
 
-fn write_log(dir: &Path, prefix: &str, output: &mut impl Write) -> Result<Summary, Failure> {
+fn write_log(
+    release: ExportTarget,
+    dir: &Path,
+    prefix: &str,
+    output: &mut impl Write,
+) -> Result<Summary, Failure> {
     let bar = progress::bytes();
     let mut show = |done, total| progress::show(&bar, done, total);
-    let done = streamkeeper_storage_log::export(dir, prefix, output, &mut show);
+    let done = streamkeeper_storage_log::export_for(release, dir, prefix, output, &mut show);
     bar.finish_and_clear();
     match done {
         Ok(ExportReport { streams, bytes, ancestors }) => Ok(Summary { streams, bytes, ancestors }),

@@ -1,6 +1,8 @@
 //! `log import`: reads streams from the input, and prints a summary.
 
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -9,8 +11,8 @@ use clap::Args;
 use streamkeeper_storage_log::{ImportError, ImportReport};
 
 use super::lines::OF_SERVER;
-use super::remote_import::{self, open};
-use super::{Location, ended, refused};
+use super::text::Text;
+use super::{Location, ended, refused, remote_import};
 use crate::progress;
 use crate::verbs;
 use crate::verbs::connection::Access;
@@ -25,6 +27,9 @@ use crate::verbs::output::note;
 /// An import into a URL creates each stream and writes its data exactly once. Existing streams are
 /// not changed. The whole file is checked before anything is written. It needs an export of a URL,
 /// or of a directory without forks.
+///
+/// With --replace, a stream on a server is deleted only after the server has accepted a trial copy
+/// of each replacement. Streams with forks are not replaced.
 ///
 /// Truncated or damaged files are rejected, and also files of newer versions.
 #[derive(Debug, Args)]
@@ -58,15 +63,21 @@ impl Import {
 
     fn to_server(&self, url: &str) -> Result<(), Failure> {
         let client = self.access.client(url)?;
-        let path = &self.file;
-        let summary = if self.reads_stdin() {
-            let mut input = io::stdin().lock();
-            verbs::block_on(remote_import::write(&client, path, &mut input, self.replace))?
-        } else {
-            remote_import::verify(path)?;
-            let mut input = BufReader::new(open(path)?);
-            verbs::block_on(remote_import::write(&client, path, &mut input, self.replace))?
-        };
+        let mut file = self.open()?;
+        // The export is read several times, which a pipe does not allow.
+        if self.reads_stdin() || !file.metadata()?.is_file() {
+            let copy = tempfile::tempfile()
+                .and_then(|mut copy| io::copy(&mut file, &mut copy).map(|_| copy));
+            file = copy.map_err(|error| {
+                let (from, to) = (self.file.display(), std::env::temp_dir());
+                Failure::general(format!(
+                    "cannot copy {from} to {} (TMPDIR): {error}",
+                    to.display()
+                ))
+            })?;
+        }
+        let summary =
+            verbs::block_on(remote_import::write(&client, &self.file, &file, self.replace))?;
         let (streams, bytes) = (summary.streams, ByteSize::b(summary.bytes));
         note(format_args!(
             "imported {streams} streams, {bytes} of messages, into {}",
@@ -76,11 +87,8 @@ impl Import {
     }
 
     fn to_directory(&self, dir: &Path) -> Result<(), Failure> {
-        let report = match self.reads_stdin() {
-            true => self.read(dir, &mut io::stdin().lock())?,
-            false => self.read(dir, &mut BufReader::new(open(&self.file)?))?,
-        };
-        let ImportReport { streams, bytes, replaced } = report;
+        let mut input = BufReader::new(Text::new(BufReader::new(self.open()?)));
+        let ImportReport { streams, bytes, replaced } = self.read(dir, &mut input)?;
         let (shown, mut out) = (dir.display(), io::stdout().lock());
         writeln!(
             out,
@@ -97,9 +105,21 @@ impl Import {
         self.file == Path::new("-")
     }
 
+    fn open(&self) -> Result<File, Failure> {
+        let file = match self.reads_stdin() {
+            true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+            false => File::open(&self.file),
+        };
+        file.map_err(|error| self.unreadable(&error))
+    }
+
+    fn unreadable(&self, error: &io::Error) -> Failure {
+        Failure::general(format!("{}: {error}", self.file.display()))
+    }
+
     fn read(&self, dir: &Path, input: &mut dyn BufRead) -> Result<ImportReport, Failure> {
         // Peeking at the buffer does not consume the line.
-        let begin = input.fill_buf().unwrap_or_default();
+        let begin = input.fill_buf().map_err(|error| self.unreadable(&error))?;
         let of_server = format!("{{\"format\":\"{OF_SERVER}\"");
         if begin.starts_with(of_server.as_bytes()) {
             return Err(Failure::general(format!(

@@ -25,6 +25,8 @@ pub(super) const OF_SERVER: &str = "durable-streams-export";
 /// Format name in the first line of a log's export.
 const OF_LOG: &str = "streamkeeper-export";
 const VERSION: u64 = 1;
+/// The latest version of a log's export.
+const VERSION_OF_LOG: u64 = 2;
 
 /// Name prefix of the server's internal streams, which include the subscriptions.
 const RESERVED: &str = "__ds/";
@@ -195,12 +197,14 @@ impl LineReader {
     pub(super) fn begin(line: &[u8]) -> Result<(Self, Header), String> {
         let foreign = |_| "this is not an export".to_owned();
         let Numbered { format, version } = serde_json::from_slice(line).map_err(foreign)?;
-        if format != OF_SERVER && format != OF_LOG {
-            return Err("this is not an export".to_owned());
-        }
-        if version > VERSION {
+        let latest = match format.as_str() {
+            OF_SERVER => VERSION,
+            OF_LOG => VERSION_OF_LOG,
+            _ => return Err("this is not an export".to_owned()),
+        };
+        if version > latest {
             return Err(format!(
-                "the export has version {version}, which a newer streamkeeper wrote; this one reads version {VERSION}. \
+                "the export has version {version}, which a newer streamkeeper wrote; this one reads version {latest} at most. \
                  Nothing was imported. Use the newer streamkeeper"
             ));
         }
@@ -319,7 +323,7 @@ mod tests {
         }
         let newer = br#"{"format":"streamkeeper-export","version":9,"chapters":0}"#;
         let refused = LineReader::begin(newer).err().unwrap();
-        assert!(refused.contains("version 9") && refused.contains("reads version 1"), "{refused}");
+        assert!(refused.contains("version 9") && refused.contains("reads version 2"), "{refused}");
         let unnumbered = br#"{"format":"streamkeeper-export","streams":0}"#;
         assert!(LineReader::begin(unnumbered).is_ok());
     }

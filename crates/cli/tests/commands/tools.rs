@@ -1,6 +1,8 @@
 //! The tools by the real binary: a server writes, is stopped, and its log is checked, exported and
 //! imported elsewhere.
 
+mod imports;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
@@ -186,7 +188,7 @@ fn every_command_rejects_data_of_newer_versions_and_leaves_it_unchanged() {
             "{}",
             said(&refused)
         );
-        assert!(said(&refused).contains("reads version 1"), "{}", said(&refused));
+        assert!(said(&refused).contains("reads version "), "{}", said(&refused));
         // A server opens its log before it reads the keys.
         assert_eq!(fs::read(&keys).expect("the keys"), before, "{command:?}");
         assert!(!home.join("data.replaced-1").exists(), "{command:?}");

@@ -12,6 +12,7 @@
 //! The first line contains the version of the format, the number of streams, and the number of
 //! message bytes. The last line repeats the number of streams and adds the CRC-32C (eight
 //! hexadecimal digits) of all bytes before it, so that a truncated or changed file is detected.
+//! The version is the lowest one that has all content of the export; `FORMAT.md` lists them.
 //!
 //! The first key of a line determines its type. Streams are in ascending order of their ids. The
 //! line of a stream contains
@@ -25,7 +26,7 @@
 //! | `max_age_seconds` or `max_age_millis` | the maximum age of its messages, if limited |
 //! | `max_messages`, `max_bytes` | its other retention limits, if it has any |
 //! | `size_limit` | its maximum size in bytes, if there is a limit |
-//! | `folded` | `true` for a folded table. Older versions refuse such a stream |
+//! | `folded` | `true` for a folded table; needs version 2 |
 //! | `created_at`, `touched_at`, `appended_at` | milliseconds since 1970 |
 //! | `closed`, `soft_deleted` | true or false |
 //! | `earliest`, `tail` | positions, in bytes from its beginning |
@@ -74,11 +75,24 @@ use crate::tools::check::{Catalog, CheckReport, Coverage, Depth, check_loaded, h
 
 /// The name of the format in the first line.
 pub(crate) const FORMAT: &str = "streamkeeper-export";
-/// The version of the format that is written, and the latest that can be read.
-pub(crate) const VERSION: u64 = 1;
+/// The latest version of the format.
+pub(crate) const VERSION: u64 = 2;
 
 /// Maximum size in bytes of the messages in a line, unless a single message is larger.
 const LINE_BYTES: u64 = 1 << 20;
+
+/// The oldest release that must be able to import an export.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ExportTarget {
+    /// 0.1.0. Folded tables become ordinary streams, in which dropped changes are `null`.
+    V0_1_0,
+    /// 0.1.1. It reads folded tables, but only in an export of version 1.
+    V0_1_1,
+    /// This release.
+    #[default]
+    Current,
+}
 
 /// The totals of an export.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -127,12 +141,34 @@ pub fn export(
     output: &mut impl Write,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<ExportReport, ExportError> {
-    export_in(Arc::new(RealEnv), dir, prefix, output, progress)
+    export_for(ExportTarget::Current, dir, prefix, output, progress)
+}
+
+/// Runs [`export`] so that an older release can import the result.
+pub fn export_for(
+    release: ExportTarget,
+    dir: &Path,
+    prefix: &str,
+    output: &mut impl Write,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<ExportReport, ExportError> {
+    write(Arc::new(RealEnv), release, dir, prefix, output, progress)
 }
 
 /// Runs [`export`] on another file system.
 pub fn export_in(
     env: Arc<dyn Env>,
+    dir: &Path,
+    prefix: &str,
+    output: &mut impl Write,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<ExportReport, ExportError> {
+    write(env, ExportTarget::Current, dir, prefix, output, progress)
+}
+
+fn write(
+    env: Arc<dyn Env>,
+    release: ExportTarget,
     dir: &Path,
     prefix: &str,
     output: &mut impl Write,
@@ -145,8 +181,11 @@ pub fn export_in(
     }
     let (chosen, ancestors) = choose(&catalog, prefix);
     let bytes = chosen.iter().map(|id| size(&catalog, &coverage, *id)).sum();
-    let mut lines = Lines { output, crc: 0, line: Vec::new(), done: 0, bytes, progress };
-    let header = Header::new(chosen.len() as u64, bytes);
+    let mut lines = Lines { output, release, crc: 0, line: Vec::new(), done: 0, bytes, progress };
+    let mut states = chosen.iter().filter_map(|id| catalog.stream(*id)?.state.as_ref());
+    let has_table = states.any(|state| state.config.folded);
+    let version = if has_table && release == ExportTarget::Current { 2 } else { 1 };
+    let header = Header { format: FORMAT.into(), version, streams: chosen.len() as u64, bytes };
     lines.write(|line| serde_json::to_writer(line, &header))?;
     for id in &chosen {
         lines.stream(&catalog, &coverage, *id)?;
@@ -202,6 +241,7 @@ fn choose(catalog: &Catalog, prefix: &str) -> (BTreeSet<StreamId>, Vec<String>) 
 
 struct Lines<'a, W> {
     output: &'a mut W,
+    release: ExportTarget,
     crc: u32,
     line: Vec<u8>,
     done: u64,
@@ -229,12 +269,13 @@ impl<W: Write> Lines<'_, W> {
     ) -> Result<(), ExportError> {
         let Some(stream) = catalog.stream(id) else { return Ok(()) };
         let (Some(name), Some(state)) = (&stream.name, &stream.state) else { return Ok(()) };
-        let exported = Exported {
+        let mut exported = Exported {
             name: name.clone(),
             state: state.clone(),
             damaged: stream.marked.clone(),
             gaps: gaps(coverage, state),
         };
+        exported.state.config.folded &= self.release != ExportTarget::V0_1_0;
         self.write(|line| line::write_stream(line, &exported))?;
         let mut pending = Pending::default();
         let span = (start(state), state.tail);

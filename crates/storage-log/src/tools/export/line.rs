@@ -19,7 +19,7 @@ use streamkeeper_protocol::{
 use streamkeeper_storage::Chunk;
 use uuid::Uuid;
 
-use super::{FORMAT, VERSION};
+use super::VERSION;
 
 /// The first line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,12 +59,6 @@ pub(crate) enum Line {
     Stream(Box<Exported>),
     Messages(Chunk),
     End(End),
-}
-
-impl Header {
-    pub(crate) fn new(streams: u64, bytes: u64) -> Self {
-        Self { format: FORMAT.into(), version: VERSION, streams, bytes }
-    }
 }
 
 /// Appends the line of a stream, without its line feed.

@@ -151,7 +151,7 @@ proptest! {
 fn lines_of_older_versions_are_read() {
     let header = br#"{"format":"streamkeeper-export","version":1,"streams":2,"bytes":11}"#;
     let Ok(Line::Header(read)) = parse(header) else { panic!("no header") };
-    assert_eq!(read, Header::new(2, 11));
+    assert_eq!((read.version, read.streams, read.bytes), (1, 2, 11));
     let stream = concat!(
         r#"{"stream":"a/json \"é\"","id":"00000000000000000000000000000009","#,
         r#""content_type":"application/json","ttl_seconds":3600,"max_age_seconds":9,"#,
@@ -181,8 +181,8 @@ fn lines_of_older_versions_are_read() {
     assert_eq!(crc32c, "8a9136aa");
     // The rest of a newer file is not checked. An unknown key is an error, because its data would
     // be lost.
-    let newer = br#"{"format":"streamkeeper-export","version":2,"other":[]}"#;
-    assert!(matches!(parse(newer), Ok(Line::Header(Header { version: 2, .. }))));
+    let newer = br#"{"format":"streamkeeper-export","version":3,"other":[]}"#;
+    assert!(matches!(parse(newer), Ok(Line::Header(Header { version: 3, .. }))));
     let unknown = stream.replace("\"closed\":true", "\"closed\":true,\"x\":1");
     assert!(parse(unknown.as_bytes()).is_err_and(|error| error.contains("`x`")));
 }

@@ -146,7 +146,7 @@ impl Staging<'_> {
                 if version > VERSION {
                     return Err(self.wrong(format!(
                         "the export has version {version}, which a newer streamkeeper wrote; this \
-                         one reads version {VERSION}. Nothing was imported. Use the newer \
+                         one reads version {VERSION} at most. Nothing was imported. Use the newer \
                          streamkeeper"
                     )));
                 }

@@ -84,8 +84,8 @@ fn an_incomplete_export_is_rejected_and_leaves_no_files() {
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     let cases = [
         (
-            text.replace("\"version\":1,\"streams\"", "\"version\":2,\"new\""),
-            "line 1: the export has version 2",
+            text.replace("\"version\":1,\"streams\"", "\"version\":3,\"new\""),
+            "line 1: the export has version 3",
         ),
         ([&lines[..], &lines[4..5]].concat().concat(), "something follows the last line"),
         (

@@ -1,0 +1,144 @@
+//! `log import` deletes nothing that it cannot replace, and reads an export however it was saved.
+
+use std::fs;
+use std::process::Output;
+
+use crate::kit::Server;
+use crate::kit::client::{succeeded, text};
+
+/// An export of version 2, with the folded table `table` and a text stream.
+const STORED: &str = include_str!("../../../../storage-log/src/tools/export/version-2.jsonl");
+
+/// An export of the streams `a` and `b`, with 2,000 bytes in `b`.
+fn export() -> String {
+    let source = Server::in_memory(&[]);
+    source.does(&["append", "a", "--json", "\"new\""]);
+    source.does(&["append", "b", "--json", &format!("\"{}\"", "x".repeat(2000))]);
+    source.does(&["log", "export", &source.url])
+}
+
+/// A server with other data in `a` and `b`.
+fn target(flags: &[&str]) -> Server {
+    let server = Server::in_memory(flags);
+    for name in ["a", "b"] {
+        server.does(&["create", name, "--data", "old"]);
+    }
+    server
+}
+
+fn replace(server: &Server, export: &str) -> Output {
+    server.fed(&["log", "import", "-", &server.url, "--replace"], export.as_bytes())
+}
+
+fn assert_refused(server: &Server, export: &str, reason: &str) {
+    let refused = replace(server, export);
+    let said = text(&refused.stderr);
+    assert!(!refused.status.success() && said.contains(reason), "{said}");
+    assert_eq!([server.does(&["read", "a"]), server.does(&["read", "b"])], ["old\n"; 2], "{said}");
+}
+
+#[test]
+fn streams_with_forks_are_not_replaced() {
+    let (server, export) = (target(&[]), export());
+    server.does(&["fork", "b", "empty", "--at", "-1"]);
+    assert_refused(&server, &export, "`b` was not replaced: its forks");
+    assert_refused(&server, &server.does(&["log", "export", &server.url]), "its forks");
+    // A deleted fork with forks of its own still holds its source.
+    server.does(&["fork", "b", "middle"]);
+    server.does(&["fork", "middle", "last"]);
+    server.does(&["delete", "empty", "middle"]);
+    assert_refused(&server, &export, "its forks");
+    assert_eq!(replace(&server, &export).status.code(), Some(4));
+}
+
+#[test]
+fn a_fork_is_replaced_and_no_trial_copy_stays() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "source", "--data", "old"]);
+    server.does(&["fork", "source", "a"]);
+    let replaced = replace(&server, &export());
+    assert!(text(&replaced.stderr).starts_with("imported 2 streams"), "{replaced:?}");
+    assert_eq!(server.does(&["read", "a"]), "\"new\"\n");
+    assert_eq!(server.does(&["list"]).lines().count(), 3);
+}
+
+#[test]
+fn cut_or_damaged_input_replaces_nothing() {
+    let (server, export) = (target(&[]), export());
+    assert_refused(&server, &export[..export.len() - 100], "was cut");
+    assert_refused(&server, &export[..export.rfind("{\"end\"").expect("an end")], "was cut");
+    assert_refused(&server, &export.replace("\"b\"", "\"c\""), "checksum mismatch");
+    assert_refused(&server, &export.repeat(2), "behind the end");
+}
+
+#[test]
+fn data_that_the_server_refuses_replaces_nothing() {
+    let export = export();
+    for limit in [["--max-body", "1KiB"], ["--max-stream-bytes", "1KiB"]] {
+        let server = target(&limit);
+        assert_refused(&server, &export, "nothing was replaced");
+        assert_eq!(server.does(&["list"]).lines().count(), 2, "no trial copy stays");
+    }
+}
+
+#[test]
+fn a_client_that_may_not_append_replaces_nothing() {
+    let home = tempfile::tempdir().expect("a directory");
+    let keys = home.path().join("keys.json").display().to_string();
+    Server::in_memory(&[]).does(&["key", "create", "--grant", "*:*", "--keys", &keys]);
+    let server = target(&["--keys", &keys, "--anonymous", "create,read,delete:*"]);
+    assert_refused(&server, &export(), "nothing was replaced");
+}
+
+#[test]
+fn an_export_is_imported_from_a_named_pipe() {
+    let server = Server::in_memory(&[]);
+    server.takes(&["log", "import", "/dev/stdin", &server.url], export().as_bytes());
+    assert_eq!(server.does(&["read", "a"]), "\"new\"\n");
+}
+
+#[test]
+fn an_export_is_imported_however_its_text_was_saved() {
+    let utf16 =
+        |text: String, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect();
+    let windows = format!("\u{feff}{}", STORED.replace('\n', "\r\n"));
+    let saved: [Vec<u8>; 7] = [
+        STORED.into(),
+        STORED.trim_end().into(),
+        format!("\n{}\n", STORED.replace('\n', " \n\n")).into(),
+        STORED.replace('\n', "\r").into(),
+        windows.clone().into(),
+        utf16(windows, u16::to_le_bytes),
+        utf16(STORED.into(), u16::to_be_bytes),
+    ];
+    let (home, server) = (tempfile::tempdir().expect("a directory"), Server::in_memory(&[]));
+    for (number, saved) in saved.iter().enumerate() {
+        let dir = home.path().join(number.to_string()).display().to_string();
+        server.takes(&["log", "import", "-", &dir], saved);
+        assert_eq!(server.does(&["log", "export", &dir]), STORED, "{number}");
+        server.takes(&["log", "import", "-", &server.url, "--replace"], saved);
+        // In UTF-16 each character of this name has a byte that is a line feed.
+        assert_eq!(server.does(&["read", "text/\u{10a}\u{a15}"]), "hello\n", "{number}");
+    }
+}
+
+#[test]
+fn only_an_export_with_a_folded_table_has_version_2() {
+    let (home, server) = (tempfile::tempdir().expect("a directory"), Server::in_memory(&[]));
+    let run = |arguments: &[&str]| succeeded(server.command(arguments).current_dir(home.path()));
+    fs::write(home.path().join("all.jsonl"), STORED).expect("it is written");
+    run(&["log", "import", "all.jsonl", "data"]);
+    for (flags, version, is_folded) in [
+        (["--prefix", "table"], 2, true),
+        (["--prefix", "text"], 1, false),
+        (["--for", "0.1.1"], 1, true),
+        (["--for", "0.1.0"], 1, false),
+    ] {
+        let export = run(&[&["log", "export", "data"], &flags[..]].concat());
+        let header = format!("{{\"format\":\"streamkeeper-export\",\"version\":{version},");
+        assert!(export.starts_with(&header), "{flags:?}: {export}");
+        assert_eq!(export.contains("\"folded\""), is_folded, "{flags:?}: {export}");
+        let copy = home.path().join(flags[1]).display().to_string();
+        server.takes(&["log", "import", "-", &copy], export.as_bytes());
+    }
+}
