@@ -1,15 +1,6 @@
 //! Compatibility with earlier releases: their data can be opened, and their programs and scripts
-//! still work.
+//! still work. The public Rust items are a test of their own, in the folder `api`.
 
-#[allow(
-    clippy::all,
-    dead_code,
-    deprecated,
-    unused,
-    reason = "it is only compiled, and the compiler looks for one thing"
-)]
-mod items;
 mod programs;
 mod stored_data;
 mod surface;
-mod traits;

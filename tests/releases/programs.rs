@@ -1,7 +1,12 @@
-//! The example programs of the release 749bce9, without their tests: they compile, and those that
-//! end by themselves run.
+//! The example programs of the releases, without their tests: they compile, and those that end by
+//! themselves run.
+//!
+//! ccd8d3b9 added `client`, `consumer`, `quarantine`, `resume` and `serve`. Its other programs make
+//! the same calls as those of 749bce9.
 #![allow(dead_code, reason = "programs that serve until they are stopped are only compiled")]
 
+mod client;
+mod consumer;
 mod custom_restart_policy;
 mod custom_storage;
 mod embed;
@@ -10,6 +15,9 @@ mod embed_in_cluster;
 mod job_progress;
 mod live_page;
 mod pipeline;
+mod quarantine;
+mod resume;
+mod serve;
 mod simple_demo;
 mod worker;
 
@@ -19,5 +27,7 @@ fn programs_of_the_release_run() {
     custom_storage::main().expect("custom_storage");
     embed::main().expect("embed");
     embed_in_axum::main().expect("embed_in_axum");
+    quarantine::main().expect("quarantine");
+    resume::main().expect("resume");
     simple_demo::main().expect("simple_demo");
 }

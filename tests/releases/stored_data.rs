@@ -12,6 +12,7 @@
 mod answers;
 mod sample;
 mod server;
+mod with_archives;
 
 use std::fs;
 use std::io::BufReader;
@@ -56,7 +57,7 @@ impl Stored {
         assert!(looked_at.is_clean(), "{directory}: {:#?}", looked_at.findings);
         let mut server = Server::open(&dir, written_at(&recorded)).await;
         let asked = recorded["answers"].as_array().unwrap().len();
-        let wrong = answers::compare(&mut server, &recorded).await;
+        let wrong = answers::compare(&mut server.connection, &recorded).await;
         assert!(
             wrong.is_empty(),
             "{directory}: {} of {asked}: {:#?}",

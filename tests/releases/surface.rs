@@ -1,23 +1,32 @@
-//! The interface of earlier releases: their commands, flags, variables, defaults, exit codes,
-//! requests and error codes still exist.
+//! The interface of earlier releases: their commands, flags, variables, defaults, outputs, exit
+//! codes, requests and error codes still exist.
 //!
-//! `surface/facts-749bce9.txt` and `surface/requests-749bce9.txt` list the interface of release
-//! 749bce9. New flags, headers and codes are allowed. A line may only be removed after a
-//! deprecation period (see CONTRIBUTING.md).
+//! The files `surface/KIND-RELEASE.txt` list what each release has added. New flags, headers and
+//! codes are allowed. A line may only be removed after a deprecation period (see CONTRIBUTING.md).
 
 mod command_line;
+mod outputs;
 mod requests;
+mod shell;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The lines of a file in the folder `surface`, without comments and empty lines.
-fn promises(file: &str) -> Vec<String> {
-    let text = fs::read_to_string(folder().join("releases/surface").join(file));
-    let text = text.expect("a file of promises");
-    let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.map(str::to_owned).collect()
+/// The texts of all files `surface/KIND-RELEASE.txt` of one kind.
+fn files(kind: &str) -> Vec<String> {
+    let all = fs::read_dir(folder().join("releases/surface")).expect("the folder").flatten();
+    let of_kind =
+        all.filter(|file| file.file_name().to_string_lossy().starts_with(&format!("{kind}-")));
+    let texts: Vec<_> =
+        of_kind.map(|file| fs::read_to_string(file.path()).expect("text")).collect();
+    assert!(!texts.is_empty(), "there are no files of {kind}");
+    texts
+}
+
+/// The lines of a file, without comments and empty lines.
+fn promises(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
 /// The error codes in the tables of the documents, with their status. The tidy tests compare

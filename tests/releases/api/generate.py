@@ -31,7 +31,9 @@ class Crate:
             self.json = json.load(text)
         self.syntax = Syntax(self.json["paths"], public)
         self.name: str = self.item(self.json["root"])["name"]
-        self.exports = sorted(self.walk(self.json["root"], self.name), key=lambda found: (found[0].count(":"), found[0]))
+        self.exports = sorted(
+            self.walk(self.json["root"], self.name), key=lambda found: (found[0].count(":"), found[0])
+        )
         for path, id in self.exports:
             if str(id) in self.json["paths"]:
                 public.setdefault(tuple(self.json["paths"][str(id)]["path"]), path)
@@ -82,13 +84,19 @@ class Crate:
         elif kind == "type_alias":
             parameters, clause = self.syntax.generics(inner["generics"])
             alias = path + arguments(inner["generics"])
-            self.add(name, lambda: f"fn @{parameters}(x: Is<{alias}>) -> Is<{self.syntax.type(inner['type'])}>{clause} {{ x }}")
+            self.add(
+                name,
+                lambda: f"fn @{parameters}(x: Is<{alias}>) -> Is<{self.syntax.type(inner['type'])}>{clause} {{ x }}",
+            )
         elif kind == "struct":
             self.add(name, partial(self.fields, path, inner["generics"], path, item))
         elif kind == "enum":
             variants = [self.item(id) for id in inner["variants"]]
             for one in variants:
-                self.add(f"{name}_{one['name']}", partial(self.fields, path, inner["generics"], f"{path}::{one['name']}", one))
+                self.add(
+                    f"{name}_{one['name']}",
+                    partial(self.fields, path, inner["generics"], f"{path}::{one['name']}", one),
+                )
             is_open = "non_exhaustive" in item["attrs"] or inner["has_stripped_variants"]
             arms = " ".join([f"E::{one['name']} {{ .. }} => {{}}" for one in variants] + ["_ => {}"] * is_open)
             parameters, clause = self.syntax.generics(inner["generics"])
@@ -102,7 +110,13 @@ class Crate:
         kind, content = variant(variant(item["inner"])[1]["kind"])
         ids = content if kind == "tuple" else content["fields"] if content else []
         fields = [self.item(id) for id in ids if id is not None]
-        is_open = "non_exhaustive" in item["attrs"] or None in ids or kind != "tuple" and content and content["has_stripped_fields"]
+        is_open = (
+            "non_exhaustive" in item["attrs"]
+            or None in ids
+            or kind != "tuple"
+            and content
+            and content["has_stripped_fields"]
+        )
         values = "".join(f"f{number}, " for number in range(len(fields)))
         named = "".join(f"{field['name']}: f{number}, " for number, field in enumerate(fields))
         if is_open or content and kind != "tuple":
@@ -124,17 +138,25 @@ class Crate:
         if kind != "function":
             parameters, clause = syntax.generics(*outer, more=more)
             type = replace(syntax, elided="'static").type(inner["type"])
-            return f"fn @{parameters}() -> &'static {type}{clause} {{ &{path} }}" if kind == "static" else f"const fn @{parameters}() -> {type}{clause} {{ {path} }}"
+            return (
+                f"fn @{parameters}() -> &'static {type}{clause} {{ &{path} }}"
+                if kind == "static"
+                else f"const fn @{parameters}() -> {type}{clause} {{ {path} }}"
+            )
         inputs, output, header = inner["sig"]["inputs"], inner["sig"]["output"], inner["header"]
         # The result of such a function is `Send` only by its body, which its signature does not show.
-        is_send = (header["is_async"] or "impl_trait" in json.dumps(output))
+        is_send = header["is_async"] or "impl_trait" in json.dumps(output)
         # No bound can say that the futures of an async closure are `Send`; main.rs has such calls.
         is_send = is_send and "AsyncFn" not in json.dumps(inner)
         of_inputs = replace(syntax, extra="Send + Sync" * is_send)
         of_output = replace(syntax, extra="Send" * is_send)
         types = [of_inputs.type(type) for _, type in inputs]
         if inputs and inputs[0][0] == "self" and replace(syntax, elided="'s").type(inputs[0][1]) != types[0]:
-            types[0], of_output, more = replace(syntax, elided="'s").type(inputs[0][1]), replace(of_output, elided="'s"), (*more, "'s")
+            types[0], of_output, more = (
+                replace(syntax, elided="'s").type(inputs[0][1]),
+                replace(of_output, elided="'s"),
+                (*more, "'s"),
+            )
         result = of_output.type(output) if output else "()"
         if header["is_async"]:
             result = f"impl Future<Output = {result}>{' + Send' * is_send}"
@@ -150,7 +172,9 @@ class Crate:
         type = path + arguments(trait["generics"])
         members = [self.item(id) for id in trait["items"]]
         parameters, clause = replace(self.syntax, self_type="S").generics(trait["generics"], more=(f"S: {type}",))
-        required = [member for member in members if not any(map(variant(member["inner"])[1].get, ("has_body", "value")))]
+        required = [
+            member for member in members if not any(map(variant(member["inner"])[1].get, ("has_body", "value")))
+        ]
 
         def implementation(members: list[Json]) -> str:
             body = " ".join(self.member(type, member) for member in members)
@@ -161,11 +185,19 @@ class Crate:
             outer = {"params": [{"name": "S", "kind": {"type": {"bounds": [bound]}}}], "where_predicates": []}
             syntax = replace(self.syntax, self_type="S", self_trait=type)
             for member in members:
-                self.add(f"{name}_{member['name']}", partial(self.value, syntax, f"<S as {type}>::{member['name']}", member, outer))
+                self.add(
+                    f"{name}_{member['name']}",
+                    partial(self.value, syntax, f"<S as {type}>::{member['name']}", member, outer),
+                )
             return
         self.add(name, partial(implementation, required))
         self.add(name, partial(implementation, members))
-        self.add(name, lambda: f"fn @{parameters}() -> Is<impl {self.syntax.bounds(trait['bounds'], 'Sized')}>{clause} {{ Is::<S> }}")
+        self.add(
+            name,
+            lambda: (
+                f"fn @{parameters}() -> Is<impl {self.syntax.bounds(trait['bounds'], 'Sized')}>{clause} {{ Is::<S> }}"
+            ),
+        )
         if trait["is_dyn_compatible"] and not any("assoc_type" in member["inner"] for member in members):
             self.add(name, lambda: f"fn @{parameters}(x: &S) -> &dyn {type}{clause} {{ x }}")
 
@@ -179,7 +211,11 @@ class Crate:
         declared = ", ".join(f"{name}: {syntax.type(type)}" for name, (_, type) in zip(names, inputs))
         parameters, clause = syntax.generics(inner["generics"])
         # An opaque result needs a value of some type.
-        body = f"S::{name}({', '.join(names).replace('self', 'any()')})" if "impl_trait" in json.dumps(output) else "loop {}"
+        body = (
+            f"S::{name}({', '.join(names).replace('self', 'any()')})"
+            if "impl_trait" in json.dumps(output)
+            else "loop {}"
+        )
         result = f" -> {syntax.type(output)}" if output else ""
         return f"{'async ' * inner['header']['is_async']}fn {name}{parameters}({declared}){result}{clause} {{ {body} }}"
 
@@ -204,18 +240,29 @@ class Crate:
                 syntax = replace(self.syntax, self_type=type)
                 if not block["trait"]:
                     for member in members:
-                        self.add(f"{name}_{member['name']}", partial(self.value, syntax, f"<{type}>::{member['name']}", member, block["generics"]))
+                        self.add(
+                            f"{name}_{member['name']}",
+                            partial(self.value, syntax, f"<{type}>::{member['name']}", member, block["generics"]),
+                        )
                 elif block["trait"]["path"].split("::")[-1] not in IGNORED_TRAITS:
                     syntax = replace(syntax, elided="'i", self_trait=syntax.path(block["trait"]))
                     associated = [(member["name"], member["inner"].get("assoc_type")) for member in members]
-                    bound = syntax.path(block["trait"], tuple(f"{name} = {syntax.type(inner['type'])}" for name, inner in associated if inner))
+                    bound = syntax.path(
+                        block["trait"],
+                        tuple(f"{name} = {syntax.type(inner['type'])}" for name, inner in associated if inner),
+                    )
                     parameters, clause = syntax.generics(*self.generics(block), more=elided(type + bound))
                     traits[name, type, parameters, clause].add(bound)
             except Unnameable:
                 # Callers cannot rely on an implementation that they cannot name.
                 continue
         for (name, type, parameters, clause), bounds in traits.items():
-            self.lines.append((f"{name}_is", f"fn @{parameters}(x: Is<{type}>) -> Is<impl ?Sized + {' + '.join(sorted(bounds))}>{clause} {{ x }}"))
+            self.lines.append(
+                (
+                    f"{name}_is",
+                    f"fn @{parameters}(x: Is<{type}>) -> Is<impl ?Sized + {' + '.join(sorted(bounds))}>{clause} {{ x }}",
+                )
+            )
 
 
 def main() -> None:

@@ -104,14 +104,17 @@ class Syntax:
 
     def argument(self, argument: Json) -> str:
         kind, value = variant(argument)
-        return self.lifetime(value) if kind == "lifetime" else self.type(value) if kind == "type" else value["expr"]
+        if kind == "const":
+            return str(value["expr"])
+        return self.lifetime(value) if kind == "lifetime" else self.type(value)
 
     def lifetime(self, name: str | None) -> str:
         return self.elided if name in (None, "'_") else str(name)
 
     def trait(self, bound: Json) -> str:
         binder = angled([parameter["name"] for parameter in bound["generic_params"]])
-        return (binder and f"for{binder} ") + "?" * (bound.get("modifier") == "maybe") + self.path(bound["trait"])
+        modifier = "?" if bound.get("modifier") == "maybe" else ""
+        return (binder and f"for{binder} ") + modifier + self.path(bound["trait"])
 
     def bounds(self, bounds: list[Json], *more: str) -> str:
         parts = []
@@ -161,14 +164,18 @@ class Syntax:
                 if kind == "const":
                     parameters.append(f"const {name}: {self.type(value['type'])}")
                 elif not value.get("is_synthetic"):
-                    bounds = self.bounds(value["bounds"], self.extra) if kind == "type" else " + ".join(value["outlives"])
+                    bounds = (
+                        self.bounds(value["bounds"], self.extra) if kind == "type" else " + ".join(value["outlives"])
+                    )
                     parameters.append(f"{name}: {bounds}" if bounds else name)
             for kind, value in map(variant, generics["where_predicates"]):
                 if kind == "lifetime_predicate":
                     clauses.append(f"{value['lifetime']}: {' + '.join(value['outlives'])}")
                 else:
                     binder = angled([parameter["name"] for parameter in value["generic_params"]])
-                    clauses.append(f"{binder and f'for{binder} '}{self.type(value['type'])}: {self.bounds(value['bounds'])}")
+                    clauses.append(
+                        f"{binder and f'for{binder} '}{self.type(value['type'])}: {self.bounds(value['bounds'])}"
+                    )
         parameters.sort(key=lambda parameter: not parameter.startswith("'"))
         return angled(parameters), f" where {', '.join(clauses)}" if clauses else ""
 

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::digest::{SHA256, digest};
 use serde_json::{Map, Value, json};
-use streamkeeper_testkit::{OffsetToken, Request, Response};
+use streamkeeper_testkit::{Connection, OffsetToken, Request, Response};
 
 use super::server::{Server, path_of};
 
@@ -45,7 +45,8 @@ pub(super) async fn record(server: &mut Server) -> Value {
     }
     let mut subscriptions = Map::new();
     for id in super::sample::SUBSCRIPTIONS {
-        subscriptions.insert(id.to_owned(), subscription(server, id).await.unwrap());
+        subscriptions
+            .insert(id.to_owned(), subscription(&mut server.connection, id).await.unwrap());
     }
     json!({ "answers": answers, "subscriptions": subscriptions })
 }
@@ -56,7 +57,7 @@ async fn ask(
     target: &str,
     headers: &Map<String, Value>,
 ) -> Value {
-    let answer = send(server, method, target, headers).await;
+    let answer = server.send(&request(method, target, headers)).await;
     let head: Map<String, Value> =
         heads(&answer).into_iter().map(|(name, value)| (name, value.into())).collect();
     let mut recorded = json!({
@@ -69,31 +70,40 @@ async fn ask(
     recorded
 }
 
-async fn send(
-    server: &mut Server,
-    method: &str,
-    target: &str,
-    headers: &Map<String, Value>,
-) -> Response {
-    let request = headers.iter().fold(Request::new(method, target), |request, (name, value)| {
+fn request(method: &str, target: &str, headers: &Map<String, Value>) -> Request {
+    headers.iter().fold(Request::new(method, target), |request, (name, value)| {
         request.header(name, value.as_str().unwrap())
-    });
-    server.send(&request).await
+    })
 }
 
 /// The headers that describe the stream. Those that describe the server may change.
 fn heads(answer: &Response) -> BTreeMap<String, String> {
-    let of_stream = |name: &str| {
-        let is_own = name.starts_with("stream-") && name != "stream-extensions";
-        is_own || matches!(name, "content-type" | "etag")
-    };
-    answer.headers.iter().filter(|(name, _)| of_stream(name)).cloned().collect()
+    answer.headers.iter().filter(|(name, _)| is_of_stream(name)).cloned().collect()
+}
+
+fn is_of_stream(header: &str) -> bool {
+    let is_own = header.starts_with("stream-") && header != "stream-extensions";
+    is_own || header.starts_with("producer-") || matches!(header, "content-type" | "etag")
 }
 
 /// Repeats all recorded requests, and returns the differences between the responses.
-pub(super) async fn compare(server: &mut Server, recorded: &Value) -> Vec<String> {
+pub(super) async fn compare(server: &mut Connection, recorded: &Value) -> Vec<String> {
+    let mut wrong = repeat(server, recorded["answers"].as_array().unwrap()).await;
+    for (id, before) in recorded["subscriptions"].as_object().into_iter().flatten() {
+        match subscription(server, id).await {
+            Ok(now) if subscribed(&now) == subscribed(before) => {}
+            other => wrong.push(format!("subscription {id}: {other:?} instead of {before}")),
+        }
+    }
+    if let Some(writes) = recorded["writes"].as_array() {
+        wrong.extend(repeat(server, writes).await);
+    }
+    wrong
+}
+
+async fn repeat(server: &mut Connection, answers: &[Value]) -> Vec<String> {
     let mut wrong = Vec::new();
-    for asked in recorded["answers"].as_array().unwrap() {
+    for asked in answers {
         let (method, target) =
             (asked["method"].as_str().unwrap(), asked["target"].as_str().unwrap());
         // Leases that have expired since then write to this stream.
@@ -101,21 +111,16 @@ pub(super) async fn compare(server: &mut Server, recorded: &Value) -> Vec<String
             continue;
         }
         // Since 749bce9 these messages include their offsets, unless the request disables that.
-        let is_plain = recorded["answers"][0]["headers"].is_null() && target.contains("/state/");
+        let is_plain = answers[0]["headers"].is_null() && target.contains("/state/");
         let target = match (is_plain, target.contains('?')) {
             (false, _) => target.to_owned(),
             (true, true) => format!("{target}&message-offsets=false"),
             (true, false) => format!("{target}?message-offsets=false"),
         };
         let headers = asked["headers"].as_object().cloned().unwrap_or_default();
-        let answer = send(server, method, &target, &headers).await;
+        let body = asked["send"].as_str().unwrap_or_default();
+        let answer = server.send(&request(method, &target, &headers).body(body)).await;
         wrong.extend(difference(asked, &answer).map(|what| format!("{method} {target}: {what}")));
-    }
-    for (id, before) in recorded["subscriptions"].as_object().unwrap() {
-        match subscription(server, id).await {
-            Ok(now) if subscribed(&now) == subscribed(before) => {}
-            other => wrong.push(format!("subscription {id}: {other:?} instead of {before}")),
-        }
     }
     wrong
 }
@@ -141,10 +146,7 @@ fn difference(asked: &Value, answer: &Response) -> Option<String> {
         return Some("other data".to_owned());
     }
     let (now, before) = (heads(answer), asked["head"].as_object().unwrap());
-    let before = before.iter().filter(|(name, _)| {
-        name.starts_with("stream-") && *name != "stream-extensions"
-            || matches!(name.as_str(), "content-type" | "etag")
-    });
+    let before = before.iter().filter(|(name, _)| is_of_stream(name));
     before.map(|(name, value)| (name, value.as_str().unwrap())).find_map(|(name, before)| {
         let now = now.get(name);
         let is_same = now.is_some_and(|now| match name.ends_with("-offset") {
@@ -156,7 +158,7 @@ fn difference(asked: &Value, answer: &Response) -> Option<String> {
     })
 }
 
-async fn subscription(server: &mut Server, id: &str) -> Result<Value, String> {
+async fn subscription(server: &mut Connection, id: &str) -> Result<Value, String> {
     let answer = server.send(&Request::new("GET", format!("{SUBSCRIPTIONS}/{id}"))).await;
     match answer.status {
         200 => Ok(serde_json::from_slice(&answer.body).unwrap()),

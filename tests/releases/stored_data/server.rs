@@ -22,7 +22,7 @@ const PAGE_BYTES: u64 = 64 << 10;
 pub(super) struct Server {
     keeper: Streamkeeper,
     serving: JoinHandle<()>,
-    connection: Connection,
+    pub(super) connection: Connection,
 }
 
 impl Server {

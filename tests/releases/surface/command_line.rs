@@ -1,20 +1,24 @@
 //! Commands, flags, variables, defaults and exit codes of the binary.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::symlink;
 use std::process::{Command, Output};
 
 use streamkeeper_conformance::binary;
 use streamkeeper_testkit::binary::start;
 
-use super::{error_codes, promises};
+use super::shell::Shell;
+use super::{error_codes, files, promises};
 
 #[test]
 fn no_command_flag_variable_default_or_error_code_is_gone() {
     let mut program = Program::default();
     let codes = error_codes();
     let mut gone = Vec::new();
-    for promise in promises("facts-749bce9.txt") {
+    let facts = files("facts").concat();
+    // Variables are searched in the help of the commands that were asked before.
+    let (variables, others): (Vec<_>, Vec<_>) =
+        promises(&facts).partition(|fact| fact.starts_with("variable "));
+    for promise in others.into_iter().chain(variables) {
         let (kind, fact) = promise.split_once(' ').expect("a kind and a fact");
         let is_there = match kind {
             "command" => program.help(fact).is_some(),
@@ -36,24 +40,16 @@ fn no_command_flag_variable_default_or_error_code_is_gone() {
 
 #[test]
 fn commands_end_with_the_exit_codes_of_the_release() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let keys = folder.path().join("keys.json").display().to_string();
+    let shell = Shell::new();
+    let keys = shell.path().join("keys.json").display().to_string();
     assert!(run("key create", &["--grant", "*:*", "--keys", &keys]).status.success());
     let anonymous = "create,append,read,list:open/";
     let server = start(&["--keys", &keys, "--anonymous", anonymous]);
-    // The binary may have another name.
-    symlink(binary::path().expect("the binary"), folder.path().join("streamkeeper"))
-        .expect("a link");
-    let path = std::env::var("PATH").unwrap_or_default();
-    let path = format!("{}:{path}", folder.path().display());
     let mut wrong = Vec::new();
-    for promise in promises("facts-749bce9.txt") {
+    for promise in promises(&files("facts").concat()) {
         let Some(fact) = promise.strip_prefix("exit ") else { continue };
         let (code, command) = fact.split_once(' ').expect("a code and a command");
-        let mut shell = Command::new("bash");
-        shell.args(["-c", command]).current_dir(folder.path()).env("PATH", &path);
-        shell.env("STREAM_URL", server.url()).env("STREAM_CONTEXTS", "contexts.json");
-        let output = shell.output().expect("bash runs");
+        let output = shell.run(command, &server);
         if output.status.code() != code.parse().ok() {
             wrong.push(format!("{command}: {output:?}"));
         }

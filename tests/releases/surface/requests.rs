@@ -6,10 +6,17 @@ use std::net::SocketAddr;
 use streamkeeper_testkit::binary::{address_of, start};
 use streamkeeper_testkit::{Connection, DEADLINE, Request, Response, until};
 
-use super::promises;
+use super::{files, promises};
 
 #[tokio::test]
 async fn no_route_parameter_header_or_status_is_gone() {
+    for requests in files("requests") {
+        repeat(&requests).await;
+    }
+}
+
+/// Sends the requests of one file to a new server.
+async fn repeat(requests: &str) {
     let flags =
         ["--admin-listen", "127.0.0.1:0", "--admin-actions", "--long-poll-timeout", "100ms"];
     let server = start(&flags);
@@ -17,11 +24,12 @@ async fn no_route_parameter_header_or_status_is_gone() {
     let operators = until(DEADLINE, "the address of operators", async || operators(&server.log()));
     let operators = operators.await;
     let mut wrong = Vec::new();
-    for promise in promises("requests-749bce9.txt") {
+    for promise in promises(requests) {
         let cells: Vec<&str> = promise.split('|').map(str::trim).collect();
         let [request, headers, body, expected] = cells[..] else { panic!("4 cells: {promise}") };
         let (method, target) = request.split_once(' ').expect("a method and a target");
-        let address = if target.starts_with("/v1/stream") { streams } else { operators };
+        let is_stream = target.starts_with("/v1/stream") || target.starts_with("/streams/");
+        let address = if is_stream { streams } else { operators };
         let mut request = Request::new(method, target);
         for (name, value) in headers.split("; ").filter_map(|header| header.split_once(": ")) {
             request = request.header(name, value);

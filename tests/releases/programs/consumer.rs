@@ -1,0 +1,48 @@
+//! A consumer: it passes the batches of a stream to a handler and stores its offset in a file.
+//!
+//! ```sh
+//! cargo run --release                                               # the server
+//! cargo run --release -p streamkeeper-examples --example consumer   # in another terminal
+//! ```
+//!
+//! The second run prints nothing, because all batches were handled by the first one.
+
+#![expect(clippy::print_stdout, reason = "an example prints its results")]
+
+use std::error::Error;
+use std::path::Path;
+
+use streamkeeper_client::consumer::{ConsumerExit, FileOffsets};
+use streamkeeper_client::{BatchHandler, Client, Consumer, DataBatch, InvalidItems};
+
+struct Print;
+
+impl BatchHandler for Print {
+    type Error = InvalidItems;
+
+    async fn handle_batch(&mut self, batch: &DataBatch) -> Result<(), InvalidItems> {
+        println!("{:?}", batch.items::<u64>()?);
+        Ok(())
+    }
+}
+
+/// Handles everything after the stored offset, until the stream is closed.
+async fn consume(client: &Client, offset_file: &Path) -> ConsumerExit {
+    let payments = client.stream("clients/payments");
+    Consumer::builder(payments).offsets(FileOffsets::new(offset_file)).start(Print).join().await
+}
+
+#[tokio::main]
+pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+    let client = Client::new("http://localhost:4437/v1/stream")?;
+    create(&client).await?;
+    println!("{:?}", consume(&client, Path::new("payments.offset")).await);
+    Ok(())
+}
+
+/// Creates a closed stream with two items, unless it exists.
+async fn create(client: &Client) -> Result<(), Box<dyn Error>> {
+    let payments = client.stream("clients/payments");
+    payments.create().content_type("application/json").data("[10,20]").closed().await?;
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! A restart policy: the program kills the task of a stream until the policy quarantines it.
+//!
+//! ```sh
+//! cargo run -p streamkeeper-examples --example quarantine
+//! ```
+
+#![expect(clippy::print_stdout, reason = "an example prints its results")]
+
+use std::error::Error;
+use std::time::Duration;
+
+use streamkeeper::prelude::*;
+use streamkeeper::supervisor::{Incident, Intensity, RestartPolicy, Verdict};
+
+/// Two restarts a minute, then quarantine.
+struct TwoRestarts;
+
+impl RestartPolicy for TwoRestarts {
+    fn decide(&self, incident: &Incident<'_>) -> Verdict {
+        let verdict = match incident.restarts_in_period {
+            0 | 1 => Verdict::Restart { after: Duration::from_millis(20) },
+            _ => Verdict::Quarantine,
+        };
+        println!("{}: {} -> {verdict:?}", incident.child, incident.exit);
+        verdict
+    }
+
+    fn intensity(&self) -> Intensity {
+        Intensity::new(2, Duration::from_secs(60))
+    }
+}
+
+#[tokio::main]
+pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
+    let keeper = Streamkeeper::builder().policy_for("orders/", TwoRestarts).start().await?;
+    keeper.create("orders/1", CreateRequest::text().body("paid")).await?;
+
+    while keeper.quarantined().is_empty() {
+        keeper.kill("orders/1");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+
+    let page = keeper.read("orders/1", ReadFrom::Start, 1 << 20).await?;
+    println!("reads work: {:?}", page.payloads());
+    if let Err(error) = keeper.append("orders/1", AppendRequest::text("shipped")).await {
+        println!("writes fail: {error}");
+    }
+
+    keeper.lift_quarantine("orders/1").await?;
+    keeper.append("orders/1", AppendRequest::text("shipped")).await?;
+    println!("writes work again");
+    keeper.shutdown(Duration::from_secs(5)).await;
+    Ok(())
+}
