@@ -94,7 +94,7 @@ impl Directory {
     }
 
     fn supervisor(&self) -> Result<DynamicSupervisor<StreamKey>, Unavailable> {
-        self.supervisor.read().clone().ok_or(Unavailable::ShuttingDown)
+        self.supervisor.read().clone().ok_or_else(|| self.runtime.refusal())
     }
 
     /// Kills the actor of a stream; `false` if it has none.
@@ -104,8 +104,10 @@ impl Directory {
         true
     }
 
-    /// Wakes the followers of all streams, so that they notice that live reads end.
-    pub(crate) fn notify_followers(&self) {
+    /// Signals live readers to end.
+    pub(crate) fn end_live_reads(&self) {
+        self.runtime.closing.begin();
+        // Followers wait only for the actor of their stream.
         self.slots.for_each_running(|handle| {
             handle.cast(Message::NotifyFollowers);
         });

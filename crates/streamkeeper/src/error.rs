@@ -32,8 +32,9 @@ pub enum Unavailable {
     /// The system is shutting down; nothing was done.
     #[error("the server is shutting down")]
     ShuttingDown,
-    /// The supervision tree has failed; nothing was done. The system must be restarted.
-    #[error("the supervision tree has ended")]
+    /// The supervision tree has ended without a shutdown; nothing was done. The system must be
+    /// restarted. [`Streamkeeper::stopped`](crate::Streamkeeper::stopped) returns the cause.
+    #[error("the supervision tree has ended: too many crashes were escalated, or its parent ended")]
     Stopped,
     /// The storage failed.
     #[error(transparent)]
@@ -135,6 +136,11 @@ pub enum ListError {
 }
 
 impl Unavailable {
+    /// Whether the whole system ends.
+    pub(crate) fn is_end(&self) -> bool {
+        matches!(self, Self::ShuttingDown | Self::Stopped)
+    }
+
     /// Whether the same request may succeed later. If the [outcome is
     /// unknown](Self::outcome_unknown) too, retry only idempotent requests.
     pub fn is_retryable(&self) -> bool {

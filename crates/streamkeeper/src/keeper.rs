@@ -7,6 +7,7 @@ mod create;
 mod delete;
 mod details;
 mod erase;
+mod first_message;
 mod follower;
 mod fork;
 mod framing;
@@ -30,11 +31,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use streamkeeper_protocol::stream::StreamId;
-use streamkeeper_supervisor::{ExitReason, ShutdownReport, Supervisor};
-use tokio::time::Instant;
+use streamkeeper_supervisor::{ExitReason, ShutdownReport};
 
 pub use self::builder::Builder;
 pub use self::details::{ForkInfo, MAX_DETAILS, ProducerInfo, StreamDetails};
@@ -58,10 +56,14 @@ pub use self::subscriptions::{
 };
 
 use crate::runtime::{Events, Permit};
-use crate::tree::System;
+use crate::tree::{Root, System};
 use crate::{IntoStreamName, SystemConfig, Unavailable};
 
 /// A system of streams. Cheap to clone; every clone is the same system.
+///
+/// When the last handle is dropped, the system [shuts down](Self::shutdown) in the background,
+/// unless it has a [parent](Builder::parent). Followers, listeners, live appends and routers
+/// contain a handle.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -84,7 +86,7 @@ use crate::{IntoStreamName, SystemConfig, Unavailable};
 #[derive(Clone)]
 pub struct Streamkeeper {
     system: Arc<System>,
-    tree: Supervisor,
+    root: Arc<Root>,
     /// The only incarnation that this handle sees; see [`Self::bound_to`].
     bound: Option<StreamId>,
 }
@@ -150,7 +152,8 @@ impl Streamkeeper {
         self.system.runtime.next_u64()
     }
 
-    /// Restarts a quarantined stream; `false` if it is not in quarantine.
+    /// Restarts a stream that is quarantined, or whose restart is delayed by more than
+    /// [`SystemConfig::restart_patience`]. Returns `false` for other streams.
     ///
     /// Fails if it cannot be started. It then stays in quarantine.
     ///
@@ -220,16 +223,14 @@ impl Streamkeeper {
     /// Checks whether writes can be expected to succeed, and returns the reason if not.
     pub fn health(&self) -> Result<(), Unavailable> {
         if self.is_closing() {
-            return Err(Unavailable::ShuttingDown);
-        }
-        if self.tree.stopped().now_or_never().is_some() {
-            return Err(Unavailable::Stopped);
+            return Err(self.closing_error());
         }
         self.system.runtime.storage.health().writable().map_err(Unavailable::Storage)
     }
 
     /// Waits until the top of the supervision tree has ended, and returns the reason: a shutdown,
-    /// or a failure that it escalated. The system cannot be used any more, so a server should exit.
+    /// or a failure that it escalated. The system cannot be used any more, so a server should exit
+    /// or start another one. The storage is released as by [`shutdown`](Self::shutdown).
     /// Cancellation safe.
     ///
     /// ```
@@ -247,7 +248,9 @@ impl Streamkeeper {
     /// # }
     /// ```
     pub async fn stopped(&self) -> ExitReason {
-        self.tree.stopped().await
+        let reason = self.root.supervisor.stopped().await;
+        self.system.released().await;
+        reason
     }
 
     /// Whether live reads have been asked to end.
@@ -255,21 +258,29 @@ impl Streamkeeper {
         self.system.runtime.closing.has_begun()
     }
 
+    /// The error of a wait that the end of live reads has interrupted.
+    fn closing_error(&self) -> Unavailable {
+        self.system.runtime.check_running().err().unwrap_or(Unavailable::ShuttingDown)
+    }
+
     /// Waits until live reads are asked to end.
     pub(crate) async fn closing(&self) {
         self.system.runtime.closing.begun().await;
     }
 
-    /// Ends live reads: each returns the data it has, and new ones do not wait. Writes continue.
+    /// Ends live reads: each returns the data it has, and new ones do not wait. Writes continue,
+    /// but none waits for [room](Self::append_when_room) any more.
     pub fn end_live_reads(&self) {
-        self.system.runtime.closing.begin();
-        // Followers wait only for the actor of their stream.
-        self.system.directory.notify_followers();
+        self.system.directory.end_live_reads();
     }
 
     /// Shuts the system down: ends live reads, lets every stream answer its queued requests, then
     /// stops the streams. Whatever is left after the deadline is killed. The report lists all that
     /// did not stop in time.
+    ///
+    /// Before it returns, the system releases its storage, so that another system can open the same
+    /// directory. This may take 30 s beyond the deadline. Handles that are left then fail with
+    /// [`Unavailable::ShuttingDown`]. A [shared](Builder::shared_storage) storage stays open.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -286,32 +297,7 @@ impl Streamkeeper {
     /// # }
     /// ```
     pub async fn shutdown(&self, deadline: Duration) -> ShutdownReport {
-        self.stop_in_order(deadline).await
-    }
-
-    /// Boxed, so that callers do not compile it again.
-    fn stop_in_order(&self, deadline: Duration) -> BoxFuture<'_, ShutdownReport> {
-        Box::pin(async move {
-            self.end_live_reads();
-            let deadline = Instant::now() + deadline;
-            let left = || deadline.saturating_duration_since(Instant::now());
-            self.system.retention.shutdown(left()).await;
-            // Before the streams, because subscriptions write to them.
-            let subscriptions = self.system.subscriptions.shutdown(left()).await;
-            // The streams first, for their report. The empty tree above them then stops quickly.
-            let streams = self.system.directory.shutdown(left()).await;
-            self.tree.shutdown(left()).await;
-            // A top supervisor with a parent stays, empty, until it is stopped.
-            self.tree.cell().stop(None);
-            // Last, so that nothing uses the storage afterwards.
-            let tasks = self.system.runtime.tasks.close(left()).await;
-            self.system.runtime.events.end();
-            ShutdownReport {
-                drained: streams.drained + subscriptions.drained,
-                stopped: [streams.stopped, subscriptions.stopped].concat(),
-                killed: [streams.killed, subscriptions.killed, tasks.killed].concat(),
-            }
-        })
+        self.system.shutdown(&self.root.supervisor, deadline).await
     }
 }
 

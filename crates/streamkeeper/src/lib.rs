@@ -130,6 +130,8 @@ pub use streamkeeper_protocol::{
     Ttl,
 };
 pub use streamkeeper_storage as storage;
+#[cfg(feature = "log")]
+pub use streamkeeper_storage_log as storage_log;
 pub use streamkeeper_storage_memory::MemoryStorage;
 pub use streamkeeper_supervisor as supervisor;
 

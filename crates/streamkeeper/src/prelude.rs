@@ -3,6 +3,6 @@
 pub use futures::StreamExt as _;
 
 pub use crate::{
-    AppendRequest, CreateRequest, EraseRequest, Listener, Message, Offset, ReadFrom, Retention,
-    StreamName, Streamkeeper, Update,
+    AppendRequest, CreateRequest, EraseRequest, GroupUpdate, Listener, LiveAppendRequest, Message,
+    Offset, ReadFrom, Retention, StreamName, Streamkeeper, Update,
 };

@@ -2,6 +2,7 @@
 //! depends on no other part of the system.
 
 mod arrivals;
+mod attached;
 mod cache_budget;
 mod clock;
 mod closing;
@@ -15,13 +16,15 @@ mod round;
 mod seeded;
 mod steady;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::Storage;
 use streamkeeper_supervisor::{TaskFailure, TaskScope};
+use tokio::sync::Semaphore;
 
 pub(crate) use self::arrivals::Arrivals;
+use self::attached::AttachedStorage;
 pub(crate) use self::cache_budget::{CacheBudget, Charge, Evict};
 pub use self::clock::{Clock, SystemClock};
 pub(crate) use self::closing::ShutdownSignal;
@@ -41,6 +44,9 @@ pub use self::steady::{MAX_DRIFT, SteadyClock};
 use crate::error::Unavailable;
 use crate::fork_sources::ForkSources;
 
+/// Number of large JSON bodies that are framed at once.
+const LARGE_BODIES: usize = 4;
+
 /// State shared by all processes of one system. Two systems share nothing.
 pub(crate) struct Runtime {
     pub(crate) storage: Arc<dyn Storage>,
@@ -51,9 +57,18 @@ pub(crate) struct Runtime {
     pub(crate) events: EventBus,
     /// Signals live readers to end.
     pub(crate) closing: ShutdownSignal,
+    /// Signals that the system ends, so that background work stops waiting.
+    pub(crate) ending: ShutdownSignal,
+    /// The error of requests once the system ends.
+    end: OnceLock<Unavailable>,
     /// Short-lived tasks. A panic in one is counted, logged, and reported to the caller that waits
     /// for it.
     pub(crate) tasks: TaskScope,
+    /// Writes that were accepted, but have not reached their streams. A shutdown waits for them.
+    pub(crate) writes: TaskScope,
+    /// Limits how many large bodies are framed at once: a permit covers only the body, not the
+    /// memory that framing needs.
+    pub(crate) large_bodies: Semaphore,
     /// Memory budget of all tail caches.
     pub(crate) tail_caches: Arc<CacheBudget>,
     pub(crate) message_caches: MessageCaches,
@@ -76,19 +91,40 @@ impl Runtime {
                 .increment(1);
         };
         Arc::new(Self {
-            storage,
+            storage: Arc::new(AttachedStorage::new(storage)),
             fork_sources,
             clock,
             config,
             events: EventBus::default(),
             closing: ShutdownSignal::default(),
+            ending: ShutdownSignal::default(),
+            end: OnceLock::new(),
             tasks: TaskScope::new(count),
+            writes: TaskScope::new(count),
+            large_bodies: Semaphore::new(LARGE_BODIES),
             tail_caches: CacheBudget::new(config.recent_bytes),
             message_caches: MessageCaches::default(),
             pending: pool(config.pending_bytes),
             arrivals: Arrivals::new(seed),
             rng: Rng::new(seed),
         })
+    }
+
+    /// Records that the system ends. The first reason stays.
+    pub(crate) fn begin_end(&self, reason: Unavailable) {
+        self.end.get_or_init(|| reason);
+        self.ending.begin();
+    }
+
+    /// Fails once the system ends.
+    pub(crate) fn check_running(&self) -> Result<(), Unavailable> {
+        self.end.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// The error of a request that a supervisor did not serve. Unless the system ends, the
+    /// supervisor is restarted.
+    pub(crate) fn refusal(&self) -> Unavailable {
+        self.end.get().cloned().unwrap_or(Unavailable::Restarting)
     }
 
     /// Takes a permit from the system's pool for a request with a body of `bytes`.

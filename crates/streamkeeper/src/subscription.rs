@@ -166,7 +166,7 @@ impl SubscriptionSystem {
     }
 
     fn supervisor(&self) -> Result<DynamicSupervisor<SubscriptionKey>, Unavailable> {
-        self.supervisor.read().clone().ok_or(Unavailable::ShuttingDown)
+        self.supervisor.read().clone().ok_or_else(|| self.runtime.refusal())
     }
 
     fn start_lock(&self, id: &SubscriptionId) -> &tokio::sync::Mutex<()> {
@@ -221,7 +221,7 @@ async fn load_all(system: &Arc<SubscriptionSystem>, wanted: &(dyn Fn(&StreamName
     };
     tokio::select! {
         () = all => {}
-        () = system.runtime.closing.begun() => {}
+        () = system.runtime.ending.begun() => {}
     }
 }
 
@@ -273,6 +273,7 @@ impl SubscriptionSystem {
         if let Some(actor) = self.registry.get(id) {
             return Ok(actor);
         }
+        self.runtime.check_running().map_err(FindError::Unavailable)?;
         let loaded = EventLog::load(&*self.runtime.storage, id).await;
         let loaded = loaded.map_err(|error| FindError::Unavailable(error.into()))?;
         if loaded.is_none() && !may_be_absent {
@@ -281,10 +282,8 @@ impl SubscriptionSystem {
         let key = self.registry.key(id);
         let spec = child_spec(self.clone(), key.clone(), loaded);
         let supervisor = self.supervisor().map_err(FindError::Unavailable)?;
-        supervisor.start_child(key, spec).await.map_err(|error| match error {
-            ChildStartError::ShuttingDown => FindError::Unavailable(Unavailable::ShuttingDown),
-            _ => FindError::Unavailable(Unavailable::Restarting),
-        })?;
+        let started = supervisor.start_child(key, spec).await;
+        started.map_err(|_| FindError::Unavailable(self.runtime.refusal()))?;
         self.registry.get(id).ok_or(FindError::Unavailable(Unavailable::Restarting))
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! StreamSystem                  rest_for_one, 3 restarts in 60 s
+//! ├── Storage                   ends last, and releases the storage
 //! ├── StreamSupervisor          permanent; drains its children when it shuts down
 //! │   └── Stream                transient, or the policy of its name; one per active stream
 //! ├── SubscriptionSupervisor    permanent; drains its children when it shuts down
@@ -15,6 +16,8 @@
 //! └── ExpiryQueue               permanent; starts dormant streams that have expired
 //! ```
 
+mod end;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +29,8 @@ use streamkeeper_supervisor::{
     Supervisor, SupervisorFlags,
 };
 
+use self::end::Released;
+pub(crate) use self::end::{Root, STORAGE_CHILD};
 use crate::directory::{Directory, ExpiryQueue, Passivation, Policies, StartupScan};
 use crate::retention::{CompactionSchedule, RetentionSystem, ScheduleHook};
 use crate::runtime::Runtime;
@@ -40,6 +45,7 @@ pub(crate) struct System {
     pub(crate) directory: Arc<Directory>,
     pub(crate) retention: Arc<RetentionSystem>,
     pub(crate) subscriptions: Arc<SubscriptionSystem>,
+    released: Released,
 }
 
 impl System {
@@ -55,20 +61,22 @@ impl System {
         let retention = RetentionSystem::new(directory.clone(), schedule);
         let subscriptions =
             SubscriptionSystem::new(directory.clone(), patterns, webhooks, subscribed);
-        Self { runtime, directory, retention, subscriptions }
+        let released = end::release(directory.clone());
+        Self { runtime, directory, retention, subscriptions, released }
     }
 
     /// Starts the tree, as a child of `parent` if there is one.
     pub(crate) async fn start(
-        &self,
+        self: &Arc<Self>,
         parent: Option<ActorCell>,
-    ) -> Result<Supervisor, ChildStartError> {
+    ) -> Result<Root, ChildStartError> {
         let flags = SupervisorFlags {
             strategy: Strategy::RestForOne,
             intensity: Intensity::new(3, Duration::from_secs(60)),
             seed: self.runtime.next_u64(),
         };
         let children = vec![
+            self.storage_spec(),
             self.stream_supervisor_spec(),
             self.subscription_supervisor_spec(),
             self.retention_supervisor_spec(),
@@ -76,7 +84,12 @@ impl System {
             self.worker_spec("passivation", || Passivation),
             self.worker_spec("expiry_queue", || ExpiryQueue),
         ];
-        Supervisor::start(flags, children, Arc::new(NoObserver), parent).await
+        let has_parent = parent.is_some();
+        let started = Supervisor::start(flags, children, Arc::new(NoObserver), parent).await;
+        if started.is_err() {
+            self.released().await;
+        }
+        Ok(self.watch(started?, has_parent))
     }
 
     /// Spec of a gen_server without persistent state: its work can wait until it has restarted.

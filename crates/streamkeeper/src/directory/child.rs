@@ -24,7 +24,7 @@ pub(super) fn spec(
 ) -> ChildSpec {
     let directory = directory.clone();
     let policy = UnlessGone(directory.policies.of(&key.name));
-    let period = policy.intensity().period;
+    let period = Intensity::of(&policy).period;
     // The last access survives passivation and crashes of the actor, whether or not it is recorded.
     let known = loaded
         .as_ref()
@@ -63,13 +63,13 @@ async fn load_again(
     loop {
         match runtime.storage.load(name).await {
             Ok(state) => return Ok(state),
-            Err(error) if stream::is_passing(&error) && !runtime.closing.has_begun() => {
+            Err(error) if stream::is_passing(&error) && !runtime.ending.has_begun() => {
                 attempt += 1;
                 tracing::warn!(stream = %name, %error, attempt, "stream not loaded; retrying");
                 let wait = stream::wait_before(attempt, runtime.next_u64());
                 tokio::select! {
                     () = tokio::time::sleep(wait) => {}
-                    () = runtime.closing.begun() => {}
+                    () = runtime.ending.begun() => {}
                 }
             }
             // Another system owns the stream now.

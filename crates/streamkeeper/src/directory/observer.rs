@@ -31,7 +31,7 @@ impl Observer<StreamKey> for SlotObserver {
             // The next event reports the consequence.
             ChildEvent::Exited { .. } => return,
             ChildEvent::Restarting { key, after, restarts } => {
-                slots.restarting(key, *restarts);
+                slots.restarting(key, *restarts, *after);
                 SupervisionEvent::Restarting { name, after: *after, restarts: *restarts }
             }
             ChildEvent::Quarantined { key, reason } => {

@@ -3,7 +3,7 @@
 use streamkeeper_protocol::StreamName;
 use streamkeeper_supervisor::LiftError;
 
-use super::Directory;
+use super::{CallError, Directory, Open};
 use crate::error::Unavailable;
 use crate::runtime::SupervisionEvent;
 use crate::stream::StreamKey;
@@ -12,11 +12,28 @@ use crate::stream::StreamKey;
 const MOST_DOUBLINGS: u32 = 6;
 
 impl Directory {
-    /// Restarts a quarantined stream; `false` if it is not quarantined.
+    /// Restarts a stream that is quarantined or [delayed](Self::delayed); `false` for others.
     pub(crate) async fn lift_quarantine(&self, name: &StreamName) -> Result<bool, Unavailable> {
         match self.slots.quarantined_key(name) {
             Some(key) => self.lift(&key).await,
-            None => Ok(false),
+            None => self.end_delay(name).await,
+        }
+    }
+
+    /// The key of a stream whose restart is further away than requests wait. Like a quarantined
+    /// one, it refuses writes at once and is read from storage.
+    pub(crate) fn delayed(&self, name: &StreamName) -> Option<StreamKey> {
+        self.slots.delayed_key(name, self.runtime.config.restart_patience)
+    }
+
+    /// Restarts a [delayed](Self::delayed) stream now, without its history; `false` for others.
+    pub(crate) async fn end_delay(&self, name: &StreamName) -> Result<bool, Unavailable> {
+        let Some(key) = self.delayed(name) else { return Ok(false) };
+        // Fails only if another caller has removed it.
+        let _ = self.supervisor()?.terminate_child(&key).await;
+        match self.open(name, Open::Existing).await {
+            Ok(_) | Err(CallError::NotFound) => Ok(true),
+            Err(CallError::Unavailable(why)) => Err(why),
         }
     }
 
@@ -24,7 +41,7 @@ impl Directory {
         match self.supervisor()?.lift_quarantine(key).await {
             Ok(_) => Ok(true),
             Err(LiftError::NotFound | LiftError::NotQuarantined) => Ok(false),
-            Err(LiftError::Start(_)) => Err(Unavailable::Restarting),
+            Err(LiftError::Start(_)) => Err(self.runtime.refusal()),
         }
     }
 
@@ -40,7 +57,7 @@ impl Directory {
         self.runtime.tasks.spawn("quarantine_release", async move {
             tokio::select! {
                 () = tokio::time::sleep(wait) => directory.release(&key).await,
-                () = directory.runtime.closing.begun() => {}
+                () = directory.runtime.ending.begun() => {}
             }
         });
     }

@@ -19,6 +19,7 @@ use dashmap::mapref::entry::Entry;
 use ractor::ActorRef;
 use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_supervisor::ExitReason;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::snapshot::{SlotActivity, SlotSnapshot};
@@ -42,6 +43,8 @@ pub(super) struct Slot {
     /// Whether the slot's actor has ever run.
     ran: bool,
     restarts: u64,
+    /// The beginning and the length of the wait before a restart.
+    delay: Option<Box<(Instant, Duration)>>,
     /// Number of quarantines in a row.
     trips: u32,
     last_crash: Option<Arc<ExitReason>>,
@@ -56,6 +59,7 @@ impl Slot {
             state: SlotState::starting(),
             ran: false,
             restarts: 0,
+            delay: None,
             trips: 0,
             last_crash: None,
             released_at: None,
@@ -166,14 +170,16 @@ impl Slots {
         self.change(key, |slot| {
             slot.state = SlotState::Running(handle);
             slot.ran = true;
+            slot.delay = None;
         });
     }
 
     /// Marks the stream as restarting after a crash.
-    pub(crate) fn restarting(&self, key: &StreamKey, restarts: u64) {
+    pub(crate) fn restarting(&self, key: &StreamKey, restarts: u64, after: Duration) {
         self.change(key, |slot| {
             slot.state = SlotState::starting();
             slot.restarts = restarts;
+            slot.delay = Some(Box::new((Instant::now(), after)));
         });
     }
 
@@ -203,6 +209,14 @@ impl Slots {
         let slot = self.slots.get(name)?;
         let quarantined = matches!(slot.state, SlotState::Quarantined(_));
         quarantined.then(|| StreamKey { name: name.clone(), generation: slot.generation })
+    }
+
+    /// The key of a stream whose restart is more than `time` away.
+    pub(crate) fn delayed_key(&self, name: &StreamName, time: Duration) -> Option<StreamKey> {
+        let slot = self.slots.get(name)?;
+        let (since, after) = **slot.delay.as_ref()?;
+        let is_delayed = after.saturating_sub(since.elapsed()) > time;
+        is_delayed.then(|| StreamKey { name: name.clone(), generation: slot.generation })
     }
 
     /// Marks an actor as leaving if the slot's lease is the only one; `false` otherwise.

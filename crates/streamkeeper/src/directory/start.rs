@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_supervisor::{ChildStartError, ExitReason};
 use tokio::time::{Instant, timeout_at};
 
 use super::call::{CallError, Lookup, Open};
@@ -33,6 +32,9 @@ impl Directory {
                     Lookup::Quarantined(reason) => {
                         return Err(Unavailable::Quarantined { reason }.into());
                     }
+                    Lookup::Starting(_) if self.delayed(name).is_some() => {
+                        return Err(Unavailable::Restarting.into());
+                    }
                     Lookup::Starting(gate) => {
                         if timeout_at(patience, gate.cancelled()).await.is_err() {
                             return Err(Unavailable::Restarting.into());
@@ -47,20 +49,11 @@ impl Directory {
                         // Start in a separate task, so that a cancelled caller leaves no incomplete
                         // start.
                         let start = self.runtime.tasks.run("stream_start", claim.start(open));
-                        start.await.unwrap_or_else(|reason| Err(start_failure(&reason).into()))?;
+                        start.await.unwrap_or_else(|_| Err(self.runtime.refusal().into()))?;
                     }
                 }
             }
         })
-    }
-}
-
-fn start_failure(reason: &ExitReason) -> Unavailable {
-    match reason {
-        ExitReason::Shutdown | ExitReason::Killed | ExitReason::Cancelled => {
-            Unavailable::ShuttingDown
-        }
-        _ => Unavailable::Restarting,
     }
 }
 
@@ -83,10 +76,7 @@ impl Claim {
         }
         let supervisor = self.directory.supervisor()?;
         let spec = child::spec(&self.directory, key.clone(), state, open);
-        supervisor.start_child(key, spec).await.map_err(|error| match error {
-            ChildStartError::ShuttingDown => Unavailable::ShuttingDown,
-            _ => Unavailable::Restarting,
-        })?;
+        supervisor.start_child(key, spec).await.map_err(|_| runtime.refusal())?;
         self.key = None;
         Ok(())
     }

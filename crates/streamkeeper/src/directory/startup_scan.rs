@@ -54,7 +54,7 @@ impl Directory {
     /// Scans the streams that are `wanted`.
     pub(super) async fn scan(self: &Arc<Self>, wanted: &(dyn Fn(&StreamName) -> bool + Sync)) {
         let mut after: Option<StreamName> = None;
-        loop {
+        while !self.runtime.ending.has_begun() {
             let names = match self.runtime.storage.scheduled(after.as_ref(), PAGE).await {
                 Ok(names) => names,
                 Err(error) => {
@@ -75,7 +75,9 @@ impl Directory {
     async fn scan_supervised(self: &Arc<Self>, name: StreamName) {
         let (directory, scanned) = (self.clone(), name.clone());
         let scan = async move { directory.scan_one(&scanned).await };
-        if let Err(reason) = self.runtime.tasks.run("startup_scan", scan).await {
+        if let Err(reason) = self.runtime.tasks.run("startup_scan", scan).await
+            && !self.runtime.ending.has_begun()
+        {
             tracing::error!(stream = %name, %reason, "startup scan: stream skipped");
         }
     }
@@ -83,7 +85,7 @@ impl Directory {
     /// Scans one stream whose actor was removed.
     pub(super) fn rescan(&self, name: StreamName) {
         // After a shutdown, the next start scans all streams.
-        if self.runtime.closing.has_begun() {
+        if self.runtime.ending.has_begun() {
             return;
         }
         let Some(directory) = self.myself.upgrade() else { return };

@@ -4,6 +4,7 @@ use streamkeeper_protocol::StreamName;
 
 use super::Streamkeeper;
 use super::observation::{Process, ProcessPage, QuarantinedStream, StreamProcess, Tree};
+use crate::tree::STORAGE_CHILD;
 
 impl Streamkeeper {
     /// Returns the live supervision tree. Queries only the top supervisor, no stream.
@@ -22,9 +23,11 @@ impl Streamkeeper {
     /// # }
     /// ```
     pub async fn tree(&self) -> Tree {
-        let children = self.tree.which_children().await;
+        let children = self.root.supervisor.which_children().await;
+        // That child does nothing until the end.
+        let children = children.into_iter().filter(|child| child.key != STORAGE_CHILD);
         Tree {
-            processes: children.into_iter().map(Process::of).collect(),
+            processes: children.map(Process::of).collect(),
             streams: self.system.directory.slots.count(),
         }
     }

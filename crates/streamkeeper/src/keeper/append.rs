@@ -139,7 +139,7 @@ impl Streamkeeper {
             }
             tokio::select! {
                 () = returned => {}
-                () = self.closing() => return Err(Unavailable::ShuttingDown.into()),
+                () = self.closing() => return Err(self.closing_error().into()),
             }
         }
     }
@@ -227,7 +227,7 @@ impl Streamkeeper {
                 request.content_type = view.live().map(|live| live.config.content_type.clone());
             }
             let Some(received) = json_type(&request) else { return Ok(unsplit(*request)) };
-            let error = match framing::frame(&request.body).await {
+            let error = match framing::frame(&self.system.runtime, &request.body).await {
                 Ok(Some(batch)) => return Ok(with_batch(*request, Some(batch))),
                 Ok(None) => AppendError::EmptyArray,
                 Err(invalid) => invalid.into(),

@@ -4,6 +4,8 @@ use std::fmt;
 #[cfg(feature = "log")]
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+#[cfg(feature = "log")]
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ractor::ActorCell;
@@ -49,12 +51,24 @@ impl Source {
     }
 }
 
+/// Number of times that a directory in use is tried again, and the pause before each. A system that
+/// was dropped or killed releases its directory in the background.
+#[cfg(feature = "log")]
+const LOCK_RETRIES: (u32, Duration) = (100, Duration::from_millis(20));
+
 /// Opens a log in a thread for blocking work: reading a large one takes seconds.
 #[cfg(feature = "log")]
 async fn open_log(dir: PathBuf) -> Result<Arc<dyn Storage>, StartError> {
     use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError};
     let place = dir.clone();
-    let opening = move || LogStorage::open(&place, LogOptions::default());
+    let (mut retries, pause) = LOCK_RETRIES;
+    let opening = move || loop {
+        match LogStorage::open(&place, LogOptions::default()) {
+            Err(OpenError::InUse) if retries > 0 => std::thread::sleep(pause),
+            opened => return opened,
+        }
+        retries -= 1;
+    };
     let opened = match tokio::task::spawn_blocking(opening).await {
         Ok(opened) => opened,
         Err(_) => Err(OpenError::Io(std::io::Error::other("the thread that opened it has ended"))),
@@ -85,6 +99,8 @@ impl Builder {
 
     /// Sets the storage backend. Default: a new [`MemoryStorage`].
     ///
+    /// The system [closes](Storage::close) and drops it at its end.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -100,6 +116,9 @@ impl Builder {
     }
 
     /// Sets a storage backend that is shared with others.
+    ///
+    /// At its end, the system drops its reference. It [closes](Storage::close) the storage only if
+    /// that was the last one.
     pub fn shared_storage(self, storage: Arc<dyn Storage>) -> Self {
         Self { storage: Source::Given(storage), ..self }
     }
@@ -118,14 +137,13 @@ impl Builder {
     /// let keeper = Streamkeeper::builder().log(data).start().await?;
     /// keeper.create("chat/1", CreateRequest::text().body("hello")).await?;
     /// keeper.shutdown(Duration::from_secs(5)).await;
-    /// # drop(keeper);
     /// # Ok(())
     /// # }
     /// ```
     ///
-    /// The directory stays locked until the last clone of the [`Streamkeeper`] is dropped, also
-    /// after its shutdown. Use [`storage`](Self::storage) with a `LogStorage` of your own to set
-    /// its options.
+    /// The directory is locked until the system ends: see [`Streamkeeper::shutdown`]. If it is in
+    /// use, the start waits for it for 2 s. To set options, pass a
+    /// [`LogStorage`](crate::storage_log::LogStorage) to [`storage`](Self::storage).
     #[cfg(feature = "log")]
     pub fn log(self, dir: impl AsRef<Path>) -> Self {
         Self { storage: Source::Log(dir.as_ref().to_path_buf()), ..self }
@@ -139,6 +157,10 @@ impl Builder {
 
     /// Links the system to a parent actor. If the top of the system's tree ends, the parent gets
     /// ractor's supervision event; if the parent ends, so does the system. Default: no parent.
+    ///
+    /// A link restarts nothing, and a [`Supervisor`](streamkeeper_supervisor::Supervisor) does not
+    /// list it as a child. For that, start the system in a task child that waits for
+    /// [`Streamkeeper::stopped`], as in `docs/supervision.md`.
     pub fn parent(self, parent: ActorCell) -> Self {
         Self { parent: Some(parent), ..self }
     }
@@ -252,8 +274,8 @@ impl Builder {
             let runtime = Runtime::new(storage, fork_sources, clock, config, seed);
             let system = System::new(runtime, policies, self.webhooks, self.subscribed);
             let system = Arc::new(system);
-            let tree = system.start(parent).await?;
-            Ok(Streamkeeper { system, tree, bound: None })
+            let root = Arc::new(system.start(parent).await?);
+            Ok(Streamkeeper { system, root, bound: None })
         })
     }
 }

@@ -10,7 +10,7 @@ use crate::directory::{CallError, Open};
 use crate::error::{CreateError, Unavailable};
 use crate::name::IntoStreamName;
 use crate::request::{CreateRequest, Created};
-use crate::runtime::Permit;
+use crate::runtime::{Permit, Runtime};
 use crate::stream::{Handle, Message};
 
 impl Streamkeeper {
@@ -79,7 +79,7 @@ impl Streamkeeper {
             retention: request.retention,
             size_limit: request.size_limit,
             closed: request.closed,
-            batch: first_batch(content_type, request.body).await?,
+            batch: first_batch(&self.system.runtime, content_type, request.body).await?,
             fork,
         });
         creation.folded = request.folded;
@@ -127,11 +127,12 @@ impl From<CallError> for CreateError {
 /// Returns the initial messages of a stream. For JSON an empty array gives an empty stream (section
 /// 9.1.3).
 async fn first_batch(
+    runtime: &Runtime,
     content_type: &ContentType,
     body: Bytes,
 ) -> Result<Option<Batch>, CreateError> {
     if content_type.is_json() && !body.is_empty() {
-        return Ok(framing::frame(&body).await?);
+        return Ok(framing::frame(runtime, &body).await?);
     }
     Ok(Batch::one(body))
 }

@@ -34,6 +34,7 @@ impl Streamkeeper {
     /// ```
     pub async fn delete(&self, name: impl IntoStreamName) -> Result<(), DeleteError> {
         let name = &name.into_stream_name()?;
+        self.system.directory.end_delay(name).await?;
         let delete = |_: &_, reply| Ok(Message::Delete { bound: self.bound, reply });
         self.system.directory.call(name, Open::Existing, delete).await
     }
@@ -57,6 +58,7 @@ impl Streamkeeper {
     /// # }
     /// ```
     pub async fn remove_expired(&self) -> Result<u64, Unavailable> {
+        self.system.runtime.check_running()?;
         let storage = &self.system.runtime.storage;
         let (mut removed, mut after) = (0, None);
         loop {

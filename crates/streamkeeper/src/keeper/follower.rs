@@ -142,6 +142,7 @@ impl Streamkeeper {
     /// while let Some(page) = follower.next().await? {
     ///     println!("{:?}, closed: {}", page.payloads(), page.closed);
     /// }
+    /// assert!(follower.is_complete(), "a shutdown also ends the loop");
     /// # Ok(())
     /// # }
     /// ```
@@ -225,23 +226,27 @@ impl Follower {
 
     /// Returns the next page. The first one is returned at once and may be empty. Each later one
     /// has messages or reports that the stream was closed. Returns `None` after that, and when the
-    /// system shuts down.
+    /// system shuts down: check [`is_complete`](Self::is_complete).
     ///
     /// Survives a crash of the stream's actor. Fails with [`ReadError::NotFound`] or
-    /// [`ReadError::Gone`] when the stream is deleted or expires. Cancel safe.
+    /// [`ReadError::Gone`] when the stream is deleted or expires, and with
+    /// [`Unavailable::Stopped`] when the system fails. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<Page>, ReadError> {
         if let Some(first) = self.first.take() {
             return Ok(self.deliver(first));
         }
         loop {
-            if self.ended || (self.views.is_none() && self.keeper.is_closing()) {
+            if self.ended {
                 return Ok(None);
+            }
+            if self.views.is_none() && self.keeper.is_closing() {
+                return self.interrupted();
             }
             let Some(view) = self.latest().await? else { continue };
             // Check after fetching the view: the actor may have published it to wake followers for
             // the shutdown.
             if self.keeper.is_closing() {
-                return Ok(None);
+                return self.interrupted();
             }
             let live = same_incarnation(readable(&view)?, self.id)?;
             let news = live.tail > self.next_offset.position() || live.closed;
@@ -251,6 +256,20 @@ impl Follower {
                 return Ok(self.deliver(page));
             }
             self.changed().await;
+        }
+    }
+
+    /// Whether the stream is closed and all of its pages were returned. If not, a `None` from
+    /// [`next`](Self::next) means a shutdown: continue at [`next_offset`](Self::next_offset) later.
+    pub fn is_complete(&self) -> bool {
+        self.ended
+    }
+
+    /// The result of `next` once live reads end.
+    fn interrupted(&self) -> Result<Option<Page>, ReadError> {
+        match self.keeper.closing_error() {
+            Unavailable::ShuttingDown => Ok(None),
+            failure => Err(failure.into()),
         }
     }
 

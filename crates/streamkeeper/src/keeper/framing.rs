@@ -3,15 +3,12 @@
 use bytes::Bytes;
 use streamkeeper_protocol::json::{self, Framer, InvalidJson};
 use streamkeeper_protocol::{Batch, Lengths};
-use tokio::sync::Semaphore;
 use tokio::task::yield_now;
+
+use crate::runtime::Runtime;
 
 /// Larger bodies are framed in parts of this size, so that other tasks run in between.
 const PART_BYTES: usize = 64 << 10;
-
-/// Limits how many large bodies are framed at once: a permit covers only the body, not the memory
-/// that framing needs.
-static LARGE_BODIES: Semaphore = Semaphore::const_new(4);
 
 /// Whether framing a body takes so long that it should yield to other tasks.
 pub(super) fn is_large(body: &[u8]) -> bool {
@@ -19,24 +16,30 @@ pub(super) fn is_large(body: &[u8]) -> bool {
 }
 
 /// [`json::frame`] for a body of any size.
-pub(super) async fn frame(body: &[u8]) -> Result<Option<Batch>, InvalidJson> {
+pub(super) async fn frame(runtime: &Runtime, body: &[u8]) -> Result<Option<Batch>, InvalidJson> {
     match is_large(body) {
         // Boxed to keep the futures of small requests small.
-        true => Box::pin(frame_in_parts(body)).await,
+        true => Box::pin(in_parts(runtime, Framer::new(body)?)).await,
         false => json::frame(body),
     }
 }
 
 /// Frames lines of JSON, one message per line. If a line is invalid, returns the messages before it
 /// and the error.
-pub(super) async fn frame_lines(lines: &Batch) -> (Option<Batch>, Result<(), InvalidJson>) {
+pub(super) async fn frame_lines(
+    runtime: &Runtime,
+    lines: &Batch,
+) -> (Option<Batch>, Result<(), InvalidJson>) {
     let (mut payload, mut lengths) =
         (Vec::with_capacity(lines.payload().len()), Lengths::default());
     let (mut start, mut in_turn, mut valid) = (0, 0, Ok(()));
     for length in lines.lengths() {
         let line = &lines.payload()[start..start + length as usize];
-        let framed =
-            if is_large(line) { Box::pin(frame_line(line)).await } else { line_at_once(line) };
+        let framed = if is_large(line) {
+            Box::pin(frame_line(runtime, line)).await
+        } else {
+            line_at_once(line)
+        };
         match framed {
             Ok(Some(message)) => {
                 payload.extend_from_slice(message.payload());
@@ -64,17 +67,13 @@ fn line_at_once(line: &[u8]) -> Result<Option<Batch>, InvalidJson> {
     framer.finish()
 }
 
-async fn frame_line(line: &[u8]) -> Result<Option<Batch>, InvalidJson> {
-    in_parts(Framer::line(line)?).await
+async fn frame_line(runtime: &Runtime, line: &[u8]) -> Result<Option<Batch>, InvalidJson> {
+    in_parts(runtime, Framer::line(line)?).await
 }
 
-async fn frame_in_parts(body: &[u8]) -> Result<Option<Batch>, InvalidJson> {
-    in_parts(Framer::new(body)?).await
-}
-
-async fn in_parts(mut framer: Framer<'_>) -> Result<Option<Batch>, InvalidJson> {
+async fn in_parts(runtime: &Runtime, mut framer: Framer<'_>) -> Result<Option<Batch>, InvalidJson> {
     // Never fails, because the semaphore is never closed.
-    let _turn = LARGE_BODIES.acquire().await;
+    let _turn = runtime.large_bodies.acquire().await;
     while !framer.step(PART_BYTES)? {
         yield_now().await;
     }

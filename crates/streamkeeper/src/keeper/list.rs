@@ -51,6 +51,7 @@ impl Streamkeeper {
         after: Option<&StreamName>,
         limit: usize,
     ) -> Result<Listing, ListError> {
+        self.system.runtime.check_running()?;
         let limit = limit.max(1);
         let mut names = Vec::new();
         let mut after = after.cloned();

@@ -65,9 +65,7 @@ impl Streamkeeper {
         request: LiveAppendRequest,
     ) -> Result<LiveAppend, LiveAppendError> {
         let name = name.into_stream_name().map_err(AppendError::from)?;
-        if self.is_closing() {
-            return Err(AppendError::from(Unavailable::ShuttingDown).into());
-        }
+        self.system.runtime.check_running().map_err(AppendError::from)?;
         let (handle, live) = self.find_live(&name).await.map_err(unreadable)?;
         handle.map_err(AppendError::from)?;
         let tail = live.offset(live.tail);
@@ -124,7 +122,7 @@ pub struct LiveAppend {
     tail: Offset,
     /// Whether a message was stored.
     has_begun: bool,
-    /// The reason why no more messages are accepted: there would be a gap before them.
+    /// The reason why no more messages are accepted: the append is finished, or has a gap.
     failed: Option<LiveAppendError>,
 }
 
@@ -141,10 +139,13 @@ impl LiveAppend {
     }
 
     /// Ends the append: the rest becomes a message, and the stream is closed if the request says
-    /// so.
+    /// so. Later writes fail with [`LiveAppendError::Finished`]; finishing again has no effect.
     pub async fn finish(&mut self) -> Result<Appended, LiveAppendError> {
-        let remaining = self.splitter.finish();
-        self.store(remaining, self.closes).await?;
+        if self.failed != Some(LiveAppendError::Finished) {
+            let remaining = self.splitter.finish();
+            self.store(remaining, self.closes).await?;
+            self.failed = Some(LiveAppendError::Finished);
+        }
         let outcome = match self.closes && !self.has_begun {
             true => AppendOutcome::Closed,
             false => AppendOutcome::Appended,
@@ -228,7 +229,9 @@ impl LiveAppend {
         closes: bool,
     ) -> Result<(), LiveAppendError> {
         let (batch, valid) = match messages {
-            Some(lines) if self.content_type.is_json() => framing::frame_lines(&lines).await,
+            Some(lines) if self.content_type.is_json() => {
+                framing::frame_lines(&self.keeper.system.runtime, &lines).await
+            }
             messages => (messages, Ok(())),
         };
         let closes = closes && valid.is_ok();
@@ -279,7 +282,7 @@ impl LiveAppend {
             }
             tokio::select! {
                 waited = timeout_at(deadline, returned) => waited.map_err(|_| overloaded.clone())?,
-                () = self.keeper.closing() => return Err(Unavailable::ShuttingDown.into()),
+                () = self.keeper.closing() => return Err(self.keeper.closing_error().into()),
             }
         }
     }

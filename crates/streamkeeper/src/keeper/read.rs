@@ -175,7 +175,7 @@ impl Streamkeeper {
     }
 
     /// Returns the handle of a stream's actor and the current view of the stream. A quarantined
-    /// stream has no actor but can still be read.
+    /// or delayed stream has no actor but can still be read.
     pub(super) async fn find_live(
         &self,
         name: &StreamName,
@@ -185,7 +185,10 @@ impl Streamkeeper {
                 let view = handle.view();
                 (Ok(handle), view)
             }
-            Err(CallError::Unavailable(why @ Unavailable::Quarantined { .. })) => {
+            Err(CallError::Unavailable(why))
+                if matches!(why, Unavailable::Quarantined { .. })
+                    || self.system.directory.delayed(name).is_some() =>
+            {
                 let state = self.system.runtime.storage.load_without_producers(name).await?;
                 let state =
                     state.filter(|state| !state.is_expired(self.system.runtime.clock.now()));

@@ -11,6 +11,7 @@ use super::{Listing, Streamkeeper};
 use crate::directory::CallError;
 use crate::retention::{RetentionSystem, SchedulerMessage as Message, compact, truncate};
 use crate::stream::{Dropped, Live};
+use crate::tree::Root;
 use crate::{IntoStreamName, Metadata, ReadError, RetentionStatus, TrimReport, Unavailable};
 
 /// Handle to the process that applies the streams' retention policies
@@ -39,12 +40,13 @@ use crate::{IntoStreamName, Metadata, ReadError, RetentionStatus, TrimReport, Un
 #[derive(Clone)]
 pub struct RetentionScheduler {
     retention: Arc<RetentionSystem>,
+    _root: Arc<Root>,
 }
 
 impl Streamkeeper {
     /// Returns the handle to the retention scheduler.
     pub fn retention(&self) -> RetentionScheduler {
-        RetentionScheduler { retention: self.system.retention.clone() }
+        RetentionScheduler { retention: self.system.retention.clone(), _root: self.root.clone() }
     }
 
     /// Deletes all messages before the one at which a read from `from` begins. If `from` counts
@@ -136,7 +138,11 @@ impl Streamkeeper {
     }
 
     /// Loads the state of a stream, without its producers.
-    async fn state_of(&self, name: &StreamName, live: &Live) -> Result<StreamState, ReadError> {
+    pub(super) async fn state_of(
+        &self,
+        name: &StreamName,
+        live: &Live,
+    ) -> Result<StreamState, ReadError> {
         let state = self.system.runtime.storage.load_without_producers(name).await?;
         state.filter(|state| state.id == live.id).ok_or(ReadError::NotFound)
     }
@@ -205,6 +211,7 @@ impl RetentionScheduler {
     pub async fn is_due(&self, name: impl IntoStreamName) -> Result<bool, ReadError> {
         let name = &name.into_stream_name()?;
         let runtime = &self.retention.directory.runtime;
+        runtime.check_running()?;
         let state = runtime.storage.load_without_producers(name).await?;
         let state = state.ok_or(ReadError::NotFound)?;
         Ok(state.compaction_due().is_some_and(|due| due <= runtime.clock.now()))
@@ -242,12 +249,7 @@ impl RetentionScheduler {
         &self,
         message: impl FnOnce(oneshot::Sender<T>) -> Message,
     ) -> Result<T, Unavailable> {
-        self.retention.ask(message).await.ok_or_else(|| {
-            match self.retention.directory.runtime.closing.has_begun() {
-                true => Unavailable::ShuttingDown,
-                false => Unavailable::Restarting,
-            }
-        })
+        self.retention.ask(message).await.ok_or_else(|| self.retention.directory.runtime.refusal())
     }
 }
 

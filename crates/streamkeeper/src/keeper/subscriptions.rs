@@ -17,6 +17,7 @@ use crate::subscription::message::{
     Conflict, Denial, Refusal, Reply, Request, Token, TooManyStreams,
 };
 use crate::subscription::{FindError, SubscriptionSystem};
+use crate::tree::Root;
 use crate::{
     TOKEN_LIFETIME, TokenError, TokenPurpose, TokenScope, Unavailable, WebhookFailure, Webhooks,
 };
@@ -24,7 +25,7 @@ use crate::{
 impl Streamkeeper {
     /// Returns the handle to the system's subscriptions.
     pub fn subscriptions(&self) -> Subscriptions {
-        Subscriptions { system: self.system.subscriptions.clone() }
+        Subscriptions { system: self.system.subscriptions.clone(), _root: self.root.clone() }
     }
 }
 
@@ -73,6 +74,7 @@ impl Streamkeeper {
 #[derive(Clone)]
 pub struct Subscriptions {
     pub(super) system: Arc<SubscriptionSystem>,
+    _root: Arc<Root>,
 }
 
 /// The result of [`Subscriptions::create`].
@@ -236,6 +238,7 @@ impl Subscriptions {
         after: Option<&SubscriptionId>,
         limit: usize,
     ) -> Result<Vec<SubscriptionId>, Unavailable> {
+        self.system.runtime.check_running()?;
         Ok(self.system.list(prefix, after, limit).await?)
     }
 

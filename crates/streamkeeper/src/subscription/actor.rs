@@ -165,7 +165,7 @@ impl Actor for Subscription {
         state.disarm();
         state.effects.cancel();
         state.interest.forget_all(&state.system.patterns);
-        state.reject_queue(&Unavailable::ShuttingDown);
+        state.reject_queue(&state.system.runtime.refusal());
         // Answer the decided requests first; the supervisor's deadline bounds the wait.
         while matches!(state.busy, Busy::Committing(_)) {
             let Some(outcome) = state.late.1.recv().await else { break };

@@ -1,8 +1,10 @@
-//! Restart policies by prefix, and the list of quarantined streams.
+//! Restart policies: prefixes, long delays, panics, and the list of quarantined streams.
 
 use std::time::Duration;
 
-use streamkeeper::supervisor::{Backoff, StandardPolicy};
+use streamkeeper::supervisor::{
+    Backoff, Incident, Intensity, RestartPolicy, StandardPolicy, Verdict,
+};
 use streamkeeper::{AppendError, StreamName, Streamkeeper, Unavailable};
 
 use crate::kit::*;
@@ -70,4 +72,66 @@ async fn what_is_kept_down_is_listed_with_the_reason_until_it_is_lifted() {
     assert_eq!(keeper.lift_quarantine(name("bad/1")).await, Ok(true));
     assert_eq!(keeper.quarantined().len(), 1);
     keeper.append(name("bad/1"), message("x")).await.unwrap();
+}
+
+/// Returns a verdict, or panics in both methods.
+struct Fixed(Option<Verdict>);
+
+impl RestartPolicy for Fixed {
+    fn decide(&self, _: &Incident<'_>) -> Verdict {
+        self.0.expect("no verdict")
+    }
+
+    fn intensity(&self) -> Intensity {
+        self.0.map(|_| Intensity::default()).expect("no intensity")
+    }
+}
+
+async fn kill(keeper: &Streamkeeper) {
+    assert!(keeper.kill("s"));
+    settle().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_with_a_long_delay_can_be_read_restarted_and_deleted() {
+    let policy = Fixed(Some(Verdict::Restart { after: 60 * MINUTE }));
+    let keeper = Streamkeeper::builder().policy(policy).start().await.unwrap();
+    keeper.create("s", stream().body("a")).await.unwrap();
+    kill(&keeper).await;
+    let began = tokio::time::Instant::now();
+    assert_eq!(contents(&keeper, &name("s")).await, "a");
+    assert_eq!(keeper.append("s", message("x")).await, Err(Unavailable::Restarting.into()));
+    assert_eq!(began.elapsed(), Duration::ZERO);
+
+    assert_eq!(keeper.lift_quarantine("s").await, Ok(true));
+    assert_eq!(keeper.lift_quarantine("s").await, Ok(false));
+    keeper.append("s", message("b")).await.unwrap();
+    kill(&keeper).await;
+    // Shortly before the restart, requests wait for it.
+    tokio::time::sleep(60 * MINUTE - Duration::from_secs(2)).await;
+    keeper.append("s", message("c")).await.unwrap();
+    assert_eq!(contents(&keeper, &name("s")).await, "abc");
+    kill(&keeper).await;
+    keeper.delete("s").await.unwrap();
+    assert_eq!(keeper.exists("s").await, Ok(false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_that_panics_is_named_in_the_error() {
+    let keeper = Streamkeeper::builder().policy(Fixed(None)).start().await.unwrap();
+    keeper.create("s", stream()).await.unwrap();
+    kill(&keeper).await;
+    let error = keeper.append("s", message("x")).await.unwrap_err().to_string();
+    assert!(error.ends_with("killed, then the restart policy panicked: no verdict"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quarantine_also_ends_after_live_reads_have_ended() {
+    let builder = Streamkeeper::builder().policy(Fixed(Some(Verdict::Quarantine)));
+    let keeper = builder.start().await.unwrap();
+    keeper.create("s", stream()).await.unwrap();
+    kill(&keeper).await;
+    keeper.end_live_reads();
+    tokio::time::sleep(2 * MINUTE).await;
+    keeper.append("s", message("x")).await.unwrap();
 }

@@ -100,7 +100,7 @@ impl Following {
                 self.phase = Phase::Reading(Box::new(found));
                 Step::Status(ListenerStatus::Streaming)
             }
-            Err(ReadError::Unavailable(why)) if why != Unavailable::ShuttingDown => {
+            Err(ReadError::Unavailable(why)) if !why.is_end() => {
                 self.read_without_actor(attempt).await
             }
             Err(error) => self.fail(error),
@@ -118,9 +118,7 @@ impl Following {
                 self.from = ReadFrom::At(page.next_offset);
                 self.disconnect(attempt)
             }
-            Err(ReadError::Unavailable(why)) if why != Unavailable::ShuttingDown => {
-                self.disconnect(attempt)
-            }
+            Err(ReadError::Unavailable(why)) if !why.is_end() => self.disconnect(attempt),
             Err(error) => self.fail(error),
         }
     }
@@ -145,7 +143,7 @@ impl Following {
             // A closed stream is `Complete` before its follower returns `None`, so this is a
             // shutdown.
             Ok(None) => Some(self.fail(Unavailable::ShuttingDown.into())),
-            Err(ReadError::Unavailable(why)) if why != Unavailable::ShuttingDown => {
+            Err(ReadError::Unavailable(why)) if !why.is_end() => {
                 // The follower has waited for a restart already, but has not tried to read without
                 // an actor.
                 self.phase = Phase::Opening { attempt: 0 };

@@ -14,6 +14,9 @@ pub enum LiveAppendError {
     /// A message is larger than allowed.
     #[error(transparent)]
     MessageTooLarge(#[from] MessageTooLarge),
+    /// The append was [finished](crate::LiveAppend::finish) before; nothing was stored.
+    #[error("the live append is finished; start another one")]
+    Finished,
 }
 
 impl LiveAppendError {

@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use tokio::io::AsyncWrite;
 
 use super::{LiveAppend, LiveAppendError};
+use crate::{AppendError, Unavailable};
 
 /// Maximum number of bytes that one write takes.
 const PIECE_BYTES: usize = 64 << 10;
@@ -19,7 +20,8 @@ const PIECE_BYTES: usize = 64 << 10;
 /// [`LiveAppend::into_writer`].
 ///
 /// A write returns before its data is durable; `flush` waits for that. `shutdown` finishes the
-/// append. A writer that is dropped before leaves the stream open.
+/// append. A writer that is dropped before leaves the stream open; its complete messages are still
+/// stored. After an error, every later call fails with the same one.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -42,9 +44,17 @@ pub struct LiveWriter(State);
 
 enum State {
     Idle(Box<LiveAppend>),
-    Writing(BoxFuture<'static, (Box<LiveAppend>, Result<(), LiveAppendError>)>),
-    Finishing(BoxFuture<'static, Result<(), LiveAppendError>>),
+    /// A task stores data. It returns the next state.
+    Busy(BoxFuture<'static, State>),
     Finished,
+    Failed(LiveAppendError),
+}
+
+impl State {
+    /// The state after a step that did not return.
+    fn unknown() -> Self {
+        Self::Failed(AppendError::from(Unavailable::OutcomeUnknown).into())
+    }
 }
 
 impl LiveWriter {
@@ -52,14 +62,31 @@ impl LiveWriter {
         Self(State::Idle(Box::new(append)))
     }
 
-    /// Waits until the last write is done.
+    /// Starts a step if the writer is idle. One that has to wait continues in a task, because the
+    /// caller may not poll again.
+    fn start(&mut self, step: impl FnOnce(Box<LiveAppend>) -> BoxFuture<'static, State>) {
+        self.0 = match std::mem::replace(&mut self.0, State::unknown()) {
+            State::Idle(append) => {
+                let system = append.keeper.system.clone();
+                let mut step = step(append);
+                (&mut step).now_or_never().unwrap_or_else(|| {
+                    let task = system.runtime.writes.run("live_write", step);
+                    State::Busy(task.map(|next| next.unwrap_or_else(|_| State::unknown())).boxed())
+                })
+            }
+            other => other,
+        };
+    }
+
+    /// Waits until the last step is done. Returns the first error of all steps.
     fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if let State::Writing(writing) = &mut self.0 {
-            let (append, written) = ready!(writing.poll_unpin(context));
-            self.0 = State::Idle(append);
-            written.map_err(io::Error::other)?;
+        if let State::Busy(step) = &mut self.0 {
+            self.0 = ready!(step.poll_unpin(context));
         }
-        Poll::Ready(Ok(()))
+        Poll::Ready(match &self.0 {
+            State::Failed(error) => Err(io::Error::other(error.clone())),
+            _ => Ok(()),
+        })
     }
 }
 
@@ -70,26 +97,19 @@ impl AsyncWrite for LiveWriter {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_idle(context))?;
-        match std::mem::replace(&mut self.0, State::Finished) {
-            State::Idle(mut append) => {
-                let piece = Bytes::copy_from_slice(&bytes[..bytes.len().min(PIECE_BYTES)]);
-                let length = piece.len();
-                let writing = async move {
-                    let written = append.write(piece).await;
-                    (append, written)
-                };
-                self.0 = State::Writing(writing.boxed());
-                // Starts the write without waiting for its end.
-                match self.poll_idle(context) {
-                    Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-                    Poll::Ready(Ok(())) | Poll::Pending => Poll::Ready(Ok(length)),
-                }
-            }
-            other => {
-                self.0 = other;
-                Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()))
-            }
+        if matches!(self.0, State::Finished) {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
+        let piece = Bytes::copy_from_slice(&bytes[..bytes.len().min(PIECE_BYTES)]);
+        let length = piece.len();
+        self.start(|mut append| {
+            Box::pin(async move {
+                append.write(piece).await.map_or_else(State::Failed, |()| State::Idle(append))
+            })
+        });
+        // Reports an error that is known already, but does not wait.
+        let _ = self.poll_idle(context)?;
+        Poll::Ready(Ok(length))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -98,18 +118,12 @@ impl AsyncWrite for LiveWriter {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_idle(context))?;
-        self.0 = match std::mem::replace(&mut self.0, State::Finished) {
-            State::Idle(mut append) => {
-                State::Finishing(async move { append.finish().await.map(drop) }.boxed())
-            }
-            other => other,
-        };
-        if let State::Finishing(finishing) = &mut self.0 {
-            let finished = ready!(finishing.poll_unpin(context));
-            self.0 = State::Finished;
-            finished.map_err(io::Error::other)?;
-        }
-        Poll::Ready(Ok(()))
+        self.start(|mut append| {
+            Box::pin(async move {
+                append.finish().await.map_or_else(State::Failed, |_| State::Finished)
+            })
+        });
+        self.poll_idle(context)
     }
 }
 
