@@ -4,6 +4,7 @@ use clap::Args;
 use serde_json::json;
 use streamkeeper_client::{Erased, RequestError, Stream, StreamError};
 
+use super::binding::Binding;
 use super::conditions::Conditions;
 use super::connection::{Connection, Format};
 use super::exit::Failure;
@@ -37,12 +38,15 @@ pub(crate) struct Erase {
 
     /// Erase only what cannot be read any more: the deleted and expired streams of this name, and
     /// trimmed messages
-    #[arg(long, conflicts_with_all = ["messages", "conditions", "all"])]
+    #[arg(long, conflicts_with_all = ["messages", "conditions", "all", "incarnation"])]
     deleted: bool,
 
     /// Erase a message even if it has several lines, because they were appended together
     #[arg(long)]
     all_lines: bool,
+
+    #[command(flatten)]
+    binding: Binding,
 
     #[command(flatten)]
     connection: Connection,
@@ -67,7 +71,7 @@ impl Erase {
             ));
         }
         let (client, path) = self.connection.locate(&self.stream)?;
-        let stream = client.stream(&path);
+        let stream = self.binding.apply(client.stream(&path)).await?;
         for messages in self.messages.iter().filter(|_| !self.all_lines) {
             expect_single_lines(&stream, messages).await?;
         }

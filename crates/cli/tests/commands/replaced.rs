@@ -24,9 +24,10 @@ fn a_command_with_an_incarnation_changes_only_that_stream() {
     let old = server.does(&["head", "a", "--incarnation"]);
     replace(&server);
     let new = server.does(&["head", "a", "--incarnation"]);
-    let commands: [&[&str]; 5] = [
+    let commands: [&[&str]; 6] = [
         &["append", "a", "more"],
         &["append", "a", "--live"],
+        &["erase", "a", "--all"],
         &["trim", "a", "--before", "now"],
         &["close", "a"],
         &["delete", "a"],
