@@ -113,13 +113,11 @@ class Crate:
         is_open = (
             "non_exhaustive" in item["attrs"]
             or None in ids
-            or kind != "tuple"
-            and content
-            and content["has_stripped_fields"]
+            or (kind != "tuple" and content and content["has_stripped_fields"])
         )
         values = "".join(f"f{number}, " for number in range(len(fields)))
         named = "".join(f"{field['name']}: f{number}, " for number, field in enumerate(fields))
-        if is_open or content and kind != "tuple":
+        if is_open or (content and kind != "tuple"):
             pattern = f" {{ {named}{'.. ' * bool(is_open)}}}"
         else:
             pattern = f"({values})" * (kind == "tuple")
@@ -178,7 +176,8 @@ class Crate:
 
         def implementation(members: list[Json]) -> str:
             body = " ".join(self.member(type, member) for member in members)
-            return f"fn @() {{ #[derive(Debug, Clone)] struct Own<S>(S); impl{parameters} {type} for Own<S>{clause} {{ {body} }} }}"
+            own = "#[derive(Debug, Clone)] struct Own<S>(S);"
+            return f"fn @() {{ {own} impl{parameters} {type} for Own<S>{clause} {{ {body} }} }}"
 
         if name in NOT_IMPLEMENTED:
             bound = {"trait_bound": {"trait": {"id": item["id"], "args": None}, "generic_params": []}}
@@ -208,7 +207,7 @@ class Crate:
             return f"{head} = S::{name};"
         inputs, output = inner["sig"]["inputs"], inner["sig"]["output"]
         names = [name if name == "self" else f"a{number}" for number, (name, _) in enumerate(inputs)]
-        declared = ", ".join(f"{name}: {syntax.type(type)}" for name, (_, type) in zip(names, inputs))
+        declared = ", ".join(f"{name}: {syntax.type(type)}" for name, (_, type) in zip(names, inputs, strict=True))
         parameters, clause = syntax.generics(inner["generics"])
         # An opaque result needs a value of some type.
         body = (
@@ -257,12 +256,8 @@ class Crate:
                 # Callers cannot rely on an implementation that they cannot name.
                 continue
         for (name, type, parameters, clause), bounds in traits.items():
-            self.lines.append(
-                (
-                    f"{name}_is",
-                    f"fn @{parameters}(x: Is<{type}>) -> Is<impl ?Sized + {' + '.join(sorted(bounds))}>{clause} {{ x }}",
-                )
-            )
+            result = f"Is<impl ?Sized + {' + '.join(sorted(bounds))}>"
+            self.lines.append((f"{name}_is", f"fn @{parameters}(x: Is<{type}>) -> {result}{clause} {{ x }}"))
 
 
 def main() -> None:

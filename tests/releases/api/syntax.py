@@ -36,10 +36,9 @@ PUBLIC_PATHS = {
     "toml::de": "toml::de",
     "tower_service": "tower",
 }
-PRELUDE = set(
-    "AsRef Box Clone Copy Default Eq Fn FnMut FnOnce From Future Into IntoFuture IntoIterator Iterator "
-    "Option Ord PartialEq PartialOrd Send Sized String Sync TryFrom TryInto Unpin Vec".split()
-)
+PRELUDE = {"AsRef", "Box", "Clone", "Copy", "Default", "Eq", "Fn", "FnMut", "FnOnce", "From", "Future", "Into"}
+PRELUDE |= {"IntoFuture", "IntoIterator", "Iterator", "Option", "Ord", "PartialEq", "PartialOrd", "Send", "Sized"}
+PRELUDE |= {"String", "Sync", "TryFrom", "TryInto", "Unpin", "Vec"}
 
 
 class Unnameable(Exception):
