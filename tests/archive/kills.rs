@@ -2,8 +2,9 @@
 //! directory each time.
 //!
 //! The restored log must contain everything that was acknowledged before the delay that the server
-//! reported last, with the same offsets and producers. After half of the kills the disk is lost,
-//! too: the next server begins with an empty directory and `--archive-restore`.
+//! reported last, with the same offsets and producers. After most kills the disk is lost, too: the
+//! next server begins with an empty directory and `--archive-restore`, and is first killed at a
+//! random moment of its start.
 
 use std::time::Duration;
 
@@ -70,7 +71,7 @@ async fn kill_and_restore(kills: std::ops::Range<u64>, random: &mut SmallRng) {
     let mut data = "data".to_owned();
     for kill in kills {
         let server = place.start(&data, &store, &FLAGS).expect("a server");
-        let address = server.address;
+        let (address, start) = (server.address, server.started_in);
         streams.check(address).await;
         let offloaded = place.metric(&data, "streamkeeper_archive_offloaded_bytes").await;
         let mut lag = Lag::watch(place.operators(&data));
@@ -92,6 +93,16 @@ async fn kill_and_restore(kills: std::ops::Range<u64>, random: &mut SmallRng) {
         };
         let ((), (safe, delay)) = tokio::join!(streams.write(address), end);
         store.heal();
+        let is_lost = random.random_range(0..100) < variable("STREAMKEEPER_ARCHIVE_LOST_DISKS", 70);
+        if is_lost {
+            data = format!("data-{kill}");
+            // The container is restarted with its directory, or the pod is replaced.
+            let name = if random.random_bool(0.5) { &data } else { &format!("replaced-{kill}") };
+            let mut starting = place.spawn(name, &store, &FLAGS);
+            sleep(start.mul_f64(random.random_range(0.0..1.3))).await;
+            assert!(starting.try_wait().unwrap().is_none(), "the start has failed");
+            starting.kill().await.unwrap();
+        }
 
         // Restores into an empty directory, and reads the result with a server of its own.
         let restored = format!("restored-{kill}");
@@ -106,12 +117,10 @@ async fn kill_and_restore(kills: std::ops::Range<u64>, random: &mut SmallRng) {
         let (sent, kept) = (streams.messages(), copy.messages());
         eprintln!(
             "kill {kill}: {kept} of {sent} appends restored, delay {delay} ms, {offloaded} B \
-             offloaded, SIGKILL {is_killed}, fault {has_fault}"
+             offloaded, SIGKILL {is_killed}, fault {has_fault}, disk lost {is_lost}"
         );
 
-        if random.random_bool(0.5) {
-            // The disk is lost. The next server restores the log itself.
-            data = format!("data-{kill}");
+        if is_lost {
             streams = copy;
         }
     }

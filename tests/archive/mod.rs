@@ -3,6 +3,7 @@
 //! | variable | |
 //! |---|---|
 //! | `STREAMKEEPER_ARCHIVE_KILLS` | number of kills in `kills` (default 5) |
+//! | `STREAMKEEPER_ARCHIVE_LOST_DISKS` | percentage of them that also lose the disk (default 70) |
 //! | `STREAMKEEPER_ARCHIVE_SEED` | their random seed; timing still varies |
 //! | `STREAMKEEPER_ARCHIVE_SECONDS` | duration of each load in `loads` (default 1) |
 //! | `STREAMKEEPER_ARCHIVE_STREAMS` | number of small streams in `loads` (default 1000) |

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use streamkeeper_archive::testing::S3Server;
 use streamkeeper_conformance::binary;
 use tempfile::TempDir;
+use tokio::process::Child;
 use tokio::time::{Instant, sleep};
 
 use crate::archive::lag::operators;
@@ -15,6 +16,8 @@ use crate::crash::client::{Client, Request, Response, offset};
 use crate::crash::server::Server;
 
 pub(crate) const URL: &str = "s3://bucket/archive";
+const QUICK: [&str; 6] =
+    ["--archive", URL, "--archive-interval", "100ms", "--journal-segment-size", "64KiB"];
 
 /// The program with the store of a test and nothing else in its environment.
 pub(crate) fn program(store: &S3Server) -> Command {
@@ -67,8 +70,15 @@ impl Place {
         store: &S3Server,
         flags: &[&str],
     ) -> Result<Server, String> {
-        let quick = ["--archive-interval", "100ms", "--journal-segment-size", "64KiB"];
-        self.start_plain(name, store, &[&["--archive", URL], &quick[..], flags].concat())
+        self.start_plain(name, store, &[&QUICK, flags].concat())
+    }
+
+    /// Like [`start`](Self::start), but does not wait for the server. Dropping it kills it.
+    pub(crate) fn spawn(&self, name: &str, store: &S3Server, flags: &[&str]) -> Child {
+        let mut command = tokio::process::Command::from(program(store));
+        command.arg("--data-dir").arg(self.path(name)).args(["--listen", "127.0.0.1:0"]);
+        command.args(QUICK).args(flags).stdout(Stdio::null()).stderr(Stdio::null());
+        command.kill_on_drop(true).spawn().expect("a process")
     }
 
     /// Starts a server with these flags only.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use crate::archive::place::{self, Place, send, until};
+use crate::archive::place::{self, Place, URL, fails, send, succeeds, until};
 use crate::crash::client::{Request, Response};
-use crate::crash::server::Server;
+use crate::crash::server::{Server, signal_process};
 
 async fn append(server: &Server, text: &str) -> Response {
     place::append(server, "greetings", text).await
@@ -32,7 +32,9 @@ async fn an_archive_has_one_server() {
     assert!(refused.contains("--archive-restore"), "{refused}");
     assert!(!place.path("empty/FORMAT").exists(), "no log was begun");
     let other = place.start_plain("other", &store, &[]);
-    other.expect("a server without an archive").terminate().expect("a clean end");
+    let other = other.expect("a server without an archive");
+    append(&other, "other").await;
+    other.terminate().expect("a clean end");
     let refused = place.start("other", &store, &[]).expect_err("the archive has another log");
     assert!(refused.contains("--archive-take-over"), "{refused}");
 
@@ -93,4 +95,76 @@ async fn a_start_that_fails_on_its_own_machine_writes_nothing() {
     let refused = place.start("third", &store, &["--archive-restore"]).expect_err("no directory");
     assert!(refused.contains("restoring"), "{refused}");
     assert_eq!(store.names(), names);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_that_leaves_data_unarchived_is_a_failure() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let flags = ["--shutdown-timeout", "2s"];
+    let server = place.start("data", &store, &flags).expect("a server");
+    store.inject(Fault::new("/bucket", u32::MAX, Effect::Refuse(503, "SlowDown")));
+    append(&server, "hello").await;
+    assert_eq!(server.terminate().expect("an end").code(), Some(1));
+    store.heal();
+    let server = place.start("data", &store, &[]).expect("a server");
+    assert!(server.terminate().expect("an end").success());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_signal_ends_the_wait_for_the_store() {
+    let (store, place) = (S3Server::start(), Place::new());
+    store.inject(Fault::new("/bucket", u32::MAX, Effect::Cut));
+    for signal in ["-TERM", "-INT"] {
+        let mut waiting = place.spawn("data", &store, &[]);
+        store.take_requests();
+        until("a request", async || !store.take_requests().is_empty()).await;
+        signal_process(waiting.id().unwrap(), signal).unwrap();
+        let status = timeout(Duration::from_secs(60), waiting.wait()).await.expect("an end");
+        assert!(status.unwrap().success());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_that_takes_longer_than_the_interval_is_reported() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let plain = place.start_plain("data", &store, &[]).expect("a server");
+    append(&plain, "hello").await;
+    plain.terminate().expect("a clean end");
+    store.inject(Fault::new("PUT /bucket/archive/cuts", u32::MAX, Effect::Hang));
+    let server = place.start("data", &store, &[]).expect("a server");
+    wait_for(&server, "/readyz", 200, "archive_behind").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damage_is_found_by_the_command_and_reported_by_the_server() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let first = place.start("data", &store, &[]).expect("a server");
+    append(&first, "hello").await;
+    first.terminate().expect("a clean end");
+    let times = succeeds(&store, &["restore", "--verify", URL]);
+    assert!(times.lines().count() == 1 && times.contains("Z to 2"), "{times}");
+    store.replace("archive/steps/0000000000000001", None);
+    let said = fails(&store, &["restore", "--verify", URL]);
+    assert!(said.contains("steps/0000000000000001: the object is missing"), "{said}");
+
+    let server = place.start("data", &store, &[]).expect("a server");
+    wait_for(&server, "/readyz", 200, "archive_damaged").await;
+    assert_eq!(place.metric("data", "streamkeeper_archive_damaged_objects").await, 1.0);
+    place.caught_up("data").await;
+    let said = succeeds(&store, &["restore", URL, &place.text("restored")]);
+    assert!(said.contains("1 streams, 1 messages"), "{said}");
+}
+
+#[test]
+fn a_configuration_with_an_archive_is_checked_without_a_request() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let dir = place.text("data");
+    let check =
+        ["config", "check", "--listen", "127.0.0.1:0", "--data-dir", &dir, "--archive", URL];
+    succeeds(&store, &[&check[..], &["--archive-restore", "--local-bytes", "1GB"]].concat());
+    let invalid =
+        place::program(&store).env("AWS_ENDPOINT_URL", "127.0.0.1:1").args(check).output();
+    let said = String::from_utf8(invalid.unwrap().stderr).unwrap();
+    assert!(said.contains("AWS_ENDPOINT_URL is invalid"), "{said}");
+    assert_eq!(store.take_requests(), Vec::<String>::new());
 }

@@ -12,13 +12,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use streamkeeper_protocol::Timestamp;
-use streamkeeper_storage_log::{HeldFile, HeldFiled, HeldLog};
+use streamkeeper_storage_log::{HeldFile, HeldFiled, HeldLog, History};
 
 use crate::bucket::{Bucket, Creation, PART_BYTES, UploadSource};
 use crate::format::{
-    ArchiveId, FiledName, FiledObject, Keys, LogCut, LogObject, Name, Step, StoredKey, WriterKind,
+    FiledName, FiledObject, Identity, Keys, LogCut, Name, Step, StoredKey, WriterKind,
 };
-use crate::{ArchiveError, Head};
+use crate::survey::{End, Survey};
+use crate::{ArchiveError, Restore};
 
 /// The size of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -42,17 +43,18 @@ pub async fn back_up(
     time: Timestamp,
     progress: &mut (dyn FnMut(u64, u64) + Send),
 ) -> Result<Uploaded, ArchiveError> {
-    let head = match Head::read(bucket).await? {
-        Some(head) => head,
-        None => create(bucket).await?,
-    };
-    if head.step.as_ref().is_some_and(|(_, step)| step.writer == WriterKind::Server) {
+    let survey = Survey::take(bucket).await?;
+    if survey.step.as_ref().is_some_and(|(_, step)| step.writer == WriterKind::Server) {
         return Err(ArchiveError::Followed(bucket.url().to_owned()));
     }
-    let previous = head.cut.as_ref().map(|(_, cut)| cut);
+    let previous = survey.cut();
     if previous.is_some_and(|cut| !continues(&log, cut)) {
         return Err(ArchiveError::OtherLog(bucket.url().to_owned()));
     }
+    survey.open(bucket, None).await?.ok_or_else(|| ArchiveError::Busy(bucket.url().to_owned()))?;
+    // The journal is sent again if the steps that have it are not all there.
+    let is_intact =
+        previous.is_some() && ArchiveError::or_damage(Restore::find(bucket, None).await)?.is_ok();
     let filed = log.filed.iter().map(|filed| filed.file.length());
     let total = filed.chain(log.journal.iter().map(|segment| segment.file.length())).sum();
     let mut uploaded = Uploaded::default();
@@ -62,14 +64,16 @@ pub async fn back_up(
         progress(uploaded.sent_bytes + uploaded.kept_bytes, total);
     };
 
-    let journal = journal::upload(bucket, log.journal, previous, &mut note).await?;
-    let (number, nonce) = (head.next_step(), rand::random());
-    let mut step = Step::new(head.next_term(), nonce, WriterKind::Backup, time);
+    let journal =
+        journal::upload(bucket, log.journal, previous.filter(|_| is_intact), &mut note).await?;
+    let (number, nonce) =
+        (survey.next_step, log.history.as_ref().map_or_else(rand::random, History::run));
+    let mut step = Step::new(survey.term() + 1, nonce, WriterKind::Backup, time);
     step.parts = journal.parts;
     create_own(bucket, Name::Step(number), step.encode()).await?;
 
     let filed = upload_filed(bucket, log.filed, previous, &mut note).await?;
-    let keys = upload_keys(bucket, log.keys, previous).await?;
+    let keys = upload_keys(bucket, log.keys).await?;
     let cut = LogCut {
         term: step.term,
         nonce,
@@ -80,22 +84,10 @@ pub async fn back_up(
         journal: journal.ends,
         filed,
         keys,
+        identity: log.history.as_ref().map(Identity::from),
     };
-    create_own(bucket, Name::Cut(head.next_cut()), cut.encode()).await?;
+    create_own(bucket, Name::Cut(survey.next_cut), cut.encode()).await?;
     Ok(uploaded)
-}
-
-/// Creates an empty archive.
-async fn create(bucket: &Bucket) -> Result<Head, ArchiveError> {
-    let id = ArchiveId(rand::random());
-    let log = LogObject::new(id).encode();
-    create_own(bucket, Name::Log, log).await?;
-    // A store that ignores the condition would accept other content, too.
-    let other = LogObject::new(ArchiveId(rand::random())).encode();
-    match bucket.create(Name::Log, other).await? {
-        Creation::Taken(_) => Ok(Head { id, cut: None, step: None }),
-        Creation::Stored => Err(ArchiveError::Unconditional(bucket.url().to_owned())),
-    }
 }
 
 /// Creates an object. Fails if another writer was faster.
@@ -106,18 +98,16 @@ async fn create_own(bucket: &Bucket, name: Name, object: Bytes) -> Result<(), Ar
     }
 }
 
-/// Whether a log can be a later state of the one in a cut.
+/// Whether a log is a later state of the one in a cut.
 fn continues(log: &HeldLog, cut: &LogCut) -> bool {
-    let archived = cut.journal.last().map(|end| end.segment);
-    let archived = archived.max(cut.filed.iter().map(|filed| filed.name.last).max());
-    let current = log.journal.last().map(|segment| segment.number);
-    let current = current.max(log.filed.iter().map(|filed| filed.last).max());
-    let mut segments = log.journal.iter();
-    current >= archived
-        && segments.all(|segment| {
-            let mut others = cut.journal.iter().filter(|end| end.segment == segment.number);
-            others.all(|end| end.salt == segment.salt)
-        })
+    let end = End::of(cut);
+    let segment = log.journal.iter().find(|segment| segment.number == end.position.segment);
+    let segment = segment.map(|segment| (segment.salt, segment.file.length()));
+    let last_filed = log.filed.iter().map(|filed| filed.last).max();
+    let last = log.journal.last().map(|segment| segment.number).max(last_filed);
+    let without = History::new(0, None, History::EARLIER_RUNS, None);
+    last >= Some(end.position.segment)
+        && end.is_in(segment, log.history.as_ref().unwrap_or(&without), cut.identity.is_none())
 }
 
 /// Uploads the filed segments that the archive lacks.
@@ -154,20 +144,17 @@ async fn upload_filed(
     Ok(all)
 }
 
-/// Uploads the webhook keys, if they have changed.
+/// Uploads the webhook keys.
 async fn upload_keys(
     bucket: &Bucket,
     files: Vec<(String, Vec<u8>)>,
-    previous: Option<&LogCut>,
 ) -> Result<Option<u128>, ArchiveError> {
     if files.is_empty() {
         return Ok(None);
     }
     let files = files.into_iter().map(|(name, content)| StoredKey { name, content });
     let (hash, object) = Keys::new(files.collect()).encode();
-    if previous.and_then(|cut| cut.keys) != Some(hash) {
-        bucket.put(Name::Keys(hash), object).await?;
-    }
+    bucket.put(Name::Keys(hash), object).await?;
     Ok(Some(hash))
 }
 

@@ -4,6 +4,7 @@
 //! store's client, as its [`RetryConfig`] says.
 
 mod client;
+mod directory;
 mod error;
 mod listing;
 mod location;
@@ -164,6 +165,16 @@ impl Bucket {
                 None => tokio::time::sleep(PAUSE * attempt).await,
             }
             attempt += 1;
+        }
+    }
+
+    /// Whether the store creates an object although it exists. The content must be that of the
+    /// object, so that the test does no harm.
+    pub(crate) async fn overwrites(&self, name: Name, same: Bytes) -> Result<bool, StoreError> {
+        let put = self.store.put_opts(&self.path(name), same.into(), PutMode::Create.into()).await;
+        match put.map_err(|error| self.failed(name, error)) {
+            Err(error) if error.is_taken() => Ok(false),
+            put => put.map(|_| true),
         }
     }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use streamkeeper_protocol::Timestamp;
 
-use crate::bucket::{Bucket, StoreError};
+use crate::bucket::{Bucket, Cause, StoreError};
 use crate::format::{Name, Unreadable};
 
 /// Reason why an archive was not written or not restored.
@@ -40,6 +40,17 @@ pub enum ArchiveError {
         /// The time of the oldest state.
         oldest: Timestamp,
     },
+    /// The requested state may need an object that is missing or damaged.
+    #[error(
+        "{source}. The last state before it is of {time}: `streamkeeper restore --at {time}` restores it",
+        time = last.to_rfc3339()
+    )]
+    Blocked {
+        /// The failure of the object.
+        source: Box<ArchiveError>,
+        /// The time of the newest state that does not need it.
+        last: Timestamp,
+    },
     /// The store ignores the condition that a name is free.
     #[error(
         "{0}: the store overwrites an object although the request forbids it (`If-None-Match: *`), \
@@ -72,6 +83,24 @@ pub enum ArchiveError {
 }
 
 impl ArchiveError {
+    /// Whether an object is missing or damaged, so that repeating the request does not help.
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Object { reason: Unreadable::Damaged(_), .. }
+                | Self::Store(StoreError { cause: Cause::Missing, .. })
+                | Self::Blocked { .. }
+        )
+    }
+
+    /// Separates damage, the inner error, from the failures of a request.
+    pub(crate) fn or_damage<T>(read: Result<T, Self>) -> Result<Result<T, Self>, Self> {
+        match read {
+            Err(error) if !error.is_damage() => Err(error),
+            read => Ok(read),
+        }
+    }
+
     pub(crate) fn object(bucket: &Bucket, name: Name) -> impl Fn(Unreadable) -> Self + '_ {
         move |reason| Self::Object { location: format!("{}/{name}", bucket.url()), reason }
     }

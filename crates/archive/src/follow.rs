@@ -1,11 +1,12 @@
 //! Continuous archive: sends the journal of a running server to object storage.
 //!
 //! Two loops share the state of a `Writer`: one sends a step for each interval in which something
-//! became durable, the other one (`upkeep`) sends filed segments and cuts, and deletes garbage. The
-//! decisions are pure functions: `start` (whether the server may write), `machine` (what follows
+//! became durable, the other one (`upkeep`) sends filed segments and cuts, audits the archive
+//! and deletes garbage. The decisions are pure functions: `start` (whether the server may write), `machine` (what follows
 //! from success and failure), `journal` (what a step contains), `settled` (which filed segments a
 //! cut names) and `needed` (which objects are garbage).
 
+mod audit;
 mod claim;
 mod cuts;
 mod directory;
@@ -35,7 +36,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::machine::ArchivePhase;
-pub use self::restore::{has_log, restore};
+pub use self::restore::{exists, has_log, prepare, restore};
 pub use self::start::ArchiveRefusal;
 pub use self::status::ArchiveStatus;
 pub use self::trouble::Trouble;
@@ -43,7 +44,7 @@ pub use self::writer::Clock;
 
 use self::directory::Directory;
 use self::writer::{Progress, Writer};
-use crate::Head;
+use crate::ArchiveError;
 use crate::bucket::Bucket;
 
 /// Time that a start waits for the answer of the store.
@@ -59,6 +60,8 @@ pub struct ArchiveOptions {
     pub interval: Duration,
     /// Whether to take over an archive that another server or another log has. Default: `false`.
     pub takes_over: bool,
+    /// Whether [`prepare`] restores a directory without streams. Default: `false`.
+    pub restores: bool,
     /// Number of journal bytes that a restore may have to read before a cut is due. Default: 1 GiB.
     pub max_replay: u64,
     /// Size from which on filed segments are sent at once, because they are rarely merged.
@@ -72,6 +75,8 @@ pub struct ArchiveOptions {
     /// Maximum size of the filed segments on the disk, in bytes. Older ones are only in the
     /// archive. The log must be opened in a [`Tier`](crate::tier::Tier). Default: no limit.
     pub local_bytes: Option<u64>,
+    /// Maximum number of bytes that one step adds to the archive.
+    step_bytes: u64,
 }
 
 impl Default for ArchiveOptions {
@@ -79,11 +84,13 @@ impl Default for ArchiveOptions {
         Self {
             interval: Duration::from_secs(1),
             takes_over: false,
+            restores: false,
             max_replay: 1 << 30,
             settled_bytes: (1280 << 20) / 3,
             keys: true,
             history: Duration::from_secs(86_400),
             local_bytes: None,
+            step_bytes: journal::STEP_BYTES,
         }
     }
 }
@@ -125,16 +132,27 @@ impl Archiver {
         clock: Clock,
     ) -> Result<Self, Trouble> {
         let FollowedLog { dir, storage, follower } = log;
-        let (log, dir, nonce) = (Arc::new(follower), Directory(dir), rand::random());
+        let (log, dir, nonce) = (Arc::new(follower), Directory(dir), storage.history().run());
         // What the last process has not sent is missing since then.
         let age = dir.complete_until().map_or(Duration::ZERO, |time| clock().since(time));
         let restorable = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
         let (progress, _) = watch::channel(Progress::new(options.takes_over, restorable));
         let writer = Writer { bucket, storage, log, dir, options, clock, nonce, progress };
         let had_archive = writer.dir.owner()?.is_some();
-        match timeout(START_TIMEOUT, writer.claim()).await {
+        let claim = async {
+            loop {
+                match writer.claim().await {
+                    Ok(machine::Event::Lost) => {}
+                    outcome => return outcome,
+                }
+            }
+        };
+        match timeout(START_TIMEOUT, claim).await {
             Ok(Err(trouble)) if trouble.is_lasting() && !had_archive => return Err(trouble),
-            Ok(Err(trouble @ Trouble::Refused { .. })) => return Err(trouble),
+            Ok(Err(
+                trouble @ (Trouble::Refused { .. }
+                | Trouble::Archive(ArchiveError::Unconditional(_))),
+            )) => return Err(trouble),
             Ok(claimed) => writer.apply(claimed),
             // The loop of the steps begins with another attempt.
             Err(_) => {}
@@ -158,8 +176,12 @@ impl Archiver {
     /// Sends what is left, after the last commit. Returns whether the archive has everything.
     pub async fn finish(&self, limit: Duration) -> bool {
         self.stop.send_replace(true);
-        // If the time is up, the status says what is missing.
-        let _ = timeout(limit, &mut *self.task.lock().await).await;
+        let mut task = self.task.lock().await;
+        if !task.is_finished() && timeout(limit, &mut *task).await.is_err() {
+            // The status says what is missing.
+            task.abort();
+            drop((&mut *task).await);
+        }
         self.status().lag.is_zero()
     }
 }
@@ -185,28 +207,6 @@ async fn supervise(writer: Arc<Writer>, stopping: watch::Receiver<bool>) {
         tracing::error!("the archiver has panicked; it starts again");
         sleep(RESTART_PAUSE).await;
         writer.apply(Ok(machine::Event::Lost));
-    }
-}
-
-/// Whether there is a log in an archive. Waits until the store answers, because a log that is
-/// begun without this knowledge could replace the one in the archive.
-///
-/// # Errors
-///
-/// The store refuses the request.
-pub async fn exists(bucket: &Bucket) -> Result<bool, Trouble> {
-    let mut is_reported = false;
-    loop {
-        match Head::read(bucket).await.map_err(Trouble::from) {
-            Ok(head) => return Ok(head.is_some_and(|head| claim::has_data(&head))),
-            Err(error) if error.is_lasting() => return Err(error),
-            Err(error) if !is_reported => {
-                tracing::warn!(%error, "waiting for the archive, which may have the data");
-                is_reported = true;
-            }
-            Err(_) => {}
-        }
-        sleep(Duration::from_secs(1)).await;
     }
 }
 

@@ -8,6 +8,7 @@ mod name;
 mod step;
 mod stub;
 
+pub(crate) use cut::Identity;
 pub use cut::{FiledObject, JournalEnd, LogCut};
 pub use envelope::{Unreadable, checksum};
 pub use keys::{Keys, StoredKey};

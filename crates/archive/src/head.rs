@@ -3,6 +3,7 @@
 use crate::ArchiveError;
 use crate::bucket::Bucket;
 use crate::format::{ArchiveId, LogCut, LogObject, Name, Step};
+use crate::survey::Survey;
 
 /// The newest cut and the newest step of an archive.
 #[derive(Debug, Clone)]
@@ -23,19 +24,8 @@ impl Head {
     ///
     /// Also if a newer version of the program has written the archive.
     pub async fn read(bucket: &Bucket) -> Result<Option<Self>, ArchiveError> {
-        let Some(log) = bucket.get(Name::Log).await? else { return Ok(None) };
-        let log = LogObject::decode(&log).map_err(ArchiveError::object(bucket, Name::Log))?;
-        let cut = match bucket.list(Name::Cut(0)).await?.last() {
-            Some((Name::Cut(number), _)) => Some((*number, read_cut(bucket, *number).await?)),
-            _ => None,
-        };
-        // The last step that belongs to the cut is kept with it.
-        let first = cut.as_ref().map_or(0, |(_, cut)| cut.next_step.saturating_sub(1));
-        let step = match bucket.list(Name::Step(first)).await?.last() {
-            Some((Name::Step(number), _)) => Some((*number, read_step(bucket, *number).await?)),
-            _ => None,
-        };
-        Ok(Some(Self { id: log.id, cut, step }))
+        let Survey { id, cut, step, mut damage, .. } = Survey::take(bucket).await?;
+        damage.pop().map_or(Ok(id.map(|id| Self { id, cut, step })), Err)
     }
 
     /// The number of the next step.
@@ -53,6 +43,12 @@ impl Head {
         let step = self.step.as_ref().map_or(0, |(_, step)| step.term);
         self.cut.as_ref().map_or(0, |(_, cut)| cut.term).max(step) + 1
     }
+}
+
+/// Reads the id of an archive that exists.
+pub(crate) async fn read_id(bucket: &Bucket) -> Result<ArchiveId, ArchiveError> {
+    let log = LogObject::decode(&bucket.expect(Name::Log).await?);
+    Ok(log.map_err(ArchiveError::object(bucket, Name::Log))?.id)
 }
 
 /// Reads a cut that exists.

@@ -6,21 +6,26 @@
 mod files;
 mod journal;
 
+use std::future::ready;
 use std::path::Path;
+use std::time::SystemTime;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::Timestamp;
+use streamkeeper_storage_log::History;
+use streamkeeper_storage_log::env::RealEnv;
 
 use self::files::{Files, PARALLEL};
 use self::journal::Journal;
 use crate::ArchiveError;
 use crate::bucket::{Bucket, PART_BYTES};
-use crate::format::{FiledObject, Keys, LogCut, LogObject, Name};
-use crate::head::{read_cut, read_step};
+use crate::format::{FiledObject, Identity, Keys, LogCut, Name, Step};
+use crate::head::{read_cut, read_id, read_step};
+use crate::survey::End;
 use crate::tier::transfer::write_stub;
 
 /// Number of steps that are read at a time. Each has at most 8 MiB, and most are small.
-const STEPS: usize = 16;
+pub(crate) const STEPS: usize = 16;
 
 /// A state of a log that can be restored.
 #[derive(Debug, Clone)]
@@ -34,6 +39,18 @@ pub struct Restore {
     pub time: Timestamp,
     /// Number of the oldest filed segments that get only a stub.
     stubs: usize,
+    /// The server has sent everything and stopped, and no other has started since.
+    pub(crate) is_stopped: bool,
+}
+
+/// The step after those of a state.
+enum NextStep {
+    /// There is none, or it is of another term.
+    Unrelated,
+    /// It was written after the requested time.
+    Later,
+    /// It is missing or damaged, so it may belong to the state.
+    Unreadable(ArchiveError),
 }
 
 /// The result of restoring.
@@ -55,42 +72,91 @@ impl Restore {
     ///
     /// There is no archive, or none that old, or a newer version of the program has written it.
     pub async fn find(bucket: &Bucket, at: Option<Timestamp>) -> Result<Self, ArchiveError> {
-        let none = || ArchiveError::None(bucket.url().to_owned());
-        let log = bucket.get(Name::Log).await?.ok_or_else(none)?;
-        LogObject::decode(&log).map_err(ArchiveError::object(bucket, Name::Log))?;
-        let (cut, later) = newest_cut(bucket, at).await?;
-        // The step that was on its way while the later cut was written can be older than that cut.
-        let end = later.map(|later| Name::Step(later.next_step + 1));
-        let steps = bucket.list_until(Name::Step(cut.first_step), end).await?;
-        let steps = steps.into_iter().filter_map(|(name, size)| Some((name.number()?, size)));
-        let mut found = Self { time: cut.time, cut, steps: steps.collect(), stubs: 0 };
-        found.drop_other_steps(bucket, at).await?;
-        // A missing end of a journal segment would not be noticed otherwise.
-        let mut expected = (found.cut.first_step..).zip(&found.steps);
-        if let Some((missing, _)) = expected.find(|(number, step)| *number != step.0) {
-            return Err(bucket.missing(Name::Step(missing)).into());
+        // No state needs the id, but the version of the format is beside it.
+        let has_id = ArchiveError::or_damage(read_id(bucket).await)?.is_ok();
+        let (cut, damaged_cut) = match newest_cut(bucket, at).await {
+            Err(ArchiveError::Incomplete(url)) if !has_id => return Err(ArchiveError::None(url)),
+            found => found?,
+        };
+        let mut steps = bucket.numbers(Name::Step(cut.first_step)).await?;
+        let last = steps.last().copied();
+        let consecutive = (cut.first_step..).zip(&steps).take_while(|(next, step)| *next == step.0);
+        let gap = cut.first_step + consecutive.count() as u64;
+        let missing = || bucket.missing(Name::Step(gap)).into();
+        if gap < cut.next_step {
+            return Err(missing());
         }
+        let next = match last.is_some_and(|(number, _)| number > gap) {
+            true => NextStep::Unreadable(missing()),
+            false => NextStep::Unrelated,
+        };
+        steps.retain(|(number, _)| *number < gap);
+        let mut found = Self { time: cut.time, cut, steps, stubs: 0, is_stopped: false };
+        let damage = match found.drop_other_steps(bucket, at, next).await? {
+            NextStep::Later => None,
+            NextStep::Unreadable(damage) => Some(damage),
+            NextStep::Unrelated => damaged_cut,
+        };
+        if let Some(damage) = damage.filter(|_| at.is_none_or(|at| at > found.time)) {
+            return Err(ArchiveError::Blocked { source: Box::new(damage), last: found.time });
+        }
+        found.is_stopped = found.steps.last() == last.as_ref()
+            && last.is_some_and(|(number, size)| {
+                number >= found.cut.next_step && size <= Step::MAX_CLAIM_BYTES
+            });
         Ok(found)
     }
 
     /// Removes the steps after a time from the list, and those of later writers, such as an
-    /// interrupted backup. Terms and times ascend, so this is a binary search.
+    /// interrupted backup. Terms and times ascend, so this is a binary search. `next` describes the
+    /// step after the list, before and after.
     async fn drop_other_steps(
         &mut self,
         bucket: &Bucket,
         at: Option<Timestamp>,
-    ) -> Result<(), ArchiveError> {
+        mut next: NextStep,
+    ) -> Result<NextStep, ArchiveError> {
         let mut used = self.steps.partition_point(|(number, _)| *number < self.cut.next_step);
         while used < self.steps.len() {
             let middle = used.midpoint(self.steps.len());
-            let step = read_step(bucket, self.steps[middle].0).await?;
-            if step.term == self.cut.term && at.is_none_or(|at| step.time <= at) {
-                (used, self.time) = (middle + 1, self.time.max(step.time));
-            } else {
-                self.steps.truncate(middle);
-            }
+            next = match ArchiveError::or_damage(read_step(bucket, self.steps[middle].0).await)? {
+                Err(damage) => NextStep::Unreadable(damage),
+                Ok(step) if at.is_some_and(|at| step.time > at) => NextStep::Later,
+                Ok(step) if step.term != self.cut.term => NextStep::Unrelated,
+                Ok(step) => {
+                    (used, self.time) = (middle + 1, self.time.max(step.time));
+                    continue;
+                }
+            };
+            self.steps.truncate(middle);
         }
-        Ok(())
+        Ok(next)
+    }
+
+    /// The newest data of the state.
+    pub(crate) async fn end(&self, bucket: &Bucket) -> Result<End, ArchiveError> {
+        let end = End::find(bucket, Some(&self.cut), &self.steps).await?;
+        Ok(end.unwrap_or_else(|| End::of(&self.cut)))
+    }
+
+    /// The number after the last step of the state.
+    pub(crate) fn next_step(&self) -> u64 {
+        self.steps.last().map_or(self.cut.next_step, |(number, _)| number + 1)
+    }
+
+    /// The history of the restored log. Cuts of version 1 do not show whether data is lost.
+    async fn history(&self, bucket: &Bucket) -> Result<History, ArchiveError> {
+        let End { run, position, .. } = self.end(bucket).await?;
+        let Some(Identity { log, restore }) = self.cut.identity else {
+            return Ok(History::new(rand::random(), None, run, Some(position)));
+        };
+        let mut history = History::new(log, restore, run, Some(position));
+        if !self.is_stopped {
+            // After the creation of every restored stream, whatever the clock of this machine says.
+            let now = Timestamp::from(SystemTime::now()).max(self.time);
+            history.note_restore(now.as_millis().unsigned_abs() + 1, rand::random());
+        }
+        Ok(history)
     }
 
     /// Restores only the newest filed segments that fit into a limit, and stubs of the others. Such
@@ -158,6 +224,7 @@ impl Restore {
             let keys = Keys::decode(&object);
             files.write_keys(&keys.map_err(ArchiveError::object(bucket, Name::Keys(hash)))?)?;
         }
+        self.history(bucket).await?.write(&RealEnv, dir).map_err(ArchiveError::disk(dir))?;
         files.finish(self.cut.log_format)?;
         Ok(restored)
     }
@@ -180,7 +247,7 @@ impl Restore {
             if number >= self.cut.next_step && !std::mem::replace(&mut is_verified, true) {
                 journal.verify(bucket)?;
             }
-            let parts = stream::iter(journal.select(number, step.parts));
+            let parts = stream::iter(step.parts).filter(|part| ready(self.cut.uses(number, part)));
             let parts = parts.map(async |part| {
                 Ok::<_, ArchiveError>((journal::read(bucket, &part).await?, part))
             });
@@ -197,23 +264,23 @@ impl Restore {
     }
 }
 
-/// Finds the newest cut, or the newest one at a time. Also returns the cut after it.
+/// Finds the newest intact cut, or the newest one at a time. Also returns the failure of the cut
+/// after it, if that is damaged.
 async fn newest_cut(
     bucket: &Bucket,
     at: Option<Timestamp>,
-) -> Result<(LogCut, Option<LogCut>), ArchiveError> {
-    let cuts = bucket.list(Name::Cut(0)).await?;
-    let mut later = None;
-    for number in cuts.into_iter().rev().filter_map(|(name, _)| name.number()) {
-        let cut = read_cut(bucket, number).await?;
-        if at.is_none_or(|at| cut.time <= at) {
-            return Ok((cut, later));
+) -> Result<(LogCut, Option<ArchiveError>), ArchiveError> {
+    let (mut oldest, mut damage) = (None, None);
+    for (number, _) in bucket.numbers(Name::Cut(0)).await?.into_iter().rev() {
+        match ArchiveError::or_damage(read_cut(bucket, number).await)? {
+            Ok(cut) if at.is_none_or(|at| cut.time <= at) => return Ok((cut, damage)),
+            Ok(later) => (oldest, damage) = (Some(later.time), None),
+            Err(error) => damage = Some(error),
         }
-        later = Some(cut);
     }
     let url = bucket.url().to_owned();
-    Err(match later {
-        Some(oldest) => ArchiveError::TooEarly { url, oldest: oldest.time },
+    Err(damage.unwrap_or(match oldest {
+        Some(oldest) => ArchiveError::TooEarly { url, oldest },
         None => ArchiveError::Incomplete(url),
-    })
+    }))
 }

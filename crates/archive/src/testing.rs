@@ -180,20 +180,27 @@ async fn serve(listener: TcpListener, state: Arc<Mutex<State>>) {
 
 /// Answers a request. An error cuts the connection.
 async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> io::Result<Reply> {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
+    if parts.headers.contains_key("accept-encoding") {
+        // Proxies compress for such clients, and the length is then not that of the object.
+        return Ok(reply::error(406, "NotAcceptable"));
+    }
     let label = format!("{} {}", parts.method, parts.uri.path());
     let effect = {
         let mut state = state.lock();
         state.requests.push(label.clone());
         Fault::take(&mut state.faults, &label)
     };
+    if matches!(effect, Some(Effect::IgnoreCondition)) {
+        parts.headers.remove("if-none-match");
+    }
     let work = || match refuse(&parts, &body) {
         Some(refused) => refused,
         None => state.lock().objects.answer(&parts, body),
     };
     match effect {
-        None => Ok(work()),
+        None | Some(Effect::IgnoreCondition) => Ok(work()),
         Some(Effect::Refuse(status, code)) => Ok(reply::error(status, code)),
         Some(Effect::RefuseAfterwards(status, code)) => {
             work();

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use bytesize::ByteSize;
 use clap::Args;
-use streamkeeper_archive::{ArchiveError, Restore as State};
+use streamkeeper_archive::{ArchiveError, Restore as State, verify};
 use streamkeeper_server::Timestamp;
 use streamkeeper_storage_log::{Repair, check};
 
@@ -30,8 +30,8 @@ pub(crate) struct Restore {
     url: String,
 
     /// Data directory to create
-    #[arg(value_name = "DIR")]
-    target: PathBuf,
+    #[arg(value_name = "DIR", required_unless_present = "verify")]
+    target: Option<PathBuf>,
 
     /// Restore the newest state up to this time, such as 2026-06-01T12:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time)]
@@ -40,6 +40,10 @@ pub(crate) struct Restore {
     /// Only print the time of the state, its size and the number of requests
     #[arg(long)]
     dry_run: bool,
+
+    /// Only read all objects and compare their checksums, and print the times that can be restored
+    #[arg(long, conflicts_with_all = ["target", "at", "dry_run"])]
+    verify: bool,
 }
 
 fn time(text: &str) -> Result<Timestamp, String> {
@@ -48,14 +52,34 @@ fn time(text: &str) -> Result<Timestamp, String> {
 
 impl Restore {
     pub(crate) fn run(self) -> ExitCode {
-        match self.restore() {
+        match self.target.as_deref().map_or_else(|| self.verify(), |target| self.restore(target)) {
             Ok(()) => ExitCode::SUCCESS,
             Err(failure) => failure.report(),
         }
     }
 
-    fn restore(&self) -> Result<(), Failure> {
-        let target = &self.target;
+    fn verify(&self) -> Result<(), Failure> {
+        let bucket = open(&self.url)?;
+        let verified = verbs::block_on(async { verify(&bucket).await.map_err(Failure::general) })?;
+        for times in &verified.times {
+            writeln!(
+                io::stdout(),
+                "{} to {}",
+                times.start().to_rfc3339(),
+                times.end().to_rfc3339()
+            )?;
+        }
+        verified.damage.iter().for_each(|damage| note(format_args!("{damage}")));
+        match verified.damage.len() {
+            0 => Ok(()),
+            count => Err(Failure::general(format!(
+                "{}: missing or damaged objects: {count}. Only the listed times can be restored",
+                self.url
+            ))),
+        }
+    }
+
+    fn restore(&self, target: &Path) -> Result<(), Failure> {
         if Path::new(&self.url).join("FORMAT").exists() {
             return Err(Failure::usage(format!(
                 "{0}: this is a data directory already. Start a server with --data-dir {0}, or copy it.",
@@ -69,7 +93,7 @@ impl Restore {
                 "{target}: is there already; a restore makes a new directory"
             )));
         }
-        let mut partial = target.clone().into_os_string();
+        let mut partial = target.as_os_str().to_owned();
         partial.push(".partial");
         let partial = PathBuf::from(partial);
         let bar = progress::bytes();

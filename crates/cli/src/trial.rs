@@ -24,6 +24,10 @@ pub(crate) fn start(config: &ServerConfig) -> Result<(), Failure> {
         StorageKind::JetStream => files_of_cluster(config)?,
         _ => {}
     }
+    if let Some(url) = &config.archive.archive {
+        // Checks the URL and the variables of the store, without a request.
+        crate::backup::open(url).map_err(|failure| failure.after("--archive"))?;
+    }
     if let Some(folder) = config.connections.listen_unix.as_deref().and_then(Path::parent) {
         let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
         writable("--listen-unix", folder)?;
@@ -44,6 +48,7 @@ fn without_effects(config: &ServerConfig) -> ServerConfig {
         config.tls.tls_self_signed = true;
     }
     config.storage.storage = StorageKind::Memory;
+    config.archive = ServerConfig::default().archive;
     config.cluster.node_name = None;
     config.connections.listen =
         ListenAddress::from(std::net::SocketAddr::from(([127, 0, 0, 1], 0)));

@@ -12,8 +12,8 @@ use streamkeeper_archive::tier::{Tier, TierOptions};
 use streamkeeper_storage_log::{JournalFollower, LogStorage};
 use tokio::time::Instant;
 
-use crate::ServerStartError;
 use crate::config::{ArchiveConfig, ServerConfig};
+use crate::error::{RunError, ServerStartError};
 
 /// Attempts of the store's client. The archiver repeats failed requests itself, with longer pauses
 /// and new credentials.
@@ -34,6 +34,8 @@ pub(crate) struct Archive {
     tier: Tier,
     /// The delay beyond which the server reports that it is not ready.
     max_lag: Option<Duration>,
+    /// The delay that is promised.
+    interval: Duration,
 }
 
 fn failed(error: impl ToString) -> ServerStartError {
@@ -47,29 +49,29 @@ fn failed(error: impl ToString) -> ServerStartError {
 ///
 /// The data directory is empty, but the archive is not: a new log would take its place.
 pub(crate) async fn prepare(config: &ServerConfig) -> Result<Option<Bucket>, ServerStartError> {
-    let ArchiveConfig { archive: Some(url), archive_restore, .. } = &config.archive else {
-        return Ok(None);
-    };
+    let Some(url) = &config.archive.archive else { return Ok(None) };
     let retry = RetryConfig {
         max_retries: RETRIES,
         retry_timeout: RETRY_TIMEOUT,
         ..RetryConfig::default()
     };
     let bucket = Bucket::open(url, retry).map_err(failed)?;
-    let dir = &config.storage.data_dir;
-    if follow::has_log(dir).map_err(failed)? || !follow::exists(&bucket).await.map_err(failed)? {
-        return Ok(Some(bucket));
-    }
-    if !archive_restore {
-        let dir = dir.display();
-        return Err(failed(format!(
-            "{url}: the archive has a log, but --data-dir {dir} is empty. Give --archive-restore to \
-             restore it, or choose another prefix"
-        )));
-    }
-    tracing::info!(url, dir = %dir.display(), "restoring the log from its archive");
-    follow::restore(&bucket, dir, config.archive.local_bytes).await.map_err(failed)?;
+    follow::prepare(&bucket, &config.storage.data_dir, &options(&config.archive))
+        .await
+        .map_err(failed)?;
     Ok(Some(bucket))
+}
+
+fn options(flags: &ArchiveConfig) -> ArchiveOptions {
+    let mut options = ArchiveOptions::default();
+    options.interval = flags.archive_interval;
+    options.max_replay = flags.archive_replay;
+    options.history = flags.archive_history;
+    options.local_bytes = flags.local_bytes;
+    options.keys = !flags.archive_without_keys;
+    options.takes_over = flags.archive_take_over;
+    options.restores = flags.archive_restore;
+    options
 }
 
 /// The file system of a log with an archive. Also without `--local-bytes`, an earlier server may
@@ -92,18 +94,11 @@ impl Archive {
         ArchivedLog { bucket, tier, log, follower }: ArchivedLog,
     ) -> Result<Self, ServerStartError> {
         let flags = &config.archive;
-        let mut options = ArchiveOptions::default();
-        options.interval = flags.archive_interval;
-        options.max_replay = flags.archive_replay;
-        options.history = flags.archive_history;
-        options.local_bytes = flags.local_bytes;
-        options.keys = !flags.archive_without_keys;
-        options.takes_over = flags.archive_take_over;
         let log = FollowedLog::new(config.storage.data_dir.clone(), log, follower);
         let clock = Arc::new(|| SystemClock.now());
-        let archiver = Archiver::start(log, bucket, options, clock).await.map_err(failed)?;
+        let archiver = Archiver::start(log, bucket, options(flags), clock).await.map_err(failed)?;
         let max_lag = Some(flags.archive_max_lag).filter(|limit| !limit.is_zero());
-        Ok(Self { archiver, tier, max_lag })
+        Ok(Self { archiver, tier, max_lag, interval: flags.archive_interval })
     }
 
     /// Updates the metrics.
@@ -113,11 +108,14 @@ impl Archive {
     }
 
     /// Sends what is left after the last commit.
-    pub(crate) async fn finish(&self, deadline: Instant) {
-        let left = deadline.saturating_duration_since(Instant::now());
-        if !self.archiver.finish(left).await {
-            let ArchiveStatus { lag_bytes, problem, .. } = self.archiver.status();
-            tracing::warn!(lag_bytes, problem, "the archive lacks the newest data");
+    ///
+    /// # Errors
+    ///
+    /// The archive lacks acknowledged data.
+    pub(crate) async fn finish(&self, deadline: Instant) -> Result<(), RunError> {
+        match self.archiver.finish(deadline.saturating_duration_since(Instant::now())).await {
+            true => Ok(()),
+            false => Err(RunError::Unarchived { reason: behind(&self.archiver.status()) }),
         }
     }
 
@@ -127,10 +125,19 @@ impl Archive {
         self.max_lag.filter(|limit| status.lag > *limit).map(|_| behind(&status))
     }
 
-    /// A warning if the archive does not follow the log.
+    /// A warning if the archive does not follow the log: a request has failed, or a copy takes
+    /// longer than the promised delay.
     pub(crate) fn warning(&self) -> Option<String> {
         let status = self.archiver.status();
-        (status.phase == ArchivePhase::Behind).then(|| behind(&status))
+        let is_copying = matches!(status.phase, ArchivePhase::Claiming | ArchivePhase::Copying);
+        let is_late = is_copying && status.lag > self.interval;
+        (status.phase == ArchivePhase::Behind || is_late).then(|| behind(&status))
+    }
+
+    /// A warning if objects of the newest state are missing or damaged.
+    pub(crate) fn damage(&self) -> Option<String> {
+        let damage = self.archiver.status().damage;
+        damage.first().map(|first| format!("{first} (damaged objects: {})", damage.len()))
     }
 
     /// A warning for each job of the archive that fails, such as the deletion of old objects.
@@ -141,6 +148,6 @@ impl Archive {
 
 fn behind(status: &ArchiveStatus) -> String {
     let lag = status.lag.as_secs();
-    let problem = status.problem.as_deref().unwrap_or("the first copy is not complete");
+    let problem = status.problem.as_deref().unwrap_or("the upload is not complete");
     format!("the archive lacks the data of the last {lag} s: {problem}")
 }

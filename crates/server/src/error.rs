@@ -69,7 +69,7 @@ pub enum ServerStartError {
     Signals(io::Error),
 }
 
-/// Reason why a server ended without being stopped.
+/// Reason why a server ended without being stopped, or not with all data in its archive.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
@@ -82,6 +82,12 @@ pub enum RunError {
     )]
     TreeEnded {
         /// The reason.
+        reason: String,
+    },
+    /// The server was stopped, and could not send all data to its archive.
+    #[error("{reason}. Only the data directory has it: keep it, and start a server on it")]
+    Unarchived {
+        /// The delay of the archive, and its cause.
         reason: String,
     },
 }

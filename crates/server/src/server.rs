@@ -195,7 +195,7 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// The supervision tree ended by itself.
+    /// The supervision tree ended by itself, or the archive lacks data after the shutdown.
     pub async fn run(self, stop: impl Future<Output = ()>) -> Result<(), RunError> {
         let (stopping, stopped) = oneshot::channel();
         let mut serving = self.serve(stopped);
@@ -245,12 +245,13 @@ impl Server {
             let clients = async {
                 let app = routes.app(streams, health.clone());
                 let connections = listeners.serve(app, needs_peers, each_second, stop).await;
-                shutdown.finish(connections, &health).await;
+                let finished = shutdown.finish(connections, &health).await;
                 drop(end);
+                finished
             };
-            tokio::join!(clients, operators, redirects);
+            let (finished, ..) = tokio::join!(clients, operators, redirects);
             match tree_ended {
-                None => Ok(()),
+                None => finished,
                 Some(reason) => Err(RunError::TreeEnded { reason: format!("{reason:?}") }),
             }
         })

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::backend::Backend;
 use crate::config::OperationConfig;
 use crate::connection::Connections;
+use crate::error::RunError;
 use crate::telemetry::health::Health;
 
 /// The exit code after a second signal.
@@ -90,10 +91,14 @@ impl Shutdown {
     }
 
     /// Ends live reads, lets requests finish, and stops the streams. Aborts everything that is left
-    /// at the deadline.
-    pub(crate) async fn finish(self, connections: Connections, health: &Health) {
+    /// at the deadline. Fails if the archive lacks data then.
+    pub(crate) async fn finish(
+        self,
+        connections: Connections,
+        health: &Health,
+    ) -> Result<(), RunError> {
         let Self { timeout, .. } = self;
-        let Backend { keeper, node, archive, .. } = &health.backend;
+        let Backend { keeper, storage, node, archive } = &health.backend;
         tracing::info!(?timeout, "shutting down");
         let deadline = Instant::now() + timeout;
         health.readiness.begin_shutdown();
@@ -109,11 +114,15 @@ impl Shutdown {
             Ok(report) => tracing::warn!(?report, "stopped, but not cleanly"),
             Err(_) => tracing::warn!(?timeout, "streams did not stop in time"),
         }
-        if let Some(archive) = archive {
-            archive.finish(deadline).await;
-        }
         if let Some(node) = node {
             node.stop(NODE_STOP_TIMEOUT).await;
         }
+        let archived = match archive {
+            Some(archive) => archive.finish(deadline).await,
+            None => Ok(()),
+        };
+        // The streams leave it open, because the server shares it.
+        storage.close().await;
+        archived
     }
 }

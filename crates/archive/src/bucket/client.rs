@@ -1,6 +1,7 @@
 //! HTTP client of the stores. It has the TLS configuration of the other clients, and recognizes
 //! refusals, whose reason is in the body of the response.
 
+use std::error::Error;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,29 +17,56 @@ use super::refusal::Refusal;
 const CONNECTING: Duration = Duration::from_secs(5);
 /// Time until a response begins, beside that for sending the body.
 const ANSWERING: Duration = Duration::from_secs(30);
-/// Time until the service for credentials of the own machine answers. It is on the same host.
+/// Time to connect to the service for credentials of the own machine. It is on the same host.
 const ASKING: Duration = Duration::from_secs(2);
 /// Pause after which a response counts as broken off.
 const STALLING: Duration = Duration::from_secs(120);
-/// The slowest upload that is waited for, in bytes per second.
+/// The slowest link that is waited for, in bytes per second.
 const SLOWEST: u32 = 128 << 10;
+/// Number of uploads that can share the link: parts of a file, and parts of the journal.
+const SHARES: u32 = 2 * super::SENDING as u32;
 
-/// A client for each store, with one pool of connections.
+/// The clients of a store.
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
-    client: reqwest::Client,
+    downloads: reqwest::Client,
+    /// Has no read timeout, because that would also run while the body is sent.
+    uploads: reqwest::Client,
+    credentials: reqwest::Client,
 }
 
 impl Connector {
-    pub(super) fn new() -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
+    pub(super) fn new() -> Result<Self, Box<dyn Error + Send + Sync>> {
         let tls = streamkeeper_tls::client_config(streamkeeper_tls::system_roots())?;
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
-            .connect_timeout(CONNECTING)
-            .read_timeout(STALLING)
-            .build()?;
-        Ok(Self { client })
+        // A compressed response has neither the length nor the ranges of the object.
+        let client = |connecting| {
+            let client = reqwest::Client::builder().tls_backend_preconfigured(tls.clone());
+            client.connect_timeout(connecting).no_gzip().no_brotli().no_zstd().no_deflate()
+        };
+        Ok(Self {
+            downloads: client(CONNECTING).read_timeout(STALLING).build()?,
+            uploads: client(CONNECTING).build()?,
+            credentials: client(ASKING).timeout(ANSWERING).build()?,
+        })
     }
+
+    /// Asks the own machine for credentials. Stores do so only if no others are configured.
+    async fn ask(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let answer = self.credentials.call(request).await;
+        let has_none = match &answer {
+            Ok(answer) => answer.status().is_client_error() && answer.status().as_u16() != 429,
+            Err(error) => {
+                let cause = error.source().and_then(|cause| cause.downcast_ref());
+                cause.is_some_and(reqwest::Error::is_connect)
+            }
+        };
+        // A service that is busy or slow is asked again, like a store.
+        if has_none { Err(refused(Refusal::NoCredentials)) } else { answer }
+    }
+}
+
+fn refused(refusal: Refusal) -> HttpError {
+    HttpError::new(HttpErrorKind::Unknown, refusal)
 }
 
 impl HttpConnector for Connector {
@@ -50,27 +78,26 @@ impl HttpConnector for Connector {
 #[async_trait]
 impl HttpService for Connector {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let refused = |refusal| HttpError::new(HttpErrorKind::Unknown, refusal);
         if asks_for_credentials(request.uri()) {
-            // Stores are asked for credentials of the machine only if no others are configured.
-            let answer = tokio::time::timeout(ASKING, self.client.call(request)).await;
-            let answer = answer.ok().and_then(Result::ok);
-            let answer = answer.filter(|answer| answer.status().is_success());
-            return answer.ok_or_else(|| refused(Refusal::NoCredentials));
+            return self.ask(request).await;
         }
         let size = u32::try_from(request.body().content_length()).unwrap_or(u32::MAX);
-        let allowed = ANSWERING + Duration::from_secs(1) * size / SLOWEST;
-        let answer = tokio::time::timeout(allowed, self.client.call(request)).await;
-        let answer = answer.map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))??;
-        if !may_have_reason(answer.status()) {
-            return Ok(answer);
-        }
-        let (parts, body) = answer.into_parts();
-        let body = body.bytes().await?;
-        match Refusal::of(&parts, &String::from_utf8_lossy(&body)) {
-            Some(refusal) => Err(refused(refusal)),
-            None => Ok(HttpResponse::from_parts(parts, body.into())),
-        }
+        let client = if size == 0 { &self.downloads } else { &self.uploads };
+        let answer = async {
+            let answer = client.call(request).await?;
+            if size == 0 && !may_have_reason(answer.status()) {
+                return Ok(answer);
+            }
+            let (parts, body) = answer.into_parts();
+            let body = body.bytes().await?;
+            match Refusal::of(&parts, &String::from_utf8_lossy(&body)) {
+                Some(refusal) if may_have_reason(parts.status) => Err(refused(refusal)),
+                _ => Ok(HttpResponse::from_parts(parts, body.into())),
+            }
+        };
+        let allowed = ANSWERING + Duration::from_secs(1) * size * SHARES / SLOWEST;
+        let answer = tokio::time::timeout(allowed, answer).await;
+        answer.map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))?
     }
 }
 
@@ -85,5 +112,5 @@ fn asks_for_credentials(uri: &Uri) -> bool {
 }
 
 fn may_have_reason(status: StatusCode) -> bool {
-    status.is_redirection() || matches!(status.as_u16(), 400 | 401 | 403 | 404)
+    status.is_redirection() || matches!(status.as_u16(), 400 | 401 | 403 | 404 | 501)
 }

@@ -93,7 +93,7 @@ fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) 
     causes(error).last().unwrap_or(error)
 }
 
-/// The sources of credentials, if there are none.
+/// The setting to change, if the cause does not name it.
 fn next_step(location: &str, cause: &Cause) -> &'static str {
     match (cause, location::kind(location)) {
         (Cause::Refused(Refusal::NoCredentials), Some(Kind::S3)) => {
@@ -107,6 +107,16 @@ fn next_step(location: &str, cause: &Cause) -> &'static str {
         (Cause::Refused(Refusal::NoCredentials), Some(Kind::Azure)) => {
             ". Set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY, or give this machine \
              a managed identity"
+        }
+        (Cause::Passing(reason), _) if reason.contains("UnknownIssuer") => {
+            ". Set SSL_CERT_FILE to the certificate of its authority. AWS_CA_BUNDLE is not read"
+        }
+        // EPERM and EOPNOTSUPP, unlike the EACCES of a missing permission.
+        (Cause::Disk(error), _)
+            if error.kind() == io::ErrorKind::Unsupported
+                || error.to_string().contains("not permitted") =>
+        {
+            ". The file system of an archive must support hard links"
         }
         _ => "",
     }

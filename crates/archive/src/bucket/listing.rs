@@ -6,7 +6,6 @@ use futures::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{Error, ObjectMeta};
 
-use super::location::{self, Kind};
 use super::{Bucket, StoreError};
 use crate::format::Name;
 
@@ -15,6 +14,12 @@ impl Bucket {
     /// objects with other names.
     pub async fn list(&self, first: Name) -> Result<Vec<(Name, u64)>, StoreError> {
         self.list_until(first, None).await
+    }
+
+    /// Like [`list`](Self::list), for steps and cuts: their numbers and sizes.
+    pub(crate) async fn numbers(&self, first: Name) -> Result<Vec<(u64, u64)>, StoreError> {
+        let listed = self.list(first).await?.into_iter();
+        Ok(listed.filter_map(|(name, size)| Some((name.number()?, size))).collect())
     }
 
     /// Like [`list`](Self::list), but only the objects before `end`, if there is one.
@@ -30,12 +35,10 @@ impl Bucket {
         let before = path.as_ref().get(..path.as_ref().len() - 1);
         let before = Path::parse(before.unwrap_or_default()).unwrap_or_default();
         let is_early = |name: &Name| end.is_none_or(|end| *name < end);
-        // Each page of a listing costs money. A directory is listed in any order, and for free.
-        let is_sorted = location::kind(&self.url).is_some_and(|kind| kind != Kind::Other);
+        // The listing is read to its end, because some stores list in any order.
         let found = self.store.list_with_offset(Some(&folder), &before);
         let own = found
             .try_filter_map(|object| ready(Ok(self.own(&object))))
-            .try_take_while(|(name, _)| ready(Ok(!is_sorted || is_early(name))))
             .try_filter(|(name, _)| ready(*name >= first && is_early(name)));
         let mut own: Vec<_> = own.try_collect().await.map_err(|error| self.failed(first, error))?;
         own.sort_unstable();

@@ -36,6 +36,12 @@ pub enum Refusal {
          there, and a server also the one to delete them"
     )]
     Denied(String),
+    /// The store does not implement a request, or demands more of it.
+    #[error(
+        "the store does not support a request ({0}). It needs conditional writes \
+         (`If-None-Match: *`), and must not demand checksums, as Object Lock does"
+    )]
+    Unsupported(String),
 }
 
 impl Refusal {
@@ -61,6 +67,10 @@ impl Refusal {
             | ("InvalidToken" | "InvalidSecurity", _) => Self::BadCredentials(code),
             ("", 401 | 403) => Self::Denied(response.status.to_string()),
             (_, 401 | 403) => Self::Denied(element("Message").unwrap_or(code)),
+            ("", 501) => Self::Unsupported(response.status.to_string()),
+            ("NotImplemented" | "InvalidRequest" | "MissingContentMD5", _) | (_, 501) => {
+                Self::Unsupported(element("Message").unwrap_or(code))
+            }
             _ => return None,
         })
     }
@@ -96,6 +106,8 @@ mod tests {
             (400, "ExpiredToken", Refusal::Expired),
             (403, "SignatureDoesNotMatch", Refusal::BadCredentials("SignatureDoesNotMatch".into())),
             (403, "AccessDenied", Refusal::Denied("why".into())),
+            (501, "NotImplemented", Refusal::Unsupported("why".into())),
+            (400, "InvalidRequest", Refusal::Unsupported("why".into())),
             (403, "", Refusal::Denied("403 Forbidden".into())),
         ] {
             assert_eq!(refusal(status, Some("eu-west-1"), code), Some(expected), "{status} {code}");

@@ -142,3 +142,64 @@ fn only_plain_urls_are_opened() {
     }
     assert!(!Bucket::is_url("/some/dir") && !Bucket::is_url("http://localhost:4438"));
 }
+
+/// A client whose service for credentials is the test server.
+fn with_role(server: &S3Server) -> Bucket {
+    let endpoint = server.environment().remove(0).1;
+    let store = AmazonS3Builder::new().with_bucket_name("bucket").with_endpoint(&endpoint);
+    let once = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+    Bucket::s3(store.with_metadata_endpoint(endpoint), Path::default(), once).unwrap()
+}
+
+#[tokio::test]
+async fn a_busy_service_for_credentials_is_not_taken_for_a_missing_one() {
+    let server = S3Server::start();
+    for (status, is_passing) in [(429, true), (500, true), (503, true), (404, false), (403, false)]
+    {
+        server.inject(Fault::new("/latest/api/token", 1, Effect::Refuse(status, "Any")));
+        let error = with_role(&server).get(STEP).await.unwrap_err();
+        assert_eq!(error.is_passing(), is_passing, "{status}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn an_upload_may_take_minutes() {
+    let server = S3Server::start();
+    let bucket = server.bucket("a");
+    server.inject(Fault::new("PUT", 1, Effect::Hang));
+    let slow_link = async {
+        while server.names().is_empty() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        // The time of this part if four share 4 Mbit/s.
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(140)).await;
+        tokio::time::resume();
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    };
+    tokio::select! {
+        biased;
+        put = bucket.put(STEP, vec![0; PART_BYTES as usize].into()) => panic!("{put:?}"),
+        () = slow_link => assert_eq!(server.take_requests().len(), 1),
+    }
+}
+
+#[tokio::test]
+async fn a_directory_is_private_and_keeps_no_unfinished_upload() {
+    use std::os::unix::fs::PermissionsExt;
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("archive");
+    let bucket =
+        Bucket::open(&format!("file://{}", root.display()), RetryConfig::default()).unwrap();
+    bucket.put(STEP, "of an earlier version".into()).await.unwrap();
+    bucket.make_private().await;
+    for folder in ["steps", "keys", "filed", "journal"] {
+        assert_eq!(root.join(folder).metadata().unwrap().permissions().mode() & 0o007, 0);
+    }
+    let unfinished = root.join("filed/name#1");
+    std::fs::write(&unfinished, "erased").unwrap();
+    bucket.remove_unfinished(Duration::from_secs(3600)).await;
+    assert!(unfinished.exists(), "it may still be written");
+    bucket.remove_unfinished(Duration::ZERO).await;
+    assert!(!unfinished.exists() && bucket.size(STEP).await.unwrap().is_some());
+}

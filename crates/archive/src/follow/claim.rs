@@ -1,142 +1,266 @@
 //! Claims: how a server begins to write to an archive.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
-use streamkeeper_storage_log::{FiledFile, JournalFollower, JournalPosition};
+use streamkeeper_storage_log::{FiledFile, JournalPosition, JournalRange};
 
+use super::directory::Owner;
 use super::journal::ArchivedJournal;
 use super::machine::Event;
-use super::start::{Owner, Reach, Start, Writer as LastWriter, decide};
+use super::start::{Local, Permits, Remote, Start, decide};
 use super::trouble::Trouble;
 use super::writer::{Writer, blocking};
-use crate::bucket::Creation;
-use crate::format::{ArchiveId, LogObject, Name, Part, Step, WriterKind};
-use crate::{ArchiveError, Head};
+use crate::bucket::{Bucket, Creation, PART_BYTES};
+use crate::format::{LogCut, Name, Part, Step, WriterKind};
+use crate::survey::{End, Survey};
+use crate::{ArchiveError, Restore};
 
 impl Writer {
     /// Finds out whether this server may write, and where it continues.
     pub(super) async fn claim(&self) -> Result<Event, Trouble> {
-        let head = Head::read(&self.bucket).await?;
+        let survey = Survey::take(&self.bucket).await?;
         let dir = self.dir.clone();
         let owner = blocking("ARCHIVE", move || dir.owner()).await?;
-        let last_owner =
-            head.as_ref().map(|head| Owner { id: head.id, term: head.next_term() - 1 });
-        if owner.is_none() || owner != last_owner {
+        let claimed = owner.filter(|owner| survey.id.map_or(survey.has_data, |id| id == owner.id));
+        let last_term = claimed.map_or(0, |owner| owner.term);
+        if claimed.is_none() || last_term != survey.term() {
             self.expect_offloaded().await?;
         }
-        let Some(head) = head else {
-            let log = LogObject::new(ArchiveId(rand::random()));
-            return match self.bucket.create(Name::Log, log.encode()).await? {
-                Creation::Stored => {
-                    self.begin_term(Head { id: log.id, cut: None, step: None }, 1).await
-                }
-                // Another server was faster. The next attempt finds its claim.
-                Creation::Taken(_) => Ok(Event::Lost),
-            };
+        let (state, end) = self.newest(&survey).await?;
+        let remote = match &survey.step {
+            _ if !survey.has_data => Remote::Empty,
+            _ if claimed.is_some() && last_term >= survey.term() => Remote::Own,
+            Some((_, step)) if step.writer == WriterKind::Backup => Remote::Backups,
+            _ => Remote::Foreign,
         };
-        let term = head.next_term();
-        if !has_data(&head) {
-            // A server has ended before it wrote anything.
-            return self.begin_term(head, term).await;
-        }
-        let last = head.step.as_ref().map(|(_, step)| step);
-        let writer = LastWriter {
-            id: head.id,
-            term: term - 1,
-            kind: last.map_or(WriterKind::Backup, |step| step.writer),
-        };
-        let part = last.and_then(|step| step.parts.last());
-        let reach = reach(&self.log, part)?;
-        let takes_over = self.progress.borrow().takes_over;
-        let start = decide(owner, writer, reach, takes_over);
-        let refused = |reason| Trouble::Refused { url: self.bucket.url().to_owned(), reason };
-        // Without a cut of its term, a restore ignores the newest step.
-        let has_copy = head.cut.as_ref().is_some_and(|(_, cut)| cut.term == writer.term);
-        match (start.map_err(refused)?, part) {
-            (Start::Continue, Some(part)) if has_copy => {
-                let end = JournalPosition::new(part.segment, part.end());
-                self.go_on(term - 1, &head, head.next_step(), end);
-                Ok(Event::Claimed { is_new_term: false })
-            }
-            _ => {
-                let claimed = owner.filter(|owner| owner.id == head.id);
-                let last = claimed.map_or(0, |owner| owner.term);
-                self.begin_term(head, term.max(last + 1)).await
-            }
-        }
-    }
+        let local = self.compare(survey.cut(), end, claimed.is_some())?;
+        let permits = Permits { restores: false, takes_over: self.progress.borrow().takes_over };
+        let start = decide(local, remote, permits).map_err(Trouble::refused(&self.bucket))?;
 
-    /// Begins a term, by an empty step.
-    async fn begin_term(&self, head: Head, term: u64) -> Result<Event, Trouble> {
-        let (dir, id) = (self.dir.clone(), head.id);
-        // This comes first: a claim that the directory does not know would lock this server out.
-        let previous = move || {
-            let previous = dir.owner()?;
-            dir.set_owner(Some(Owner { id, term })).map(|()| previous)
+        let Some(id) = survey.open(&self.bucket, claimed.map(|owner| owner.id)).await? else {
+            return Ok(Event::Lost);
         };
-        let previous = blocking("ARCHIVE", previous).await?;
-        let number = head.next_step();
-        let claim = |nonce| Step::new(term, nonce, WriterKind::Server, (self.clock)()).encode();
-        let name = Name::Step(number);
-        if let Creation::Taken(_) = self.bucket.create(name, claim(self.nonce)).await? {
-            // The present writer has sent a step in the meantime, or another server its claim.
-            let dir = self.dir.clone();
-            blocking("ARCHIVE", move || dir.set_owner(previous)).await?;
+        // The state that the log can continue, because it has the journal after it.
+        let is_held =
+            |end: &End| self.log.ranges_after(end.position).is_ok_and(|held| held.is_some());
+        let base = state.zip(end.filter(is_held));
+        let base = base.filter(|_| local == Local::Complete && !self.progress.borrow().needs_copy);
+        if let Some((state, end)) = &base
+            && remote == Remote::Own
+            && state.cut.term == last_term
+        {
+            self.go_on(
+                last_term,
+                &survey,
+                survey.next_step,
+                Some(&state.cut),
+                ArchivedJournal::new(end.position),
+            );
+            // A restore must not take the archive for complete once clients can append.
+            if state.is_stopped && self.step(&mut None).await? == Event::Lost {
+                return Ok(Event::Lost);
+            }
+            return Ok(Event::Claimed { is_new_term: false });
+        }
+        // Damaged objects may have had later terms.
+        let term = survey.term().max(last_term) + 1 + survey.damage.len() as u64;
+        if !self.begin_term(&survey, owner, Owner { id, term }, remote).await? {
             return Ok(Event::Lost);
         }
-        // A store that ignores the condition would let two servers write.
-        if self.bucket.create(name, claim(!self.nonce)).await? == Creation::Stored {
-            return Err(ArchiveError::Unconditional(self.bucket.url().to_owned()).into());
+        if start == Start::GiveUp {
+            self.give_up(local, end).await?;
         }
-        let first = self.log.first();
-        self.go_on(term, &head, number + 1, first);
-        // A cut replaces the newest state, so it follows the journal, unless the log is empty.
-        if self.log.end().segment > 0 || self.log.has_unsealed_records() {
+        self.first_cut(&survey, term, base).await
+    }
+
+    /// The newest state unless it is damaged, and the newest data that is intact.
+    async fn newest(&self, survey: &Survey) -> Result<(Option<Restore>, Option<End>), Trouble> {
+        if survey.cut.is_some() {
+            match ArchiveError::or_damage(Restore::find(&self.bucket, None).await)? {
+                Ok(state) => {
+                    let end = state.end(&self.bucket).await?;
+                    return Ok((Some(state), Some(end)));
+                }
+                Err(damage) => self.report_damage(&damage),
+            }
+        }
+        Ok((None, End::find(&self.bucket, survey.cut(), &survey.steps).await?))
+    }
+
+    /// Compares the log with the newest cut and the newest data of the archive.
+    fn compare(
+        &self,
+        cut: Option<&LogCut>,
+        end: Option<End>,
+        has_claim: bool,
+    ) -> Result<Local, Trouble> {
+        let Some(end) = end else {
+            return Ok(if has_claim { Local::Complete } else { Local::Other });
+        };
+        let (history, identity) = (self.storage.history(), cut.and_then(|cut| cut.identity));
+        let held = self.log.ranges_after(JournalPosition::new(end.position.segment, 0));
+        let held = held.map_err(Trouble::disk("the journal"))?.unwrap_or_default();
+        let segment = held.first().map(|segment| (segment.salt, segment.to));
+        let has_journal = end.is_in(segment, &history, has_claim && identity.is_none());
+        Ok(if has_journal && self.log.erasures() >= cut.map_or(0, erasures) {
+            Local::Complete
+        } else if identity.map_or(has_claim, |identity| identity.log == history.log) {
+            Local::Older
+        } else {
+            Local::Other
+        })
+    }
+
+    /// Begins a term, by an empty step. Returns `false` if the archive has changed since the survey.
+    async fn begin_term(
+        &self,
+        survey: &Survey,
+        previous: Option<Owner>,
+        owner: Owner,
+        remote: Remote,
+    ) -> Result<bool, Trouble> {
+        let set_owner = |owner| {
+            let dir = self.dir.clone();
+            blocking("ARCHIVE", move || dir.set_owner(owner))
+        };
+        // This comes first: a claim that the directory does not know would lock this server out.
+        set_owner(Some(owner)).await?;
+        let claim = Step::new(owner.term, self.nonce, WriterKind::Server, (self.clock)());
+        let created = self.bucket.create(Name::Step(survey.next_step), claim.encode()).await?;
+        if created != Creation::Stored {
+            set_owner(previous).await?;
+            if remote == Remote::Foreign {
+                // This is a take-over, and a busy writer would win every such race.
+                fence(&self.bucket, survey).await?;
+            }
+            return Ok(false);
+        }
+        // The previous writer reports a cut as archived only if it finds no claim afterwards.
+        Ok(self.bucket.numbers(Name::Cut(survey.next_cut)).await?.is_empty())
+    }
+
+    /// Reports what a take-over gives up, and makes its offsets stale.
+    async fn give_up(&self, local: Local, end: Option<End>) -> Result<(), Trouble> {
+        let lost = match local {
+            Local::Older => "the archived data that this log lacks",
+            _ => "all streams of the log that the archive had",
+        };
+        let last = end.map(|end| end.time.to_rfc3339()).unwrap_or_default();
+        tracing::warn!(
+            "--archive-take-over gives up {lost}. Until --archive-history has passed, \
+             `streamkeeper restore --at {last}` restores that state"
+        );
+        let (storage, now) = (self.storage.clone(), (self.clock)().as_millis().unsigned_abs());
+        let note = move || storage.note_restore(now + 1).map_err(Trouble::disk("HISTORY"));
+        blocking("HISTORY", note).await
+    }
+
+    /// Writes the first cut of a term at once, if the archive has all objects for it. Otherwise a
+    /// copy begins: a cut replaces the newest state, so it must not precede its journal.
+    async fn first_cut(
+        &self,
+        survey: &Survey,
+        term: u64,
+        base: Option<(Restore, End)>,
+    ) -> Result<Event, Trouble> {
+        // A restore reads all steps from the first one of the cut on, so only claims may be between.
+        let base = base.filter(|(state, _)| {
+            let between = survey.steps.iter().filter(|(number, _)| *number >= state.next_step());
+            let claims = between.filter(|(_, size)| *size <= Step::MAX_CLAIM_BYTES).count();
+            survey.damage.is_empty() && state.next_step() + claims as u64 == survey.next_step
+        });
+        let (cut, journal) = match base {
+            Some((state, end)) => {
+                let journal = self.archived_journal(&state.cut, end).await?;
+                (journal.is_some().then_some(state.cut), journal)
+            }
+            None => (None, None),
+        };
+        let journal = journal.unwrap_or_else(|| ArchivedJournal::new(self.log.first()));
+        let is_empty = self.log.end().segment == 0 && !self.log.has_unsealed_records();
+        self.go_on(term, survey, survey.next_step + 1, cut.as_ref(), journal);
+        let Some(cut) = cut.or_else(|| is_empty.then(LogCut::default)) else {
             return Ok(Event::Claimed { is_new_term: true });
-        }
+        };
         let keys = self.send_keys(self.keys().await?).await?;
-        let has_copy = self.write_cut(0, Vec::new(), keys).await?;
+        let has_copy = self.write_cut(cut.first_segment(), cut.filed, keys).await?;
+        self.progress.send_modify(|progress| progress.is_inherited = !is_empty);
         Ok(Event::Claimed { is_new_term: !has_copy })
     }
 
-    /// Sets the state at the beginning of the next step.
-    fn go_on(&self, term: u64, head: &Head, next_step: u64, end: JournalPosition) {
-        let cut = head.cut.as_ref().map(|(_, cut)| cut.clone()).unwrap_or_default();
+    /// Describes the journal of a cut and its later steps by the log's own files. `None` if the log
+    /// no longer has them.
+    async fn archived_journal(
+        &self,
+        cut: &LogCut,
+        end: End,
+    ) -> Result<Option<ArchivedJournal>, Trouble> {
+        let (log, first_step) = (self.log.clone(), cut.first_step);
+        let first = JournalPosition::new(cut.first_segment(), 0);
+        let describe = move || {
+            let Some(ranges) = log.ranges_after(first)? else { return Ok(None) };
+            let mut journal = ArchivedJournal::new(first);
+            for JournalRange { segment, salt, to, .. } in ranges {
+                let to = match segment.cmp(&end.position.segment) {
+                    Ordering::Less => to,
+                    // A step can end within a record, which a restored log has removed.
+                    Ordering::Equal if end.salt == Some(salt) => to.min(end.position.offset),
+                    _ => break,
+                };
+                for from in (0..to).step_by(PART_BYTES as usize) {
+                    let range = JournalRange::new(segment, salt, from, to.min(from + PART_BYTES));
+                    let Some(bytes) = log.read(range)? else { return Ok(None) };
+                    journal.add(first_step, &[Part::object(segment, salt, from, &bytes)]);
+                }
+            }
+            Ok(Some(journal).filter(|journal| {
+                journal.end.segment == end.position.segment
+                    && end.salt.is_some() == (journal.bytes > 0)
+            }))
+        };
+        blocking("the journal", move || describe().map_err(Trouble::disk("the journal"))).await
+    }
+
+    /// Sets the state at the beginning of the next step. `cut` is the one that is continued.
+    fn go_on(
+        &self,
+        term: u64,
+        survey: &Survey,
+        next_step: u64,
+        cut: Option<&LogCut>,
+        journal: ArchivedJournal,
+    ) {
+        let cut = cut.cloned().unwrap_or_default();
         self.progress.send_modify(|progress| {
             (progress.term, progress.next_step) = (term, next_step);
-            progress.next_cut = head.next_cut();
-            // What this process has sent is there, too, even if no cut names it.
-            progress.filed.retain(|known| !cut.filed.contains(known));
-            progress.filed.extend(&cut.filed);
-            let generation = cut.filed.iter().map(|filed| filed.name.generation).max();
-            progress.erasures = generation.map_or(0, FiledFile::erasures_in);
+            progress.next_cut = survey.next_cut;
+            progress.filed.clone_from(&cut.filed);
+            progress.erasures = erasures(&cut);
             progress.cut = Arc::new(cut);
-            progress.journal = ArchivedJournal::new(end);
-            progress.takes_over = false;
+            progress.journal = journal;
+            (progress.takes_over, progress.needs_copy) = (false, false);
         });
     }
 }
 
-/// Whether a log was ever written to the archive.
-pub(super) fn has_data(head: &Head) -> bool {
-    let has_parts = head.step.as_ref().is_some_and(|(_, step)| !step.parts.is_empty());
-    has_parts || head.cut.is_some()
+/// Number of erasures that a cut contains.
+fn erasures(cut: &LogCut) -> u64 {
+    let generation = cut.filed.iter().map(|filed| filed.name.generation).max();
+    generation.map_or(0, FiledFile::erasures_in)
 }
 
-/// Compares the log with the last bytes of the archive.
-fn reach(log: &JournalFollower, last: Option<&Part>) -> Result<Reach, Trouble> {
-    let Some(last) = last else { return Ok(Reach::Filed) };
-    if last.segment > log.end().segment {
-        return Ok(Reach::Short);
+/// Ends the term of the present writer, by a claim. Returns the term of the claim.
+pub(super) async fn fence(bucket: &Bucket, survey: &Survey) -> Result<u64, ArchiveError> {
+    let (mut number, mut term) = (survey.next_step, survey.term() + 1);
+    let mut time = survey.step.as_ref().map(|(_, step)| step.time).unwrap_or_default();
+    loop {
+        let name = Name::Step(number);
+        let claim = Step::new(term, rand::random(), WriterKind::Server, time);
+        let Creation::Taken(found) = bucket.create(name, claim.encode()).await? else {
+            return Ok(term);
+        };
+        let found = Step::decode(&found).map_err(ArchiveError::object(bucket, name))?;
+        (number, term, time) = (number + 1, term.max(found.term + 1), found.time);
     }
-    let held = log.ranges_after(JournalPosition::new(last.segment, 0));
-    let held = held.map_err(Trouble::disk("the journal"))?;
-    let Some(segment) = held.and_then(|ranges| ranges.first().copied()) else {
-        return Ok(Reach::Filed);
-    };
-    Ok(match segment {
-        _ if segment.salt != last.salt => Reach::Other,
-        _ if segment.to < last.end() => Reach::Short,
-        _ => Reach::Complete,
-    })
 }

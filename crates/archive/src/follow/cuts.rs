@@ -18,7 +18,7 @@ use super::trouble::Trouble;
 use super::upkeep::Wait;
 use super::writer::{Progress, Writer, blocking, cover};
 use crate::bucket::{Creation, UploadSource};
-use crate::format::{FiledName, FiledObject, LogCut, Name};
+use crate::format::{FiledName, FiledObject, Identity, LogCut, Name, Step};
 
 /// Number of steps after which a cut is due, because a restore has to read each of them.
 const MAX_STEPS: u64 = 1000;
@@ -70,10 +70,25 @@ impl Writer {
         if has_ended(&self.progress.borrow()) {
             return Ok(());
         }
-        if self.write_cut(next_segment, filed, keys).await? {
+        if self.write_cut(next_segment, filed, keys).await? && !self.is_deposed().await? {
             self.note_copy(before.term, whole);
         }
         Ok(())
+    }
+
+    /// Whether another writer has claimed the archive. It may not know the last cut then.
+    async fn is_deposed(&self) -> Result<bool, Trouble> {
+        let (term, next_step) = {
+            let progress = self.progress.borrow();
+            (progress.term, progress.next_step)
+        };
+        for number in next_step.. {
+            let Some(step) = self.bucket.get(Name::Step(number)).await? else { break };
+            if !Step::decode(&step).is_ok_and(|step| step.term == term) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Writes a cut with filed segments, and the journal from a segment on. Returns `false` if
@@ -89,8 +104,19 @@ impl Writer {
         let (dir, nonce, time) = (self.dir.clone(), self.nonce, (self.clock)());
         let log_format = blocking("FORMAT", move || dir.format()).await?;
         let (term, next_step) = (now.term, now.next_step);
-        let cut =
-            LogCut { term, nonce, time, log_format, first_step, next_step, journal, filed, keys };
+        let identity = Some(Identity::from(&self.storage.history()));
+        let cut = LogCut {
+            term,
+            nonce,
+            time,
+            log_format,
+            first_step,
+            next_step,
+            journal,
+            filed,
+            keys,
+            identity,
+        };
         let object = cut.encode();
         let created = self.bucket.create(Name::Cut(now.next_cut), object.clone()).await;
         count("cut", matches!(created, Ok(Creation::Stored)), object.len());
@@ -109,7 +135,7 @@ impl Writer {
             if is_stored && progress.term == term {
                 progress.journal.cut(next_segment);
                 progress.filed.clone_from(&cut.filed);
-                progress.cut = Arc::new(cut);
+                (progress.cut, progress.is_inherited) = (Arc::new(cut), false);
             }
         });
         if is_stored {
@@ -134,7 +160,8 @@ impl Writer {
         let candidates: Vec<Candidate> = files.iter().map(candidate).collect();
         let is_long = journal.steps >= MAX_STEPS || journal.bytes >= self.options.max_replay;
         // The last cut keeps replaced files in the archive, and the journal that is filed by now.
-        let is_old = Wait { since: cut.time, length: self.period() }.has_ended((self.clock)());
+        let is_old = progress.is_inherited
+            || Wait { since: cut.time, length: self.period() }.has_ended((self.clock)());
         let is_stale = is_old && candidates.iter().any(|candidate| !candidate.is_in_cut);
         let frees_disk = self.excess(files).is_some_and(|file| !in_cut.contains_key(&cover(file)));
         let lacks_data = !machine.has_copy() || self.lacks_erasure(progress) || keys != cut.keys;

@@ -6,7 +6,6 @@ use std::{fs, str};
 
 use streamkeeper_protocol::Timestamp;
 
-use super::start::Owner;
 use super::trouble::Trouble;
 use crate::format::{ArchiveId, Keys, StoredKey};
 
@@ -15,6 +14,13 @@ use crate::format::{ArchiveId, Keys, StoredKey};
 const OWNER: &str = "ARCHIVE";
 const KEYS: &str = "keys";
 const FORMAT: &str = "FORMAT";
+
+/// The term that a directory has claimed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Owner {
+    pub(super) id: ArchiveId,
+    pub(super) term: u64,
+}
 
 /// The directory of a log. All functions block on the disk.
 #[derive(Debug, Clone)]

@@ -3,6 +3,7 @@
 //! It runs in the loop that uploads filed segments, so none of them is on its way. Cuts are deleted
 //! first: every cut that exists can be restored, also after an interruption.
 
+use std::future::ready;
 use std::pin::pin;
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -25,7 +26,7 @@ impl Writer {
     pub(super) async fn collect_garbage(&self) -> Result<(), Trouble> {
         let cuts = self.bucket.list(Name::Cut(0)).await?;
         let Some((mut needed, oldest)) = self.history(&cuts).await? else { return Ok(()) };
-        let others = self.candidates(&needed).await?;
+        let others = self.candidates().await?;
         // After the listing: the objects of a later writer, and of later segments, are not in it.
         let files = named(self.log.filed()).await?;
         needed.keep_log(files.into_iter().map(|(name, _)| name), self.log.end().segment);
@@ -42,6 +43,7 @@ impl Writer {
                 metrics::counter!(deleted, "kind" => same[0].kind()).increment(same.len() as u64);
             }
         }
+        self.bucket.remove_unfinished(self.period()).await;
         set_time("streamkeeper_archive_oldest_cut_timestamp_seconds", oldest);
         Ok(())
     }
@@ -54,9 +56,13 @@ impl Writer {
     ) -> Result<Option<(Needed, Timestamp)>, ArchiveError> {
         let now = (self.clock)();
         let numbers: Vec<u64> = cuts.iter().rev().filter_map(|(name, _)| name.number()).collect();
-        let read =
-            |number| async move { read_cut(&self.bucket, number).await.map(|c| (number, c)) };
-        let mut cuts = pin!(stream::iter(numbers).map(read).buffered(CUTS));
+        // A damaged cut keeps nothing: its state cannot be restored.
+        let read = |number| async move {
+            let cut = ArchiveError::or_damage(read_cut(&self.bucket, number).await)?;
+            Ok::<_, ArchiveError>(cut.ok().map(|cut| (number, cut)))
+        };
+        let cuts = stream::iter(numbers).map(read).buffered(CUTS);
+        let mut cuts = pin!(cuts.try_filter_map(|cut| ready(Ok(cut))));
         let Some((number, newest)) = cuts.try_next().await? else { return Ok(None) };
         let (mut needed, mut oldest) = (Needed::new(number, &newest), newest.time);
         while now.since(oldest) < self.options.history
@@ -68,19 +74,12 @@ impl Writer {
         Ok(Some((needed, oldest)))
     }
 
-    /// Lists the objects other than cuts that may be garbage. Most steps and most of the journal
-    /// are known to be needed, and listing them would cost many requests.
-    async fn candidates(&self, needed: &Needed) -> Result<Vec<(Name, u64)>, Trouble> {
-        let journal = |segment| Name::Journal(JournalName::first_of(segment));
+    /// Lists the objects other than cuts.
+    async fn candidates(&self) -> Result<Vec<(Name, u64)>, Trouble> {
+        let journal = Name::Journal(JournalName::first_of(0));
         let mut found = Vec::new();
-        for (first, end) in [
-            (Name::Step(0), Some(Name::Step(needed.first_step))),
-            (journal(0), Some(journal(needed.first_segment))),
-            (journal(self.log.end().segment + 1), None),
-            (Name::Filed(FiledName::FIRST), None),
-            (Name::Keys(0), None),
-        ] {
-            found.extend(self.bucket.list_until(first, end).await?);
+        for first in [Name::Step(0), journal, Name::Filed(FiledName::FIRST), Name::Keys(0)] {
+            found.extend(self.bucket.list(first).await?);
         }
         Ok(found)
     }

@@ -8,11 +8,11 @@ use streamkeeper_storage_log::{JournalPosition, JournalRange};
 use crate::bucket::PART_BYTES;
 use crate::format::{JournalEnd, Part};
 
-/// Maximum size of a step with the bytes in it, in bytes. A larger one names objects with the
-/// bytes, which are sent at the same time.
-const INLINE_BYTES: u64 = 8 << 20;
+/// A step contains its bytes if they are at most this part of its maximum, which gives 8 MiB. A
+/// larger one names objects with the bytes, which are sent at the same time.
+const INLINE_PART: u64 = 16;
 /// Maximum number of bytes that one step adds to the archive.
-const STEP_BYTES: u64 = 128 << 20;
+pub(super) const STEP_BYTES: u64 = 128 << 20;
 
 /// The archived part of the journal.
 #[derive(Debug, Clone, Default)]
@@ -85,8 +85,8 @@ impl ArchivedJournal {
 }
 
 /// The ranges that the next step adds, and whether their bytes are in objects of their own.
-pub(super) fn next_step(durable: &[JournalRange]) -> (Vec<JournalRange>, bool) {
-    let mut room = STEP_BYTES;
+pub(super) fn next_step(durable: &[JournalRange], max_bytes: u64) -> (Vec<JournalRange>, bool) {
+    let mut room = max_bytes;
     let mut parts = Vec::new();
     for range in durable {
         let mut from = range.from;
@@ -97,7 +97,7 @@ pub(super) fn next_step(durable: &[JournalRange]) -> (Vec<JournalRange>, bool) {
             from = to;
         }
     }
-    (parts, STEP_BYTES - room > INLINE_BYTES)
+    (parts, max_bytes - room > max_bytes / INLINE_PART)
 }
 
 #[cfg(test)]
@@ -114,8 +114,9 @@ mod tests {
     #[test]
     fn a_step_has_a_limited_size() {
         let small = [range(1, 5, 100), range(2, 0, 64)];
-        assert_eq!(next_step(&small), (small.to_vec(), false));
-        let (parts, has_objects) = next_step(&[range(1, 0, 20 << 20), range(2, 0, 1 << 30)]);
+        assert_eq!(next_step(&small, STEP_BYTES), (small.to_vec(), false));
+        let (parts, has_objects) =
+            next_step(&[range(1, 0, 20 << 20), range(2, 0, 1 << 30)], STEP_BYTES);
         assert!(has_objects);
         assert_eq!(parts[..2], [range(1, 0, 16 << 20), range(1, 16 << 20, 20 << 20)]);
         assert_eq!(parts.iter().map(JournalRange::bytes).sum::<u64>(), STEP_BYTES);

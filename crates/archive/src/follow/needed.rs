@@ -10,8 +10,8 @@ pub(super) struct Needed {
     /// The term of the owner.
     term: u64,
     first_cut: u64,
-    pub(super) first_step: u64,
-    pub(super) first_segment: u64,
+    first_step: u64,
+    first_segment: u64,
     /// Whether a kept cut is of an earlier term, whose journal can have any segments.
     has_other_term: bool,
     /// The segment that the log is writing.

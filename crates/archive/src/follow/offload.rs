@@ -56,18 +56,31 @@ impl Writer {
         if named(vec![file.clone()]).await?.iter().any(|(name, _)| *name != object.name) {
             return Err(damaged("the disk has another file of this name").into());
         }
-        if !is_intact(&self.bucket, object).await? {
-            let local = file.clone();
-            if blocking("filed", move || checksum(&local)).await? != object.checksum {
-                return Err(damaged("checksum mismatch, also of the file on the disk").into());
-            }
-            self.bucket.upload(name, Arc::new(file), drop).await?;
-            return Err(damaged("it differed from its file, which was uploaded again").into());
+        if !is_intact(&self.bucket, name, object.size, object.checksum).await? {
+            return Err(match self.upload_again(file, object).await? {
+                true => damaged("it differed from its file, which was uploaded again").into(),
+                false => damaged("the object and the local file both fail their checksum").into(),
+            });
         }
         let (log, stub) = (self.log.clone(), self.dir.0.join(TEMPORARY));
         write_stub(&self.bucket, object, &stub).await?;
         let replace = move || log.replace_by_stub(&file, &stub).map_err(Trouble::disk(&file.name));
         blocking("filed", replace).await
+    }
+
+    /// Replaces a damaged object by its file. Returns `false` if the disk has no intact one.
+    pub(super) async fn upload_again(
+        &self,
+        file: FiledFile,
+        object: FiledObject,
+    ) -> Result<bool, Trouble> {
+        let local = file.clone();
+        let is_intact = file.file.offloaded().is_none()
+            && blocking("filed", move || checksum(&local)).await? == object.checksum;
+        if is_intact {
+            self.bucket.upload(Name::Filed(object.name), Arc::new(file), drop).await?;
+        }
+        Ok(is_intact)
     }
 
     /// Fails if the archive lacks a segment of which the log has only a stub.
@@ -83,7 +96,6 @@ impl Writer {
         if files.iter().all(|(name, file)| stored.get(&Name::Filed(*name)) == Some(&file.size)) {
             return Ok(());
         }
-        let url = self.bucket.url().to_owned();
-        Err(Trouble::Refused { url, reason: ArchiveRefusal::Elsewhere })
+        Err(Trouble::refused(&self.bucket)(ArchiveRefusal::Elsewhere))
     }
 }

@@ -6,15 +6,21 @@
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
+use std::time::Duration;
 
 use streamkeeper_storage_log::env::{Env, RealEnv};
+use streamkeeper_storage_log::{Repair, check, check_format};
+use tokio::time::sleep;
 
-use super::directory::Directory;
-use super::start::Owner;
+use super::ArchiveOptions;
+use super::claim::fence;
+use super::directory::{Directory, Owner};
+use super::start::{Local, Permits, Remote, Start, decide};
 use super::trouble::Trouble;
-use crate::bucket::{Bucket, Creation};
-use crate::format::{Name, Step, WriterKind};
-use crate::{ArchiveError, Head, Restore};
+use crate::bucket::Bucket;
+use crate::format::ArchiveId;
+use crate::survey::Survey;
+use crate::{ArchiveError, Restore};
 
 /// The directory in which the log is restored.
 const STAGE: &str = "restoring";
@@ -22,6 +28,70 @@ const STAGE: &str = "restoring";
 const FORMAT: &str = "FORMAT";
 /// Directories of a log. A log whose file `FORMAT` was removed still has them.
 const FOLDERS: [&str; 2] = ["journal", "filed"];
+/// Size of the largest log that is read to find out whether it has streams.
+const UNUSED_BYTES: u64 = 1 << 20;
+
+/// Prepares the data directory of a server before its log is opened: restores it if it has no
+/// streams and the archive has a log.
+///
+/// # Errors
+///
+/// A restore is needed, and [`ArchiveOptions::restores`] is not set or the restore fails.
+pub async fn prepare(bucket: &Bucket, dir: &Path, options: &ArchiveOptions) -> Result<(), Trouble> {
+    let local = match has_log(dir).map_err(Trouble::disk(dir))? {
+        false => Local::Empty,
+        true if is_unused(dir) => Local::Unused,
+        // The claim decides, so that such a server starts while the store is down.
+        true => return Ok(()),
+    };
+    let remote = if exists(bucket).await? { Remote::Foreign } else { Remote::Empty };
+    let permits = Permits { restores: options.restores, takes_over: options.takes_over };
+    if decide(local, remote, permits).map_err(Trouble::refused(bucket))? == Start::Restore {
+        tracing::info!(url = bucket.url(), dir = %dir.display(), "restoring the log from its archive");
+        restore(bucket, dir, options.local_bytes).await?;
+    }
+    Ok(())
+}
+
+/// Whether there is a log in an archive. Waits until the store answers, because a log that is
+/// begun without this knowledge could replace the one in the archive.
+///
+/// # Errors
+///
+/// The store refuses the request.
+pub async fn exists(bucket: &Bucket) -> Result<bool, Trouble> {
+    patiently(|| async { Ok(Survey::take(bucket).await?.has_data) }).await
+}
+
+/// Repeats an attempt for as long as the store does not answer properly.
+async fn patiently<T, F>(attempt: impl Fn() -> F) -> Result<T, Trouble>
+where
+    F: Future<Output = Result<T, Trouble>>,
+{
+    let mut is_reported = false;
+    loop {
+        match attempt().await {
+            Err(Trouble::Archive(ArchiveError::Store(error))) if error.is_passing() => {
+                if !std::mem::replace(&mut is_reported, true) {
+                    tracing::warn!(%error, "waiting for the archive, which may have the data");
+                }
+            }
+            outcome => return outcome,
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// Whether a log has no streams and no damage, and has never claimed an archive.
+fn is_unused(dir: &Path) -> bool {
+    let files = FOLDERS.iter().filter_map(|folder| fs::read_dir(dir.join(folder)).ok()).flatten();
+    let bytes: u64 =
+        files.filter_map(|file| file.ok()?.metadata().ok()).map(|file| file.len()).sum();
+    bytes <= UNUSED_BYTES
+        && Directory(dir.to_owned()).complete_until().is_none()
+        && check(dir, Repair::Nothing, &mut |_, _| {})
+            .is_ok_and(|log| log.is_clean() && log.streams == 0)
+}
 
 /// Whether a directory has a log. A log that was not restored completely does not count.
 ///
@@ -40,57 +110,70 @@ pub fn has_log(dir: &Path) -> io::Result<bool> {
     Ok(!fs::exists(dir.join(STAGE))? && (is_filled(FOLDERS[0])? || is_filled(FOLDERS[1])?))
 }
 
-/// Fences the writer of an archive, and restores its log into a directory without one. The server
-/// that opens it takes over the archive. An interrupted attempt is continued. Filed segments beyond
-/// `local_bytes` stay in the archive, see [`Restore::with_local_bytes`].
+/// Restores the log of an archive into a directory without streams, and fences its writer. The
+/// server that opens it takes over the archive. An interrupted attempt is continued, and a store
+/// that does not answer is waited for. Filed segments beyond `local_bytes` stay in the archive, see
+/// [`Restore::with_local_bytes`].
 ///
 /// # Errors
 ///
 /// The archive is incomplete or damaged, or the disk fails.
 pub async fn restore(bucket: &Bucket, dir: &Path, local_bytes: Option<u64>) -> Result<(), Trouble> {
-    let stage = dir.join(STAGE);
-    if !fs::exists(stage.join(FORMAT)).map_err(Trouble::disk(&stage))? {
-        // A directory that cannot be written must not cost the present writer its term.
-        RealEnv.create_dir_all(&stage).map_err(Trouble::disk(&stage))?;
-        fence(bucket).await?;
-        let restore = Restore::find(bucket, None).await?.with_local_bytes(local_bytes);
-        restore.write(bucket, &stage, &mut |_, _| {}).await?;
-    }
-    if let Some(head) = Head::read(bucket).await? {
-        // An unused term, like that of an interrupted claim.
-        let owner = Owner { id: head.id, term: head.next_term() };
-        Directory(dir.to_owned()).set_owner(Some(owner))?;
-    }
+    let (stage, lock) = (dir.join(STAGE), dir.join("LOCK"));
+    RealEnv.create_dir_all(dir).map_err(Trouble::disk(dir))?;
+    let _lock = RealEnv.lock(&lock).map_err(Trouble::disk(&lock))?;
+    let owner = loop {
+        if let Some(owner) = patiently(|| attempt(bucket, &stage, local_bytes)).await? {
+            break owner;
+        }
+    };
+    // The directory has no log until the last move, so that the claim is never that of another one.
+    remove(&dir.join(FORMAT)).map_err(Trouble::disk(dir))?;
+    Directory(dir.to_owned()).set_owner(Some(owner))?;
     move_log(&stage, dir).map_err(Trouble::disk(dir))
 }
 
-/// Ends the term of the present writer, by a claim. It would otherwise archive data during the
-/// restore, which the restored log lacks.
-async fn fence(bucket: &Bucket) -> Result<(), ArchiveError> {
-    let Some(head) = Head::read(bucket).await? else { return Ok(()) };
-    let (mut number, mut term) = (head.next_step(), head.next_term());
-    let time = head.step.map(|(_, step)| step.time).unwrap_or_default();
-    loop {
-        let name = Name::Step(number);
-        let claim = Step::new(term, rand::random(), WriterKind::Server, time);
-        let Creation::Taken(found) = bucket.create(name, claim.encode()).await? else {
-            return Ok(());
-        };
-        let found = Step::decode(&found).map_err(ArchiveError::object(bucket, name))?;
-        (number, term) = (number + 1, term.max(found.term + 1));
+/// Writes the newest state to a directory, and only then fences its writer, so that a failure
+/// changes nothing. Returns the claim; `None` if the state is no longer the newest one.
+async fn attempt(
+    bucket: &Bucket,
+    stage: &Path,
+    local_bytes: Option<u64>,
+) -> Result<Option<Owner>, Trouble> {
+    let state = Restore::find(bucket, None).await?.with_local_bytes(local_bytes);
+    let is_newest = async || {
+        let newest = Restore::find(bucket, None).await?;
+        Ok::<_, Trouble>(newest.cut == state.cut && newest.next_step() == state.next_step())
+    };
+    match state.write(bucket, stage, &mut |_, _| {}).await {
+        // The writer may have deleted the objects of this state.
+        Err(error) if error.is_damage() && !is_newest().await? => return Ok(None),
+        written => written?,
+    };
+    check_format(stage).map_err(io::Error::other).map_err(Trouble::disk(stage))?;
+    let survey = Survey::take(bucket).await?;
+    let term = fence(bucket, &survey).await?;
+    // Without the object `log`, the server's claim writes it.
+    let id = survey.id.unwrap_or_else(|| ArchiveId(rand::random()));
+    Ok(is_newest().await?.then_some(Owner { id, term }))
+}
+
+/// Removes a file or a directory, if it exists.
+fn remove(path: &Path) -> io::Result<()> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
     }
 }
 
 fn move_log(stage: &Path, dir: &Path) -> io::Result<()> {
+    // These are of a log without streams, or of an interrupted move.
+    remove(&dir.join("MANIFEST"))?;
     for entry in fs::read_dir(stage)? {
         let name = entry?.file_name();
-        let target = dir.join(&name);
         if name != FORMAT {
-            // Empty, or the keys of a server that never had a log.
-            match fs::remove_dir_all(&target) {
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                _ => fs::rename(stage.join(&name), target)?,
-            }
+            remove(&dir.join(&name))?;
+            fs::rename(stage.join(&name), dir.join(&name))?;
         }
     }
     let sync = || fs::File::open(dir)?.sync_all();

@@ -1,42 +1,49 @@
-//! The decision at the start: whether a server may write to an archive.
+//! The decision at the start: whether a server may write to an archive, or must restore it.
 
-use crate::format::{ArchiveId, WriterKind};
-
-/// The term that a directory has claimed.
+/// The data directory, compared with the newest state of the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Owner {
-    pub(super) id: ArchiveId,
-    pub(super) term: u64,
-}
-
-/// The writer of the newest step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Writer {
-    pub(super) id: ArchiveId,
-    pub(super) term: u64,
-    pub(super) kind: WriterKind,
-}
-
-/// The relation of the log to the newest step of the archive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
-    /// The log has the bytes of the step, and the journal after them.
+pub(super) enum Local {
+    /// It has no log.
+    Empty,
+    /// Its log has no streams, and has never had an archive.
+    Unused,
+    /// Its log has everything that the state has.
     Complete,
-    /// The log has filed the segment of the step, so the journal after it may be incomplete.
-    Filed,
-    /// The log ends before the step.
-    Short,
-    /// The log has another segment in the place of the step's.
+    /// It has the same log, but lacks a part of the state.
+    Older,
+    /// It has another log.
     Other,
 }
 
-/// The way in which a server begins to write.
+/// The last writer of the archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Remote {
+    /// No log was written to it.
+    Empty,
+    /// A backup, so no server writes there.
+    Backups,
+    /// A server on this directory.
+    Own,
+    /// A server on another directory, which may still run.
+    Foreign,
+}
+
+/// The flags that permit a start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Permits {
+    pub(super) restores: bool,
+    pub(super) takes_over: bool,
+}
+
+/// The way in which a server starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
-    /// The next step follows the newest one.
-    Continue,
-    /// A new term begins, with a complete copy.
-    Claim,
+    /// It writes its log to the archive, and no archived data is lost.
+    Write,
+    /// It restores the archive first.
+    Restore,
+    /// It replaces the newest state by a log that lacks a part of it.
+    GiveUp,
 }
 
 /// The reason why a server may not write to an archive.
@@ -45,8 +52,9 @@ pub(super) enum Start {
 pub enum ArchiveRefusal {
     /// Another server or another log has the archive.
     #[error(
-        "another server writes to this archive, or it belongs to another log. Stop that server and \
-         give --archive-take-over once, or choose another prefix"
+        "another server writes to this archive, or it belongs to another log. Choose another \
+         prefix, or restore it into an empty directory. --archive-take-over, given once, stops that \
+         server and gives up the archived data that this log lacks"
     )]
     Taken,
     /// The log ends before the archive does, for example because the disk was reset to an old
@@ -63,28 +71,28 @@ pub enum ArchiveRefusal {
          directory"
     )]
     Elsewhere,
+    /// The data directory has no streams, and the archive has a log.
+    #[error(
+        "the archive has a log, but --data-dir has no streams. Give --archive-restore to restore \
+         it, or choose another prefix"
+    )]
+    NotRestored,
 }
 
-/// Decides how a log continues an archive.
+/// Decides how a server starts. `docs/object-storage.md` has this as a table.
 pub(super) fn decide(
-    owner: Option<Owner>,
-    newest: Writer,
-    reach: Reach,
-    takes_over: bool,
+    local: Local,
+    remote: Remote,
+    permits: Permits,
 ) -> Result<Start, ArchiveRefusal> {
-    let claimed = owner.filter(|owner| owner.id == newest.id).map(|owner| owner.term);
-    if claimed > Some(newest.term) {
-        // The claim was interrupted, or the directory was just restored.
-        return Ok(Start::Claim);
-    }
-    match (claimed == Some(newest.term), reach) {
-        (true, Reach::Complete) => Ok(Start::Continue),
-        (true, Reach::Filed) => Ok(Start::Claim),
-        // Backups of this log: no server writes there.
-        (false, Reach::Complete) if newest.kind == WriterKind::Backup => Ok(Start::Claim),
-        _ if takes_over => Ok(Start::Claim),
-        (true, Reach::Short) => Err(ArchiveRefusal::Older),
-        (true, Reach::Other) | (false, _) => Err(ArchiveRefusal::Taken),
+    match (local, remote) {
+        (_, Remote::Empty) | (Local::Complete, Remote::Own | Remote::Backups) => Ok(Start::Write),
+        (Local::Empty | Local::Unused, _) if permits.restores => Ok(Start::Restore),
+        (Local::Complete, _) if permits.takes_over => Ok(Start::Write),
+        (Local::Unused | Local::Older | Local::Other, _) if permits.takes_over => Ok(Start::GiveUp),
+        (Local::Empty | Local::Unused, _) => Err(ArchiveRefusal::NotRestored),
+        (Local::Older, Remote::Own | Remote::Backups) => Err(ArchiveRefusal::Older),
+        (Local::Complete | Local::Older | Local::Other, _) => Err(ArchiveRefusal::Taken),
     }
 }
 
@@ -93,32 +101,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_owner_goes_on_without_taking_over() {
-        let id = ArchiveId(1);
-        let server = Writer { id, term: 5, kind: WriterKind::Server };
-        let backup = Writer { kind: WriterKind::Backup, ..server };
-        let owner = |term| Some(Owner { id, term });
-        let other = Some(Owner { id: ArchiveId(2), term: 9 });
-        for (owner, newest, reach, expected) in [
-            (owner(5), server, Reach::Complete, Ok(Start::Continue)),
-            (owner(5), server, Reach::Filed, Ok(Start::Claim)),
-            (owner(5), server, Reach::Short, Err(ArchiveRefusal::Older)),
-            (owner(5), server, Reach::Other, Err(ArchiveRefusal::Taken)),
-            (owner(6), server, Reach::Complete, Ok(Start::Claim)),
-            // The newest step began a term that has no complete copy.
-            (owner(6), server, Reach::Short, Ok(Start::Claim)),
-            // Another server has taken over, or the directory is a restored copy.
-            (owner(4), server, Reach::Complete, Err(ArchiveRefusal::Taken)),
-            (None, server, Reach::Complete, Err(ArchiveRefusal::Taken)),
-            (other, server, Reach::Filed, Err(ArchiveRefusal::Taken)),
-            (None, backup, Reach::Complete, Ok(Start::Claim)),
-            (None, backup, Reach::Filed, Err(ArchiveRefusal::Taken)),
-            (None, backup, Reach::Short, Err(ArchiveRefusal::Taken)),
+    fn each_start_has_its_outcome() {
+        use ArchiveRefusal::{NotRestored, Older, Taken};
+        use Start::{GiveUp, Restore, Write};
+        let any = &[Remote::Backups, Remote::Own, Remote::Foreign][..];
+        let (free, foreign) = any.split_at(2);
+        // Without a flag, with --archive-restore, with --archive-take-over, and with both.
+        for (local, remotes, expected) in [
+            (Local::Empty, any, [Err(NotRestored), Ok(Restore), Err(NotRestored), Ok(Restore)]),
+            (Local::Unused, any, [Err(NotRestored), Ok(Restore), Ok(GiveUp), Ok(Restore)]),
+            (Local::Complete, free, [Ok(Write); 4]),
+            (Local::Complete, foreign, [Err(Taken), Err(Taken), Ok(Write), Ok(Write)]),
+            (Local::Older, free, [Err(Older), Err(Older), Ok(GiveUp), Ok(GiveUp)]),
+            (Local::Older, foreign, [Err(Taken), Err(Taken), Ok(GiveUp), Ok(GiveUp)]),
+            (Local::Other, any, [Err(Taken), Err(Taken), Ok(GiveUp), Ok(GiveUp)]),
         ] {
-            let case = format!("{owner:?} {newest:?} {reach:?}");
-            assert_eq!(decide(owner, newest, reach, false), expected, "{case}");
-            let taking_over = expected.or(Ok(Start::Claim));
-            assert_eq!(decide(owner, newest, reach, true), taking_over, "{case}");
+            for (flags, expected) in expected.into_iter().enumerate() {
+                let permits = Permits { restores: flags & 1 != 0, takes_over: flags & 2 != 0 };
+                for remote in remotes {
+                    assert_eq!(
+                        decide(local, *remote, permits),
+                        expected,
+                        "{local:?} {remote:?} {permits:?}"
+                    );
+                }
+                assert_eq!(decide(local, Remote::Empty, permits), Ok(Write));
+            }
         }
     }
 }

@@ -25,6 +25,8 @@ pub struct ArchiveStatus {
     pub problem: Option<String>,
     /// The failures of jobs beside the upload of the journal, such as the deletion of old objects.
     pub stalled: Vec<String>,
+    /// The objects of the newest state that were found missing or damaged, until they are repaired.
+    pub damage: Vec<String>,
 }
 
 impl Writer {
@@ -38,12 +40,17 @@ impl Writer {
             && !self.lacks_erasure(&progress);
         ArchiveStatus {
             phase,
-            lag: if is_complete { Duration::ZERO } else { progress.restorable.elapsed() },
+            lag: if is_complete {
+                Duration::ZERO
+            } else {
+                progress.restorable.elapsed().max(Duration::from_nanos(1))
+            },
             // If the journal is gone, everything that is left of it is sent again.
             lag_bytes: waiting.iter().flatten().map(|range| range.bytes()).sum(),
             backlog_bytes: self.log.backlog(),
             problem: progress.problem.clone(),
             stalled: progress.stalled.values().cloned().collect(),
+            damage: progress.damage.clone(),
         }
     }
 
@@ -61,6 +68,7 @@ impl Writer {
         metrics::gauge!("streamkeeper_archive_offloaded_bytes").set(offloaded as f64);
         let replay = self.progress.borrow().journal.bytes;
         metrics::gauge!("streamkeeper_archive_stalled_jobs").set(status.stalled.len() as f64);
+        metrics::gauge!("streamkeeper_archive_damaged_objects").set(status.damage.len() as f64);
         metrics::gauge!("streamkeeper_archive_replay_bytes").set(replay as f64);
     }
 }

@@ -23,9 +23,11 @@ const PARALLEL_PARTS: usize = 4;
 const LOOK: Duration = Duration::from_secs(10);
 /// Maximum pause between attempts while the server stops.
 const LAST_PAUSE: Duration = Duration::from_millis(500);
+/// Maximum wait for the step that marks a stop.
+const MARKING: Duration = Duration::from_secs(3);
 
 /// A step that is ready to be sent. It stays the same until its outcome is known.
-struct Ready {
+pub(super) struct Ready {
     number: u64,
     parts: Vec<Part>,
     object: Bytes,
@@ -58,11 +60,25 @@ impl Writer {
             let machine = self.progress.borrow().machine;
             // Everything is in the archive, even if it does not answer now.
             let is_complete = self.status().lag.is_zero();
-            if machine.phase() == ArchivePhase::Fenced || (*stopping.borrow() && is_complete) {
+            if machine.phase() == ArchivePhase::Fenced {
                 return;
+            }
+            if *stopping.borrow() && is_complete {
+                return self.mark_stop().await;
             }
             self.pause(machine, &mut stopping).await;
         }
+    }
+
+    /// Writes an empty step, from which a restore knows that no acknowledged data is lost.
+    async fn mark_stop(&self) {
+        let (term, number) = {
+            let progress = self.progress.borrow();
+            (progress.term, progress.next_step)
+        };
+        let step = Step::new(term, self.nonce, WriterKind::Server, (self.clock)());
+        // Without it, a restore only takes needless precautions.
+        drop(timeout(MARKING, self.bucket.create(Name::Step(number), step.encode())).await);
     }
 
     /// Waits until the next request is due. A stop ends the wait.
@@ -90,7 +106,7 @@ impl Writer {
         loop {
             // Taken first: a commit is acknowledged after the log has grown.
             let at = Instant::now();
-            if self.log.end() > end {
+            if self.log.end() > end || self.progress.borrow().machine.needs_claim() {
                 return;
             }
             self.progress.send_modify(|progress| self.note_sent(progress, at));
@@ -113,7 +129,7 @@ impl Writer {
     }
 
     /// Sends everything that is durable, as far as a step can contain it.
-    async fn step(&self, ready: &mut Option<Ready>) -> Result<Event, Trouble> {
+    pub(super) async fn step(&self, ready: &mut Option<Ready>) -> Result<Event, Trouble> {
         if ready.is_none() {
             let (end, number) = {
                 let progress = self.progress.borrow();
@@ -125,7 +141,7 @@ impl Writer {
             if durable.is_empty() {
                 return self.look(number).await;
             }
-            let (ranges, has_objects) = journal::next_step(&durable);
+            let (ranges, has_objects) = journal::next_step(&durable, self.options.step_bytes);
             let is_complete =
                 ranges.last().map(JournalRange::end) == durable.last().map(JournalRange::end);
             let Some(parts) = self.read(ranges, has_objects).await? else {

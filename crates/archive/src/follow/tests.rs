@@ -1,9 +1,12 @@
 //! Tests of the archiver with a real log and an S3 server with faults.
 
+mod damage;
 mod faults;
 mod history;
 mod kit;
 mod owners;
+mod simulation;
+mod starts;
 mod tiering;
 
 use std::time::Duration;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::start::ArchiveRefusal;
 use crate::ArchiveError;
-use crate::bucket::{Cause, StoreError};
+use crate::bucket::{Bucket, Cause, StoreError};
 
 /// The reason why a request of the archiver failed.
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +40,10 @@ impl Trouble {
             Self::Archive(ArchiveError::Disk { .. }) => false,
             Self::Archive(_) | Self::Refused { .. } => true,
         }
+    }
+
+    pub(super) fn refused(bucket: &Bucket) -> impl Fn(ArchiveRefusal) -> Self + '_ {
+        move |reason| Self::Refused { url: bucket.url().to_owned(), reason }
     }
 
     pub(super) fn disk(path: impl AsRef<Path>) -> impl Fn(io::Error) -> Self {

@@ -1,4 +1,5 @@
-//! The loop beside the steps: sends cuts, frees the disk, seals the journal, and collects garbage.
+//! The loop beside the steps: sends cuts, frees the disk, seals the journal, audits the
+//! archive, and collects garbage.
 //!
 //! Deleted data leaves the archive in three stages, each within one period: the journal is sealed
 //! and filed, a cut names the new files, and the older cuts are deleted after the history.
@@ -8,6 +9,7 @@ use std::time::Duration;
 use streamkeeper_protocol::Timestamp;
 use tokio::time::sleep;
 
+use super::audit::Audited;
 use super::machine::ArchivePhase;
 use super::trouble::Trouble;
 use super::writer::{Writer, blocking};
@@ -24,6 +26,7 @@ const SOON: Duration = Duration::from_secs(60);
 pub(super) enum Job {
     Cut,
     Offload,
+    Audit,
     Garbage,
 }
 
@@ -33,6 +36,7 @@ impl Job {
         match self {
             Self::Cut => "compacted files are not uploaded",
             Self::Offload => "old files stay on the disk",
+            Self::Audit => "the archive is not checked for damage",
             Self::Garbage => "old objects are not deleted",
         }
     }
@@ -63,18 +67,25 @@ impl Writer {
         let wait = |length| Wait { since: (self.clock)(), length };
         let (period, soon) = (self.period(), self.period().min(SOON));
         let (mut seal, mut garbage) = (wait(period), wait(soon));
+        let (mut audit, mut audited) = (wait(soon), Audited::new());
         let mut failures = 0;
         loop {
             let is_done = self.report(Job::Cut, self.cut().await);
             let is_free = self.report(Job::Offload, self.offload().await);
             failures = if is_done && is_free { 0 } else { failures + 1 };
-            let is_following = self.progress.borrow().machine.phase() == ArchivePhase::Following;
+            let is_following = || self.progress.borrow().machine.phase() == ArchivePhase::Following;
             let is_urgent = self.blocks_cuts() && self.lacks_erasure(&self.progress.borrow());
-            if is_following && (is_urgent || seal.has_ended((self.clock)())) {
+            if is_following() && (is_urgent || seal.has_ended((self.clock)())) {
                 self.seal().await;
                 seal = wait(period);
             }
-            if is_following && garbage.has_ended((self.clock)()) {
+            if is_following() && audit.has_ended((self.clock)()) {
+                let (next, retry) = (wait(period), wait(soon));
+                let repairs = self.audit(&mut audited).await;
+                audit = if matches!(repairs, Ok(false)) { next } else { retry };
+                self.report(Job::Audit, repairs.map(drop));
+            }
+            if is_following() && garbage.has_ended((self.clock)()) {
                 let (next, retry) = (wait(period), wait(soon));
                 let is_done = self.report(Job::Garbage, self.collect_garbage().await);
                 garbage = if is_done { next } else { retry };

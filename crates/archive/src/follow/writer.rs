@@ -30,7 +30,7 @@ pub(super) struct Writer {
     pub(super) dir: Directory,
     pub(super) options: ArchiveOptions,
     pub(super) clock: Clock,
-    /// Distinguishes the objects of this writer from those of others.
+    /// The id of the log's run. Distinguishes the objects of this writer from those of others.
     pub(super) nonce: u64,
     pub(super) progress: watch::Sender<Progress>,
 }
@@ -60,6 +60,12 @@ pub(super) struct Progress {
     pub(super) stalled: BTreeMap<Job, String>,
     /// The server may take the archive from another one, once.
     pub(super) takes_over: bool,
+    /// The last cut names the files of an earlier term, so they are older than it is.
+    pub(super) is_inherited: bool,
+    /// The newest state is damaged, so the next claim begins a complete copy.
+    pub(super) needs_copy: bool,
+    /// The objects that are missing or damaged, until an audit finds none.
+    pub(super) damage: Vec<String>,
 }
 
 impl Progress {
@@ -81,6 +87,9 @@ impl Progress {
             problem: None,
             stalled: BTreeMap::new(),
             takes_over,
+            is_inherited: false,
+            needs_copy: false,
+            damage: Vec::new(),
         }
     }
 

@@ -3,11 +3,14 @@
 use bytes::Bytes;
 use streamkeeper_protocol::Timestamp;
 use streamkeeper_storage::codec::{Malformed, Reader, Writer};
+use streamkeeper_storage_log::History;
 
 use super::envelope::{self, Kind};
-use super::{FiledName, Unreadable};
+use super::{FiledName, Part, Unreadable};
 
 const KIND: Kind = *b"SKCUT\0\0";
+/// The version of cuts with an [`Identity`].
+const WITH_IDENTITY: u64 = 2;
 
 /// The objects that make up one state of the log. The steps after it with the same term continue
 /// it.
@@ -16,7 +19,7 @@ const KIND: Kind = *b"SKCUT\0\0";
 pub struct LogCut {
     /// Number of the claim under which the cut was written.
     pub term: u64,
-    /// Random number of the attempt, see [`Step::nonce`](super::Step::nonce).
+    /// Random number of the writer, see [`Step::nonce`](super::Step::nonce).
     pub nonce: u64,
     /// The time of the state.
     pub time: Timestamp,
@@ -34,6 +37,21 @@ pub struct LogCut {
     pub filed: Vec<FiledObject>,
     /// The hash in the name of the webhook keys, if there are any.
     pub keys: Option<u128>,
+    /// `None` in version 1, whose nonces are not the ids of runs.
+    pub(crate) identity: Option<Identity>,
+}
+
+/// The part of a log's [`History`] that a cut contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) log: u64,
+    pub(crate) restore: Option<u64>,
+}
+
+impl From<&History> for Identity {
+    fn from(history: &History) -> Self {
+        Self { log: history.log, restore: history.restore }
+    }
 }
 
 /// The part of a journal segment that belongs to a cut.
@@ -68,6 +86,15 @@ impl LogCut {
         self.filed.iter().map(|filed| filed.name.last + 1).max().unwrap_or(0)
     }
 
+    /// Whether a part of a step belongs to the log. Earlier steps can have segments that are filed
+    /// by now, and those of other logs.
+    pub(crate) fn uses(&self, step: u64, part: &Part) -> bool {
+        if step >= self.next_step {
+            return !self.filed.iter().any(|filed| filed.name.covers(part.segment));
+        }
+        self.journal.iter().any(|end| (end.segment, end.salt) == (part.segment, part.salt))
+    }
+
     /// Encodes the object.
     pub fn encode(&self) -> Bytes {
         let mut body = Vec::with_capacity(64 + 64 * (self.filed.len() + self.journal.len()));
@@ -92,12 +119,17 @@ impl LogCut {
             w.varint((hash >> 64) as u64);
             w.varint(hash as u64);
         });
-        envelope::seal(KIND, &body)
+        let Some(Identity { log, restore }) = self.identity else {
+            return envelope::seal(KIND, &body);
+        };
+        w.varint(log);
+        w.option(restore, |w, restore| w.varint(restore));
+        envelope::seal_version(KIND, WITH_IDENTITY, &body)
     }
 
     /// Decodes the object.
     pub fn decode(object: &Bytes) -> Result<Self, Unreadable> {
-        let body = envelope::open(KIND, object)?;
+        let (version, body) = envelope::open_version(KIND, WITH_IDENTITY, object)?;
         let mut r = Reader(&body);
         let cut = Self {
             term: r.varint()?,
@@ -109,10 +141,15 @@ impl LogCut {
             journal: (0..r.count()?).map(|_| journal_end(&mut r)).collect::<Result<_, _>>()?,
             filed: (0..r.count()?).map(|_| filed_object(&mut r)).collect::<Result<_, _>>()?,
             keys: r.option(|r| Ok(u128::from(r.varint()?) << 64 | u128::from(r.varint()?)))?,
+            identity: (version == WITH_IDENTITY).then(|| identity(&mut r)).transpose()?,
         };
         r.finish()?;
         Ok(cut)
     }
+}
+
+fn identity(r: &mut Reader<'_>) -> Result<Identity, Malformed> {
+    Ok(Identity { log: r.varint()?, restore: r.option(Reader::varint)? })
 }
 
 fn journal_end(r: &mut Reader<'_>) -> Result<JournalEnd, Malformed> {
@@ -145,11 +182,13 @@ mod tests {
         });
         let lists = (prop::collection::vec(journal, 0..5), prop::collection::vec(filed, 0..5));
         let numbers = any::<(u64, u64, i64, u64, u64, u64, Option<u128>)>();
-        (numbers, lists).prop_map(|(numbers, (journal, filed))| {
+        let identity = any::<Option<(u64, Option<u64>)>>();
+        (numbers, lists, identity).prop_map(|(numbers, (journal, filed), identity)| {
+            let identity = identity.map(|(log, restore)| Identity { log, restore });
             let (term, nonce, time, log_format, first_step, next_step, keys) = numbers;
             let time = Timestamp::from_millis(time);
             let steps = LogCut { first_step, next_step, ..LogCut::default() };
-            LogCut { term, nonce, time, log_format, journal, filed, keys, ..steps }
+            LogCut { term, nonce, time, log_format, journal, filed, keys, identity, ..steps }
         })
     }
 

@@ -12,9 +12,7 @@ const HEADER_BYTES: usize = 16;
 #[non_exhaustive]
 pub enum Unreadable {
     /// A newer version of the program wrote the object.
-    #[error(
-        "it has version {0} of the format; this program reads version {VERSION}: use a newer one"
-    )]
+    #[error("it has version {0} of the format, which this program cannot read: use a newer one")]
     Newer(u64),
     /// The bytes are not those that were written.
     #[error("it is damaged: {0}")]
@@ -27,7 +25,7 @@ impl From<Malformed> for Unreadable {
     }
 }
 
-/// The version that this program writes, and the highest one that it reads.
+/// The version of all objects but cuts, which have a second one.
 pub(super) const VERSION: u64 = 1;
 
 /// The kind of an object: its first 7 bytes.
@@ -40,9 +38,14 @@ pub fn checksum(bytes: &[u8]) -> u64 {
 
 /// Adds kind, version and checksum to a body.
 pub(super) fn seal(kind: Kind, body: &[u8]) -> Bytes {
+    seal_version(kind, VERSION, body)
+}
+
+/// Like [`seal`], for a kind with several versions.
+pub(super) fn seal_version(kind: Kind, version: u64, body: &[u8]) -> Bytes {
     let mut object = Vec::with_capacity(HEADER_BYTES + body.len());
     object.extend_from_slice(&kind);
-    object.push(VERSION as u8);
+    object.push(version as u8);
     object.extend_from_slice(&sum(&object, body).to_le_bytes());
     object.extend_from_slice(body);
     object.into()
@@ -50,6 +53,15 @@ pub(super) fn seal(kind: Kind, body: &[u8]) -> Bytes {
 
 /// Verifies an object and returns its body.
 pub(super) fn open(kind: Kind, object: &Bytes) -> Result<Bytes, Unreadable> {
+    open_version(kind, VERSION, object).map(|(_, body)| body)
+}
+
+/// Like [`open`], for a kind with versions up to `newest`. Also returns the version.
+pub(super) fn open_version(
+    kind: Kind,
+    newest: u64,
+    object: &Bytes,
+) -> Result<(u64, Bytes), Unreadable> {
     let header = object.get(..HEADER_BYTES).ok_or(Unreadable::Damaged("it is too short"))?;
     let (identity, stored) = header.split_at(8);
     let body = object.slice(HEADER_BYTES..);
@@ -61,7 +73,7 @@ pub(super) fn open(kind: Kind, object: &Bytes) -> Result<Bytes, Unreadable> {
         return Err(Unreadable::Damaged("it is an object of another kind"));
     }
     match u64::from(identity[7]) {
-        VERSION => Ok(body),
+        version if (VERSION..=newest).contains(&version) => Ok((version, body)),
         version => Err(Unreadable::Newer(version)),
     }
 }

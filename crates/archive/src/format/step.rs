@@ -16,8 +16,8 @@ pub struct Step {
     /// Number of the claim under which the step was written. The writer of the highest term owns
     /// the archive.
     pub term: u64,
-    /// Random number of the attempt. It distinguishes the writer's own object from another one of
-    /// the same name.
+    /// Random number of the writer: the id of its log's run. It distinguishes the writer's own
+    /// object from another one of the same name.
     pub nonce: u64,
     /// The kind of program that wrote the step.
     pub writer: WriterKind,

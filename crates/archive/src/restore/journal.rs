@@ -25,20 +25,6 @@ impl<'a> Journal<'a> {
         Self { cut, files, written: BTreeMap::new() }
     }
 
-    /// Selects the parts of a step that belong to the log. Earlier steps can have segments that are
-    /// filed by now, and those of other logs.
-    pub(super) fn select(&self, step: u64, parts: Vec<Part>) -> Vec<Part> {
-        let is_later = step >= self.cut.next_step;
-        let is_filed =
-            |part: &Part| self.cut.filed.iter().any(|filed| filed.name.covers(part.segment));
-        let is_listed = |part: &Part| {
-            let mut ends = self.cut.journal.iter();
-            ends.any(|end| (end.segment, end.salt) == (part.segment, part.salt))
-        };
-        let is_used = |part: &Part| if is_later { !is_filed(part) } else { is_listed(part) };
-        parts.into_iter().filter(is_used).collect()
-    }
-
     /// Writes a part to its position.
     pub(super) fn write(&mut self, part: &Part, bytes: &[u8]) -> Result<(), ArchiveError> {
         let path = self.files.journal(part.segment);

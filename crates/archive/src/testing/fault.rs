@@ -30,6 +30,8 @@ pub enum Effect {
     Delay(Duration),
     /// The request is carried out, but there is never a response.
     Hang,
+    /// The request is carried out as if it had no `If-None-Match`.
+    IgnoreCondition,
 }
 
 impl Fault {

@@ -59,11 +59,17 @@ async fn missing_and_damaged_archives_are_not_restored() {
         let mut damaged = object.to_vec();
         *damaged.last_mut().unwrap() ^= 1;
         for content in [None, Some(damaged.into()), Some(object.slice(..object.len() - 1))] {
-            // Only the id ends `log`, and nothing depends on it.
-            if name == "a/log" && content.is_some() {
+            server.replace(&name, content);
+            let verified = crate::verify(&bucket).await;
+            // No state depends on `log`.
+            if name == "a/log" {
+                restore(&bucket, &copy).await.unwrap();
                 continue;
             }
-            server.replace(&name, content);
+            assert!(
+                !verified.is_ok_and(|found| found.damage.is_empty() || !found.times.is_empty()),
+                "{name}"
+            );
             let failure = message(restore(&bucket, &copy).await);
             assert!(failure.contains("(bucket)/a"), "{name}: {failure}");
         }

@@ -49,18 +49,22 @@ fn parts(
     stream::iter(range.step_by(PART_BYTES as usize)).map(part).buffered(PARALLEL)
 }
 
-/// Whether the archive has a segment with its size and its checksum. Reads all of it.
-pub(crate) async fn is_intact(bucket: &Bucket, object: FiledObject) -> Result<bool, StoreError> {
-    let name = Name::Filed(object.name);
-    if bucket.size(name).await? != Some(object.size) {
+/// Whether the archive has an object with a size and a checksum. Reads all of it.
+pub(crate) async fn is_intact(
+    bucket: &Bucket,
+    name: Name,
+    size: u64,
+    checksum: u64,
+) -> Result<bool, StoreError> {
+    if bucket.size(name).await? != Some(size) {
         return Ok(false);
     }
     let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
-    let mut parts = pin!(parts(bucket, name, 0..object.size));
+    let mut parts = pin!(parts(bucket, name, 0..size));
     while let Some(part) = parts.try_next().await? {
         digest.update(&part);
     }
-    Ok(digest.finalize() == object.checksum)
+    Ok(digest.finalize() == checksum)
 }
 
 /// Writes the stub of a segment to a path, and syncs it.

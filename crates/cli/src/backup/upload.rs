@@ -1,6 +1,7 @@
 //! Backups to object storage.
 
 use std::path::Path;
+use std::time::Duration;
 
 use bytesize::ByteSize;
 use streamkeeper_archive::back_up;
@@ -13,12 +14,16 @@ use crate::verbs;
 use crate::verbs::exit::Failure;
 use crate::verbs::output::note;
 
-/// Number of repetitions of a request, over half a minute.
-const RETRIES: usize = 8;
+/// Time for which a request is repeated.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Maximum pause between two attempts.
+const MAX_PAUSE: Duration = Duration::from_secs(4);
 
 /// Opens the archive at a URL.
 pub(crate) fn open(url: &str) -> Result<Bucket, Failure> {
-    let retry = RetryConfig { max_retries: RETRIES, ..RetryConfig::default() };
+    let mut retry =
+        RetryConfig { max_retries: usize::MAX, retry_timeout: PATIENCE, ..RetryConfig::default() };
+    retry.backoff.max_backoff = MAX_PAUSE;
     Bucket::open(url, retry).map_err(Failure::usage)
 }
 

@@ -35,7 +35,18 @@ pub async fn run(
     // Before anything is counted.
     let is_measured = config.connections.admin_listen.is_some() || otlp.has_metrics();
     let exposition = is_measured.then(|| Exposition::install(&otlp)).flatten();
-    let mut server = Server::start(&config).await?.with_settings(settings, source);
+    // A start can wait for an archive or a cluster without end. It may be interrupted anywhere.
+    let mut needs_reload = false;
+    let server = tokio::select! {
+        biased;
+        server = Server::start(&config) => server?,
+        () = signals.stopped(|| needs_reload = true) => {
+            tracing::info!("stopped before the start was complete");
+            otlp.stop().await;
+            return Ok(());
+        }
+    };
+    let mut server = server.with_settings(settings, source);
     server.listeners.traces =
         otlp.traces(if config.tls.is_on() { "https" } else { "http" }, &config.routes.base_path);
     let metrics = exposition.map(|exposition| {
@@ -48,6 +59,9 @@ pub async fn run(
     server.announce(&config);
     notify_systemd(NotifyState::Ready);
     let reload = server.reload();
+    if needs_reload {
+        reload.request();
+    }
     let (stop, stopped) = oneshot::channel();
     let watch = async {
         signals.stopped(|| reload.request()).await;

@@ -66,6 +66,7 @@ const METRICS: &[(&str, &str)] = &[
     ),
     ("streamkeeper_archive_deleted_objects_total", "Objects deleted from the archive, by kind"),
     ("streamkeeper_archive_stalled_jobs", "Jobs of the archive that fail, as listed by /readyz"),
+    ("streamkeeper_archive_damaged_objects", "Missing or damaged objects of the archive"),
     ("streamkeeper_archive_local_bytes", "Compacted history on the disk (--local-bytes)"),
     ("streamkeeper_archive_offloaded_bytes", "Compacted history that is only in the archive"),
     ("streamkeeper_archive_received_bytes_total", "Bytes of history read from the archive"),

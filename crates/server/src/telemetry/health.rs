@@ -125,6 +125,8 @@ impl Health {
         let (_, mut warnings) = self.problems();
         let archive = self.backend.archive.as_ref();
         warnings.extend(archive.and_then(|archive| archive.warning()).map(archive_behind));
+        let damage = archive.and_then(|archive| archive.damage());
+        warnings.extend(damage.map(|detail| Reason { code: "archive_damaged", detail }));
         let stalled = archive.into_iter().flat_map(|archive| archive.stalled());
         warnings.extend(stalled.map(|detail| Reason { code: "archive_stalled", detail }));
         if logging::is_failing() {

@@ -261,3 +261,16 @@ pub(super) async fn restored_at(bucket: &Bucket, at: Option<Timestamp>) -> Conte
     let (log, _) = LogStorage::open(dir.path(), log_options()).unwrap();
     contents(&log).await
 }
+
+/// Copies a directory, like a snapshot of the disk.
+pub(super) fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let (entry, is_dir) = entry.map(|entry| (entry.file_name(), entry.path().is_dir()))?;
+        match is_dir {
+            true => copy_dir(&from.join(&entry), &to.join(&entry))?,
+            false => drop(fs::copy(from.join(&entry), to.join(&entry))?),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,95 @@
+//! Audits: the server checks that its newest state can be restored, and repairs it from the disk.
+
+use std::collections::HashMap;
+
+use streamkeeper_protocol::Timestamp;
+
+use super::cuts::named;
+use super::machine::Event;
+use super::trouble::Trouble;
+use super::upkeep::Wait;
+use super::writer::Writer;
+use crate::ArchiveError;
+use crate::format::{FiledName, FiledObject, Name};
+use crate::head::{read_cut, read_id};
+use crate::verify::Checker;
+
+/// Size of the filed segments after which an audit reads no further one.
+const READ_BYTES: u64 = 256 << 20;
+
+/// The times at which the objects of filed segments were last read and found intact.
+pub(super) type Audited = HashMap<FiledName, Timestamp>;
+
+impl Writer {
+    /// Checks the objects of the newest state. Returns whether a repair has begun.
+    pub(super) async fn audit(&self, audited: &mut Audited) -> Result<bool, Trouble> {
+        let (bucket, before) = (&self.bucket, self.progress.borrow().clone());
+        let filed = self.due(&before.cut.filed, audited).await?;
+        let (mut checker, number) = (Checker::new(bucket), before.next_cut.saturating_sub(1));
+        checker.note(Name::Log, read_id(bucket).await)?;
+        checker.note(Name::Cut(number), read_cut(bucket, number).await)?;
+        checker.state(&before.cut, before.next_step, &filed).await?;
+        audited.extend(filed.iter().map(|filed| (filed.name, (self.clock)())));
+
+        let damage: Vec<String> =
+            checker.damage.iter().map(|(_, error)| error.to_string()).collect();
+        checker.damage.iter().for_each(|(_, error)| self.report_damage(error));
+        self.progress.send_modify(|progress| progress.damage = damage);
+        let files: HashMap<_, _> = named(self.log.filed()).await?.into_iter().collect();
+        let (mut is_repaired, mut needs_copy) = (false, false);
+        for (name, _) in checker.damage {
+            let object = filed.iter().find(|filed| Name::Filed(filed.name) == name);
+            match object.and_then(|object| Some((files.get(&object.name)?, object))) {
+                Some((file, object)) => {
+                    audited.remove(&object.name);
+                    is_repaired |= self.upload_again(file.clone(), *object).await?;
+                }
+                // The log has filed or merged the data since, or a claim writes the object.
+                None => needs_copy = true,
+            }
+        }
+        if needs_copy {
+            self.progress.send_modify(|progress| progress.needs_copy = true);
+            self.apply(Ok(Event::Lost));
+        }
+        Ok(is_repaired || needs_copy)
+    }
+
+    /// The filed segments to read: those that are not listed with their size, and some that were
+    /// not read within the history, the longest ago first.
+    async fn due(
+        &self,
+        filed: &[FiledObject],
+        audited: &mut Audited,
+    ) -> Result<Vec<FiledObject>, Trouble> {
+        let listed = self.bucket.list(Name::Filed(FiledName::FIRST)).await?;
+        let listed: HashMap<Name, u64> = listed.into_iter().collect();
+        let is_listed =
+            |filed: &FiledObject| listed.get(&Name::Filed(filed.name)) == Some(&filed.size);
+        audited.retain(|name, _| listed.contains_key(&Name::Filed(*name)));
+        let (mut others, mut due): (Vec<_>, Vec<_>) = filed.iter().copied().partition(is_listed);
+        others.sort_by_key(|filed| audited.get(&filed.name).copied());
+        let is_old = |since: &Timestamp| {
+            Wait { since: *since, length: self.options.history }.has_ended((self.clock)())
+        };
+        let mut bytes = 0;
+        for filed in others {
+            if bytes < READ_BYTES && audited.get(&filed.name).is_none_or(is_old) {
+                bytes += filed.size;
+                due.push(filed);
+            }
+        }
+        Ok(due)
+    }
+
+    /// Reports damage of the newest state, and logs it once.
+    pub(super) fn report_damage(&self, error: &ArchiveError) {
+        let problem = error.to_string();
+        self.progress.send_modify(|progress| {
+            if !progress.damage.contains(&problem) {
+                tracing::error!(problem, "the archive is damaged; the disk repairs what it can");
+                progress.damage.push(problem);
+            }
+        });
+    }
+}

@@ -1,0 +1,53 @@
+//! Several servers and one bucket, in simulated time.
+//!
+//! Each history starts, fails, kills, pauses and restores servers at random requests. It also uses
+//! old snapshots, other logs and lost objects. Listings are not sorted, and logs are larger than a
+//! step. After each action, the newest state has everything that any server has reported as
+//! archived, unless a take-over has given it up.
+//!
+//! | variable | |
+//! |---|---|
+//! | `STREAMKEEPER_ARCHIVE_HISTORIES` | number of histories (default 25) |
+//! | `STREAMKEEPER_ARCHIVE_SEED` | seed of the first one (default 0) |
+//!
+//! The logs are real, so a seed gives the same actions, but not always the same compactions.
+
+mod server;
+mod store;
+mod world;
+
+use std::collections::BTreeMap;
+
+use self::world::World;
+
+/// Number of actions in a history.
+const ACTIONS: usize = 40;
+
+fn variable(name: &str, default: u64) -> u64 {
+    let Ok(value) = std::env::var(name) else { return default };
+    value.parse().unwrap_or_else(|_| panic!("{name} is a number, not {value:?}"))
+}
+
+#[test]
+fn no_history_loses_what_was_reported_as_archived() {
+    let first = variable("STREAMKEEPER_ARCHIVE_SEED", 0);
+    let histories = variable("STREAMKEEPER_ARCHIVE_HISTORIES", 25);
+    let mut outcomes = BTreeMap::new();
+    for seed in first..first + histories {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
+            let mut world = World::new(seed);
+            for _ in 0..ACTIONS {
+                world.act().await;
+                world.check().await;
+            }
+            for outcome in world.end().await {
+                *outcomes.entry(outcome).or_insert(0) += 1;
+            }
+        });
+    }
+    eprintln!("{histories} histories: {outcomes:?}");
+    for outcome in ["started", "Older", "Taken", "given up", "repaired", "stopped"] {
+        assert!(histories < 25 || outcomes.contains_key(outcome), "no history had: {outcome}");
+    }
+}

@@ -1,0 +1,113 @@
+//! A server of the simulation. Its log has one stream, whose messages are numbers.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use streamkeeper_protocol::stream::{Record, StreamConfig};
+use streamkeeper_protocol::{Batch, StreamName, Timestamp};
+use streamkeeper_storage::{Entry, Range, Storage};
+use streamkeeper_storage_log::{LogOptions, LogStorage};
+use tokio::task::spawn_blocking;
+
+use crate::bucket::Bucket;
+use crate::follow::{ArchiveOptions, Archiver, Clock, FollowedLog, Trouble, prepare};
+
+const MESSAGE_BYTES: usize = 200;
+/// The time between two audits.
+pub(super) const PERIOD: Duration = Duration::from_secs(10);
+
+pub(super) type Messages = BTreeSet<u64>;
+
+pub(super) fn options(restores: bool, takes_over: bool) -> ArchiveOptions {
+    ArchiveOptions {
+        restores,
+        takes_over,
+        history: 8 * PERIOD,
+        max_replay: 12 << 10,
+        settled_bytes: 8 << 10,
+        step_bytes: 2 << 10,
+        ..ArchiveOptions::default()
+    }
+}
+
+fn log_options() -> LogOptions {
+    LogOptions {
+        segment_bytes: 4 << 10,
+        prepared_bytes: 0,
+        has_reserve: false,
+        cache_bytes: 0,
+        compaction_bytes_per_second: u64::MAX >> 16,
+        ..LogOptions::default()
+    }
+}
+
+pub(super) struct Server {
+    pub(super) archiver: Archiver,
+    pub(super) log: Arc<LogStorage>,
+}
+
+impl Server {
+    /// Starts as the program does.
+    pub(super) async fn start(
+        dir: PathBuf,
+        bucket: Bucket,
+        options: ArchiveOptions,
+        clock: Clock,
+    ) -> Result<Self, Trouble> {
+        prepare(&bucket, &dir, &options).await?;
+        let (log, follower, _) = LogStorage::open_followed(&dir, log_options(), 16 << 10).unwrap();
+        let log = Arc::new(log);
+        let followed = FollowedLog::new(dir, log.clone(), follower);
+        Ok(Self { archiver: Archiver::start(followed, bucket, options, clock).await?, log })
+    }
+}
+
+/// Opens a log without an archive. It must have no damage.
+pub(super) fn open(dir: &Path) -> Arc<LogStorage> {
+    let (log, report) = LogStorage::open(dir, log_options()).unwrap();
+    assert_eq!(report.damage, Vec::<String>::new());
+    Arc::new(log)
+}
+
+/// Waits for work of the log's threads. Simulated time stands still meanwhile.
+async fn standing<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+    spawn_blocking(move || futures::executor::block_on(work)).await.unwrap()
+}
+
+pub(super) async fn settle(log: &Arc<LogStorage>) {
+    let log = log.clone();
+    standing(async move { log.settle() }).await;
+}
+
+/// Appends a message. Returns whether it was acknowledged.
+pub(super) async fn append(log: &Arc<LogStorage>, number: u64) -> bool {
+    let log = log.clone();
+    standing(async move {
+        let (name, id) = (StreamName::new("s").unwrap(), format!("{:032x}", 1).parse().unwrap());
+        let follows = log.load(&name).await.unwrap().map_or(0, |state| state.version);
+        let (at, config) = (Timestamp::from_millis(1), StreamConfig::default());
+        let batch = Batch::one(format!("{number:0MESSAGE_BYTES$}").into());
+        let record = match follows {
+            0 => Record::Created { id, config, origin: None, batch, closed: false, at },
+            _ => Record::Appended { batch, producer: None, seq: None, closes: false, at },
+        };
+        log.commit(Entry { name, id, follows, record }).await.is_ok()
+    })
+    .await
+}
+
+pub(super) async fn messages(log: &Arc<LogStorage>) -> Messages {
+    let log = log.clone();
+    standing(async move {
+        let state = log.load(&StreamName::new("s").unwrap()).await.unwrap();
+        let Some(state) = state else { return Messages::new() };
+        let range =
+            Range { name: None, id: state.id, from: 0, until: u64::MAX, max_bytes: u64::MAX };
+        let chunks = log.read(range).await.unwrap();
+        let all = chunks.iter().flat_map(|chunk| chunk.batch.payload().chunks(MESSAGE_BYTES));
+        all.map(|message| str::from_utf8(message).unwrap().parse().unwrap()).collect()
+    })
+    .await
+}

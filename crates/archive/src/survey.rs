@@ -1,0 +1,166 @@
+//! The end of an archive, as a writer must know it, also if objects are missing or damaged.
+
+use streamkeeper_protocol::Timestamp;
+use streamkeeper_storage_log::{History, JournalPosition};
+
+use crate::ArchiveError;
+use crate::bucket::{Bucket, Creation};
+use crate::format::{ArchiveId, FiledName, LogCut, LogObject, Name, Step};
+use crate::head::{read_cut, read_id, read_step};
+
+/// The newest intact objects of an archive, and its next free names.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// `None` without an intact object `log`.
+    pub(crate) id: Option<ArchiveId>,
+    pub(crate) cut: Option<(u64, LogCut)>,
+    pub(crate) step: Option<(u64, Step)>,
+    /// The steps from the last one of the cut on, with their sizes.
+    pub(crate) steps: Vec<(u64, u64)>,
+    pub(crate) next_cut: u64,
+    pub(crate) next_step: u64,
+    /// Whether a log was ever written to the archive.
+    pub(crate) has_data: bool,
+    /// The failures of `log`, and of the cuts and steps after the intact ones.
+    pub(crate) damage: Vec<ArchiveError>,
+}
+
+impl Survey {
+    pub(crate) async fn take(bucket: &Bucket) -> Result<Self, ArchiveError> {
+        let id = ArchiveError::or_damage(read_id(bucket).await)?;
+        let mut found = Self::default();
+        let cuts = bucket.numbers(Name::Cut(0)).await?;
+        for (number, _) in cuts.iter().rev() {
+            if let Some(cut) = found.intact(read_cut(bucket, *number).await)? {
+                found.cut = Some((*number, cut));
+                break;
+            }
+        }
+        // The last step that belongs to the cut is kept with it.
+        let after_cut = found.cut.as_ref().map_or(0, |(_, cut)| cut.next_step);
+        let steps = bucket.numbers(Name::Step(after_cut.saturating_sub(1))).await?;
+        for (number, _) in steps.iter().rev() {
+            if let Some(step) = found.intact(read_step(bucket, *number).await)? {
+                found.step = Some((*number, step));
+                break;
+            }
+        }
+        let next = |listed: &[(u64, u64)]| listed.last().map_or(0, |(number, _)| number + 1);
+        (found.next_cut, found.next_step) = (next(&cuts), next(&steps).max(after_cut));
+        found.has_data = !cuts.is_empty()
+            || steps.iter().any(|(_, size)| *size > Step::MAX_CLAIM_BYTES)
+            || !bucket.list(Name::Filed(FiledName::FIRST)).await?.is_empty();
+        found.steps = steps;
+        match id {
+            Ok(id) => found.id = Some(id),
+            Err(damage) if found.has_data => found.damage.push(damage),
+            Err(_) => {}
+        }
+        Ok(found)
+    }
+
+    fn intact<T>(&mut self, read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
+        Ok(ArchiveError::or_damage(read)?.map_err(|damage| self.damage.push(damage)).ok())
+    }
+
+    /// The highest term of the intact objects; 0 if there is none.
+    pub(crate) fn term(&self) -> u64 {
+        let step = self.step.as_ref().map_or(0, |(_, step)| step.term);
+        self.cut.as_ref().map_or(0, |(_, cut)| cut.term).max(step)
+    }
+
+    /// The newest intact cut.
+    pub(crate) fn cut(&self) -> Option<&LogCut> {
+        self.cut.as_ref().map(|(_, cut)| cut)
+    }
+
+    /// Creates `log` if it is missing, with a known id or a new one, and tests the store with it.
+    /// Returns the id; `None` if another writer was faster.
+    pub(crate) async fn open(
+        &self,
+        bucket: &Bucket,
+        known: Option<ArchiveId>,
+    ) -> Result<Option<ArchiveId>, ArchiveError> {
+        bucket.make_private().await;
+        let id = self.id.or(known).unwrap_or_else(|| ArchiveId(rand::random()));
+        let log = LogObject::new(id).encode();
+        if self.id.is_none()
+            && let Creation::Taken(found) = bucket.create(Name::Log, log.clone()).await?
+        {
+            if LogObject::decode(&found).is_ok() {
+                return Ok(None);
+            }
+            bucket.put(Name::Log, log.clone()).await?;
+        }
+        // A store that ignores the condition would let two servers write.
+        match bucket.overwrites(Name::Log, log).await? {
+            true => Err(ArchiveError::Unconditional(bucket.url().to_owned())),
+            false => Ok(Some(id)),
+        }
+    }
+}
+
+/// The newest data of an archive. A log that lacks it must not replace the archive's state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct End {
+    /// The run of the log that has sent it.
+    pub(crate) run: u64,
+    pub(crate) position: JournalPosition,
+    /// The salt of the segment; `None` before its first byte.
+    pub(crate) salt: Option<u64>,
+    pub(crate) time: Timestamp,
+}
+
+impl End {
+    /// Finds the end of the last intact step with data after a cut, or else that of the cut.
+    pub(crate) async fn find(
+        bucket: &Bucket,
+        cut: Option<&LogCut>,
+        steps: &[(u64, u64)],
+    ) -> Result<Option<Self>, ArchiveError> {
+        let after_cut = cut.map_or(0, |cut| cut.next_step);
+        for (number, size) in steps.iter().rev() {
+            if *number >= after_cut
+                && *size > Step::MAX_CLAIM_BYTES
+                && let Ok(step) = ArchiveError::or_damage(read_step(bucket, *number).await)?
+                && let Some(last) = step.parts.last()
+            {
+                let position = JournalPosition::new(last.segment, last.end());
+                return Ok(Some(Self {
+                    run: step.nonce,
+                    position,
+                    salt: Some(last.salt),
+                    time: step.time,
+                }));
+            }
+        }
+        Ok(cut.map(Self::of))
+    }
+
+    /// The end of a cut.
+    pub(crate) fn of(cut: &LogCut) -> Self {
+        let last = cut.journal.last();
+        let (segment, offset) =
+            last.map_or((cut.first_segment(), 0), |last| (last.segment, last.end));
+        let position = JournalPosition::new(segment, offset);
+        Self { run: cut.nonce, position, salt: last.map(|last| last.salt), time: cut.time }
+    }
+
+    /// Whether a log has everything up to here. `segment` is the salt and the length of its journal
+    /// segment of this number, unless that is filed. `may_be_earlier` means that the log may have
+    /// sent the data before it had a history.
+    pub(crate) fn is_in(
+        &self,
+        segment: Option<(u64, u64)>,
+        history: &History,
+        may_be_earlier: bool,
+    ) -> bool {
+        history.contains(self.run, self.position)
+            || match self.salt.zip(segment) {
+                Some((archived, (salt, length))) => {
+                    salt == archived && length >= self.position.offset
+                }
+                None => may_be_earlier && history.contains(History::EARLIER_RUNS, self.position),
+            }
+    }
+}
