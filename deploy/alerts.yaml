@@ -33,6 +33,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the archive or the disk grows, because a job of the archive fails"
           description: "/readyz names the reason in the warning archive_stalled."
+      - alert: StreamkeeperArchiveDamaged
+        expr: streamkeeper_archive_damaged_objects > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: objects of the archive are missing or damaged"
+          description: "/readyz names one in the warning archive_damaged. The server repairs what its disk has."
       - alert: StreamkeeperArchiveReadsFail
         expr: rate(streamkeeper_archive_read_failures_total[5m]) > 0
         for: 10m
