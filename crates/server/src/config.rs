@@ -132,8 +132,7 @@ impl ServerConfig {
             return Err(ContradictoryConfig { message: message.to_owned() });
         }
         if !self.routes.jwt_grant.is_empty() && self.auth.jwt.jwks.is_none() {
-            let message =
-                "--jwt-grant applies to tokens: give --jwt-issuer, --jwt-audience and --jwks";
+            let message = "--jwt-grant applies to tokens, so it needs --jwt-issuer, --jwt-audience and --jwks";
             return Err(ContradictoryConfig { message: message.to_owned() });
         }
         if self.connections.redirect_listen.is_some() && !self.tls.is_on() {

@@ -10,6 +10,7 @@ use clap::{Args, ValueEnum};
 use streamkeeper_storage_log::{ExportError, ExportReport, ExportTarget};
 
 use super::{Location, ended, refused, remote_export};
+use crate::durable;
 use crate::progress;
 use crate::verbs;
 use crate::verbs::connection::Access;
@@ -120,8 +121,7 @@ impl Export {
             if let Ok(before) = fs::metadata(path) {
                 file.set_permissions(before.permissions()).map_err(with_name)?;
             }
-            file.sync_all().map_err(with_name)?;
-            fs::rename(&partial, path).map_err(with_name)?;
+            durable::rename(&partial, path).map_err(with_name)?;
             Ok(summary)
         });
         if written.is_err() {

@@ -42,12 +42,17 @@ pub struct RouteConfig {
 
 /// Parses a grant that may contain `{sub}`.
 fn subject_grant(text: &str) -> Result<AccessGrant, String> {
-    let grant = bare(text).parse::<AccessGrant>().map_err(|error| error.to_string())?;
+    let grant = bare(text).parse::<AccessGrant>();
+    let grant = grant.map_err(|error| format!("{error}; expected ACTIONS:NAME"))?;
     match grant.for_subject("x") {
         Some(filled) if !filled.to_string().contains(['{', '}']) => Ok(grant),
-        Some(_) => Err("the only placeholder is {sub}, as in read:users/{sub}/".to_owned()),
-        None => Err("a prefix needs a slash after {sub}, or `ada` would get the streams of `adam`"
-            .to_owned()),
+        Some(_) => {
+            Err("expected no other placeholder than {sub}, as in read:users/{sub}/".to_owned())
+        }
+        None => Err(
+            "expected a slash after {sub} in a prefix, or `ada` would get the streams of `adam`"
+                .to_owned(),
+        ),
     }
 }
 

@@ -42,6 +42,11 @@ const ROWS: &[Row] = &[
         &["read:public/", "read,list:*", "read:a list:b", "*:*"],
         &["", "0", "read", "read:", ":a", "fly:a"],
     ),
+    (
+        "--jwt-grant",
+        &["read:users/{sub}/", "read:a list:b"],
+        &["", "0", "read:{sub}*", "read:{user}/"],
+    ),
     ("--jwt-issuer", &["https://issuer.example", "0"], &[""]),
     ("--jwt-audience", &["streams", "0"], &[""]),
     ("--jwks", &["https://issuer.example/jwks.json", "jwks.json"], &[""]),

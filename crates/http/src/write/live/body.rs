@@ -206,7 +206,7 @@ fn shutting_down() -> Problem {
 }
 
 pub(super) fn expired() -> Problem {
-    let detail = "the credential has expired or was revoked during the live append; continue at Stream-Next-Offset with a new one";
+    let detail = "the credential has expired during the live append, or was revoked; continue at Stream-Next-Offset with a new one";
     Denied::InvalidCredential { detail: detail.into() }.into()
 }
 
