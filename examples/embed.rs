@@ -30,19 +30,21 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("read {:?}, up to date: {}", page.payloads(), page.up_to_date);
 
     // A follower begins with the existing messages and then waits for new ones. It ends when the
-    // stream is closed.
+    // stream is closed, or when the system shuts down.
     let mut follower = keeper.follow("chat/1", ReadFrom::Start, PAGE_BYTES).await?;
     let following = tokio::spawn(async move {
         while let Some(page) = follower.next().await? {
             println!("follower: {:?}, closed: {}", page.payloads(), page.closed);
         }
-        Ok::<_, streamkeeper::ReadError>(())
+        Ok::<_, streamkeeper::ReadError>(follower.is_complete())
     });
 
     keeper.append("chat/1", AppendRequest::text(", world")).await?;
     // The last message and the closure are one atomic step: no reader sees one without the other.
     keeper.append("chat/1", AppendRequest::text("!").and_close()).await?;
-    following.await??;
+    if !following.await?? {
+        return Err("a shutdown has cut the answer short".into());
+    }
 
     let refused = keeper.append("chat/1", AppendRequest::text("more")).await;
     println!("after the closing: {}", refused.err().ok_or("a closed stream took more")?);
