@@ -17,6 +17,11 @@ fn pages_for_the_clients_of_streams() {
 }
 
 #[test]
+fn pages_of_answers_events_and_logs() {
+    run("answer_pages.test.mjs", |_| {});
+}
+
+#[test]
 fn observer_for_operators() {
     run("observer.test.mjs", |_| {});
 }

@@ -3,8 +3,13 @@
 
 import "./append.js"
 import "./offsets.js"
+import { Answer, partsOf } from "./answer.js"
+import { Events } from "./events.js"
+import { measure } from "./facts.js"
 import { hex, hexColumns } from "./hex.js"
 import { Values, coloured, pretty } from "./json.js"
+import { Terminal } from "./terminal.js"
+import { MOST_TEXT, textView } from "./text.js"
 
 const page = document.getElementById("stream")
 const { url, type, mode, query } = page.dataset
@@ -19,11 +24,8 @@ const target = query ? `${url}?${query}` : url
 const SHOWN_BYTES = 20 * 1024
 /** Characters of a JSON message in the list. */
 const LINE = 300
-/** Messages, and characters of text, that the page holds. */
+/** Messages that the page holds. */
 const MOST_MESSAGES = 500
-const MOST_TEXT = 512 * 1024
-/** Milliseconds between two updates of a text that is still arriving. Each one lays out the whole text again. */
-const LOOK = 500
 /** Bytes that are shown at a time while the page fills. */
 const STEP = 64 * 1024
 /** Delays before the next attempt, in milliseconds. */
@@ -35,7 +37,7 @@ let upToDate = false
 /** Whether the oldest messages are removed: the page follows the stream, or its address has no offset. */
 let rolls = "recent" in page.dataset
 /** Messages are listed newest first, except text, and pages that begin at an offset. */
-const newestFirst = rolls && mode !== "text"
+const newestFirst = rolls && mode !== "text" && mode !== "answer"
 messages.classList.toggle("newest-first", newestFirst)
 let closed = false
 let paused = false
@@ -78,17 +80,18 @@ function element(name, className, text = "") {
 /** The server overwrites an erased JSON message with one of these values, and fills it up with spaces. */
 const ERASED = /^(null|0) +$/
 
-/** A JSON message as one line, which opens on a click. */
-function jsonMessage(text) {
-  if (ERASED.test(text)) return element("span", "erased", "erased")
+/** A JSON message or an event as one line, which opens on a click. */
+function oneLine(text, isJson, name) {
+  if (isJson && ERASED.test(text)) return element("span", "erased", "erased")
   const message = element("details", "json")
   const line = element("summary", "line")
-  line.append(coloured(text.slice(0, LINE)), text.length > LINE ? " …" : "")
+  if (name) line.append(element("strong", "", name.slice(0, LINE)), " ")
+  line.append(isJson ? coloured(text.slice(0, LINE)) : text.slice(0, LINE), text.length > LINE ? " …" : "")
   message.append(line)
   message.addEventListener("toggle", () => {
     if (message.childElementCount > 1) return
     const all = element("pre", "")
-    all.append(coloured(pretty(text)))
+    all.append(isJson ? coloured(pretty(text)) : text)
     message.append(all)
   })
   return message
@@ -106,12 +109,14 @@ function beginning(token) {
   return both
 }
 
-function row({ token, className, text, start, cut }) {
+function row({ token, className, name, text, start, cut }) {
   const row = element("article", "message")
   // Offsets are counted from the lengths of the messages, and a folded table has gaps between them.
   if (!isFolded) row.append(beginning(token))
-  row.text = text()
-  row.append(className === "json" ? jsonMessage(row.text) : hexColumns(row.text, start))
+  const content = text()
+  row.text = name ? `${name} ${content}` : content
+  const isJson = className === "json" || /^[{[]/.test(content)
+  row.append(className === "hex" ? hexColumns(content, start) : oneLine(content, isJson, name))
   row.hidden = !matchesFilter(row)
   if (cut > 0) {
     const more = element("a", "cut", `${cut.toLocaleString("en")} more bytes: open from here`)
@@ -156,6 +161,10 @@ function removeRows() {
   sizes.length = 0
 }
 
+function growingText(className, render) {
+  return textView(messages.appendChild(element("pre", className)), { render, show, rolls: () => rolls })
+}
+
 /** The views of a stream. `begin` takes the position of the first byte, `add` the bytes in order. */
 const views = {
   json() {
@@ -182,47 +191,42 @@ const views = {
       empty: removeRows,
     }
   },
-  text() {
-    const decoder = new TextDecoder()
-    const text = element("pre", "text")
-    messages.append(text)
-    let length = 0
+  events() {
+    const events = new Events(SHOWN_BYTES)
     let next
-    /** Text that is not shown yet, and the time of the next update. */
-    let waiting = []
-    let nextLook = 0
-    const flush = () => {
-      const begun = performance.now()
-      show(() => {
-        text.append(...waiting)
-        waiting = []
-        while (rolls && length > MOST_TEXT && text.childNodes.length > 1) {
-          length -= text.firstChild.length
-          text.firstChild.remove()
-        }
-      })
-      const now = performance.now()
-      nextLook = now + Math.max(LOOK, 10 * (now - begun))
-    }
     return {
       begin(start) {
         next = start
       },
       add(piece) {
+        const shown = [...events.feed(piece)].filter(({ data }) => data !== undefined)
+        showRows(shown.map(({ name, data, start, cut }) => (
+          { token: at(offset, next + BigInt(start)), className: "event", name, text: () => data, cut }
+        )))
         next += BigInt(piece.length)
-        const more = decoder.decode(piece, { stream: true })
-        length += more.length
-        waiting.push(more)
-        if (performance.now() > nextLook) flush()
       },
-      flush,
-      isFull: () => length >= MOST_TEXT,
+      isFull: () => rowsAreFull(MOST_MESSAGES),
       resume: () => next,
-      empty() {
-        text.replaceChildren()
-        length = 0
-      },
+      empty: removeRows,
     }
+  },
+  answer() {
+    const [events, answer] = [new Events(MOST_TEXT), new Answer()]
+    let isCertain = new URLSearchParams(location.search).get("view") === "answer"
+    return growingText("answer", function* (piece) {
+      for (const event of events.feed(piece)) {
+        if (event.data === undefined) continue
+        const parts = partsOf(event)
+        // The first event shows whether this is an answer.
+        if (!parts && !isCertain) location.replace(page.querySelector('[data-view="events"]').href)
+        isCertain = true
+        yield* answer.elements(parts ?? [])
+      }
+    })
+  },
+  text() {
+    const [decoder, terminal] = [new TextDecoder(), new Terminal()]
+    return growingText("text", (piece) => terminal.elements(decoder.decode(piece, { stream: true })))
   },
   image() {
     const image = element("img", "image")
@@ -266,49 +270,6 @@ const views = {
 }
 const view = views[mode]()
 
-// ---- The head of the page follows the stream, too.
-
-function plural(count) {
-  const counted = `${count.toLocaleString("en").replaceAll(",", "\u202f")} message${count === 1 ? "" : "s"}`
-  return isFolded ? `${counted} written` : counted
-}
-
-function readable(bytes) {
-  const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
-  const unit = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10))
-  return `${(bytes / 1024 ** unit).toFixed(unit && 1)} ${units[unit]}`
-}
-
-let measuring = 0
-/** Asks how much the stream holds, at most once a second. HEAD renews no TTL. */
-function measure() {
-  measuring ||= setTimeout(async () => {
-    measuring = 0
-    const response = await fetch(target, { method: "HEAD", cache: "no-store" }).catch(() => null)
-    if (!response?.headers.has("stream-bytes")) return
-    const count = response.headers.get("stream-message-count")
-    const size = readable(Number(response.headers.get("stream-bytes")))
-    by("size").textContent = count === null ? size : `${plural(Number(count))}, ${size}`
-  }, 1000)
-}
-
-const ends = by("ends")
-function countDown() {
-  const seconds = Math.ceil((Date.parse(ends.dateTime) - Date.now()) / 1000)
-  const units = [[86400, "d"], [3600, "h"], [60, "min"], [1, "s"]]
-  const first = Math.max(0, units.findIndex(([size]) => seconds >= size))
-  const parts = units.slice(first, first + 2).map(([size, unit], at) => {
-    const whole = at === 0 ? seconds : seconds % units[first][0]
-    return `${Math.floor(whole / size)} ${unit}`
-  })
-  ends.textContent = seconds > 0 ? `in ${parts.join(" ")}` : "now"
-  if (seconds > 0) setTimeout(countDown, 1000)
-}
-if (ends) {
-  ends.title = ends.textContent
-  countDown()
-}
-
 // ---- Reading.
 
 /** A stop that only the reader ends. */
@@ -335,7 +296,7 @@ async function readOnce() {
     // The page may begin inside the first message, which is then shown whole.
     if (start <= BigInt(page.dataset.earliest)) by("older")?.remove()
     if (!(await readBody(response.body.getReader(), start, mode !== "json"))) return
-    measure()
+    measure(target)
   }
   offset = next
   upToDate = isUpToDate
@@ -391,6 +352,8 @@ async function refused(response) {
     offset = earliest
     return
   }
+  // A newer answer, for example, has the name now.
+  if (problem.code === "offset_stale" && "recent" in page.dataset) location.reload()
   if (response.status === 404) {
     status("Deleted", "ended")
     setTimeout(awaitReturn, LONGEST_WAIT)

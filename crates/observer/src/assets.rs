@@ -20,6 +20,11 @@ const FILES: &[(&str, &str, &str)] = &[
     ("json.js", "text/javascript; charset=utf-8", include_str!("../assets/json.js")),
     ("offsets.js", "text/javascript; charset=utf-8", include_str!("../assets/offsets.js")),
     ("hex.js", "text/javascript; charset=utf-8", include_str!("../assets/hex.js")),
+    ("text.js", "text/javascript; charset=utf-8", include_str!("../assets/text.js")),
+    ("terminal.js", "text/javascript; charset=utf-8", include_str!("../assets/terminal.js")),
+    ("events.js", "text/javascript; charset=utf-8", include_str!("../assets/events.js")),
+    ("answer.js", "text/javascript; charset=utf-8", include_str!("../assets/answer.js")),
+    ("facts.js", "text/javascript; charset=utf-8", include_str!("../assets/facts.js")),
     ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
 ];
 

@@ -17,6 +17,9 @@ use crate::{Wish, format, sign_in};
 /// The bytes shown from the end of a stream, unless the URL gives an offset.
 const RECENT_BYTES: u64 = 64 << 10;
 
+/// The same for an answer, whose events are much larger than its text.
+const ANSWER_BYTES: u64 = 16 << 20;
+
 /// Parameters of the page itself; all others are credentials of the visitor and are passed on to
 /// the stream.
 const OWN: &[&str] = &["offset", "view", "live", "cursor"];
@@ -115,7 +118,9 @@ impl View<'_> {
         let kind = stream.content_type.as_str();
         let mode = self.mode();
         // As the script lists them.
-        let newest_first = mode != "text" && self.parameter("offset").is_none();
+        let is_text = ["text", "answer"].contains(&mode);
+        let has_filter = ["json", "events"].contains(&mode);
+        let newest_first = !is_text && self.parameter("offset").is_none();
         let url = format!("{}{}/{}", self.root, self.site.streams, format::path(name));
         html! {
             div.stream data-url=(url) data-type=(kind) data-mode=(mode) data-offset=(self.start())
@@ -136,14 +141,14 @@ impl View<'_> {
                 div.bar {
                     nav aria-label="View" {
                         @for (value, label) in self.views() {
-                            a href=(self.link("view", value)) aria-current=[(*value == mode).then_some("true")] { (label) }
+                            a href=(self.link("view", value)) data-view=(value) aria-current=[(*value == mode).then_some("true")] { (label) }
                         }
                     }
                     nav aria-label="Begin at" {
                         a href=(self.link("offset", "-1")) { "Beginning" }
                         a href=(self.link("offset", "now")) { "Now" }
                     }
-                    @if mode == "json" {
+                    @if has_filter {
                         input type="search" id="filter" aria-label="Filter" placeholder="Filter messages on this page"
                             autocomplete="off" spellcheck="false";
                     }
@@ -161,14 +166,14 @@ impl View<'_> {
                 @if !newest_first { (self.older()) }
                 noscript { p.notice { "This page needs JavaScript to follow the stream; the raw stream does not." } }
                 // Where new messages appear.
-                @if mode != "text" { (self.append_form()) }
+                @if !is_text { (self.append_form()) }
                 @if stream.folded {
                     p.muted id="folded" { "This is a folded table: changes of a row that later ones replace are left out." }
-                } @else if ["json", "hex"].contains(&mode) { (layout::legend()) }
-                @if mode == "json" { p.notice id="no-match" role="status" hidden { "No message on this page matches the filter." } }
+                } @else if ["json", "events", "hex"].contains(&mode) { (layout::legend()) }
+                @if has_filter { p.notice id="no-match" role="status" hidden { "No message on this page matches the filter." } }
                 div.messages id="messages" role="log" aria-label="Messages" aria-live="off" tabindex="0" {}
                 @if newest_first { (self.older()) }
-                @if mode == "text" { (self.append_form()) }
+                @if is_text { (self.append_form()) }
             }
         }
     }
@@ -213,6 +218,10 @@ impl View<'_> {
                 .contains(&essence.as_str())
     }
 
+    fn is_events(&self) -> bool {
+        self.stream.content_type.essence() == "text/event-stream"
+    }
+
     fn is_image(&self) -> bool {
         self.stream.content_type.essence().starts_with("image/")
     }
@@ -220,6 +229,8 @@ impl View<'_> {
     fn views(&self) -> &'static [(&'static str, &'static str)] {
         if self.stream.content_type.is_json() {
             &[("json", "JSON"), ("text", "Text"), ("hex", "Hex")]
+        } else if self.is_events() {
+            &[("answer", "Answer"), ("events", "Events"), ("text", "Text"), ("hex", "Hex")]
         } else if self.is_image() {
             &[("image", "Image"), ("hex", "Hex")]
         } else {
@@ -235,6 +246,7 @@ impl View<'_> {
         match found {
             Some((value, _)) => value,
             None if self.stream.content_type.is_json() => "json",
+            None if self.is_events() => "answer",
             None if self.is_image() => "image",
             None if self.is_text() => "text",
             None => "hex",
@@ -248,7 +260,8 @@ impl View<'_> {
             Some("now") => *next_offset,
             Some("-1") => *earliest_offset,
             given => given.and_then(|given| given.parse().ok()).unwrap_or_else(|| {
-                let recent = next_offset.position().saturating_sub(RECENT_BYTES);
+                let bytes = if self.mode() == "answer" { ANSWER_BYTES } else { RECENT_BYTES };
+                let recent = next_offset.position().saturating_sub(bytes);
                 Offset::new(recent.max(earliest_offset.position()))
             }),
         }

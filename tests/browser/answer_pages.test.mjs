@@ -1,0 +1,123 @@
+// The page of a stream for answers of language models, other event streams, and logs with colours.
+
+import assert from "node:assert/strict"
+import { after, test } from "node:test"
+import { Program, Stream, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
+
+after(async () => {
+  await endBrowser()
+  await Program.endAll()
+})
+
+const server = await Program.server().start()
+const EVENTS = "text/event-stream"
+const sse = (...events) => events.map((event) => `data: ${JSON.stringify(event)}\n\n`).join("")
+const answer = (page) => page.locator("#messages pre.answer").textContent()
+const chunk = (delta) => ({ choices: [{ index: 0, delta }] })
+
+/** For each format: its first event, reasoning, text, a tool call, and an error. */
+const FORMATS = {
+  "ai-sdk": [
+    { type: "start" },
+    (delta) => ({ type: "reasoning-delta", id: "0", delta }),
+    (delta) => ({ type: "text-delta", id: "1", delta }),
+    (toolName) => ({ type: "tool-input-available", toolName }),
+    (errorText) => ({ type: "error", errorText }),
+  ],
+  "openai-chat": [
+    chunk({ role: "assistant" }),
+    (text) => chunk({ reasoning_content: text }),
+    (content) => chunk({ content }),
+    (name) => chunk({ tool_calls: [{ function: { name } }] }),
+    (message) => ({ error: { message } }),
+  ],
+  "openai-responses": [
+    { type: "response.created" },
+    (delta) => ({ type: "response.reasoning_summary_text.delta", delta }),
+    (delta) => ({ type: "response.output_text.delta", delta }),
+    (name) => ({ type: "response.output_item.added", item: { type: "function_call", name } }),
+    (message) => ({ type: "response.failed", response: { error: { message } } }),
+  ],
+  anthropic: [
+    { type: "message_start" },
+    (thinking) => ({ type: "content_block_delta", delta: { type: "thinking_delta", thinking } }),
+    (text) => ({ type: "content_block_delta", delta: { type: "text_delta", text } }),
+    (name) => ({ type: "content_block_start", content_block: { type: "tool_use", name } }),
+    (message) => ({ type: "error", error: { message } }),
+  ],
+  "ag-ui": [
+    { type: "RUN_STARTED" },
+    (delta) => ({ type: "REASONING_MESSAGE_CONTENT", delta }),
+    (delta) => ({ type: "TEXT_MESSAGE_CONTENT", delta }),
+    (toolCallName) => ({ type: "TOOL_CALL_START", toolCallName }),
+    (message) => ({ type: "RUN_ERROR", message }),
+  ],
+}
+
+for (const [format, [start, reasoning, text, tool, error]] of Object.entries(FORMATS)) {
+  test(`an answer of ${format} is shown as its text, live`, async () => {
+    const stream = new Stream(server, `answers/${format}`)
+    await stream.create(EVENTS, ": heartbeat\n\n" + sse(start, reasoning("Hm"), reasoning("m."), text("Hé"), text("llo")))
+    const page = await open(stream.page)
+    await until(page, "the answer", () => answer(page), "Hmm.\n\nHéllo")
+    // With CRLF, and cut inside an event.
+    const rest = sse(text(" <img src=x>"), tool("<b>find"), null, { type: 1 }, error("<i>Overloaded")).replaceAll("\n", "\r\n")
+    await stream.append(rest.slice(0, 20))
+    await stream.append(rest.slice(20))
+    await until(page, "the answer", () => answer(page), "Hmm.\n\nHéllo <img src=x>\n\nTool: <b>find\n\n<i>Overloaded")
+    assert.equal(await page.locator("#messages :is(img, b, i)").count(), 0)
+    await page.getByRole("link", { name: "Events" }).click()
+    await until(page, "events", () => page.locator(".message").count(), 10)
+    assert.deepEqual(page.wrong, [])
+    await page.close()
+  })
+}
+
+test("a long answer is shown from its start, and a stop is no error", async () => {
+  const [start, reasoning, text, tool] = FORMATS.anthropic
+  const stream = new Stream(server, "answers/long")
+  const words = Array.from({ length: 3000 }, (_, number) => `w${number} `)
+  await stream.create(EVENTS, sse(start, ...words.map(text)))
+  await stream.append(": streamkeeper stopped\nevent: error\n" + sse({ type: "error", error: { message: "x" } }))
+  const page = await open(stream.page)
+  await until(page, "the answer", () => answer(page), `${words.join("")}\n\nThe answer was stopped.`)
+  assert.equal(await page.locator(".part-error").count(), 0)
+
+  const shown = new Stream(server, "chats/ada/42")
+  const said = "It is 18 °C and sunny in Lisbon, with a light wind from the north. A good day for a walk along the river: take"
+  await shown.create(EVENTS, sse(start, reasoning("The question is about today, so I need the forecast."), tool("weather")))
+  await shown.append(sse(...said.split(/(?= )/).map(text)))
+  await page.goto(shown.page)
+  await page.getByText("along the river").waitFor()
+  await everyLook(page, "stream-answer")
+})
+
+test("another event stream has one line for each event", async () => {
+  const stream = new Stream(server, "deployments")
+  const first = 'event: built\nid: 1\ndata: {"é":1}\n\n'
+  await stream.create(EVENTS, `${first}: ping\n\ndata: two\ndata: <b>lines\n\n`)
+  const page = await open(stream.page)
+  const lines = () => page.locator(".message .line").allTextContents().then(String, () => "loading")
+  await until(page, "events", lines, 'built {"é":1},two\n<b>lines')
+  assert.deepEqual(await page.locator(".message .offset").allTextContents(), ["0", String(Buffer.byteLength(first) + 8)])
+  await everyLook(page, "stream-events")
+  await page.getByLabel("Filter").fill("built")
+  await until(page, "events that match", () => page.locator(".message:visible").count(), 1)
+})
+
+test("terminal colours are shown as colours, and other sequences are left out", async () => {
+  const stream = new Stream(server, "builds/7")
+  await stream.create("text/plain", "\x1b[1;32mCompiling\x1b[0m <b>a\x1b[K\n\x1b]0;title\x07\x1b(B\x1b[3")
+  const page = await open(stream.page)
+  const text = () => page.locator("#messages pre.text").textContent()
+  await until(page, "the text", text, "Compiling <b>a\n")
+  await stream.append("1merror\x1b[39m: \x1b[38;5;21mblue\x1b[m \x1b[48;2;255;200;0mmarked\x1b[49m\n")
+  await until(page, "the text", text, "Compiling <b>a\nerror: blue marked\n")
+  const looks = await page.locator("#messages pre.text, #messages pre.text *").evaluateAll((elements) =>
+    elements.map((element) => getComputedStyle(element)).map((style) => `${style.color} on ${style.backgroundColor}`),
+  )
+  assert.equal(new Set(looks).size, 5, String(looks))
+  assert.deepEqual(looks.slice(1, 3).map((look) => look.split(" on ")[0]), ["rgb(20, 113, 61)", "rgb(179, 38, 30)"])
+  await everyLook(page, "stream-log")
+  await sound(page)
+})
