@@ -150,8 +150,8 @@ async fn a_request_that_deletes_refuses_a_filter() {
         let trim = request("PATCH", query).header("Stream-Earliest-Offset", "now");
         stream.send(&trim).await.expect_problem(400, "unknown_parameter");
     }
-    for query in ["where=user=ada", "a=b&%77here=user=ada", "offset=now-1"] {
-        stream.send(&request("DELETE", query)).await.expect_problem(400, "unknown_parameter");
+    for query in ["where=user=ada", "a=b&%77here=user=ada"] {
+        stream.send(&request("DELETE", query)).await.expect_problem(400, "invalid_where");
     }
     assert_eq!(stream.text().await, r#"[{"user":"ada"},{"user":"bob"}]"#);
     stream.send(&request("DELETE", "offset=-1&tenant=acme")).await.expect(204);

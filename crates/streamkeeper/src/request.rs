@@ -150,7 +150,7 @@ pub struct ForkFrom {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Created {
-    /// This incarnation of the stream, for [`Streamkeeper::bound_to`](crate::Streamkeeper::bound_to).
+    /// This incarnation of the stream, for [`bound_to`](crate::Streamkeeper::bound_to).
     #[serde(skip)]
     pub id: StreamId,
     /// Whether the stream was created by this request.

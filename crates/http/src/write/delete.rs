@@ -5,7 +5,6 @@ use http::StatusCode;
 use streamkeeper::StreamName;
 
 use super::binding::Binding;
-use super::parameters;
 use crate::request::body::Ticket;
 use crate::request::strict_headers;
 use crate::request::target::Target;
@@ -19,7 +18,6 @@ pub(crate) async fn handle(
 ) -> Result<Response, Problem> {
     strict_headers::unconditional(target.headers())?;
     let binding = Binding::of(api, target.headers())?;
-    parameters::refuse(&target, "a deletion", parameters::selects_messages)?;
     drop(target);
     if let Some(ticket) = ticket {
         ticket.wait(api.options.max_body_time).await?;

@@ -29,7 +29,7 @@ impl Erasure {
         };
         let list = std::str::from_utf8(value).unwrap_or_default();
         let parts = list.split(',').map(part).collect::<Result<_, Problem>>()?;
-        parameters::refuse(target, "an erasure", |name, _| name != "where")?;
+        parameters::only(&["where"], target, "an erasure")?;
         let query = target.request.uri.query().unwrap_or_default();
         Ok(Self { parts, query: ReadQuery::parse(query)? })
     }

@@ -94,7 +94,7 @@ enum Removal {
     /// All before the first one that is to be kept.
     Before(Position),
     Erase(Erasure),
-    /// Those that cannot be read any more.
+    /// Messages that cannot be read any more.
     Deleted,
 }
 
@@ -103,12 +103,12 @@ impl Removal {
         let get = |name| header::get(target.headers(), name);
         match (get(&header::STREAM_EARLIEST_OFFSET), get(&header::STREAM_ERASE)) {
             (Some(first_kept), None) => {
-                parameters::refuse(target, "a trim", |_, _| true)?;
+                parameters::only(&[], target, "a trim")?;
                 Position::parse(std::str::from_utf8(first_kept).unwrap_or_default())
                     .map(Self::Before)
             }
             (None, Some(b"deleted")) => {
-                parameters::refuse(target, "erasing what is deleted", |_, _| true)?;
+                parameters::only(&[], target, "erasing what is deleted")?;
                 Ok(Self::Deleted)
             }
             (None, Some(messages)) => Erasure::of(messages, target).map(Self::Erase),
