@@ -100,15 +100,25 @@ impl Server {
                 gatekeeper.count_in(&opened.storage, &keeper);
             }
 
-            let sockets = match sockets {
-                Some(sockets) => sockets,
-                None => Sockets::open(config).await?,
+            let joined = async {
+                let sockets = match sockets {
+                    Some(sockets) => sockets,
+                    None => Sockets::open(config).await?,
+                };
+                let node = match &opened.shared {
+                    Some(shared) => shared.join(config, &keeper, &sockets.addresses()).await?,
+                    None => None,
+                };
+                Ok::<_, ServerStartError>((sockets, node))
             };
+            let joined = joined.await;
+            if joined.is_err() {
+                // The caller may try again at once, with the same directory.
+                keeper.shutdown(config.operation.shutdown_timeout).await;
+                opened.storage.close().await;
+            }
+            let (sockets, node) = joined?;
             let addresses = sockets.addresses();
-            let node = match &opened.shared {
-                Some(shared) => shared.join(config, &keeper, &addresses).await?,
-                None => None,
-            };
             let backend = Backend { keeper, storage: opened.storage, archive, node };
             let health = Health { backend, readiness: Arc::default() };
 
@@ -191,7 +201,7 @@ impl Server {
 
     /// Serves until `stop` resolves, then shuts down within `--shutdown-timeout`: `/readyz` is 503
     /// for `--drain-delay`, no connection is accepted any more, live reads end, requests are
-    /// finished, streams are stopped.
+    /// finished, streams are stopped. The data directory is free when it returns.
     ///
     /// # Errors
     ///

@@ -1,5 +1,6 @@
 //! Tests the server as a library.
 
 mod flags;
+mod reopening;
 mod running;
 mod subscriptions;
