@@ -94,7 +94,8 @@ impl Api {
 pub(crate) type NamePrefix = Arc<dyn Fn(&Parts) -> Option<String> + Send + Sync>;
 
 /// The routes of all streams of a system, to nest at any path; the rest of the path is the name.
-/// The same as [`StreamService::into_router`].
+/// The same as [`StreamService::into_router`]. Allows every request; to check them, use
+/// [`StreamService::authorizer`].
 pub fn router<S>(keeper: Streamkeeper, config: HttpConfig) -> Router<S>
 where
     S: Clone + Send + Sync + 'static,

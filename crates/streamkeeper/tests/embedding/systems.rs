@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use streamkeeper::{ReadError, ReadFrom, Streamkeeper};
+use streamkeeper::{CreateRequest, ReadError, ReadFrom, Streamkeeper};
 
 use crate::kit::*;
 
@@ -74,4 +74,16 @@ async fn equal_seeds_draw_equal_ids() {
         ids.push(keeper.metadata(&s).await.unwrap().id);
     }
     assert_eq!(ids[0], ids[1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_bodies_of_one_do_not_delay_the_other() {
+    let (a, b) = (keeper(&Scripted::new()).await, keeper(&Scripted::new()).await);
+    let large = || CreateRequest::json().body(format!("[{}1]", "1,".repeat(100_000)));
+    // Each call stops in the middle of its body.
+    let mut parked: Vec<_> = (0..8).map(|_| Box::pin(a.create("s", large()))).collect();
+    for call in &mut parked {
+        assert!(futures::poll!(call.as_mut()).is_pending());
+    }
+    tokio::time::timeout(DEADLINE, b.create("s", large())).await.unwrap().unwrap();
 }
