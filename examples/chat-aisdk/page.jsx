@@ -4,7 +4,7 @@ import { createRoot } from "react-dom/client"
 
 const id = location.pathname.slice(1)
 const response = await fetch(`/api/chat/${id}`)
-const [saved, loadError] = response.ok ? [await response.json()] : [[], await response.text()]
+const saved = response.ok ? await response.json() : undefined
 
 function Chat() {
   // An answer that is stopped ends without an error and without a finish reason.
@@ -28,7 +28,7 @@ function Chat() {
     <form onSubmit={submit}>
       {chat.messages.map(({ id, role, parts }) => <p key={id} className={role}>{parts.map((part) => part.text)}</p>)}
       <p role="status">{isBusy ? "Writing" : isStopped && "Stopped"}</p>
-      <p role="alert">{chat.error?.message ?? loadError}</p>
+      <p role="alert">{chat.error?.message}</p>
       <input name="text" aria-label="Your message" autoFocus required />
       <button>Send</button>
       <button type="button" onClick={stop} disabled={!isBusy}>Stop</button>
@@ -37,4 +37,5 @@ function Chat() {
   )
 }
 
-createRoot(document.querySelector("main")).render(<Chat />)
+// Without its history the page must not ask: its messages would replace the saved ones.
+createRoot(document.querySelector("main")).render(saved ? <Chat /> : <p role="alert">{await response.text()}</p>)

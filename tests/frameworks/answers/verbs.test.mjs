@@ -1,8 +1,8 @@
 // The functions of `streamkeeper/answers` with a real server, without a framework.
 
 import assert from "node:assert/strict"
-import { randomUUID } from "node:crypto"
-import { mkdtempSync, rmSync } from "node:fs"
+import { generateKeyPairSync, randomUUID, sign as signBytes } from "node:crypto"
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, describe, test } from "node:test"
@@ -17,8 +17,21 @@ import { eventually } from "./kit.mjs"
 const folder = mkdtempSync(join(tmpdir(), "streamkeeper-answers-"))
 const keys = join(folder, "keys.json")
 const createKey = (grant) => Program.run("key", "create", "--keys", keys, "--sign", "--grant", grant).trim()
-const [auth, readKey, blindKey, bobsKey] = ["*:*", "read:*", "create,append,close:*", "*:users/bob/"].map(createKey)
-const server = await Program.server("--keys", keys).start()
+const [auth, readKey, blindKey] = ["*:*", "read:*", "create,append,close:*"].map(createKey)
+
+const issuer = generateKeyPairSync("ed25519")
+const jwks = join(folder, "jwks.json")
+writeFileSync(jwks, JSON.stringify({ keys: [issuer.publicKey.export({ format: "jwk" })] }))
+const login = ["--jwt-issuer", "https://login.example", "--jwt-audience", "streams", "--jwks", jwks]
+
+/** An ordinary login token, without grants. */
+function tokenOf(sub) {
+  const claims = { iss: "https://login.example", aud: "streams", sub, exp: Math.floor(Date.now() / 1000) + 600 }
+  const text = [{ alg: "EdDSA", typ: "JWT" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".")
+  return `${text}.${signBytes(null, Buffer.from(text), issuer.privateKey).toString("base64url")}`
+}
+
+const server = await Program.server("--keys", keys, ...login, "--jwt-grant", "create,append,close,read,delete:users/{sub}/").start()
 const url = `${server.url}/v1/stream`
 after(async () => {
   await Program.endAll()
@@ -248,9 +261,9 @@ describe("mistakes", () => {
     assert.ok(isCancelled)
   })
 
-  test("the server refuses the key of one user for the answer of another", async () => {
-    const answer = await start(create(), "users/ada/1")
-    const bob = create({ auth: bobsKey })
+  test("the server refuses the login token of one user for the answer of another", async () => {
+    const answer = await start(create({ auth: tokenOf("ada") }), "users/ada/1")
+    const bob = create({ auth: tokenOf("bob") })
     for (const verb of [bob.resume, bob.stop, bob.load, bob.keep]) await assert.rejects(verb("users/ada/1", never), code("forbidden"))
     answer.write("data: 1\n\n")
     answer.controller.close()
@@ -324,7 +337,7 @@ describe("signed URLs", () => {
     assert.equal(await status(await sign(address, auth, -120)), 401)
     const close = { method: "POST", headers: { "Stream-Closed": "true" } }
     assert.equal(await status(signed, close), 401)
-    const reader = await fetch(`${signed}&offset=-1&live=raw`)
+    const reader = await fetch(`${signed}&offset=-1&live=raw&missing=204&keep-alive=15`)
     assert.equal(await status(await sign(`${address}?ds-header-stream-closed=true`, auth, 60, "POST"), close), 204)
     assert.match(await reader.text(), /^: streamkeeper\n/)
     await eventually("the abort", () => answer.signal.aborted)
