@@ -82,7 +82,7 @@ fn pytest(files: &[&str]) {
         let mut command = Command::new(python::install().expect("the packages are installed"));
         // The frameworks bring plugins that are slow to import.
         command.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
-        run(command.args(["-m", "pytest", "-p", "pytest_timeout", "-q", "-rsP"]).args(files));
+        run(command.args(["-m", "pytest", "-p", "pytest_timeout", "-q", "-rfsP"]).args(files));
     }
 }
 

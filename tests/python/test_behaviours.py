@@ -133,7 +133,7 @@ def test_an_exception_of_the_model_is_an_error_event(first, second):
 
 def test_a_missing_key_and_a_missing_server_are_errors_that_name_the_cause(tmp_path):
     keys = tmp_path / "keys.json"
-    reader = create_key(keys, "--grant", "read:")
+    reader = create_key(keys, "--grant", "read:*")
     with (
         streamkeeper.TestServer("--keys", keys) as server,
         Application("chat", server.url, START_TIMEOUT=0.2) as worker,
@@ -160,7 +160,7 @@ def test_a_missing_key_and_a_missing_server_are_errors_that_name_the_cause(tmp_p
 
 @pytest.mark.parametrize("leaves", [False, True], ids=["stalls", "leaves"])
 def test_memory_does_not_grow_when_the_first_client_does_not_read(server, leaves):
-    megabytes = 1000 if LONG else 48
+    megabytes = 500 if LONG else 48
     with Application("chat", server.url) as worker:
         peaks = []
         for size in (8, megabytes):

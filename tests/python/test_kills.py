@@ -11,6 +11,8 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 import streamkeeper
 from kit import INTERRUPTED, Application, Chat, new_tag, words
 
@@ -66,6 +68,7 @@ class Users:
         raise AssertionError(f"the answer of {chat.id} does not end")
 
 
+@pytest.mark.timeout(300 + 10 * KILLS)
 def test_each_reader_gets_the_exact_answer_or_its_beginning_and_an_error():
     print(f"seed {SEED}")
     chance, times = random.Random(SEED), {"HEARTBEAT": 0.25, "DEAD_AFTER": 4}

@@ -34,6 +34,16 @@ def test_a_request_without_keep_is_cancelled_when_its_client_leaves(worker, ask)
     assert (tab.raw, fetch(url)[0]) == (f"data: {name}0 \n\n".encode(), 404)
 
 
+def test_a_stop_reaches_the_generator_while_its_event_is_being_written(worker, ask, answers):
+    """A generator that is cancelled at its `yield` would keep its model's connection until a garbage collection."""
+    for _ in range(5):
+        tab, name, _ = ask("busy")
+        until(lambda tab=tab: tab.data, "event")
+        assert asyncio.run(answers.stop(name))
+        worker.says(f"cancelled {name}", seconds=20)
+        assert tab.end().ending == "stopped"
+
+
 def test_another_status_is_passed_on_and_not_kept(ask):
     tab, _, url = ask("refusal")
     assert (tab.end().status, b"no tokens left" in tab.raw, fetch(url)[0]) == (429, True, 404)

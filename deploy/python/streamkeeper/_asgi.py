@@ -29,6 +29,8 @@ LIVE_HEADERS = {"cache-control": "no-cache, no-transform", "x-accel-buffering": 
 
 _SCOPE_KEY = "streamkeeper.exchange"
 _CLEANUP_SECONDS = 0.5
+_MAX_LATE_PIECES = 100
+"""Pieces after a stop from which on a generator is taken for one that never waits."""
 _LAST_EVENT_SECONDS = 1.0
 """Time for which a cancelled request waits for its client to get the last event."""
 
@@ -82,6 +84,8 @@ class Exchange:
         self._ending: Ending | None = "failed"
         """The end of the answer if the application returned now."""
         self._is_complete = False
+        self._is_writing = False
+        self._late_pieces = 0
 
     async def run(self, app: Callable[..., Awaitable[None]]) -> None:
         """Calls the application, and finishes a kept answer however the application ends."""
@@ -146,6 +150,8 @@ class Exchange:
 
     def _abort(self) -> None:
         """Ends the run of an answer that is stopped, or cannot be stored."""
+        if self._is_writing:
+            return
         responder = self._responder
         if responder is None or responder is self._request:
             self._disconnect.set()
@@ -197,7 +203,7 @@ class Exchange:
         elif not recorder:
             await self._send(message)
         elif message["type"] == "http.response.body":
-            await recorder.write(message.get("body", b""))
+            await self._write(recorder, message.get("body", b""))
             if not message.get("more_body", False):
                 self._ending = "interrupted" if self._is_cut_by_shutdown() else None
                 # Starlette's BaseHTTPMiddleware ends the body of a handler that has failed, and raises afterwards.
@@ -205,6 +211,25 @@ class Exchange:
                     await recorder.close(self._ending)
                     self._is_complete = True
                 self._disconnect.set()
+
+    async def _write(self, recorder: Recorder, data: bytes) -> None:
+        """Records a piece of the body, and keeps the cancellation of a stop from arriving here.
+
+        It must arrive inside the application's generator. Otherwise the generator stays suspended, with its model's
+        connection open, until it is garbage collected.
+        """
+        if recorder.is_aborted:
+            self._late_pieces += 1
+            if self._late_pieces > _MAX_LATE_PIECES:
+                await asyncio.sleep(0)
+            return
+        self._is_writing = True
+        try:
+            await recorder.write(data)
+        finally:
+            self._is_writing = False
+        if recorder.is_aborted:
+            self._abort()
 
     async def _accept(self, recorder: Recorder, start: Message) -> bool:
         """Whether a response is an answer. If not, its stream is deleted."""

@@ -17,6 +17,17 @@ def respond(pieces, **options):
     return StreamingResponse(pieces, media_type="text/event-stream", **options)
 
 
+async def bursts(name):
+    try:
+        while True:
+            for _ in range(20):
+                yield "data: {}\n\n"
+            await asyncio.sleep(0)
+    except asyncio.CancelledError:
+        print(f"cancelled {name}", flush=True)
+        raise
+
+
 @app.exception_handler(streamkeeper.AnswerError)
 async def report(request, error):
     return PlainTextResponse(f"{error.code}: {error}", 503)
@@ -27,6 +38,8 @@ async def ask(request: Request, kind: str, name: str, afterwards: BackgroundTask
     if kind == "unkept":
         return respond(f"data: {word}\n\n" async for word in script.words(f"{name} 9 0 pause=1:600000"))
     await answers.keep(request, name)
+    if kind == "busy":
+        return respond(bursts(name))
     if kind == "refusal":
         raise HTTPException(429, "no tokens left")
     if kind == "exception":
