@@ -6,8 +6,9 @@ use std::io;
 use streamkeeper_conformance::{nats, node, package_dir, python};
 
 /// Folders with npm packages, relative to this package.
-const FOLDERS: [&str; 6] = [
+const FOLDERS: [&str; 7] = [
     ".",
+    "../tests/archive/azurite",
     "../tests/browser",
     "../tests/frameworks",
     "../tests/frameworks/flue",
@@ -26,7 +27,10 @@ fn main() -> io::Result<()> {
     }
     match python::missing() {
         Some(why) => eprintln!("no Python packages: {why}"),
-        None => eprintln!("Python packages: {}", python::install()?.display()),
+        None => {
+            eprintln!("Python packages: {}", python::install()?.display());
+            eprintln!("moto: {}", python::install_moto()?.display());
+        }
     }
     match nats::missing() {
         Some(why) => eprintln!("no NATS server: {why}"),

@@ -22,8 +22,21 @@ pub fn missing() -> Option<String> {
 ///
 /// `venv` or `pip install` fails; the error holds its output.
 pub fn install() -> io::Result<PathBuf> {
-    let requirements = crate::package_dir().join("../tests/python/requirements.txt");
-    let dir = crate::target_dir()?.join("python");
+    install_as("python", "../tests/python/requirements.txt")
+}
+
+/// Installs moto, an S3 server, in an environment of its own, and returns its interpreter.
+///
+/// # Errors
+///
+/// As for [`install`].
+pub fn install_moto() -> io::Result<PathBuf> {
+    install_as("moto", "../tests/archive/moto-requirements.txt")
+}
+
+fn install_as(name: &str, requirements: &str) -> io::Result<PathBuf> {
+    let requirements = crate::package_dir().join(requirements);
+    let dir = crate::target_dir()?.join(name);
     let (interpreter, installed) = (dir.join("bin/python"), dir.join("requirements.txt"));
     // Each test may be a process of its own.
     let lock_file = File::open(&requirements)?;

@@ -17,9 +17,11 @@ mod history;
 mod kills;
 mod lag;
 mod loads;
+mod lost_tails;
 mod place;
 mod sample;
 mod starts;
+mod stores;
 mod streams;
 mod tiering;
 

@@ -88,9 +88,17 @@ impl Place {
         store: &S3Server,
         flags: &[&str],
     ) -> Result<Server, String> {
-        let mut command = program(store);
+        self.start_command(name, program(store).args(flags))
+    }
+
+    /// Starts a server with any command.
+    pub(crate) fn start_command(
+        &self,
+        name: &str,
+        command: &mut Command,
+    ) -> Result<Server, String> {
         command.arg("--data-dir").arg(self.path(name)).args(["--admin-listen", "127.0.0.1:0"]);
-        Server::spawn(command.args(flags), self.log(name)).map_err(|error| error.to_string())
+        Server::spawn(command, self.log(name)).map_err(|error| error.to_string())
     }
 
     /// The address of the metrics of the server on a data directory.

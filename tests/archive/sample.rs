@@ -1,7 +1,10 @@
-//! A stored archive of version 1 of the format, which every later version must restore.
+//! Stored archives of each version of the format, which every later version must restore.
 //!
 //! A server wrote `samples/1` with `--journal-segment-size 4KiB`. It has objects of every kind, and
 //! its key of webhooks was made for this test. Never change it; add a sample for a new version.
+//!
+//! `samples/2` has cuts of version 2, and a compacted stream with a restore point. `samples/2.json`
+//! has the offsets that its servers gave out.
 
 use std::fs;
 use std::path::Path;
@@ -39,5 +42,28 @@ async fn a_server_continues_an_archive_of_version_1() {
         "{}",
         keys.summary()
     );
+    server.terminate().expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_continues_an_archive_of_version_2() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("archive/samples");
+    upload(&samples.join("2"), "archive", &store);
+    let offsets: serde_json::Value =
+        serde_json::from_slice(&fs::read(samples.join("2.json")).unwrap()).unwrap();
+    let server = place.start("data", &store, &["--archive-restore"]).expect("a restored server");
+    let read = async |stream: &str, offset: &str| {
+        let offset = offsets[offset].as_str().unwrap();
+        send(&server, Request::get(&format!("{stream}?offset={offset}"))).await
+    };
+    let page = read("a", "kept").await;
+    assert_eq!(
+        (&page.body[..], page.header("stream-next-offset")),
+        (&b"new1;"[..], offsets["new"].as_str())
+    );
+    assert_eq!(read("a", "lost").await.status, 410);
+    // This stream has had no append since, so only the cut knows of the restore.
+    assert_eq!(read("idle", "idle_lost").await.status, 410);
     server.terminate().expect("a clean end");
 }

@@ -13,7 +13,8 @@ impl ETag {
     ///
     /// `stream_id` must be unique among all streams that ever have the same name. It must not
     /// contain quotes, spaces or control characters. The tag changes when the stream is closed, so
-    /// that a 304 response cannot hide the end of the stream.
+    /// that a 304 response cannot hide the end of the stream. It also changes when a restore has
+    /// replaced the data before `end`.
     pub fn new(stream_id: impl fmt::Display, start: Offset, end: Offset, closed: bool) -> Self {
         let mut tag = String::with_capacity(ROOM);
         tag.push('"');
@@ -27,7 +28,10 @@ impl ETag {
             tag.push_str(":c");
         }
         tag.push('"');
-        Self(tag)
+        match end.restore_tag() {
+            Some(part) => Self(tag).with_part(&part),
+            None => Self(tag),
+        }
     }
 
     /// Returns the tag for the same read in a content coding, such as `gzip`. Each coding needs its

@@ -21,6 +21,9 @@ pub(crate) const MAX_POSITION: u64 = 9_999_999_999_999_999;
 /// language.
 pub(crate) const MAX_EPOCH: u64 = (1 << 53) - 1;
 
+/// The bit of an epoch that marks it as that of a restore. Tokens do not contain it.
+const RESTORED: u64 = 1 << 63;
+
 /// A position in a stream, in bytes from its start, with the epoch of the stream's incarnation.
 ///
 /// The token has the form `\d{16}_\d{16}`: the epoch, which distinguishes incarnations, and the
@@ -55,6 +58,16 @@ impl Offset {
         Self { epoch, position }
     }
 
+    /// Marks the epoch as that of a restore.
+    pub(crate) const fn restored(self) -> Self {
+        Self { epoch: self.epoch | RESTORED, ..self }
+    }
+
+    /// The part of an entity tag that distinguishes data after a restore from the lost data.
+    pub(crate) fn restore_tag(self) -> Option<String> {
+        (self.epoch & RESTORED != 0).then(|| format!("e{}", self.epoch & !RESTORED))
+    }
+
     /// The position in bytes from the start of the stream.
     pub const fn position(self) -> u64 {
         self.position
@@ -63,14 +76,15 @@ impl Offset {
     /// Whether this offset refers to `place`, an offset computed from the stream itself. The
     /// position must be equal. The epoch must be equal or zero, which stands for any incarnation.
     pub const fn names(self, place: Self) -> bool {
-        self.position == place.position && (self.epoch == 0 || self.epoch == place.epoch)
+        self.position == place.position
+            && (self.epoch == 0 || (self.epoch ^ place.epoch) & !RESTORED == 0)
     }
 
     /// The token in ASCII. Every response contains one, so this avoids the overhead of `fmt`.
     pub fn token(self) -> [u8; TOKEN_BYTES] {
         let mut token = [b'0'; TOKEN_BYTES];
         token[HALF] = b'_';
-        write_half(&mut token[..HALF], self.epoch);
+        write_half(&mut token[..HALF], self.epoch & !RESTORED);
         write_half(&mut token[HALF + 1..], self.position);
         token
     }

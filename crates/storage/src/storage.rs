@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{Numbered, Record, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, StreamState};
 
 use crate::{Chunk, Commit, Eraser, FilePart, StorageError, StorageHealth, StorageStats};
 
@@ -194,6 +194,12 @@ pub trait Storage: Send + Sync + 'static {
     /// The part of the backend that erases messages; `None` if it cannot remove every copy of one.
     fn eraser(&self) -> Option<&dyn Eraser> {
         self.wrapped()?.eraser()
+    }
+
+    /// The last restore of the backend that may have lost acknowledged data. Offsets beyond the
+    /// restored end of a stream are then refused. Does not block.
+    fn last_restore(&self) -> Option<RestoreId> {
+        self.wrapped()?.last_restore()
     }
 
     /// The condition of the backend, with reasons. Does not block on a network.

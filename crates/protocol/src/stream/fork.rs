@@ -156,7 +156,7 @@ pub fn decide_fork(
         let earliest = source.incarnation().offset(earliest);
         return Err(ForkRejection::BeforeEarliest { earliest });
     }
-    let origin = Origin {
+    let mut origin = Origin {
         source: fork.source.clone(),
         source_id: source.id,
         anchor,
@@ -164,6 +164,7 @@ pub fn decide_fork(
         earliest: source.earliest,
         lineage: lineage(source, point)?,
     };
+    source.bequeath_restore_points(&mut origin);
     let record = Record::ForkAdded { fork: fork.id, keeps: source.earliest };
     Ok(ForkGrant { record, origin, config: source.config.clone() })
 }

@@ -1,6 +1,7 @@
 //! The epochs of offsets. They make offsets of a deleted stream invalid for a new stream with the
 //! same name.
 
+use super::restore::position_of;
 use super::{Ancestor, StreamId, StreamState};
 use crate::Offset;
 use crate::offset::MAX_EPOCH;
@@ -16,7 +17,7 @@ const RANDOM_BITS: u32 = 12;
 pub struct Incarnation<'a> {
     /// The stream's own id.
     pub id: StreamId,
-    /// The ancestors; empty unless the stream is a fork.
+    /// The ancestors; empty unless the stream is a fork. See [`StreamState::epochs`].
     pub lineage: &'a [Ancestor],
 }
 
@@ -28,26 +29,36 @@ impl Incarnation<'_> {
         for ancestor in self.lineage {
             epoch = following(epoch, ancestor.id);
             if position <= ancestor.until {
-                return Offset::in_epoch(epoch, position);
+                let offset = Offset::in_epoch(epoch, position);
+                return if position_of(ancestor.id).is_some() { offset.restored() } else { offset };
             }
         }
         Offset::in_epoch(following(epoch, self.id), position)
     }
 
     /// Whether an offset from a client belongs to this stream, and not to an earlier stream with
-    /// its name or to another stream. The stream's own epoch is also accepted for inherited data,
-    /// because subscriptions do not know the epochs of ancestors.
+    /// its name, to another stream, or to data that a restore has lost. The stream's own epoch and
+    /// those of its restores are also accepted for earlier data, because subscriptions know no
+    /// others.
     pub fn has(self, offset: Offset) -> bool {
-        let own = Self { lineage: &[], ..self };
         let position = offset.position();
-        offset.names(self.offset(position)) || offset.names(own.offset(position))
+        let is_named = |id| offset.names(Offset::in_epoch(epoch(id), position));
+        let is_own = |part: &&Ancestor| part.id == self.id || position_of(part.id).is_some();
+        let is_restored = self.lineage.iter().any(|part| part.id == self.id);
+        offset.names(self.offset(position))
+            || (!is_restored && is_named(self.id))
+            || self
+                .lineage
+                .iter()
+                .filter(is_own)
+                .any(|part| position <= part.until && is_named(part.id))
     }
 }
 
 impl StreamState {
     /// The incarnation of this stream.
     pub fn incarnation(&self) -> Incarnation<'_> {
-        let lineage = self.origin.as_ref().map_or(&[][..], |origin| &origin.lineage);
+        let lineage = self.epochs().map_or(&[][..], |epochs| epochs);
         Incarnation { id: self.id, lineage }
     }
 }
@@ -60,7 +71,7 @@ fn following(before: u64, id: StreamId) -> u64 {
 
 /// Computes an epoch from the time and some of the random bits of an id (UUID version 7). Ids that
 /// are too old give zero, which stands for any epoch.
-fn epoch(id: StreamId) -> u64 {
+pub(super) fn epoch(id: StreamId) -> u64 {
     let (high, _) = id.as_uuid().as_u64_pair();
     let Some(millis) = (high >> 16).checked_sub(FIRST_MILLIS) else { return 0 };
     let random = high & ((1 << RANDOM_BITS) - 1);

@@ -1,9 +1,11 @@
 //! The idempotent producers of a stream (section 5.2.1). A stream never forgets one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::Ancestor;
 use super::shared_map::SharedMap;
 use crate::{Producer, ProducerId, Timestamp};
 
@@ -30,25 +32,28 @@ pub struct ProducerState {
 /// The producers of one stream. They are kept as long as the stream, so a retry is recognized
 /// however late it arrives. A clone takes constant time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Producers(
+pub struct Producers {
     /// `None` until the first producer appends: most streams have none.
-    Option<Box<SharedMap<ProducerId, (ProducerState, Timestamp)>>>,
-);
+    known: Option<Box<SharedMap<ProducerId, (ProducerState, Timestamp)>>>,
+    /// The [epochs](super::StreamState::epochs) of a stream that was restored. They are here
+    /// because callers write all fields of a state, so it cannot get another one.
+    pub(super) epochs: Option<Arc<[Ancestor]>>,
+}
 
 impl Producers {
     /// Returns the state of a producer, if it is known.
     pub fn get(&self, id: &ProducerId) -> Option<ProducerState> {
-        self.0.as_ref()?.get(id).map(|(state, _)| *state)
+        self.known.as_ref()?.get(id).map(|(state, _)| *state)
     }
 
     /// Number of known producers.
     pub fn len(&self) -> usize {
-        self.0.as_ref().map_or(0, |known| known.len())
+        self.known.as_ref().map_or(0, |known| known.len())
     }
 
     /// Whether no producer is known.
     pub fn is_empty(&self) -> bool {
-        self.0.is_none()
+        self.known.is_none()
     }
 
     /// Whether new producers are rejected.
@@ -58,7 +63,7 @@ impl Producers {
 
     /// All producers with the time of their last append, sorted by id.
     pub fn by_id(&self) -> impl Iterator<Item = (&ProducerId, ProducerState, Timestamp)> {
-        let known = self.0.iter().flat_map(|known| known.iter());
+        let known = self.known.iter().flat_map(|known| known.iter());
         known.map(|(id, (state, seen))| (id, *state, *seen))
     }
 
@@ -76,23 +81,26 @@ impl Producers {
     /// Restores a producer from storage, regardless of the limit. Returns `false` if it is known
     /// already.
     pub fn restore(&mut self, id: ProducerId, state: ProducerState, last_seen: Timestamp) -> bool {
-        let known = self.0.get_or_insert_default();
+        let known = self.known.get_or_insert_default();
         known.get(&id).is_none() && known.insert(id, (state, last_seen))
     }
 
     /// Replaces the states of the producers in `newer`, and adds the unknown ones.
     pub fn update(&mut self, newer: &Self) {
+        self.epochs = newer.epochs.clone().or(self.epochs.take());
         for (id, state, last_seen) in newer.by_id() {
-            self.0.get_or_insert_default().insert(id.clone(), (state, last_seen));
+            self.known.get_or_insert_default().insert(id.clone(), (state, last_seen));
         }
     }
 
     /// The producers that have appended since `earlier`, a clone of this collection.
     pub fn changed_since(&self, earlier: &Self) -> Self {
-        let (Some(known), Some(before)) = (&self.0, &earlier.0) else { return self.clone() };
-        let mut changed = Self::default();
+        let (Some(known), Some(before)) = (&self.known, &earlier.known) else {
+            return self.clone();
+        };
+        let mut changed = Self { known: None, epochs: self.epochs.clone() };
         for (id, value) in known.changed_since(before) {
-            changed.0.get_or_insert_default().insert(id.clone(), *value);
+            changed.known.get_or_insert_default().insert(id.clone(), *value);
         }
         changed
     }
@@ -100,7 +108,7 @@ impl Producers {
     /// Applies an append of a producer to its state.
     pub(super) fn accept(&mut self, producer: &Producer, at: Timestamp) {
         let accepted = ProducerState { epoch: producer.epoch, last_seq: producer.seq };
-        self.0.get_or_insert_default().insert(producer.id.clone(), (accepted, at));
+        self.known.get_or_insert_default().insert(producer.id.clone(), (accepted, at));
     }
 }
 

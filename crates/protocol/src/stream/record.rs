@@ -57,7 +57,8 @@ pub enum Record {
         /// The position from which the fork may read this stream.
         keeps: u64,
     },
-    /// A fork released its reference. The last release ends a soft-deleted stream.
+    /// A fork released its reference. The last release ends a soft-deleted stream. Also the
+    /// [record of a restore](super::StreamState::restore_record).
     ForkReleased {
         /// The incarnation of the fork.
         fork: StreamId,

@@ -135,6 +135,7 @@ impl StreamState {
             forks: BTreeMap::new(),
             soft_deleted: false,
         };
+        state.inherit_restore_points();
         state.add(batch.as_ref(), *at);
         Some(state)
     }
@@ -163,7 +164,9 @@ impl StreamState {
                 self.forks.insert(*fork, *keeps);
             }
             Record::ForkReleased { fork } => {
-                self.forks.remove(fork);
+                if self.forks.remove(fork).is_none() {
+                    self.add_restore_point(*fork);
+                }
             }
             Record::SoftDeleted => self.soft_deleted = true,
             Record::Created { .. } | Record::Deleted => return,

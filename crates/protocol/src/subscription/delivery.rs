@@ -99,7 +99,8 @@ impl Tracker {
             DeliveryOutcome::Done => {
                 for reported in &attempt.streams {
                     let link = self.state.links.get(&reported.path);
-                    if link.is_some_and(|link| link.life.is_some() && link.life == reported.life) {
+                    let life = self.reported(link.and_then(|link| link.life));
+                    if life.is_some() && life == reported.life {
                         self.advance(&reported.path, reported.tail);
                     }
                 }

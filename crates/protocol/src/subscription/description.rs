@@ -95,7 +95,8 @@ pub struct StreamInfo {
     pub path: StreamName,
     /// The type of the link.
     pub link_type: LinkType,
-    /// The incarnation of the stream; `None` if it does not exist.
+    /// The incarnation of the stream; `None` if it does not exist. After a restore that may have
+    /// lost data of the stream, an id with the epoch of that restore.
     pub life: Option<StreamId>,
     /// The position up to which the stream is processed.
     pub acked: u64,
@@ -136,7 +137,7 @@ impl Tracker {
         let links_page = links.by_ref().take(limit).map(|(path, link)| LinkInfo {
             path: path.clone(),
             link_type: link.link_type(),
-            acked_offset: offset(link.life, link.acked),
+            acked_offset: offset(self.reported(link.life), link.acked),
         });
         let links_page: Vec<LinkInfo> = links_page.collect();
         let more = links.next().is_some();
@@ -183,7 +184,7 @@ impl Tracker {
         Some(StreamInfo {
             path: path.clone(),
             link_type: link.link_type(),
-            life: link.life,
+            life: self.reported(link.life),
             acked: link.acked,
             tail: tail.map_or(link.acked, |tail| tail.position),
             has_pending: self.ahead.contains(path),

@@ -9,7 +9,7 @@ use super::{
     LinkType, Phase, Release, Seen, SubscriptionConfig, SubscriptionEvent, SubscriptionState,
     WakeId, backoff,
 };
-use crate::stream::StreamId;
+use crate::stream::{RestoreId, StreamId};
 use crate::{StreamName, Timestamp};
 
 /// The live state of a subscription.
@@ -30,6 +30,8 @@ pub struct Tracker {
     /// Number of matching streams that were not linked because of the limit.
     pub(super) unlinked: u64,
     events: Vec<SubscriptionEvent>,
+    /// The last restore of the storage that may have lost data.
+    restore: Option<RestoreId>,
 }
 
 /// The tail of a stream.
@@ -94,7 +96,26 @@ impl Tracker {
     /// [observed](Self::see) before it hands out work.
     pub fn load(state: SubscriptionState) -> Self {
         let (tails, ahead) = (HashMap::new(), BTreeSet::new());
-        Self { state, tails, ahead, last_reported: None, unlinked: 0, events: Vec::new() }
+        Self {
+            state,
+            tails,
+            ahead,
+            last_reported: None,
+            unlinked: 0,
+            events: Vec::new(),
+            restore: None,
+        }
+    }
+
+    /// Makes the reported offsets of streams that are older than a restore have its epoch.
+    #[must_use]
+    pub fn after_restore(self, restore: Option<RestoreId>) -> Self {
+        Self { restore, ..self }
+    }
+
+    /// The id from which the reported offsets of a stream are made.
+    pub(super) fn reported(&self, life: Option<StreamId>) -> Option<StreamId> {
+        life.map(|life| self.restore.map_or(life, |restore| restore.newest_life(life)))
     }
 
     /// The state of the subscription, valid once all events are durable.

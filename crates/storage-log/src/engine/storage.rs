@@ -24,7 +24,7 @@ use std::thread::{self, JoinHandle};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{Numbered, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, FilePart, Range, Revision, SharedRevision, Storage, StorageError,
     StorageHealth, StorageProblemKind, StorageStats,
@@ -350,6 +350,10 @@ impl Storage for LogStorage {
         // This checks all streams, so it runs on a blocking thread.
         let after = after.cloned();
         self.blocking(move |engine| Ok(engine.scheduled(after.as_ref(), limit))).await
+    }
+
+    fn last_restore(&self) -> Option<RestoreId> {
+        self.history.lock().restore.map(RestoreId::new)
     }
 
     fn eraser(&self) -> Option<&dyn Eraser> {

@@ -132,7 +132,7 @@ fn a_newer_state_is_refused_by_everything_that_reads_it() {
     let cover = Cover::parse(log.files("filed")[0].file_name().unwrap().to_str().unwrap()).unwrap();
     fs::remove_file(cover.path(&dir)).unwrap();
     let mut writer = FiledWriter::create(&RealEnv, &dir, cover, None).unwrap();
-    writer.end_stream(id(1), &StreamName::new("a").unwrap(), b"\x03of tomorrow").unwrap();
+    writer.end_stream(id(1), &StreamName::new("a").unwrap(), b"\x04of tomorrow").unwrap();
     writer.finish().unwrap();
     let before = files(&log);
     let started = LogStorage::open(&log.path(), LogOptions::default()).map(drop).unwrap_err();

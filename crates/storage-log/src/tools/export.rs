@@ -38,6 +38,7 @@
 //! | `last_seq` | the last `Stream-Seq`, in base64, if there was one |
 //! | `origin` | for a fork: its source, see below |
 //! | `forks` | list of `id`, `keeps`: its forks, and the position from which each may read |
+//! | `restore_points` | ids of the restores that gave its later offsets another epoch, if any |
 //! | `damaged` | the reason why it is not served, if a repair has marked it |
 //! | `gaps` | list of `from`, `until`: missing messages, only in a stream that is not served |
 //!
@@ -183,8 +184,9 @@ fn write(
     let bytes = chosen.iter().map(|id| size(&catalog, &coverage, *id)).sum();
     let mut lines = Lines { output, release, crc: 0, line: Vec::new(), done: 0, bytes, progress };
     let mut states = chosen.iter().filter_map(|id| catalog.stream(*id)?.state.as_ref());
-    let has_table = states.any(|state| state.config.folded);
-    let version = if has_table && release == ExportTarget::Current { 2 } else { 1 };
+    let is_newer =
+        states.any(|state| state.config.folded || state.restore_points().next().is_some());
+    let version = if is_newer && release == ExportTarget::Current { 2 } else { 1 };
     let header = Header { format: FORMAT.into(), version, streams: chosen.len() as u64, bytes };
     lines.write(|line| serde_json::to_writer(line, &header))?;
     for id in &chosen {
@@ -276,6 +278,9 @@ impl<W: Write> Lines<'_, W> {
             gaps: gaps(coverage, state),
         };
         exported.state.config.folded &= self.release != ExportTarget::V0_1_0;
+        if self.release != ExportTarget::Current {
+            exported.state.forget_restores();
+        }
         self.write(|line| line::write_stream(line, &exported))?;
         let mut pending = Pending::default();
         let span = (start(state), state.tail);

@@ -11,13 +11,16 @@ use super::{Malformed, Reader, Writer};
 const FORMAT_1: u8 = 1;
 /// The format that is written.
 const FORMAT: u8 = 2;
+/// [`FORMAT`], followed by restore points. Only streams that have any are written in it.
+const RESTORED: u8 = 3;
 const CORRUPT: u8 = 0xda;
 
 /// Writes a state. The same state gives the same bytes.
 pub fn encode_state(state: &StreamState) -> Vec<u8> {
     let mut buffer = Vec::with_capacity(96);
     let mut w = Writer(&mut buffer);
-    w.u8(FORMAT);
+    let points = state.restore_points().count();
+    w.u8(if points == 0 { FORMAT } else { RESTORED });
     // This comes first, so that it can be read without decoding the rest.
     w.bool(state.is_scheduled());
     w.id(state.id);
@@ -47,17 +50,21 @@ pub fn encode_state(state: &StreamState) -> Vec<u8> {
         w.varint(*keeps);
     }
     w.bool(state.soft_deleted);
+    if points > 0 {
+        w.varint(points as u64);
+        state.restore_points().for_each(|point| w.id(point));
+    }
     buffer
 }
 
 /// Whether time alone can change the stream of an encoded state.
 pub fn is_scheduled(bytes: &[u8]) -> bool {
-    matches!(bytes, [FORMAT_1 | FORMAT, 1, ..])
+    matches!(bytes, [FORMAT_1 | FORMAT | RESTORED, 1, ..])
 }
 
 /// Whether the stream of an encoded state is a folded table, and is not marked as damaged.
 pub fn is_folded(bytes: &[u8]) -> bool {
-    let [FORMAT, _, rest @ ..] = bytes else { return false };
+    let [FORMAT | RESTORED, _, rest @ ..] = bytes else { return false };
     let mut r = Reader(rest);
     let flags = r.id().and_then(|_| r.varint()).and_then(|_| r.bytes()).and_then(|_| r.u8());
     flags.is_ok_and(|flags| flags & FOLDED != 0)
@@ -66,7 +73,10 @@ pub fn is_folded(bytes: &[u8]) -> bool {
 /// The format of an encoded state, if it is one that this version does not read: a newer one wrote
 /// it.
 pub fn unknown_format(bytes: &[u8]) -> Option<u8> {
-    bytes.first().copied().filter(|format| !matches!(*format, FORMAT_1 | FORMAT | CORRUPT))
+    bytes
+        .first()
+        .copied()
+        .filter(|format| !matches!(*format, FORMAT_1 | FORMAT | RESTORED | CORRUPT))
 }
 
 /// Marks an encoded state as damaged, so that it is not taken for the stream's current state. A
@@ -96,7 +106,7 @@ pub fn unmark(bytes: &[u8]) -> Result<(Option<&str>, &[u8]), Malformed> {
 pub fn without_id(state: &[u8], id: StreamId) -> Option<([u8; 2], &[u8])> {
     let (begin, rest) = state.split_first_chunk::<2>()?;
     let rest = rest.strip_prefix(id.as_uuid().as_bytes())?;
-    matches!(begin[0], FORMAT_1 | FORMAT).then_some((*begin, rest))
+    matches!(begin[0], FORMAT_1 | FORMAT | RESTORED).then_some((*begin, rest))
 }
 
 /// Restores a state that [`without_id`] has shortened, from its joined pieces.
@@ -110,7 +120,7 @@ pub fn decode_state(bytes: &[u8]) -> Result<StreamState, Malformed> {
     let mut r = Reader(bytes);
     let format = r.u8()?;
     match format {
-        FORMAT_1 | FORMAT => drop(r.bool()?),
+        FORMAT_1 | FORMAT | RESTORED => drop(r.bool()?),
         CORRUPT => return Err(Malformed("a part of the stream is lost")),
         _ => return Err(Malformed("an unknown format of state")),
     }
@@ -122,7 +132,7 @@ pub fn decode_state(bytes: &[u8]) -> Result<StreamState, Malformed> {
     let touched_at = r.time()?;
     // No producer was active after the last use of the stream.
     let seen = (format == FORMAT_1).then_some(touched_at);
-    let state = StreamState {
+    let mut state = StreamState {
         id,
         version,
         config,
@@ -144,6 +154,11 @@ pub fn decode_state(bytes: &[u8]) -> Result<StreamState, Malformed> {
         },
         soft_deleted: r.bool()?,
     };
+    for _ in 0..if format == RESTORED { r.count()? } else { 0 } {
+        if !state.add_restore_point(r.id()?) {
+            return Err(Malformed("not a restore point"));
+        }
+    }
     r.finish()?;
     Ok(state)
 }
@@ -205,7 +220,7 @@ fn skip_producers(r: &mut Reader<'_>, format: u8) -> Result<(), Malformed> {
 /// Reads a state up to its earliest position. Returns the format of the state, and that position.
 fn read_earliest(r: &mut Reader<'_>) -> Result<(u8, u64), Malformed> {
     let format = r.u8()?;
-    if !matches!(format, FORMAT_1 | FORMAT) {
+    if !matches!(format, FORMAT_1 | FORMAT | RESTORED) {
         return Err(Malformed("not a state of this format"));
     }
     r.bool()?;

@@ -88,7 +88,7 @@ impl Streamkeeper {
             keeper: self.bound_to(live.id),
             name,
             id: live.id,
-            lineage: live.lineage.clone(),
+            lineage: live.epochs.clone(),
             splitter: MessageSplitter::new(&content_type, request.max_message_bytes),
             if_match: request.if_match,
             content_type,

@@ -190,8 +190,10 @@ impl Streamkeeper {
                     || self.system.directory.delayed(name).is_some() =>
             {
                 let state = self.system.runtime.storage.load_without_producers(name).await?;
-                let state =
+                let mut state =
                     state.filter(|state| !state.is_expired(self.system.runtime.clock.now()));
+                let restored = state.as_mut().zip(self.system.runtime.storage.last_restore());
+                restored.into_iter().for_each(|(state, restore)| state.note_restore(restore));
                 let life = state
                     .as_ref()
                     .map(|state| Incarnation::of(state, TailCache::none(), Arc::default()));
@@ -334,7 +336,7 @@ pub(super) fn page_of(live: &Live, start: u64, chunks: Vec<Arc<SharedChunk>>) ->
     let up_to_date = end == live.tail;
     Page {
         id: live.id,
-        lineage: live.lineage.clone(),
+        lineage: live.epochs.clone(),
         content_type: live.config.content_type.clone(),
         start: live.offset(first),
         next_offset: live.offset(end),

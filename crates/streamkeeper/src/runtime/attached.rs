@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use parking_lot::RwLock;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{Numbered, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, FilePart, Range, Revision, Storage, StorageError, StorageHealth,
     StorageProblemKind, StorageStats,
@@ -110,6 +110,10 @@ impl Storage for AttachedStorage {
 
     fn set_idle(&self, id: StreamId) {
         self.with(|storage| storage.set_idle(id));
+    }
+
+    fn last_restore(&self) -> Option<RestoreId> {
+        self.with(|storage| storage.last_restore())?
     }
 
     fn name_of(&self, id: StreamId) -> Option<StreamName> {

@@ -119,6 +119,7 @@ impl State {
             // Storage returns the state only after the outcomes of all earlier commits.
             Ok(state) if self.pipeline.is_empty() => {
                 self.pending = state;
+                self.note_restore();
                 match self.degraded.take() {
                     Some(error) if is_outage(&error) => self.publish_reloaded(),
                     _ => {

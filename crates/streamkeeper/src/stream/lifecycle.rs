@@ -17,6 +17,7 @@ const CREATION_PATIENCE: Duration = Duration::from_secs(5);
 impl State {
     /// Restores the stream from its stored state.
     pub(super) fn recover(&mut self) {
+        self.note_restore();
         if let Some(state) = &mut self.pending {
             let access = self.last_access.of_incarnation(state.id);
             access.recover(state, self.runtime.clock.now());
@@ -29,6 +30,15 @@ impl State {
         self.views.notify();
         self.arm();
         self.notify_retention();
+    }
+
+    /// Makes the offsets of a lost tail stale, in a state that was just loaded.
+    pub(super) fn note_restore(&mut self) {
+        if let Some((state, restore)) =
+            self.pending.as_mut().zip(self.runtime.storage.last_restore())
+        {
+            state.note_restore(restore);
+        }
     }
 
     /// Ends an actor without a stream: at once, or after a timeout if a creation request is

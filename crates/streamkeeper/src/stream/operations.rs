@@ -101,8 +101,15 @@ impl State {
                 self.expire()
             }
             Ok(AppendDecision::Write(record)) => {
-                let answer = self.appended_by(&record);
-                self.submit(record, PendingReply::Append { reply, answer: Ok(answer), permits })
+                let answer = Ok(self.appended_by(&record));
+                let answer = PendingReply::Append { reply, answer, permits };
+                match self.record_restore()? {
+                    Ok(()) => self.submit(record, answer),
+                    Err(why) => {
+                        answer.fail(why);
+                        Ok(())
+                    }
+                }
             }
             Ok(AppendDecision::Duplicate { producer }) => {
                 let answer = self.unchanged(AppendOutcome::Duplicate, Some(producer));
@@ -128,6 +135,22 @@ impl State {
                 self.expire()
             }
         }
+    }
+
+    /// Submits the record of a restore, if the next append is the first one after it. The inner
+    /// error means that storage has refused it, so the append must not be written.
+    fn record_restore(&mut self) -> Result<Result<(), Unavailable>, ChildFailure> {
+        let Some(record) = self.pending.as_ref().and_then(StreamState::restore_record) else {
+            return Ok(Ok(()));
+        };
+        let version = |actor: &Self| actor.pending.as_ref().map(|state| state.version);
+        let before = version(self);
+        self.submit(record, PendingReply::None)?;
+        if version(self) != before {
+            return Ok(Ok(()));
+        }
+        let refusal = self.runtime.storage.health().writable().err();
+        Ok(Err(refusal.map_or(Unavailable::Overloaded, Unavailable::from)))
     }
 
     /// Whether a record would exceed the stream's size limit.

@@ -50,6 +50,8 @@ pub(crate) struct Incarnation {
     pub(crate) config: StreamConfig,
     /// The ancestors whose data precedes the stream's own; `None` unless the stream is a fork.
     pub(crate) lineage: Option<Arc<[Ancestor]>>,
+    /// The parts of the stream whose offsets have an epoch of their own.
+    pub(crate) epochs: Option<Arc<[Ancestor]>>,
     pub(crate) recent: TailCache,
     pub(crate) as_stored: AsStored,
     /// Number of messages before the end of each ancestor's data, once a reader has asked.
@@ -67,6 +69,7 @@ impl Incarnation {
             created_at: state.created_at,
             config: state.config.clone(),
             lineage: state.origin.as_ref().map(|origin| origin.lineage.clone()),
+            epochs: state.epochs().cloned(),
             recent,
             as_stored: AsStored::default(),
             inherited: OnceLock::new(),
@@ -129,7 +132,7 @@ impl Incarnation {
     }
 
     fn named(&self) -> stream::Incarnation<'_> {
-        let lineage = self.lineage.as_deref().unwrap_or_default();
+        let lineage = self.epochs.as_deref().unwrap_or_default();
         stream::Incarnation { id: self.id, lineage }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use streamkeeper::protocol::stream::{Numbered, StreamState};
+use streamkeeper::protocol::stream::{Numbered, RestoreId, StreamState};
 use streamkeeper::storage::{
     Chunk, Commit, Entry, Eraser, FilePart, Range, Storage, StorageError, StorageHealth,
     StorageStats, async_trait,
@@ -121,6 +121,10 @@ impl Storage for Spy {
         self.called("set_idle")
     }
 
+    fn last_restore(&self) -> Option<RestoreId> {
+        self.called("last_restore")
+    }
+
     fn name_of(&self, _: StreamId) -> Option<StreamName> {
         self.called("name_of")
     }
@@ -145,10 +149,11 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.stats();
     wrapper.set_cache_bytes(0);
     wrapper.set_idle(id);
+    wrapper.last_restore();
     wrapper.name_of(id);
     wrapper.close().await;
     let expected = "load_without_producers find_in_files numbered_before scheduled is_unscheduled \
-                    eraser health stats set_cache_bytes set_idle name_of close";
+                    eraser health stats set_cache_bytes set_idle last_restore name_of close";
     assert_eq!(calls.lock().unwrap().join(" "), expected);
 }
 

@@ -168,6 +168,8 @@ struct StreamLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     origin: Option<OriginLine>,
     forks: Vec<ForkLine>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    restore_points: Vec<Id>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     damaged: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -307,6 +309,7 @@ impl From<&Exported> for StreamLine {
             last_seq: state.last_seq.as_ref().map(|seq| BASE64.encode(seq.as_bytes())),
             origin: state.origin.as_deref().map(OriginLine::from),
             forks: forks.collect(),
+            restore_points: state.restore_points().map(Id).collect(),
             damaged: stream.damaged.clone(),
             gaps: gaps.collect(),
         }
@@ -362,7 +365,7 @@ impl TryFrom<StreamLine> for Exported {
         });
         let content_type = wrong("content_type", ContentType::parse(&line.content_type))?;
         let forks = line.forks.into_iter().map(|fork| (fork.id.0, fork.keeps));
-        let state = StreamState {
+        let mut state = StreamState {
             id: line.id.0,
             version: line.version,
             config: StreamConfig {
@@ -387,6 +390,9 @@ impl TryFrom<StreamLine> for Exported {
             forks: forks.collect::<BTreeMap<_, _>>(),
             soft_deleted: line.soft_deleted,
         };
+        if !line.restore_points.into_iter().all(|Id(point)| state.add_restore_point(point)) {
+            return Err("`restore_points` has an id that is none".into());
+        }
         let gaps = line.gaps.into_iter().map(|GapLine { from, until }| (from, until));
         Ok(Self {
             name: wrong("stream", StreamName::stored(&line.stream))?,
