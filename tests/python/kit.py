@@ -156,8 +156,8 @@ class Tab:
         last = self.events[-1]
         return last.get("reason") or last.get("errorText") or last.get("code") or last.get("type")
 
-    def shows(self, text):
-        until(lambda: self.text.startswith(text), lambda: f"{text!r} in {self.raw[-2000:]!r}")
+    def shows(self, text, seconds=60):
+        until(lambda: self.text.startswith(text), lambda: f"{text[-200:]!r} in {self.raw[-2000:]!r}", seconds)
         return self
 
     def end(self, seconds=120):

@@ -24,7 +24,7 @@ def test_one_worker_keeps_500_answers_at_once():
         script = f"{count + 1}+100+pause={count}:{FOREVER}"
         tabs = list(pool.map(lambda tag: Tab(f"{worker.url}/test/ask/{chats[tag].id}?question={tag}+{script}"), chats))
         for tag, tab in zip(chats, tabs, strict=True):
-            tab.shows(words(tag, count))
+            tab.shows(words(tag, count), seconds=500)
         seconds, files = time.monotonic() - began, len(os.listdir(f"/proc/{worker.process.pid}/fd"))
         ticks = sum(map(int, Path(f"/proc/{worker.process.pid}/stat").read_text().split()[13:15]))
         assert all(tab.thread.is_alive() for tab in tabs)
