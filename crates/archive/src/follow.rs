@@ -182,7 +182,9 @@ impl Archiver {
             task.abort();
             drop((&mut *task).await);
         }
-        self.status().lag.is_zero()
+        // A seal may have begun another segment since, which has no data.
+        let is_finished = self.writer.progress.borrow().is_finished;
+        is_finished || self.status().lag.is_zero()
     }
 }
 
@@ -202,11 +204,14 @@ async fn supervise(writer: Arc<Writer>, stopping: watch::Receiver<bool>) {
             }
         };
         if AssertUnwindSafe(run).catch_unwind().await.is_ok() {
-            return;
+            break;
         }
         tracing::error!("the archiver has panicked; it starts again");
         sleep(RESTART_PAUSE).await;
         writer.apply(Ok(machine::Event::Lost));
+    }
+    if writer.progress.borrow().is_finished {
+        writer.mark_stop().await;
     }
 }
 

@@ -64,14 +64,14 @@ impl Writer {
                 return;
             }
             if *stopping.borrow() && is_complete {
-                return self.mark_stop().await;
+                return self.progress.send_modify(|progress| progress.is_finished = true);
             }
             self.pause(machine, &mut stopping).await;
         }
     }
 
     /// Writes an empty step, from which a restore knows that no acknowledged data is lost.
-    async fn mark_stop(&self) {
+    pub(super) async fn mark_stop(&self) {
         let (term, number) = {
             let progress = self.progress.borrow();
             (progress.term, progress.next_step)

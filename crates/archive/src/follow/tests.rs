@@ -41,6 +41,25 @@ async fn the_last_commits_are_sent_at_the_end() {
 }
 
 #[tokio::test]
+async fn a_seal_during_the_stop_is_no_missing_data() {
+    let store = S3Server::start();
+    let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();
+    kit.append(1).await;
+    kit.caught_up().await;
+    let objects = store.names().len();
+    store.inject(crate::testing::Fault::new(
+        "PUT /bucket/a/steps",
+        1,
+        crate::testing::Effect::Hang,
+    ));
+    let seal = async {
+        wait_for("the last step", async || store.names().len() > objects).await;
+        kit.storage().seal_for_follower();
+    };
+    assert!(tokio::join!(kit.archiver().finish(Duration::from_secs(60)), seal).0);
+}
+
+#[tokio::test]
 async fn an_idle_log_sends_nothing() {
     let store = S3Server::start();
     let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();

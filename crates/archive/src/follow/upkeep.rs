@@ -36,7 +36,7 @@ impl Job {
         match self {
             Self::Cut => "compacted files are not uploaded",
             Self::Offload => "old files stay on the disk",
-            Self::Audit => "the archive is not checked for damage",
+            Self::Audit => "the archive is not audited",
             Self::Garbage => "old objects are not deleted",
         }
     }

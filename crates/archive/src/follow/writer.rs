@@ -64,6 +64,8 @@ pub(super) struct Progress {
     pub(super) is_inherited: bool,
     /// The newest state is damaged, so the next claim begins a complete copy.
     pub(super) needs_copy: bool,
+    /// The server has stopped, and the archive has all its data.
+    pub(super) is_finished: bool,
     /// The objects that are missing or damaged, until an audit finds none.
     pub(super) damage: Vec<String>,
 }
@@ -89,6 +91,7 @@ impl Progress {
             takes_over,
             is_inherited: false,
             needs_copy: false,
+            is_finished: false,
             damage: Vec::new(),
         }
     }

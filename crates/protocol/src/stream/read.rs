@@ -15,7 +15,7 @@ pub struct Trimmed {
 
 /// The offset belongs to an earlier stream with the same name, or to another stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("the offset is not of this stream, but of one that was deleted, or of another one")]
+#[error("the offset is of another stream, a deleted one, or messages that a restore has lost")]
 pub struct Stale;
 
 /// Reason why a read cannot start at an offset.

@@ -1,13 +1,16 @@
 //! A server of the simulation. Its log has one stream, whose messages are numbers.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use streamkeeper_protocol::stream::{Record, StreamConfig};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{Entry, Range, Storage};
+use streamkeeper_storage_log::env::{Directory, DiskSpace, Env, File, LockGuard, RealEnv};
 use streamkeeper_storage_log::{LogOptions, LogStorage};
 use tokio::task::spawn_blocking;
 
@@ -49,16 +52,22 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Starts as the program does.
+    /// Starts as the program does. A large journal is compacted only after the claim.
     pub(super) async fn start(
         dir: PathBuf,
         bucket: Bucket,
         options: ArchiveOptions,
         clock: Clock,
+        compacts_late: bool,
     ) -> Result<Self, Trouble> {
         prepare(&bucket, &dir, &options).await?;
-        let (log, follower, _) = LogStorage::open_followed(&dir, log_options(), 16 << 10).unwrap();
+        let (starting, started) = mpsc::channel();
+        let disk = Arc::new(LateCompaction(Mutex::new(started)));
+        let (log, follower, _) =
+            LogStorage::open_followed_in(disk, &dir, log_options(), 16 << 10).unwrap();
         let log = Arc::new(log);
+        // Dropped before the log, which waits for its compaction.
+        let _starting = compacts_late.then_some(starting);
         let followed = FollowedLog::new(dir, log.clone(), follower);
         Ok(Self { archiver: Archiver::start(followed, bucket, options, clock).await?, log })
     }
@@ -110,4 +119,38 @@ pub(super) async fn messages(log: &Arc<LogStorage>) -> Messages {
         all.map(|message| str::from_utf8(message).unwrap().parse().unwrap()).collect()
     })
     .await
+}
+
+/// A disk on which compaction waits until a sender is dropped.
+struct LateCompaction(Mutex<mpsc::Receiver<()>>);
+
+macro_rules! forward {
+    ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
+        $(fn $name(&self, $($argument: $kind),*) -> $result {
+            RealEnv.$name($($argument),*)
+        })*
+    };
+}
+
+impl Env for LateCompaction {
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        if path.ends_with("filing.tmp") {
+            self.0.lock().recv().unwrap_err();
+        }
+        RealEnv.create(path)
+    }
+
+    forward! {
+        create_dir_all(path: &Path) -> io::Result<()>;
+        open(path: &Path) -> io::Result<Arc<dyn File>>;
+        list(path: &Path) -> io::Result<Vec<String>>;
+        rename(from: &Path, to: &Path) -> io::Result<()>;
+        remove(path: &Path) -> io::Result<()>;
+        sync_dir(path: &Path) -> io::Result<()>;
+        open_dir(path: &Path) -> io::Result<Arc<dyn Directory>>;
+        space(path: &Path) -> Option<DiskSpace>;
+        draw() -> u64;
+        pause(duration: Duration) -> ();
+        lock(path: &Path) -> io::Result<Box<dyn LockGuard>>;
+    }
 }

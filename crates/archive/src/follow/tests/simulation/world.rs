@@ -166,7 +166,13 @@ impl World {
         let (machine, begun) = (&mut self.machines[at], self.begun);
         let bucket = Bucket::of(Arc::new(machine.link.clone()), "a".into());
         let clock = Arc::new(move || Timestamp::from_millis(begun.elapsed().as_millis() as i64));
-        let start = Server::start(dir, bucket, server::options(!takes_over, takes_over), clock);
+        let start = Server::start(
+            dir,
+            bucket,
+            server::options(!takes_over, takes_over),
+            clock,
+            self.random.random(),
+        );
         machine.process = Process::Starting(tokio::spawn(start));
     }
 
