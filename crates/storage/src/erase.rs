@@ -42,22 +42,39 @@ pub trait Eraser: Send + Sync {
 /// It is one number for all streams, because forks read the messages of other streams. Durable
 /// backends keep it across restarts, because clients keep it in entity tags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct Revision(u64);
+pub struct Revision {
+    number: u64,
+    is_inherited: bool,
+}
 
 impl Revision {
     /// The revision after a number of erasures, or during the next one.
     pub const fn new(erasures: u64, is_erasing: bool) -> Self {
-        Self(2 * erasures + is_erasing as u64)
+        Self { number: 2 * erasures + is_erasing as u64, is_inherited: false }
+    }
+
+    /// Notes that the first `erasures` were made by release 0.1.1.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn inheriting(self, erasures: u64) -> Self {
+        Self { is_inherited: erasures > 0 && self.number == 2 * erasures, ..self }
+    }
+
+    /// The number in the entity tag of a raw read. Release 0.1.1 left these tags unchanged at an
+    /// erasure, and they stay valid until the next one.
+    #[doc(hidden)]
+    pub const fn of_raw_reads(self) -> u64 {
+        if self.is_inherited { 0 } else { self.number }
     }
 
     /// Whether no erasure is in progress.
     pub const fn is_stable(self) -> bool {
-        self.0.is_multiple_of(2)
+        self.number.is_multiple_of(2)
     }
 
     /// The revision as a number; 0 until the first erasure.
     pub const fn get(self) -> u64 {
-        self.0
+        self.number
     }
 }
 
@@ -68,11 +85,11 @@ pub struct SharedRevision(AtomicU64);
 impl SharedRevision {
     /// The current value.
     pub fn get(&self) -> Revision {
-        Revision(self.0.load(Ordering::SeqCst))
+        Revision { number: self.0.load(Ordering::SeqCst), is_inherited: false }
     }
 
     /// Replaces the value.
     pub fn set(&self, revision: Revision) {
-        self.0.store(revision.0, Ordering::SeqCst);
+        self.0.store(revision.number, Ordering::SeqCst);
     }
 }

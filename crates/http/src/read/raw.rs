@@ -59,14 +59,13 @@ pub(crate) async fn handle(
     // The request would keep the connection's read buffer in memory.
     drop(target);
     let slot = api.live_readers.admit(&api.keeper, &name)?;
-    let revision = api.keeper.revision().get();
+    let revision = api.keeper.revision().of_raw_reads();
     let follower = api.keeper.follow(&name, query.from, SMALL_BYTES).await?;
     if follower.id() != metadata.id {
         // It was deleted and created again meanwhile.
         return Err(ReadError::NotFound.into());
     }
     let (start, tail) = (follower.next_offset(), metadata.next_offset.position());
-    // Without erasures, the tag stays that of earlier releases.
     let erased = if revision == 0 { String::new() } else { format!(":r{revision}") };
     let etag = format!("\"{}:raw:{}{erased}\"", metadata.id, start.position());
     let mut response = Response::new(Body::empty());

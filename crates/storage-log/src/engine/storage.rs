@@ -67,6 +67,8 @@ pub struct LogStorage {
     fence: OnceLock<String>,
     erase_permits: Arc<Semaphore>,
     revision: Arc<SharedRevision>,
+    /// A copy from the history, because every read asks for the revision.
+    earlier_erasures: u64,
     history: Mutex<History>,
 }
 
@@ -110,7 +112,7 @@ impl LogStorage {
 
     /// Starts the threads of a log.
     fn start(engine: Arc<Engine>) -> Result<Self, OpenError> {
-        let history = Mutex::new(history::begin_run(&engine)?);
+        let history = history::begin_run(&engine)?;
         let queue = Arc::new(Queue::default());
         let in_flight = Arc::new(InFlight::default());
         let (jobs, compaction) = mpsc::channel();
@@ -139,7 +141,8 @@ impl LogStorage {
             fence: OnceLock::new(),
             erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
             revision,
-            history,
+            earlier_erasures: history.earlier_erasures,
+            history: Mutex::new(history),
         })
     }
 

@@ -29,6 +29,9 @@ pub struct History {
     /// The last restore that may have lost acknowledged data: its time in milliseconds, followed
     /// by 12 random bits.
     pub restore: Option<u64>,
+    /// Number of erasures by versions that wrote no history.
+    #[serde(default)]
+    pub(crate) earlier_erasures: u64,
     runs: Vec<Run>,
 }
 
@@ -48,7 +51,7 @@ impl History {
     #[must_use]
     pub fn new(log: u64, restore: Option<u64>, run: u64, end: Option<JournalPosition>) -> Self {
         let end = end.map(|end| (end.segment, end.offset));
-        Self { log, restore, runs: vec![Run { id: run, end }] }
+        Self { log, restore, earlier_erasures: 0, runs: vec![Run { id: run, end }] }
     }
 
     /// The id of the last run.

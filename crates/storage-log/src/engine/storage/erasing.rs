@@ -42,7 +42,7 @@ impl Eraser for LogStorage {
     }
 
     fn revision(&self) -> Revision {
-        self.revision.get()
+        self.revision.get().inheriting(self.earlier_erasures)
     }
 }
 

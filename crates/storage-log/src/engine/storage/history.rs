@@ -18,6 +18,9 @@ pub(super) fn begin_run(engine: &Engine) -> io::Result<History> {
     let found = History::read(env, &engine.dir)?;
     let mut history =
         found.unwrap_or_else(|| History::new(env.draw(), None, History::EARLIER_RUNS, None));
+    if history.run() == History::EARLIER_RUNS {
+        history.earlier_erasures = engine.erasures();
+    }
     history.begin_run(env.draw(), end);
     if let Err(error) = history.write(env, &engine.dir) {
         // A full disk must not keep the log from opening.
