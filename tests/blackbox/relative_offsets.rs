@@ -1,8 +1,10 @@
 //! Reads that start a number of messages before an offset: first the newest part of a long stream,
 //! then older ones.
 
-use serde_json::Value;
-use streamkeeper_conformance::Server;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use streamkeeper_conformance::{Server, binary};
 use streamkeeper_testkit::binary::{PATIENT, SMALL_PAGES, Shared, address_of};
 use streamkeeper_testkit::{Response, Stream};
 
@@ -99,5 +101,44 @@ async fn a_page_that_is_counted_back_ends_at_its_offset() {
             }
             assert_eq!(seen, serde_json::from_str::<Vec<Value>>(&stream.text().await).unwrap());
         }
+    }
+}
+
+/// A stream of 20 messages, of which two fit into a small page.
+async fn twenty(server: &Shared) -> Stream {
+    let stream = Stream::create(server.address(), "application/json").await;
+    let messages: Vec<_> = (0..20).map(|n| json!({ "n": n, "text": "x".repeat(400) })).collect();
+    stream.append(json!(messages).to_string()).await;
+    stream
+}
+
+#[tokio::test]
+async fn paging_backwards_with_a_selection_skips_nothing() {
+    let server = Shared::with(SMALL_PAGES);
+    let stream = twenty(&server).await;
+    for selection in ["where=n!=99", "fold=key"] {
+        let (mut seen, mut end) = (Vec::new(), stream.tail().await.to_string());
+        while seen.len() < 20 {
+            let page = stream.read(&format!("offset={end}-10&{selection}")).await.expect(200);
+            assert_eq!(page.next_offset().to_string(), end, "{selection}");
+            let messages: Vec<Value> = serde_json::from_str(&page.text()).unwrap();
+            seen.splice(..0, messages.iter().map(|message| message["n"].as_u64().unwrap()));
+            end = page.header("stream-start-offset").unwrap().to_owned();
+        }
+        assert_eq!(seen, Vec::from_iter(0..20), "{selection}");
+    }
+}
+
+#[tokio::test]
+async fn the_command_line_counts_back_over_several_pages() {
+    let server = Shared::with(SMALL_PAGES);
+    let stream = twenty(&server).await;
+    let url = format!("http://{}{}", stream.address, stream.path);
+    for [verb, flag, value] in [["tail", "-n", "9"], ["read", "--from", "now-9"]] {
+        let output =
+            Command::new(binary::path().unwrap()).args([verb, &url, flag, value]).output().unwrap();
+        let lines = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+        let numbers: Vec<_> = lines.map(|line| line.unwrap()["n"].as_u64().unwrap()).collect();
+        assert_eq!(numbers, Vec::from_iter(11..20), "{verb}");
     }
 }

@@ -1,10 +1,12 @@
 //! Parses positions in a stream: an offset, `-1`, `now`, `@TIME`, `message:NUMBER`, or a number of
 //! messages before one of them.
 
+use serde::de::IgnoredAny;
 use streamkeeper_client::{DataBatch, Metadata, ReadError, Stream, StreamOffset};
 
 use super::exit::Failure;
 use super::explain::POSITIONS;
+use super::items::is_json;
 
 /// The query parameter for smaller pages, and the name of that extension.
 pub(super) const PAGE_SIZE: &str = "page-size";
@@ -42,8 +44,7 @@ pub(super) async fn resolve(
     };
     let one = stream.clone().with_parameter(PAGE_SIZE, "1");
     if is_counted {
-        let page = stream.read(text).await.map_err(invalid)?;
-        return Ok(page.start_offset.unwrap_or(page.next_offset));
+        return counted_back(stream, found, text).await.map_err(invalid);
     }
     if is_time || is_numbered || text == "-1" {
         let first = one.read(text).await.map_err(invalid)?;
@@ -62,6 +63,29 @@ pub(super) async fn resolve(
         }
         Err(ReadError::Gone { .. }) => Ok(text.into()),
         Err(error) => Err(invalid(error)),
+    }
+}
+
+/// Resolves `OFFSET-COUNT`. If the messages do not fit into a page, it has only the newest, so
+/// those of a JSON stream are counted.
+async fn counted_back(
+    stream: &Stream,
+    found: &Metadata,
+    text: &str,
+) -> Result<StreamOffset, ReadError> {
+    let count = text.rsplit_once('-').and_then(|(_, count)| count.parse().ok());
+    let is_countable = is_json(&found.content_type) && !found.folded;
+    let (mut from, mut left) =
+        (StreamOffset::from(text), count.filter(|_| is_countable).unwrap_or(0_u32));
+    loop {
+        let page = stream.read(from).await?;
+        let messages = page.items::<IgnoredAny>().map_or(0, |messages| messages.len());
+        left = left.saturating_sub(u32::try_from(messages).unwrap_or(u32::MAX));
+        let start = page.start_offset.unwrap_or(page.next_offset);
+        if left == 0 || messages == 0 {
+            return Ok(start);
+        }
+        from = start.back(left);
     }
 }
 

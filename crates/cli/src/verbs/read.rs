@@ -112,6 +112,9 @@ impl Read {
             Some(lines) if counts_bytes && items::has_lines(&found.content_type) => {
                 position::of_last_lines(&stream, lines).await?
             }
+            Some(_) if counts_bytes && is_json => {
+                position::resolve(&stream, &found, "--from", &self.from).await?
+            }
             _ if needs_whole => position::resolve(&stream, &found, "--from", &self.from).await?,
             _ => self.from.as_str().into(),
         };

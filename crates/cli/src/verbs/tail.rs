@@ -110,7 +110,10 @@ impl Tail {
             (Some(from), None) => from.as_str().into(),
             _ if !found.has_extension(RELATIVE_OFFSETS) => StreamOffset::beginning(),
             (None, Some(conditions)) => selection::last(&stream, conditions, self.messages).await?,
-            _ if json => StreamOffset::last(u32::try_from(self.messages).unwrap_or(u32::MAX)),
+            _ if json => {
+                let last = StreamOffset::last(u32::try_from(self.messages).unwrap_or(u32::MAX));
+                position::resolve(&stream, &found, "-n", last.as_str()).await?
+            }
             _ => position::of_last_lines(&stream, self.messages).await?,
         };
         let split = if json { Split::Values } else { Split::Lines };

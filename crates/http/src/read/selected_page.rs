@@ -46,7 +46,10 @@ pub(crate) async fn read(
     selection: Selection<'_>,
 ) -> Result<(Page, Option<MemoryPermit>), Problem> {
     let (limits, revision) = (Limits::new(page_bytes), api.keeper.revision());
-    let mut reader = api.keeper.open_page(name, from, limits.examined).await?;
+    // A page that is counted back must reach its end, or a client that pages backwards has a gap.
+    let is_whole = from.counts_back();
+    let examined = if is_whole { limits.page } else { limits.examined };
+    let mut reader = api.keeper.open_page(name, from, examined).await?;
     let left = reader.left();
     let mut permit = match left > SMALL_BYTES {
         // Twice the page, because the response is a copy.
@@ -59,7 +62,7 @@ pub(crate) async fn read(
     if selection.is_table() && matches!(from, ReadFrom::Start | ReadFrom::At(_)) {
         reader = examination.skip_known(name, reader).await;
     }
-    examination.run(&mut reader).await?;
+    examination.run(&mut reader, is_whole).await?;
     let page = examination.into_page().await;
     let size = page.size() as u64;
     if let Some(permit) = &mut permit {
@@ -142,13 +145,16 @@ impl<'a> Examination<'a> {
         }
     }
 
-    /// Examines the messages until a limit is reached.
-    async fn run(&mut self, reader: &mut PageReader) -> Result<(), Problem> {
+    /// Examines the messages until a limit is reached, or all of them if the page `is_whole`.
+    async fn run(&mut self, reader: &mut PageReader, is_whole: bool) -> Result<(), Problem> {
         let began = Instant::now();
         while let Some(chunks) = reader.next(self.limits.piece).await? {
             self.examine(&chunks).await;
             // A piece may have only changes that were dropped, which take no turns.
             self.turns.take(TURN_BYTES).await;
+            if is_whole {
+                continue;
+            }
             if self.found.bytes() >= self.limits.most_found {
                 self.fold().await;
                 // Folding must free half, or the same messages would be examined too often.
