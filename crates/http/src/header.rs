@@ -1,7 +1,7 @@
 //! The protocol's header names as HTTP header names, and how values are read and written.
 
 use bytes::Bytes;
-use http::header::{HeaderMap, HeaderName, HeaderValue};
+use http::header::{HeaderMap, HeaderName, HeaderValue, VARY};
 use streamkeeper_protocol::{ContentType, ETag, Offset, header_name as name};
 
 use crate::HttpConfig;
@@ -121,4 +121,15 @@ pub(crate) fn etag(etag: ETag) -> HeaderValue {
 /// A header value from text of the server, which is always valid in HTTP.
 pub(crate) fn value(text: impl ToString) -> HeaderValue {
     HeaderValue::try_from(text.to_string()).unwrap_or(HeaderValue::from_static(""))
+}
+
+/// Adds names to the `Vary` header of a response. It stays one line, because some caches, such as
+/// nginx before 1.23, read only the last one.
+#[doc(hidden)]
+pub fn add_vary(headers: &mut HeaderMap, names: &'static str) {
+    let all = match headers.get(VARY).and_then(|known| known.to_str().ok()) {
+        Some(known) => value(format_args!("{known}, {names}")),
+        None => HeaderValue::from_static(names),
+    };
+    headers.insert(VARY, all);
 }

@@ -59,6 +59,8 @@ use write::live::LiveAppends;
 pub use access::{Access, Action, Authorizer, Caller, Denied, Resource};
 pub use config::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
 pub use fairness::OthersFirst;
+#[doc(hidden)]
+pub use header::add_vary;
 pub use problem::Problem;
 pub use read::{FileCopy, FilePage, LiveReaderLimits, PagePiece, PagePieces};
 pub use request::body::ConnectionBodies;

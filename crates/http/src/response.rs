@@ -11,7 +11,6 @@ use futures::stream;
 use http::StatusCode;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue,
-    VARY,
 };
 use http::request::Parts;
 use http_body::Frame;
@@ -272,7 +271,7 @@ pub(crate) fn limits(headers: &mut HeaderMap, metadata: &Metadata) {
 pub(crate) fn caching(headers: &mut HeaderMap, caching: Caching, etag: Option<ETag>) {
     headers.insert(CACHE_CONTROL, caching.header());
     if let Caching::PerCredential(_) = caching {
-        headers.append(VARY, HeaderValue::from_static("Authorization, Cookie"));
+        header::add_vary(headers, "Authorization, Cookie");
     }
     if let Some(etag) = etag {
         headers.insert(ETAG, header::etag(etag));

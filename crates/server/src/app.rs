@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use axum::Router;
 use axum::body::Body;
 use futures::FutureExt;
-use http::header::{ACCEPT, HeaderName, HeaderValue, VARY};
+use http::header::{ACCEPT, HeaderName, HeaderValue};
 use http::{Method, Request, Response};
 use hyper::body::Incoming;
 use streamkeeper_http::{ResponseFuture, StreamService};
@@ -140,7 +140,7 @@ fn serve(
     let answer = async move {
         let Ok(mut response) = answer.await;
         // A cache must not answer a browser that opens the page with the data of the stream.
-        response.headers_mut().append(VARY, HeaderValue::from_static("Accept"));
+        streamkeeper_http::add_vary(response.headers_mut(), "Accept");
         response
     };
     answer.boxed().into()

@@ -88,7 +88,7 @@ impl Response {
         assert_eq!(self.header("x-content-type-options"), Some("nosniff"), "{self:?}");
         assert!(self.header("cross-origin-resource-policy").is_some(), "{self:?}");
         // If access is restricted by origin, the headers are different.
-        if self.header("vary") != Some("Origin") {
+        if !self.header("vary").is_some_and(|names| names.contains("Origin")) {
             assert_eq!(self.header("access-control-allow-origin"), Some("*"), "{self:?}");
             assert_eq!(self.header("access-control-expose-headers"), Some("*"), "{self:?}");
         }

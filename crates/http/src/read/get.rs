@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use http::header::{CONTENT_ENCODING, HeaderValue, VARY};
+use http::header::{CONTENT_ENCODING, HeaderValue};
 use streamkeeper::server::ServerExt;
 use streamkeeper::{Page, PageReader, ReadFrom, StreamName};
 use streamkeeper_storage::Revision;
@@ -18,7 +18,7 @@ use crate::request::lease::Lease;
 use crate::request::read_query::{Mode, ReadQuery};
 use crate::request::target::Target;
 use crate::response::{self, Caching, ReusedHeaders};
-use crate::{Api, Problem};
+use crate::{Api, Problem, header};
 
 /// A read that waits for something.
 pub(crate) struct Read {
@@ -245,7 +245,7 @@ fn respond(
     };
     response::caching(response.headers_mut(), caching, etag);
     if may_compress && caching != Caching::NoStore {
-        response.headers_mut().append(VARY, HeaderValue::from_static("Accept-Encoding"));
+        header::add_vary(response.headers_mut(), "Accept-Encoding");
     }
     response::start(response.headers_mut(), query.from, page.start);
     if let Some(file_copy) = file_copy {

@@ -5,7 +5,7 @@ use axum::response::Response;
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
-    ACCESS_CONTROL_REQUEST_HEADERS, ALLOW, HeaderMap, HeaderName, HeaderValue, VARY,
+    ACCESS_CONTROL_REQUEST_HEADERS, ALLOW, HeaderMap, HeaderName, HeaderValue,
     X_CONTENT_TYPE_OPTIONS,
 };
 use http::request::Parts;
@@ -124,16 +124,16 @@ impl CorsPolicy {
             Self::Origin(origin) => {
                 headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
                 headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, ALL);
-                headers.append(VARY, HeaderValue::from_static("Origin"));
+                header::add_vary(headers, "Origin");
             }
             Self::OriginWithCredentials(origin) => {
                 headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
                 headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
                 headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
-                headers.append(VARY, HeaderValue::from_static("Origin"));
+                header::add_vary(headers, "Origin");
             }
             Self::NoOrigin => {
-                headers.append(VARY, HeaderValue::from_static("Origin"));
+                header::add_vary(headers, "Origin");
             }
         }
     }

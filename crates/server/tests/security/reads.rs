@@ -34,7 +34,12 @@ async fn a_shared_cache_keeps_tenants_apart() {
     // For the tenant, this URL is the stream `acme/acme/a`.
     let open = send(server.request("GET", "/v1/stream/acme/a?offset=-1&live=long-poll")).await;
     assert!(open.headers()["cache-control"].as_bytes().starts_with(b"public"));
-    assert!(open.headers().get_all("vary").iter().any(|value| value == "Authorization, Cookie"));
+    // Some caches read only one line.
+    let vary: Vec<_> = open.headers().get_all("vary").iter().collect();
+    assert!(
+        matches!(vary[..], [line] if line.as_bytes().starts_with(b"Authorization, Cookie, ")),
+        "{vary:?}"
+    );
 }
 
 #[tokio::test]
