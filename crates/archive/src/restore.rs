@@ -153,6 +153,7 @@ impl Restore {
         let mut history = History::new(log, restore, run, Some(position));
         if !self.is_stopped {
             // After the creation of every restored stream, whatever the clock of this machine says.
+            #[expect(clippy::disallowed_methods, reason = "it only distinguishes two restores")]
             let now = Timestamp::from(SystemTime::now()).max(self.time);
             history.note_restore(now.as_millis().unsigned_abs() + 1, rand::random());
         }

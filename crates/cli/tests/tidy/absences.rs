@@ -46,6 +46,7 @@ const NEVER_SAYS: &[(&str, &[&str], &[&str])] = &[
         "crates",
         &["SystemTime", "std::time::Instant", "Utc::now", "Local::now"],
         &[
+            "crates/archive/src/restore.rs",
             "crates/client/src/clock.rs",
             "crates/protocol/src/timestamp.rs",
             "crates/streamkeeper/src/runtime/clock.rs",

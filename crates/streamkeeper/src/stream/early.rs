@@ -120,19 +120,19 @@ impl State {
     }
 
     /// Queues an append until earlier ones of its producer arrive. Returns it if it may not wait.
-    pub(super) fn wait_for_earlier(&mut self, mut call: AppendCall) -> Result<(), AppendCall> {
+    pub(super) fn wait_for_earlier(&mut self, mut call: AppendCall) -> Option<AppendCall> {
         let patience = self.runtime.config.gap_patience;
         let waiting = self.early.as_ref().map_or(0, |early| early.queue.len());
         let may_follow = call.permits.system.is_served() || is_expected(&self.runtime, &call);
         if patience.is_zero() || waiting >= MAX_EARLY || !may_follow {
-            return Err(call);
+            return Some(call);
         }
         // Nothing is done yet: if this actor ends, the next one gets the request.
         call.reply.put_back();
         let now = Instant::now();
         let early = self.early.get_or_insert_with(|| Box::new(EarlyAppends::new()));
         early.push(EarlyAppend { call, next_check: now, end: now + patience, round: None }, now);
-        Ok(())
+        None
     }
 
     /// Completes when waiting appends are due for a check.

@@ -74,8 +74,8 @@ impl State {
         let decision = decide_append(self.seen_by(call.bound), Append::clone(&call.append), now);
         let call = match &decision {
             Err(rejection) if may_wait && is_gap(rejection) => match self.wait_for_earlier(call) {
-                Ok(()) => return self.expire().map(|()| false),
-                Err(call) => call,
+                None => return self.expire().map(|()| false),
+                Some(call) => call,
             },
             _ => call,
         };

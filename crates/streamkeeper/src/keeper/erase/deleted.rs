@@ -57,7 +57,8 @@ impl Streamkeeper {
         heirs.retain(|heir| heir.positions.start < end);
         heirs.sort_by_key(|heir| heir.positions.start);
         let (mut unread, mut at) = (Vec::new(), state.kept().max(first_own(state)));
-        for read in heirs.iter().map(|heir| heir.positions.clone()).chain([end..end]) {
+        for read in heirs.iter().map(|heir| heir.positions.clone()).chain(std::iter::once(end..end))
+        {
             unread.extend((at < read.start).then_some(at..read.start));
             at = at.max(read.end);
         }
