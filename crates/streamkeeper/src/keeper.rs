@@ -282,6 +282,9 @@ impl Streamkeeper {
     /// directory. This may take 30 s beyond the deadline. Handles that are left then fail with
     /// [`Unavailable::ShuttingDown`]. A [shared](Builder::shared_storage) storage stays open.
     ///
+    /// If the call is dropped, the shutdown continues in the background;
+    /// [`stopped`](Self::stopped) waits for it.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -297,7 +300,11 @@ impl Streamkeeper {
     /// # }
     /// ```
     pub async fn shutdown(&self, deadline: Duration) -> ShutdownReport {
-        self.system.shutdown(&self.root.supervisor, deadline).await
+        // A system that is left half stopped refuses all requests, and keeps its storage.
+        let unfinished = self.shutdown_guard(deadline);
+        let report = self.system.shutdown(&self.root.supervisor, deadline).await;
+        unfinished.disarm();
+        report
     }
 }
 

@@ -11,6 +11,12 @@ use crate::{ChildRef, ExitReason, Shutdown, ShutdownReport};
 
 /// The time that a child has to stop after a missed deadline, before it is killed.
 pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
+
+/// Returns the end of a wait. Capped at 366 days, because adding `Duration::MAX` overflows.
+pub(crate) fn deadline_after(wait: Duration) -> Instant {
+    Instant::now() + wait.min(Duration::from_secs(366 * 24 * 60 * 60))
+}
+
 /// The time a child has to end before it counts as late.
 pub(crate) fn shutdown_timeout(shutdown: Shutdown) -> Duration {
     match shutdown {
@@ -91,7 +97,7 @@ pub(crate) async fn stop_in_turn(
 ) -> ShutdownReport {
     let mut report = ShutdownReport::default();
     for target in children {
-        let own = Instant::now() + shutdown_timeout(target.shutdown);
+        let own = deadline_after(shutdown_timeout(target.shutdown));
         let until = deadline.map_or(own, |deadline| deadline.min(own));
         report.merge(stop_all(vec![target], until).await);
     }

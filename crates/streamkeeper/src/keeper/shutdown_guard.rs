@@ -43,8 +43,7 @@ pub struct ShutdownGuard {
 }
 
 impl ShutdownGuard {
-    /// Shuts the system down and waits for it, see [`Streamkeeper::shutdown`]. Not cancel safe: a
-    /// dropped call leaves the shutdown incomplete.
+    /// Shuts the system down and waits for it, see [`Streamkeeper::shutdown`].
     pub async fn shutdown(mut self) -> ShutdownReport {
         match self.keeper.take() {
             Some(keeper) => keeper.shutdown(self.deadline).await,

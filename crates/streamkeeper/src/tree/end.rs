@@ -105,8 +105,8 @@ impl System {
         Box::pin(async move {
             self.runtime.begin_end(Unavailable::ShuttingDown);
             self.directory.end_live_reads();
-            let deadline = Instant::now() + deadline;
-            let left = || deadline.saturating_duration_since(Instant::now());
+            let began = Instant::now();
+            let left = || deadline.saturating_sub(began.elapsed());
             self.retention.shutdown(left()).await;
             // Before the streams, because these write to them.
             let writes = self.runtime.writes.close(left()).await;

@@ -29,7 +29,7 @@ use crate::event::emit;
 use crate::history::History;
 use crate::life_cycle::LifeCycle;
 use crate::starting;
-use crate::stopping::{expected_exit, shutdown_timeout, stop_all};
+use crate::stopping::{deadline_after, expected_exit, shutdown_timeout, stop_all};
 use crate::task::TaskLinks;
 use crate::{
     ChildCounts, ChildEvent, ChildId, ChildInfo, ChildRef, ChildSpec, ChildStartError, ChildState,
@@ -225,7 +225,7 @@ impl<K: Key> Children<K> {
         let generation = child.generation;
         child.phase = Phase::Stopping { child: target.child.clone(), replies };
         let (myself, key) = (self.myself.clone(), key.clone());
-        let deadline = Instant::now() + shutdown_timeout(target.shutdown);
+        let deadline = deadline_after(shutdown_timeout(target.shutdown));
         self.background.spawn_then(
             "stop of a child",
             stop_all(vec![target], deadline),

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::child::Phase;
 use super::children::Children;
 use super::message::Message;
-use crate::stopping::{StopTarget, shutdown_timeout, stop_all};
+use crate::stopping::{StopTarget, deadline_after, shutdown_timeout, stop_all};
 use crate::{ChildEvent, ChildFailure, ExitReason, Key, ShutdownReport};
 
 /// Progress of a shutdown.
@@ -38,7 +38,7 @@ impl<K: Key> Children<K> {
     }
 
     fn close(&mut self, deadline: Duration, failure: Option<ChildFailure>) {
-        let deadline = Instant::now() + deadline;
+        let deadline = deadline_after(deadline);
         self.life
             .close(Sweeps { deadline, running: 0, report: ShutdownReport::default() }, failure);
         for key in
@@ -121,7 +121,7 @@ impl<K: Key> Children<K> {
         targets.extend(strays.filter(|stray| !self.keys.contains_key(&stray.child.id())));
         let deadline = match self.life.progress() {
             Some(sweeps) => sweeps.deadline,
-            None => Instant::now() + self.shutdown_timeout(),
+            None => deadline_after(self.shutdown_timeout()),
         };
         let mut report = self.take_report();
         report.merge(stop_all(targets, deadline).await);

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::flags::ShutdownOrder;
 use super::message::Message;
 use super::slots::{Phase, Slots};
-use crate::stopping::{StopTarget, shutdown_timeout, stop_all, stop_in_turn};
+use crate::stopping::{StopTarget, deadline_after, shutdown_timeout, stop_all, stop_in_turn};
 use crate::{ChildEvent, ChildFailure, ExitReason, ShutdownReport, TaskRef};
 
 /// The common deadline of a shutdown. If `None`, only the children's own timeouts apply.
@@ -19,7 +19,7 @@ impl Slots {
     pub(super) fn shutdown(&mut self, deadline: Duration, reply: oneshot::Sender<ShutdownReport>) {
         // The first deadline stays in effect.
         if !self.life.is_closing() {
-            self.close(Some(Instant::now() + deadline), None);
+            self.close(Some(deadline_after(deadline)), None);
         }
         self.life.reply_when_closed(reply);
     }
@@ -120,7 +120,7 @@ async fn stop(
         ShutdownOrder::Reverse => stop_in_turn(targets, deadline).await,
         ShutdownOrder::Concurrent => {
             let longest = targets.iter().map(|target| shutdown_timeout(target.shutdown)).max();
-            let own = Instant::now() + longest.unwrap_or_default();
+            let own = deadline_after(longest.unwrap_or_default());
             stop_all(targets, deadline.map_or(own, |deadline| deadline.min(own))).await
         }
     }

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::registry::{Registry, RegistryGuard};
 use super::watched::TaskRef;
 use crate::shutdown_report::KILL_GRACE;
+use crate::stopping::deadline_after;
 use crate::{ExitReason, ShutdownReport};
 
 /// Runs short-lived tasks, in place of a bare `tokio::spawn`.
@@ -155,7 +156,7 @@ impl TaskScope {
     pub async fn close(&self, deadline: Duration) -> ShutdownReport {
         let registry = &self.owner.0.registry;
         let running = registry.close();
-        let deadline = Instant::now() + deadline;
+        let deadline = deadline_after(deadline);
         let mut report = ShutdownReport::default();
         if timeout_at(deadline, registry.wait_until_empty()).await.is_err() {
             report.killed = self.names().into_iter().map(str::to_owned).collect();
