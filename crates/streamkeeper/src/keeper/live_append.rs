@@ -159,12 +159,19 @@ impl LiveAppend {
         })
     }
 
-    /// Waits until the stream is closed or deleted, and returns the error that the next write would
-    /// get. A writer whose source is silent can then stop it at once.
+    /// Waits until the stream is closed or deleted or the system ends, and returns the error that
+    /// the next write would get. A writer whose source is silent can then stop it at once. Does not
+    /// wait if the append has failed or is finished.
     ///
     /// Keeps the stream active while it waits, but does not renew its TTL. Cancel safe.
     pub async fn interrupted(&self) -> LiveAppendError {
+        if let Some(error) = &self.failed {
+            return error.clone();
+        }
         loop {
+            if let Err(why) = self.keeper.system.runtime.check_running() {
+                return AppendError::from(why).into();
+            }
             match self.keeper.find_live(&self.name).await {
                 Ok((_, live)) if live.closed => {
                     return rejected(AppendRejection::Closed {

@@ -88,15 +88,16 @@ impl RawReader {
         };
         let State::Reading(reading) = &mut self.state else { return Poll::Ready(Ok(false)) };
         let (follower, page) = ready!(reading.poll_unpin(context));
-        self.state = State::Ended;
+        // Also after an error, so that the next read does not report the end of the data.
+        self.state = State::Idle(follower);
         let Some(page) = page.map_err(io::Error::other)? else {
             let error = "the system shuts down before the stream is closed";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, error)));
         };
         self.next_offset = page.next_offset;
         self.pieces.extend(page.raw());
-        if !page.closed {
-            self.state = State::Idle(follower);
+        if page.closed {
+            self.state = State::Ended;
         }
         Poll::Ready(Ok(true))
     }

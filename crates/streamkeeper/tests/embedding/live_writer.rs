@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use streamkeeper::storage::StorageError;
-use streamkeeper::{CreateRequest, LiveAppendError, LiveAppendRequest, LiveWriter, Streamkeeper};
-use tokio::io::AsyncWriteExt;
-use tokio::time::sleep;
+use streamkeeper::{
+    CreateRequest, LiveAppendError, LiveAppendRequest, LiveWriter, ReadFrom, Streamkeeper,
+};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{sleep, timeout};
 
 use crate::kit::*;
 
@@ -89,4 +91,46 @@ async fn a_live_append_starts_after_live_reads_have_ended() {
     writer.write_all(b"one").await.unwrap();
     writer.shutdown().await.unwrap();
     assert_eq!(contents(&keeper, &name("s")).await, "one");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_append_is_interrupted_by_all_that_ends_its_writes() {
+    let patience = Duration::from_secs(60);
+    for end in ["shutdown", "finish", "invalid line"] {
+        let keeper = keeper(&Scripted::new()).await;
+        keeper.create("s", CreateRequest::json()).await.unwrap();
+        let mut live = keeper.append_live("s", LiveAppendRequest::default()).await.unwrap();
+        match end {
+            "finish" => assert!(live.finish().await.is_ok()),
+            "invalid line" => assert!(live.write("{\n").await.is_err()),
+            _ => {}
+        }
+        let (error, ()) = tokio::join!(timeout(patience, live.interrupted()), async {
+            settle().await;
+            if end == "shutdown" {
+                keeper.shutdown(patience).await;
+            }
+        });
+        assert_eq!(live.write("1\n").await, Err(error.unwrap()), "{end}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_raw_reader_does_not_report_the_end_after_an_error() {
+    for is_replaced in [false, true] {
+        let keeper = keeper(&Scripted::new()).await;
+        keeper.create("s", CreateRequest::text().body("half")).await.unwrap();
+        let mut reader = keeper.read_raw("s", ReadFrom::Start).await.unwrap();
+        if is_replaced {
+            keeper.delete("s").await.unwrap();
+            keeper.create("s", CreateRequest::text().body("another").closed()).await.unwrap();
+        } else {
+            keeper.end_live_reads();
+        }
+        let mut text = Vec::new();
+        for _ in 0..3 {
+            assert!(reader.read_to_end(&mut text).await.is_err());
+        }
+        assert_eq!(text, b"half");
+    }
 }
