@@ -154,9 +154,9 @@ impl AsyncWrite for PipeWriter {
         ready!(self.poll_idle(context))?;
         let writer = self.writer.clone();
         let flush = || async move { writer.flush().await }.boxed();
-        let flushed = ready!(self.flushing.get_or_insert_with(flush).poll_unpin(context));
+        self.result = ready!(self.flushing.get_or_insert_with(flush).poll_unpin(context));
         self.flushing = None;
-        Poll::Ready(flushed.map_err(io::Error::other))
+        self.poll_idle(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

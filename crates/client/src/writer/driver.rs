@@ -64,6 +64,8 @@ struct Core {
     machine: Machine<ReceiptSender>,
     linger_until: Option<Instant>,
     failure: Option<WriterError>,
+    /// The end of the stream before the first batch, if the writer has requested it.
+    found_offset: Option<StreamOffset>,
     last_offset: Option<StreamOffset>,
     stats: WriterStats,
     /// `close` was called, so that calling it again is no error.
@@ -85,6 +87,7 @@ pub(super) fn start(options: Options) -> Writer {
             machine,
             linger_until: None,
             failure: None,
+            found_offset: None,
             last_offset: None,
             stats: WriterStats::default(),
             closing: false,
@@ -164,10 +167,14 @@ impl Shared {
         let stream = &self.options.stream;
         let bind = async || match stream.incarnation() {
             Some(_) => Ok(stream.clone()),
-            None => match stream.bind().await {
+            None => match stream.head().await {
+                Ok(found) => {
+                    self.core.lock().found_offset = Some(found.next_offset);
+                    Ok(stream.bound_to(found.incarnation))
+                }
                 // The credential may only append.
                 Err(StreamError::Request(error)) if !error.is_retryable() => Ok(stream.clone()),
-                bound => bound,
+                Err(error) => Err(error),
             },
         };
         self.stream.get_or_try_init(bind).await

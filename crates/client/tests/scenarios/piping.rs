@@ -76,6 +76,17 @@ async fn a_shutdown_that_has_failed_fails_again() {
     }
 }
 
+#[tokio::test]
+async fn a_pipe_takes_no_incomplete_message_after_a_failed_flush() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/event-stream").await;
+    let mut pipe = stream.pipe(stream.writer("w").start().unwrap()).await.unwrap();
+    stream.close().await.unwrap();
+    pipe.write_all(b"data: 1\n\n").await.unwrap();
+    let first = pipe.flush().await.unwrap_err().to_string();
+    assert_eq!(pipe.write_all(b"data: ").await.unwrap_err().to_string(), first);
+}
+
 type Appending = JoinHandle<Result<LiveAppended, LiveAppendError>>;
 
 /// Starts a live append with its first data.

@@ -132,6 +132,13 @@ async fn send(shared: Arc<Shared>, stream: Stream, order: SendOrder) -> Sent {
             in_doubt = true;
             (failed(AppendError::Replaced { context: context(options) }, in_doubt), None)
         }
+        // The stream has not grown since the writer began, so no attempt has written the batch.
+        Ok(Appended { duplicate: true, next_offset: end @ Some(_), .. })
+            if has_items && seq == 0 && end <= shared.core.lock().found_offset =>
+        {
+            in_doubt = false;
+            (BatchOutcome::Failed(used(options, epoch)), None)
+        }
         Ok(appended) => {
             // A close without data is answered like a duplicate.
             let repeats = appended.duplicate && (has_items || !appended.closed);
