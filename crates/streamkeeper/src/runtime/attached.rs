@@ -3,6 +3,7 @@
 
 use std::ops;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::RwLock;
@@ -14,6 +15,9 @@ use streamkeeper_storage::{
 };
 
 type Outcome<T> = Result<T, StorageError>;
+
+/// Number of times that closing checks for running calls, and the pause after each.
+const CALL_CHECKS: (u32, Duration) = (200, Duration::from_millis(5));
 
 /// Forwards to a storage until it is closed. Later calls fail with [`StorageError::Fenced`],
 /// because another system may own the streams by then.
@@ -128,6 +132,11 @@ impl Storage for AttachedStorage {
             return;
         };
         storage.close().await;
+        // Otherwise the last running call would drop it, after the shutdown has returned.
+        let (checks, pause) = CALL_CHECKS;
+        for _ in (0..checks).take_while(|_| Arc::strong_count(&storage) > 1) {
+            tokio::time::sleep(pause).await;
+        }
         // The drop may block on a disk. If it panics, nothing is left to do.
         let _ = tokio::task::spawn_blocking(move || drop(storage)).await;
     }

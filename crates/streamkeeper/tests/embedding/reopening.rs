@@ -122,6 +122,44 @@ async fn a_call_that_is_no_longer_polled_does_not_keep_the_directory() {
     assert_free(dir.path()).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_running_call_does_not_keep_a_storage_that_only_a_drop_frees() {
+    struct Slow(Arc<Scripted>);
+
+    #[async_trait]
+    impl Storage for Slow {
+        async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
+            self.0.load(name).await
+        }
+
+        fn commit(&self, entry: Entry) -> Commit {
+            self.0.commit(entry)
+        }
+
+        async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {
+            self.0.read(range).await
+        }
+
+        async fn list(
+            &self,
+            prefix: &str,
+            after: Option<&StreamName>,
+            limit: usize,
+        ) -> Result<Vec<StreamName>, StorageError> {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            self.0.list(prefix, after, limit).await
+        }
+    }
+
+    let storage = Scripted::new();
+    let keeper = start(Streamkeeper::builder().storage(Slow(storage.clone()))).await;
+    let references = async {
+        keeper.shutdown(DEADLINE).await;
+        Arc::strong_count(&storage)
+    };
+    assert_eq!(tokio::join!(biased; keeper.remove_expired(), references).1, 1);
+}
+
 #[tokio::test]
 async fn a_shutdown_that_is_cancelled_frees_the_directory() {
     for is_guarded in [false, true] {
