@@ -72,6 +72,19 @@ impl Restore {
     ///
     /// There is no archive, or none that old, or a newer version of the program has written it.
     pub async fn find(bucket: &Bucket, at: Option<Timestamp>) -> Result<Self, ArchiveError> {
+        // A server may delete a state while it is read. Only damage that is found twice is real.
+        let mut last = None;
+        loop {
+            match Self::search(bucket, at).await {
+                Err(error) if error.is_damage() && last != Some(error.to_string()) => {
+                    last = Some(error.to_string());
+                }
+                found => return found,
+            }
+        }
+    }
+
+    async fn search(bucket: &Bucket, at: Option<Timestamp>) -> Result<Self, ArchiveError> {
         // No state needs the id, but the version of the format is beside it.
         let has_id = ArchiveError::or_damage(read_id(bucket).await)?.is_ok();
         let (cut, damaged_cut) = match newest_cut(bucket, at).await {

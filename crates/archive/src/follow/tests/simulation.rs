@@ -28,23 +28,33 @@ fn variable(name: &str, default: u64) -> u64 {
     value.parse().unwrap_or_else(|_| panic!("{name} is a number, not {value:?}"))
 }
 
+/// Runs one history. Returns what has happened in it.
+fn run(seed: u64) -> Vec<&'static str> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
+        let mut world = World::new(seed);
+        for _ in 0..ACTIONS {
+            world.act().await;
+            world.check().await;
+        }
+        world.end().await
+    })
+}
+
+#[test]
+fn a_restore_whose_state_is_deleted_meanwhile_finds_the_next_one() {
+    assert!(run(104).contains(&"started"));
+}
+
 #[test]
 fn no_history_loses_what_was_reported_as_archived() {
     let first = variable("STREAMKEEPER_ARCHIVE_SEED", 0);
     let histories = variable("STREAMKEEPER_ARCHIVE_HISTORIES", 25);
     let mut outcomes = BTreeMap::new();
     for seed in first..first + histories {
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
-            let mut world = World::new(seed);
-            for _ in 0..ACTIONS {
-                world.act().await;
-                world.check().await;
-            }
-            for outcome in world.end().await {
-                *outcomes.entry(outcome).or_insert(0) += 1;
-            }
-        });
+        for outcome in run(seed) {
+            *outcomes.entry(outcome).or_insert(0) += 1;
+        }
     }
     eprintln!("{histories} histories: {outcomes:?}");
     for outcome in ["started", "Older", "Taken", "given up", "repaired", "stopped"] {

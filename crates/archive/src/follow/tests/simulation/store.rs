@@ -35,12 +35,19 @@ pub(super) struct Link {
     /// The number of gates that requests still pass, and the mode after them.
     plan: Arc<watch::Sender<(u32, Mode)>>,
     random: Arc<Mutex<SmallRng>>,
+    /// Whether the next cut is the first one of a process, and the bucket right after that cut.
+    pub(super) first_cut: Arc<Mutex<(bool, Option<InMemory>)>>,
 }
 
 impl Link {
     pub(super) fn new(objects: Arc<InMemory>, seed: u64) -> Self {
         let random = Arc::new(Mutex::new(SmallRng::seed_from_u64(seed)));
-        Self { objects, plan: Arc::new(watch::Sender::new((0, Mode::Up))), random }
+        Self {
+            objects,
+            plan: Arc::new(watch::Sender::new((0, Mode::Up))),
+            random,
+            first_cut: Arc::default(),
+        }
     }
 
     /// Changes the mode after some gates. A request has one before its effect, and one after it.
@@ -86,7 +93,15 @@ impl ObjectStore for Link {
         body: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
-        self.request(self.objects.put_opts(path, body, options)).await
+        self.request(async {
+            let stored = self.objects.put_opts(path, body, options).await?;
+            let mut first_cut = self.first_cut.lock();
+            if first_cut.0 && path.as_ref().contains("/cuts/") {
+                *first_cut = (false, Some(self.objects.fork()));
+            }
+            Ok(stored)
+        })
+        .await
     }
 
     async fn put_multipart_opts(

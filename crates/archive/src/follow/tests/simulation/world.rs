@@ -164,6 +164,7 @@ impl World {
             self.trap(at, within);
         }
         let (machine, begun) = (&mut self.machines[at], self.begun);
+        machine.link.first_cut.lock().0 = true;
         let bucket = Bucket::of(Arc::new(machine.link.clone()), "a".into());
         let clock = Arc::new(move || Timestamp::from_millis(begun.elapsed().as_millis() as i64));
         let start = Server::start(
@@ -280,6 +281,13 @@ impl World {
 
     /// Notes the starts that have ended, and what the servers report as archived.
     async fn observe(&mut self) {
+        // Each start could have been killed right after its first cut.
+        for at in 0..self.machines.len() {
+            let objects = self.machines[at].link.first_cut.lock().1.take();
+            if let Some(objects) = objects {
+                self.compare(objects).await;
+            }
+        }
         for at in 0..self.machines.len() {
             let machine = &mut self.machines[at];
             if let Process::Starting(start) = &mut machine.process
@@ -325,22 +333,24 @@ impl World {
         let done: Vec<bool> = self.machines.iter().map(is_done).collect();
         let (objects, now) = (self.objects.fork(), (self.listing().await, self.promised.len()));
         if now != self.checked {
-            let restored = restore(objects, self.root.path()).await;
-            let missing: Messages = self.promised.difference(&restored).copied().collect();
-            if !missing.is_empty() {
-                let mut takers =
-                    self.machines.iter().filter_map(|machine| machine.taking_over.as_ref());
-                assert!(
-                    takers.any(|has| has.is_disjoint(&missing)),
-                    "the archive lacks {missing:?}"
-                );
-                self.promised.retain(|number| !missing.contains(number));
-                self.outcomes.push("given up");
-            }
+            self.compare(objects).await;
             self.checked = (now.0, self.promised.len());
         }
         for (machine, _) in self.machines.iter_mut().zip(done).filter(|(_, is_done)| *is_done) {
             machine.taking_over = None;
+        }
+    }
+
+    /// Fails unless the newest state has all promised messages, or a take-over has given them up.
+    async fn compare(&mut self, objects: InMemory) {
+        let restored = restore(objects, self.root.path()).await;
+        let missing: Messages = self.promised.difference(&restored).copied().collect();
+        if !missing.is_empty() {
+            let mut takers =
+                self.machines.iter().filter_map(|machine| machine.taking_over.as_ref());
+            assert!(takers.any(|has| has.is_disjoint(&missing)), "the archive lacks {missing:?}");
+            self.promised.retain(|number| !missing.contains(number));
+            self.outcomes.push("given up");
         }
     }
 
