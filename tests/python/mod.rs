@@ -107,6 +107,6 @@ fn run(command: &mut Command) {
         .stdin(Stdio::null())
         .output()
         .expect("the test program runs");
-    println!("{}", String::from_utf8_lossy(&output.stdout));
+    eprintln!("{}", String::from_utf8_lossy(&output.stdout));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

@@ -51,7 +51,7 @@ async fn assert_refuses(keeper: &Streamkeeper, why: Unavailable) {
     assert_eq!(keeper.list("", None, 10).await.unwrap_err(), why.clone().into());
     assert_eq!(keeper.remove_expired().await, Err(why.clone()));
     assert_eq!(keeper.retention().check_now().await, Err(why.clone()));
-    assert_eq!(keeper.subscriptions().list(None, 10).await.unwrap_err(), why.into());
+    assert_eq!(keeper.subscriptions().list(None, 10).await.unwrap_err(), why);
 }
 
 async fn parent() -> Supervisor {
