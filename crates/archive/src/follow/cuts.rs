@@ -84,7 +84,8 @@ impl Writer {
         };
         for number in next_step.. {
             let Some(step) = self.bucket.get(Name::Step(number)).await? else { break };
-            if !Step::decode(&step).is_ok_and(|step| step.term == term) {
+            if !Step::decode(&step).is_ok_and(|step| (step.term, step.nonce) == (term, self.nonce))
+            {
                 return Ok(true);
             }
         }

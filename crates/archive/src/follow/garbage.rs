@@ -89,6 +89,8 @@ impl Writer {
         let Some(head) = Head::read(&self.bucket).await? else { return Ok(false) };
         let term = self.progress.borrow().term;
         let cut = head.cut.as_ref().map(|(number, cut)| (Name::Cut(*number), cut.term));
-        Ok(head.next_term() == term + 1 && cut == newest.map(|name| (name, term)))
+        // A server on a copy of the directory continues the same term, in another run.
+        let is_last = head.step.as_ref().is_some_and(|(_, step)| step.nonce == self.nonce);
+        Ok(is_last && head.next_term() == term + 1 && cut == newest.map(|name| (name, term)))
     }
 }

@@ -47,6 +47,11 @@ fn a_restore_whose_state_is_deleted_meanwhile_finds_the_next_one() {
 }
 
 #[test]
+fn a_server_deletes_nothing_of_one_on_a_copy_of_its_directory() {
+    assert!(run(2095).contains(&"stopped"));
+}
+
+#[test]
 fn no_history_loses_what_was_reported_as_archived() {
     let first = variable("STREAMKEEPER_ARCHIVE_SEED", 0);
     let histories = variable("STREAMKEEPER_ARCHIVE_HISTORIES", 25);
