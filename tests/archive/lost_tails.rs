@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
 
 use crate::archive::place::{Place, append, send};
-use crate::crash::client::{Request, Response};
+use crate::crash::client::{Client, Request, Response};
 use crate::crash::server::Server;
 
 const RESTORE: [&str; 1] = ["--archive-restore"];
@@ -127,4 +127,20 @@ async fn a_worker_can_read_from_the_offsets_of_its_subscription() {
     append(&second, "a", "new2;").await;
     let cursor = description["streams"][0]["acked_offset"].as_str().unwrap();
     assert_eq!(read(&second, "a", cursor).await, (200, "new2;".into()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_raw_read_is_not_resumed_in_the_messages_that_replace_a_lost_tail() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let first = place.start("first", &store, &[]).expect("a server");
+    append(&first, "a", "one;").await;
+    place.caught_up("first").await;
+    let raw = || Request::get("a?offset=-1&live=raw");
+    let begun = Client::new(first.address).begin(&raw()).await.expect("a response");
+    lose(first, &store, "LOST;").await;
+    let second = place.start("second", &store, &RESTORE).expect("a restored server");
+    send(&second, Request::new("POST", "a").body(false, "new1;new2;").closing()).await;
+    let resume = raw().header("range", "bytes=9-").header("if-range", header(&begun, "etag"));
+    let whole = send(&second, resume).await;
+    assert_eq!((whole.status, &whole.body[..]), (200, &b"one;new1;new2;"[..]));
 }

@@ -64,7 +64,8 @@ impl Offset {
     }
 
     /// The part of an entity tag that distinguishes data after a restore from the lost data.
-    pub(crate) fn restore_tag(self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn restore_tag(self) -> Option<String> {
         (self.epoch & RESTORED != 0).then(|| format!("e{}", self.epoch & !RESTORED))
     }
 

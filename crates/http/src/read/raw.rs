@@ -67,7 +67,9 @@ pub(crate) async fn handle(
     }
     let (start, tail) = (follower.next_offset(), metadata.next_offset.position());
     let erased = if revision == 0 { String::new() } else { format!(":r{revision}") };
-    let etag = format!("\"{}:raw:{}{erased}\"", metadata.id, start.position());
+    let restored =
+        metadata.next_offset.restore_tag().map(|part| format!(":{part}")).unwrap_or_default();
+    let etag = format!("\"{}:raw:{}{erased}{restored}\"", metadata.id, start.position());
     let mut response = Response::new(Body::empty());
     let headers = response.headers_mut();
     common(headers, &metadata);
