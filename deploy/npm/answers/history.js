@@ -2,11 +2,12 @@
 // The messages of a chat, in the JSON stream NAME/history. A record keeps the first `from` messages and replaces the others.
 "use strict"
 
-const { AnswerError, hasStatus } = require("../client/error.js")
+const { AnswerError } = require("../client/error.js")
 const { GONE, Life, find } = require("../client/lives.js")
 const { readPage, storedPages } = require("../client/pages.js")
 const { request } = require("../client/request.js")
 const { toJson } = require("../client/text.js")
+const { isMissing } = require("./stored.js")
 
 /** @typedef {import("../client/request.js").Stream} Stream */
 
@@ -34,7 +35,7 @@ async function read(stream) {
     }
     return { life: new Life(stream, first.headers), messages, tail }
   } catch (error) {
-    if (hasStatus(error, 404)) return undefined
+    if (isMissing(error)) return undefined
     throw error
   }
 }

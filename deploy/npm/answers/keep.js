@@ -10,14 +10,14 @@ const { Writer, isReplaced } = require("../client/writer.js")
 const { detect, lastBlocks } = require("./endings.js")
 const { Splitter, isEventStream } = require("./events.js")
 const { save } = require("./history.js")
-const { eventResponse, respond } = require("./resume.js")
+const { eventResponse, respond, withoutBodyHeaders } = require("./resume.js")
 const { CONTENT_TYPE, end, expectAnswer, join, open } = require("./stored.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
 /** @typedef {import("../client/lives.js").Life} Life */
 /** @typedef {Parameters<import("../answers").Answers["keep"]>[1]} Answer */
 
-/** Characters of one event. It is held in memory until it is complete. */
+/** Bytes of one event. It is held in memory until it is complete. */
 const LARGEST_EVENT = 8 << 20
 
 /** Silence after which a writer watches its stream. A busy one learns of a stop from its next append. */
@@ -122,14 +122,13 @@ class Recording {
       const blocks = splitter.push(decoder.decode(piece.value, { stream: true }))
       this.#format ??= detect(blocks)
       for (const block of blocks) {
-        checkLength(block.length)
-        this.#writer.add(block)
+        this.#writer.add(checked(block))
       }
       checkLength(splitter.pending)
       // Without the writer, a source that never waits would starve the timer that cancels it.
       await (this.run.signal.aborted ? sleep(0) : this.#writer.ready())
     }
-    return [...splitter.push(decoder.decode()), ...splitter.end()]
+    return [...splitter.push(decoder.decode()), ...splitter.end()].map(checked)
   }
 
   async #watch() {
@@ -171,7 +170,13 @@ const isAbort = (error) => error instanceof Error && error.name === "AbortError"
 
 /** @param {number} length */
 function checkLength(length) {
-  if (length > LARGEST_EVENT) throw new AnswerError("event_too_large", `an event has more than ${LARGEST_EVENT} characters`)
+  if (length > LARGEST_EVENT) throw new AnswerError("event_too_large", `an event has more than ${LARGEST_EVENT} bytes`)
+}
+
+/** Checks the size of a block. Each of its code units has at most three bytes. @param {string} block */
+function checked(block) {
+  if (3 * block.length > LARGEST_EVENT) checkLength(new TextEncoder().encode(block).length)
+  return block
 }
 
 /** @param {import("../client/request.js").Stream} stream @param {Settings} settings @param {Answer} answer */
@@ -186,13 +191,19 @@ async function keep(stream, settings, answer) {
   const contentType = response.headers.get("content-type")
   if (response.status !== 200 || !response.body || !isEventStream(contentType)) {
     await recording.discard()
-    if (response.status !== 200) return response
+    if (response.status !== 200) return passOn(response)
     discardBody(response)
     throw new AnswerError("not_event_stream", `only server-sent events can be kept, and the response has the type ${contentType}`)
   }
   const recorded = recording.record(response.body)
   settings.waitUntil?.(recorded)
   return respond(stored, settings, { headers: response.headers })
+}
+
+/** `fetch` decompresses a body, but keeps the headers that describe the compressed one. @param {Response} response */
+function passOn(response) {
+  if (!response.url || !response.headers.has("content-encoding")) return response
+  return new Response(response.body, { status: response.status, headers: withoutBodyHeaders(response.headers) })
 }
 
 /** Gives the readers of a running answer its last event, before it is deleted. @param {Life} old @param {Settings} settings */

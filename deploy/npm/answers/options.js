@@ -24,6 +24,8 @@ function settle(options) {
   if (unknown) throw invalid(`there is no option \`${unknown}\`. The options are ${known.join(", ")}`)
   const { format, ttl = TIMES.ttl, onError = console.error, waitUntil } = options
   if (format !== undefined && !FORMATS.includes(format)) throw invalid(`\`format\` is one of ${FORMATS.join(", ")}`)
+  if (typeof onError !== "function") throw invalid("`onError` is a function")
+  if (waitUntil !== undefined && typeof waitUntil !== "function") throw invalid("`waitUntil` is a function")
   if (!Number.isSafeInteger(ttl) || ttl < 1) throw invalid(`\`ttl\` is a whole number of seconds, not ${ttl}`)
   const heartbeatMs = milliseconds(options, "heartbeat")
   const deadAfterMs = milliseconds(options, "deadAfter")
@@ -63,7 +65,7 @@ function baseUrl(text) {
 function allHeaders(auth, given) {
   try {
     const headers = new Headers(given)
-    if (auth && !headers.has("authorization")) headers.set("authorization", `Bearer ${auth.trim()}`)
+    if (auth && !headers.has("authorization")) headers.set("authorization", `Bearer ${auth.trim().replace(/^Bearer /, "")}`)
     return Object.fromEntries(headers)
   } catch {
     // The cause would quote the key.

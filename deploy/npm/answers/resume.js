@@ -28,6 +28,9 @@ async function resume(stream, settings, request) {
 /** The id of an event that has none of its own. @param {Stored} stored @param {number} number */
 const eventId = ({ life }, number) => `${life.id}:${number}`
 
+/** Browsers send an id as UTF-8, and a header has one character for each byte. @param {string} header */
+const decodeHeader = (header) => new TextDecoder().decode(Uint8Array.from(header, (byte) => byte.charCodeAt(0)))
+
 /**
  * The number of events that the client has. It has none if it names an event that this answer lacks.
  *
@@ -36,7 +39,7 @@ const eventId = ({ life }, number) => `${life.id}:${number}`
  * @returns {Promise<number | "all">}
  */
 async function countSeen(stored, request) {
-  const id = request?.headers.get("last-event-id")
+  const id = decodeHeader(request?.headers.get("last-event-id") ?? "")
   const sequence = request && new URL(request.url).searchParams.get("starting_after")
   if (!id && !sequence) return 0
   const splitter = new Splitter()
@@ -68,14 +71,19 @@ function respond(stored, settings, { seen = 0, headers }) {
 
 /** @param {ReadableStream<Uint8Array> | string} body @param {Stored["format"]} format @param {Headers} [given] */
 function eventResponse(body, format, given) {
-  const headers = new Headers(given)
-  // They describe the body as the application had it.
-  for (const name of ["content-length", "content-encoding", "transfer-encoding", "etag"]) headers.delete(name)
+  const headers = withoutBodyHeaders(given)
   headers.set("Content-Type", "text/event-stream")
   headers.set("Cache-Control", "no-cache, no-transform")
   headers.set("X-Accel-Buffering", "no")
   if (!given && (format ?? "ai-sdk") === "ai-sdk") headers.set("X-Vercel-AI-UI-Message-Stream", "v1")
   return new Response(body, { headers })
+}
+
+/** A copy without the headers that describe the body as the application had it. @param {Headers} [given] */
+function withoutBodyHeaders(given) {
+  const headers = new Headers(given)
+  for (const name of ["content-length", "content-encoding", "transfer-encoding", "etag"]) headers.delete(name)
+  return headers
 }
 
 /**
@@ -127,4 +135,4 @@ async function whyGone({ stream }) {
   return (await exists()) || (await sleep(REPLACEMENT_MS).then(exists)) ? "replaced" : "lost"
 }
 
-module.exports = { eventResponse, respond, resume }
+module.exports = { eventResponse, respond, resume, withoutBodyHeaders }

@@ -37,10 +37,13 @@ async function open(stream, { format }, offset = "-1") {
     expectAnswer(life)
     return { life, page, format: format ?? detect(new Splitter().push(page.text)) }
   } catch (error) {
-    if (hasStatus(error, ...GONE)) return undefined
+    if (isMissing(error)) return undefined
     throw error
   }
 }
+
+/** Whether a read has found no stream. Any other 404 comes from a wrong URL. @param {unknown} error */
+const isMissing = (error) => (hasStatus(error, 404) ? String(error).includes(" 404 stream_not_found:") : hasStatus(error, ...GONE))
 
 /** A name that is used by mistake must not close or delete other data. @param {Life} life */
 function expectAnswer({ stream, contentType }) {
@@ -61,4 +64,4 @@ async function end(life, ending, format, tail) {
   await life.write({ method: "POST", headers, body: join(lastBlocks(ending, format)), accept: [409, ...GONE] })
 }
 
-module.exports = { CONTENT_TYPE, end, expectAnswer, join, open }
+module.exports = { CONTENT_TYPE, end, expectAnswer, isMissing, join, open }

@@ -2,13 +2,16 @@
 
 import assert from "node:assert/strict"
 import { generateKeyPairSync, randomUUID, sign as signBytes } from "node:crypto"
+import { once } from "node:events"
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { createServer } from "node:http"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, describe, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
+import { gzipSync } from "node:zlib"
 import { DurableStreamTestServer } from "streamkeeper"
 import { AnswerError, createAnswers, sign } from "streamkeeper/answers"
 import { Program } from "../../browser/kit.mjs"
@@ -87,6 +90,19 @@ describe("events", () => {
     assert.equal((await resume("ids", afterId(ids[2]))).status, 204)
     await (await keep("ids", sse(body))).text()
     for (const id of [ids[0], ids[2], "nonsense"]) assert.deepEqual(await data(await resume("ids", afterId(id))), all)
+  })
+
+  test("a reader continues after an id that is not ASCII", async () => {
+    await (await keep("umlaut", sse("id: ü🌊\ndata: 1\n\ndata: 2\n\n"))).text()
+    assert.deepEqual(await data(await resume("umlaut", afterId(Buffer.from("ü🌊").toString("latin1")))), ["2"])
+  })
+
+  test("the compressed refusal of a provider is passed on readable", async (context) => {
+    const provider = createServer((_, response) => response.writeHead(429, { "Content-Encoding": "gzip" }).end(gzipSync("slow down")))
+    context.after(() => provider.close())
+    await once(provider.listen(0, "127.0.0.1"), "listening")
+    const response = await keep("refusal", () => fetch(`http://127.0.0.1:${provider.address().port}`))
+    assert.deepEqual([response.status, response.headers.get("content-encoding"), await response.text()], [429, null, "slow down"])
   })
 
   test("the first client gets the headers of the application, without those of the old body", async () => {
@@ -225,6 +241,15 @@ describe("limits", () => {
     assert.deepEqual(errors, ["event_too_large"])
   })
 
+  test("the size of an event is counted in bytes", async () => {
+    for (const end of ["\n\n", ""]) {
+      const errors = []
+      const answers = create({ onError: (error) => errors.push(error.code) })
+      assert.match(await (await answers.keep("wide", sse(`data: ${"語".repeat(3 << 20)}${end}`))).text(), /^.{0,99}streamkeeper failed/s)
+      await eventually("the error", () => errors.includes("event_too_large"))
+    }
+  })
+
   test("a full stream stops the model, and readers get an error", async (context) => {
     const small = await Program.server("--max-stream-bytes", "1000").start()
     context.after(() => small.kill())
@@ -278,6 +303,15 @@ describe("mistakes", () => {
     for (const part of parts) assert.deepEqual(await data(await resume(["names", part])), [part])
   })
 
+  test("a wrong URL is an error, and not an empty chat", async () => {
+    const lost = create({ url: `${server.url}/v1/streams` })
+    for (const verb of [lost.keep, lost.resume, lost.stop, lost.load]) await assert.rejects(verb("a", never), code("refused", /404/))
+  })
+
+  test("a token may come with its scheme, as in the header of a request", async () => {
+    assert.equal((await create({ auth: `Bearer ${tokenOf("ada")}` }).resume("users/ada/none")).status, 204)
+  })
+
   test("a stream of another kind is left as it is", async () => {
     for (const name of ["orders", "shop/history"]) await http(name, "PUT", { "Content-Type": "application/json" }, "[1]")
     for (const verb of [keep, resume, stop]) await assert.rejects(verb("orders", never), code("not_event_stream"))
@@ -289,7 +323,7 @@ describe("mistakes", () => {
   test("a wrong option is refused, without quoting a secret", () => {
     const urls = ["localhost:4437", "http://ada:secret@localhost/", "http://localhost/?secret"].map((url) => ({ url }))
     const times = [{ ttl: 1.5 }, { heartbeat: 0 }, { heartbeat: "5" }, { heartbeat: 20 }, { retryTimeout: Infinity }]
-    for (const options of [...urls, ...times, { key: "secret" }, { format: "xml" }, { auth: "secret\nsecret" }]) {
+    for (const options of [...urls, ...times, { key: "secret" }, { format: "xml" }, { onError: "log" }, { waitUntil: 1 }, { auth: "secret\nsecret" }]) {
       assert.throws(() => create(options), code("invalid_option", /^(?!.*secret)/s), JSON.stringify(options))
     }
   })
