@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from urllib.parse import urlsplit
 
@@ -42,6 +43,16 @@ def test_a_stop_reaches_the_generator_while_its_event_is_being_written(worker, a
         assert asyncio.run(answers.stop(name))
         worker.says(f"cancelled {name}", seconds=20)
         assert tab.end().ending == "stopped"
+
+
+def test_a_stop_cancels_a_handler_that_has_no_response_yet(worker, answers):
+    name = new_tag()
+    with ThreadPoolExecutor() as pool:
+        asked = pool.submit(Tab, f"{worker.url}/slow/{name}", {"a": 1})
+        worker.says(f"kept {name}")
+        assert asyncio.run(answers.stop(name))
+        worker.says(f"cancelled {name}", seconds=20)
+        assert asked.result().end().ending == "stopped"
 
 
 def test_another_status_is_passed_on_and_not_kept(ask):

@@ -11,6 +11,7 @@ import pytest
 import streamkeeper
 from kit import FAILED, Tab, create_key, fetch, new_tag, until, user
 from streamkeeper import AnswerError, Answers
+from streamkeeper._recorder import Recorder
 
 OPENING = b": streamkeeper\n\n"
 
@@ -203,6 +204,44 @@ def test_the_history_stores_each_message_once_and_can_shrink(answers):
     records = json.loads(fetch(answers.url([name, "history"]))[2])
     assert [(record["from"], record["messages"]) for record in records[:4]] == [(0, [1]), (1, [2]), (2, [3]), (1, [])]
     assert asyncio.run(answers.load(name)) in [[1, number, number] for number in range(6)]
+
+
+def test_the_history_takes_json_values_and_nothing_else(answers):
+    name = new_tag()
+    with answers.sync_writer(name) as answer:
+        answer.save([{"done": 1}])
+        answer.save([{"done": True}, "cut \ud83c"])
+        for wrong in ("text", {"role": "user"}, None, [object()], [float("nan")]):
+            with pytest.raises(AnswerError, match="save takes"):
+                answer.save(wrong)
+    assert json.dumps(asyncio.run(answers.load(name))) == json.dumps([{"done": True}, "cut \ufffd"])
+
+
+def test_a_save_that_has_begun_survives_a_cancellation(answers):
+    async def main(name):
+        async with answers.writer(name) as answer:
+            saving = asyncio.create_task(answer.save(["question"]))
+            await asyncio.sleep(0)
+            saving.cancel()
+            await asyncio.to_thread(until, lambda: b"question" in fetch(answers.url([name, "history"]))[2], "save")
+        return await answers.load(name)
+
+    assert asyncio.run(main(new_tag())) == ["question"]
+
+
+def test_an_answer_that_is_replaced_before_its_first_append_is_stopped(answers, monkeypatch):
+    name, start = new_tag(), Recorder.start
+
+    async def start_late(recorder):
+        monkeypatch.undo()
+        async with answers.writer(name) as newer:
+            await newer.send("newer")
+        return await start(recorder)
+
+    monkeypatch.setattr(Recorder, "start", start_late)
+    with answers.sync_writer(name) as older:
+        older.send("older")
+    assert (older.stopped, fetch(answers.url(name))[2]) == (True, OPENING + b'data: "newer"\n\n')
 
 
 def test_reading_continues_after_an_id_of_the_application_on_any_page(answers):

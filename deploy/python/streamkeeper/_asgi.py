@@ -71,6 +71,7 @@ class Exchange:
         self._unread: deque[Message] = deque()
         self._has_body = False
         self._listening = Interrupt()
+        self._running = Interrupt()
         self._client: asyncio.Task[None] | None = None
         """Ends when the client has left. From `keep` on, only this task receives from the server."""
         self._is_kept = False
@@ -93,7 +94,8 @@ class Exchange:
         self._scope[_SCOPE_KEY] = self
         try:
             try:
-                await app(self._scope, self._app_receive, self._app_send)
+                with self._running:
+                    await app(self._scope, self._app_receive, self._app_send)
             except Exception as error:
                 self._ending = "failed"
                 if not self._recorder or not self._relay or self._is_complete:
@@ -102,7 +104,7 @@ class Exchange:
                 # If it were raised, the ASGI server would cut a connection that the client may be using again.
                 self._recorder.stream.options.on_error(error)
             if self._recorder and self._recorder.is_aborted and not self._relay:
-                # Django cancels a view that is stopped before its response.
+                # The handler was stopped before its response.
                 self._start_relay(self._recorder, {"headers": [(b"content-type", CONTENT_TYPE.encode())]})
             await self._finish()
         except asyncio.CancelledError:
@@ -153,6 +155,8 @@ class Exchange:
         if self._is_writing:
             return
         responder = self._responder
+        if responder is None:
+            asyncio.get_running_loop().call_later(_CLEANUP_SECONDS, self._cancel_handler)
         if responder is None or responder is self._request:
             self._disconnect.set()
             return
@@ -161,6 +165,11 @@ class Exchange:
         responder.cancel()
         responder.add_done_callback(lambda _: self._disconnect.set())
         asyncio.get_running_loop().call_later(_CLEANUP_SECONDS, self._disconnect.set)
+
+    def _cancel_handler(self) -> None:
+        """Cancels a handler that still has no response. Until then, only Django listens for a disconnect."""
+        if self._recorder and not self._responder:
+            self._running.fire()
 
     def _release(self) -> None:
         """Makes this an ordinary request again."""

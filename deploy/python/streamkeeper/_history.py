@@ -6,6 +6,7 @@ A record `{"from": N, "messages": [...]}` replaces all messages from number N on
 from __future__ import annotations
 
 import json
+import re
 from typing import Any, Sequence
 
 from ._errors import AnswerError
@@ -14,6 +15,7 @@ from ._stream import MISSING, START, Page, Stream
 
 _JSON = {"content-type": "application/json"}
 _MAX_ROUNDS = 20
+_HALF_CHARACTER = re.compile(r"[\ud800-\udfff]")
 
 
 async def load(answer: Stream) -> list[Any]:
@@ -25,19 +27,21 @@ async def load(answer: Stream) -> list[Any]:
 async def save(answer: Stream, incarnation: str | None, messages: Sequence[object]) -> None:
     """Makes these the saved messages, unless a newer answer has replaced this one."""
     history, patience = _history_of(answer), answer.options.retry_timeout
-    wanted = json.loads(encode(list(messages)))
+    wanted = _as_stored(messages)
     for _ in range(_MAX_ROUNDS):
         saved, end = await _read(history, patience)
         # Checked after the read: if a newer answer saves from now on, the append below is refused.
         current = await answer.request("HEAD", patience, accept=MISSING)
         if not current.is_success or current.headers.get("stream-incarnation") != incarnation:
             return
-        if saved == wanted:
+        # They are compared as JSON, because `True == 1` in Python.
+        differences = (n for n, (a, b) in enumerate(zip(saved, wanted)) if encode(a) != encode(b))
+        common = next(differences, min(len(saved), len(wanted)))
+        if common == len(saved) == len(wanted):
             return
         if end is None:
             await history.request("PUT", patience, headers=_JSON)
             continue
-        common = next((n for n, (a, b) in enumerate(zip(saved, wanted)) if a != b), min(len(saved), len(wanted)))
         response = await history.request(
             "POST",
             patience,
@@ -51,6 +55,17 @@ async def save(answer: Stream, incarnation: str | None, messages: Sequence[objec
     raise AnswerError("refused", f"POST {history.url}: other clients keep changing the history")
 
 
+def _as_stored(messages: Sequence[object]) -> list[Any]:
+    """A copy as JSON values. The server refuses halves of surrogate pairs, which a browser sends for a cut emoji."""
+    if isinstance(messages, (str, bytes)) or not isinstance(messages, Sequence):
+        raise AnswerError("invalid_option", "save takes the list of all messages of the chat")
+    try:
+        text = json.dumps(list(messages), ensure_ascii=False, allow_nan=False)
+    except (TypeError, ValueError) as error:
+        raise AnswerError("invalid_option", f"save takes messages that are JSON values: {error}") from error
+    return list(json.loads(_HALF_CHARACTER.sub("\ufffd", text)))
+
+
 def _history_of(answer: Stream) -> Stream:
     return Stream(answer.options, f"{answer.url}/history")
 
@@ -62,7 +77,9 @@ async def _read(history: Stream, patience: float) -> tuple[list[Any], Page | Non
     while page := await history.read(offset, patience):
         try:
             for record in json.loads(page.data):
-                messages[record["from"] :] = record["messages"]
+                # An erased record may be null.
+                if record is not None:
+                    messages[record["from"] :] = record["messages"]
         except (ValueError, LookupError, TypeError):
             raise AnswerError("refused", f"GET {history.url}: this stream is not the history of a chat") from None
         if page.up_to_date:

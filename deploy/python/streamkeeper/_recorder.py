@@ -35,13 +35,12 @@ async def record(stream: Stream, on_abort: Callable[[], object]) -> Recorder:
         response = await stream.request("PUT", patience, headers=headers, accept=(412,))
         if response.is_success:
             recorder = Recorder(stream, incarnation_of(response), stream.next_offset("PUT", response), on_abort)
-            if await recorder.start():
-                return recorder
-            break
+            await recorder.start()
+            return recorder
         if earlier := await stream.first_page():
             await stream.end("replaced", earlier)
             await stream.delete(earlier.incarnation)
-    raise AnswerError("replaced", f"PUT {stream.url}: another answer with this name has started at the same time")
+    raise AnswerError("replaced", f"PUT {stream.url}: other requests have taken the name {_MAX_ROUNDS} times in a row")
 
 
 class Recorder:
@@ -75,15 +74,13 @@ class Recorder:
         """Whether the answer has ended before its source."""
         return self.stopped or self.error is not None
 
-    async def start(self) -> bool:
-        """Claims the stream for this producer. `False` if another answer has taken the name meanwhile."""
-        status = await self._append(OPENING, False, self.stream.options.start_timeout)
-        if status == 409:
+    async def start(self) -> None:
+        """Claims the stream for this producer, unless the answer was stopped or replaced meanwhile."""
+        if await self._append(OPENING, False, self.stream.options.start_timeout) >= 300:
             self._abort()
             self._is_done = True
-        elif status < 300:
+        else:
             self._tasks = [asyncio.create_task(self._send()), asyncio.create_task(self._watch())]
-        return status < 300 or status == 409
 
     async def write(self, data: bytes) -> None:
         """Queues bytes, and waits while the queue is full. Does nothing after the end."""

@@ -30,7 +30,8 @@ class Run:
 
     async def save(self, messages: Sequence[object]) -> None:
         """Makes these JSON values the history that `load` returns. Does nothing once the answer is replaced."""
-        await _history.save(self._recorder.stream, self._recorder.incarnation, messages)
+        # A stop cancels the caller, and must not lose the question.
+        await asyncio.shield(_history.save(self._recorder.stream, self._recorder.incarnation, messages))
 
 
 class Writer(Run):

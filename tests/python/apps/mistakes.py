@@ -38,6 +38,12 @@ async def ask(request: Request, kind: str, name: str, afterwards: BackgroundTask
     if kind == "unkept":
         return respond(f"data: {word}\n\n" async for word in script.words(f"{name} 9 0 pause=1:600000"))
     await answers.keep(request, name)
+    if kind == "slow":
+        try:
+            print(f"kept {name}", flush=True)
+            await asyncio.sleep(600)
+        finally:
+            print(f"cancelled {name}", flush=True)
     if kind == "busy":
         return respond(bursts(name))
     if kind == "refusal":
