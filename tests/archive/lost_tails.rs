@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
 
-use crate::archive::place::{Place, append, send};
+use crate::archive::place::{Place, append, send, until};
 use crate::crash::client::{Client, Request, Response};
 use crate::crash::server::Server;
 
@@ -143,4 +143,110 @@ async fn a_raw_read_is_not_resumed_in_the_messages_that_replace_a_lost_tail() {
     let resume = raw().header("range", "bytes=9-").header("if-range", header(&begun, "etag"));
     let whole = send(&second, resume).await;
     assert_eq!((whole.status, &whole.body[..]), (200, &b"one;new1;new2;"[..]));
+}
+
+/// The first event of a reader of many streams: its data, and its id.
+async fn event(server: &Server, offset: &str) -> (String, String) {
+    let mut client = Client::new(server.address);
+    let request = Request::at(&format!("/v1/stream?live=sse&stream=a&offset={offset}"));
+    assert_eq!(client.begin(&request).await.expect("a response").status, 200);
+    let mut text = String::new();
+    while !text.contains("\nid:") || !text.ends_with("\n\n") {
+        text += str::from_utf8(&client.chunk().await.unwrap().expect("an event")).unwrap();
+    }
+    let (data, id) = text.split_once("\nid:").unwrap();
+    (data.to_owned(), id.lines().next().unwrap().trim().to_owned())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_of_many_streams_continues_at_the_restored_end() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let first = place.start("first", &store, &[]).expect("a server");
+    append(&first, "a", "one;").await;
+    place.caught_up("first").await;
+    let (_, kept) = event(&first, "-1").await;
+    store.inject(Fault::new("PUT", u32::MAX, Effect::Cut));
+    append(&first, "a", "LOST;").await;
+    let (_, lost) = event(&first, &kept).await;
+    lose(first, &store, "x").await;
+    let second = place.start("second", &store, &RESTORE).expect("a restored server");
+    append(&second, "a", "new1;").await;
+    append(&second, "a", "new2;").await;
+    for (id, is_lost) in [(kept, false), (lost, true)] {
+        let (data, next) = event(&second, &id).await;
+        // This is "new1;new2;".
+        assert!(data.contains(r#""base64":"bmV3MTtuZXcyOw==""#), "{data}");
+        assert_eq!(data.contains("trimmed"), is_lost, "{data}");
+        let (data, _) = event(&second, &next).await;
+        assert!(!data.contains("base64") && !data.contains("trimmed"), "{data}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wake_from_before_a_restore_acknowledges_nothing() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let first = place.start("first", &store, &[]).expect("a server");
+    send(&first, Request::new("PUT", "wakes").body(true, "")).await;
+    let config = json!({"type": "pull-wake", "pattern": "a", "wake_stream": "wakes"});
+    send(&first, Request::new("PUT", "__ds/subscriptions/s").body(true, config.to_string())).await;
+    append(&first, "a", "one;").await;
+    until("the wake", async || send(&first, Request::get("wakes")).await.body.len() > 2).await;
+    place.caught_up("first").await;
+    store.inject(Fault::new("PUT", u32::MAX, Effect::Cut));
+    let offset = appended(&first, "a", "LOST;").await;
+    let claim = async |server: &Server| {
+        let request =
+            Request::new("POST", "__ds/subscriptions/s/claim").body(true, r#"{"worker":"w"}"#);
+        let claimed = send(server, request).await;
+        assert_eq!(claimed.status, 200, "{}", claimed.summary());
+        serde_json::from_slice::<Value>(&claimed.body).unwrap()
+    };
+    let old = claim(&first).await;
+    lose(first, &store, "x").await;
+
+    let second = place.start("second", &store, &RESTORE).expect("a restored server");
+    append(&second, "a", "new1;").await;
+    let acks = json!([{"stream": "a", "offset": offset}]);
+    let ack = json!({"wake_id": old["wake_id"], "generation": old["generation"], "acks": acks});
+    let request = Request::new("POST", "__ds/subscriptions/s/ack").body(true, ack.to_string());
+    let token = format!("Bearer {}", old["token"].as_str().unwrap());
+    let refused = send(&second, request.header("authorization", token)).await;
+    assert_eq!(refused.status, 409, "{}", refused.summary());
+    assert_ne!(claim(&second).await["wake_id"], old["wake_id"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_tag_of_a_lost_erasure_is_not_that_of_the_next_one() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let erased = async |server: &Server, message: &str| {
+        let erased = send(server, Request::new("PATCH", "a").header("stream-erase", message)).await;
+        assert_eq!(erased.status, 200, "{}", erased.summary());
+        header(&send(server, Request::get("a")).await, "etag")
+    };
+    let first = place.start("first", &store, &[]).expect("a server");
+    append(&first, "a", "one;").await;
+    append(&first, "a", "two;").await;
+    place.caught_up("first").await;
+    store.inject(Fault::new("PUT", u32::MAX, Effect::Cut));
+    let lost = erased(&first, "message:0").await;
+    lose(first, &store, "x").await;
+    let second = place.start("second", &store, &RESTORE).expect("a restored server");
+    assert_ne!(erased(&second, "message:1").await, lost);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_keeps_the_restore_of_a_stream_without_new_appends() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let first = place.start("first", &store, &[]).expect("a server");
+    append(&first, "a", "one;").await;
+    place.caught_up("first").await;
+    let (lost, _) = lose(first, &store, "LOST;").await;
+    let second = place.start("second", &store, &RESTORE).expect("a restored server");
+    second.terminate().expect("a clean end");
+    let export = place.text("export.jsonl");
+    super::place::succeeds(&store, &["log", "export", &place.text("second"), "-o", &export]);
+    super::place::succeeds(&store, &["log", "import", &export, &place.text("imported")]);
+    let imported = place.start_plain("imported", &store, &[]).expect("a server");
+    append(&imported, "a", "new1;new2;").await;
+    assert_eq!(read(&imported, "a", &lost).await.0, 410);
 }

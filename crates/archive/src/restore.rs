@@ -160,11 +160,15 @@ impl Restore {
     /// The history of the restored log. Cuts of version 1 do not show whether data is lost.
     async fn history(&self, bucket: &Bucket) -> Result<History, ArchiveError> {
         let End { run, position, .. } = self.end(bucket).await?;
-        let Some(Identity { log, restore }) = self.cut.identity else {
-            return Ok(History::new(rand::random(), None, run, Some(position)));
+        let first = || Identity {
+            log: rand::random(),
+            restore: None,
+            earlier_erasures: self.cut.erasures(),
         };
-        let mut history = History::new(log, restore, run, Some(position));
-        if !self.is_stopped {
+        let identity = self.cut.identity.unwrap_or_else(first);
+        let mut history = History::new(identity.log, identity.restore, run, Some(position));
+        history.earlier_erasures = identity.earlier_erasures;
+        if self.cut.identity.is_some() && !self.is_stopped {
             // After the creation of every restored stream, whatever the clock of this machine says.
             #[expect(clippy::disallowed_methods, reason = "it only distinguishes two restores")]
             let now = Timestamp::from(SystemTime::now()).max(self.time);

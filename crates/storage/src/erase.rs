@@ -60,6 +60,15 @@ impl Revision {
         Self { is_inherited: erasures > 0 && self.number == 2 * erasures, ..self }
     }
 
+    /// Adds the number of a restore, which may have undone erasures. Later ones would otherwise
+    /// get their revisions. Without any erasure, the messages are the original ones.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn after_restore(self, restore: u64) -> Self {
+        let added = if self.number == 0 { 0 } else { restore << 1 };
+        Self { number: self.number.wrapping_add(added), ..self }
+    }
+
     /// The number in the entity tag of a raw read. Release 0.1.1 left these tags unchanged at an
     /// erasure, and they stay valid until the next one.
     #[doc(hidden)]

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use streamkeeper_storage_log::{FiledFile, JournalPosition, JournalRange};
+use streamkeeper_storage_log::{JournalPosition, JournalRange};
 
 use super::directory::Owner;
 use super::journal::ArchivedJournal;
@@ -41,6 +41,10 @@ impl Writer {
         let Some(id) = survey.open(&self.bucket, claimed.map(|owner| owner.id)).await? else {
             return Ok(Event::Lost);
         };
+        // A log that takes over may be a snapshot, and lack what the last server had not sent.
+        let is_stopped = state.as_ref().is_some_and(|state| state.is_stopped);
+        let may_lose =
+            start == Start::GiveUp || (permits.takes_over && survey.has_data && !is_stopped);
         // The state that the log can continue, because it has the journal after it.
         let is_held =
             |end: &End| self.log.ranges_after(end.position).is_ok_and(|held| held.is_some());
@@ -48,6 +52,8 @@ impl Writer {
         let base = base.filter(|_| local == Local::Complete && !self.progress.borrow().needs_copy);
         if let Some((state, end)) = &base
             && remote == Remote::Own
+            && !may_lose
+            && state.cut.identity.and_then(|known| known.restore) == self.storage.history().restore
             && state.cut.term == last_term
         {
             self.go_on(
@@ -69,7 +75,10 @@ impl Writer {
             return Ok(Event::Lost);
         }
         if start == Start::GiveUp {
-            self.give_up(local, end).await?;
+            report_loss(local, end);
+        }
+        if may_lose {
+            self.note_restore().await?;
         }
         self.first_cut(&survey, term, base).await
     }
@@ -103,7 +112,7 @@ impl Writer {
         let held = held.map_err(Trouble::disk("the journal"))?.unwrap_or_default();
         let segment = held.first().map(|segment| (segment.salt, segment.to));
         let has_journal = end.is_in(segment, &history, has_claim && identity.is_none());
-        Ok(if has_journal && self.log.erasures() >= cut.map_or(0, erasures) {
+        Ok(if has_journal && self.log.erasures() >= cut.map_or(0, LogCut::erasures) {
             Local::Complete
         } else if identity.map_or(has_claim, |identity| identity.log == history.log) {
             Local::Older
@@ -140,17 +149,8 @@ impl Writer {
         Ok(self.bucket.numbers(Name::Cut(survey.next_cut)).await?.is_empty())
     }
 
-    /// Reports what a take-over gives up, and makes its offsets stale.
-    async fn give_up(&self, local: Local, end: Option<End>) -> Result<(), Trouble> {
-        let lost = match local {
-            Local::Older => "the archived data that this log lacks",
-            _ => "all streams of the log that the archive had",
-        };
-        let last = end.map(|end| end.time.to_rfc3339()).unwrap_or_default();
-        tracing::warn!(
-            "--archive-take-over gives up {lost}. Until --archive-history has passed, \
-             `streamkeeper restore --at {last}` restores that state"
-        );
+    /// Makes the offsets of data that this log lacks stale.
+    pub(super) async fn note_restore(&self) -> Result<(), Trouble> {
         let (storage, now) = (self.storage.clone(), (self.clock)().as_millis().unsigned_abs());
         let note = move || storage.note_restore(now + 1).map_err(Trouble::disk("HISTORY"));
         blocking("HISTORY", note).await
@@ -236,7 +236,7 @@ impl Writer {
             (progress.term, progress.next_step) = (term, next_step);
             progress.next_cut = survey.next_cut;
             progress.filed.clone_from(&cut.filed);
-            progress.erasures = erasures(&cut);
+            progress.erasures = cut.erasures();
             progress.cut = Arc::new(cut);
             progress.journal = journal;
             (progress.takes_over, progress.needs_copy) = (false, false);
@@ -244,10 +244,17 @@ impl Writer {
     }
 }
 
-/// Number of erasures that a cut contains.
-fn erasures(cut: &LogCut) -> u64 {
-    let generation = cut.filed.iter().map(|filed| filed.name.generation).max();
-    generation.map_or(0, FiledFile::erasures_in)
+/// Logs what a take-over gives up.
+fn report_loss(local: Local, end: Option<End>) {
+    let lost = match local {
+        Local::Older => "the archived data that this log lacks",
+        _ => "all streams of the log that the archive had",
+    };
+    let last = end.map(|end| end.time.to_rfc3339()).unwrap_or_default();
+    tracing::warn!(
+        "--archive-take-over gives up {lost}. Until --archive-history has passed, \
+         `streamkeeper restore --at {last}` restores that state"
+    );
 }
 
 /// Ends the term of the present writer, by a claim. Returns the term of the claim.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use streamkeeper_protocol::Timestamp;
 use streamkeeper_storage::codec::{Malformed, Reader, Writer};
-use streamkeeper_storage_log::History;
+use streamkeeper_storage_log::{FiledFile, History};
 
 use super::envelope::{self, Kind};
 use super::{FiledName, Part, Unreadable};
@@ -46,11 +46,16 @@ pub struct LogCut {
 pub(crate) struct Identity {
     pub(crate) log: u64,
     pub(crate) restore: Option<u64>,
+    pub(crate) earlier_erasures: u64,
 }
 
 impl From<&History> for Identity {
     fn from(history: &History) -> Self {
-        Self { log: history.log, restore: history.restore }
+        Self {
+            log: history.log,
+            restore: history.restore,
+            earlier_erasures: history.earlier_erasures,
+        }
     }
 }
 
@@ -86,6 +91,12 @@ impl LogCut {
         self.filed.iter().map(|filed| filed.name.last + 1).max().unwrap_or(0)
     }
 
+    /// Number of erasures that it contains.
+    pub(crate) fn erasures(&self) -> u64 {
+        let generation = self.filed.iter().map(|filed| filed.name.generation).max();
+        generation.map_or(0, FiledFile::erasures_in)
+    }
+
     /// Whether a part of a step belongs to the log. Earlier steps can have segments that are filed
     /// by now, and those of other logs.
     pub(crate) fn uses(&self, step: u64, part: &Part) -> bool {
@@ -119,11 +130,14 @@ impl LogCut {
             w.varint((hash >> 64) as u64);
             w.varint(hash as u64);
         });
-        let Some(Identity { log, restore }) = self.identity else {
+        let Some(Identity { log, restore, earlier_erasures }) = self.identity else {
             return envelope::seal(KIND, &body);
         };
         w.varint(log);
         w.option(restore, |w, restore| w.varint(restore));
+        if earlier_erasures > 0 {
+            w.varint(earlier_erasures);
+        }
         envelope::seal_version(KIND, WITH_IDENTITY, &body)
     }
 
@@ -149,7 +163,8 @@ impl LogCut {
 }
 
 fn identity(r: &mut Reader<'_>) -> Result<Identity, Malformed> {
-    Ok(Identity { log: r.varint()?, restore: r.option(Reader::varint)? })
+    let (log, restore) = (r.varint()?, r.option(Reader::varint)?);
+    Ok(Identity { log, restore, earlier_erasures: if r.0.is_empty() { 0 } else { r.varint()? } })
 }
 
 fn journal_end(r: &mut Reader<'_>) -> Result<JournalEnd, Malformed> {
@@ -182,9 +197,13 @@ mod tests {
         });
         let lists = (prop::collection::vec(journal, 0..5), prop::collection::vec(filed, 0..5));
         let numbers = any::<(u64, u64, i64, u64, u64, u64, Option<u128>)>();
-        let identity = any::<Option<(u64, Option<u64>)>>();
+        let identity = any::<Option<(u64, Option<u64>, u64)>>();
         (numbers, lists, identity).prop_map(|(numbers, (journal, filed), identity)| {
-            let identity = identity.map(|(log, restore)| Identity { log, restore });
+            let identity = identity.map(|(log, restore, earlier_erasures)| Identity {
+                log,
+                restore,
+                earlier_erasures,
+            });
             let (term, nonce, time, log_format, first_step, next_step, keys) = numbers;
             let time = Timestamp::from_millis(time);
             let steps = LogCut { first_step, next_step, ..LogCut::default() };

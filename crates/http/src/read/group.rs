@@ -11,7 +11,7 @@ use axum::body::Body;
 use axum::response::Response;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderValue};
-use streamkeeper::{Offset, ReadFrom, StreamId, StreamName};
+use streamkeeper::{ReadFrom, StreamId, StreamName};
 
 use self::connection::Connection;
 use self::event_id::Positions;
@@ -58,12 +58,9 @@ impl Start {
         }
     }
 
-    /// The position of the reader in one stream.
-    fn at(&self, stream: StreamId) -> ReadFrom {
-        match self.resumed.as_ref().and_then(|resumed| resumed.get(stream)) {
-            Some(known) => ReadFrom::At(Offset::new(known.position)),
-            None => self.from,
-        }
+    /// The position of the reader in a stream, or in its data after a restore.
+    fn known(&self, branch: StreamId) -> Option<u64> {
+        Some(self.resumed.as_ref()?.get(branch)?.position)
     }
 }
 

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::incarnation::epoch;
-use super::{Ancestor, Origin, Record, StreamId, StreamState};
+use super::{Ancestor, Incarnation, Origin, Record, StreamId, StreamState};
+use crate::Timestamp;
 
 /// The version of the UUID of a restore point. Streams have version 7.
 const VERSION: u64 = 8;
@@ -39,6 +40,11 @@ impl RestoreId {
         StreamId::new(Uuid::from_u64_pair(high, TAG << POSITION_BITS | position))
     }
 
+    /// Whether something was written before the restore.
+    pub fn is_after(self, written: Timestamp) -> bool {
+        written.as_millis() < (self.0 >> 12).cast_signed()
+    }
+
     /// An id whose epoch is valid for all positions of a stream.
     pub(crate) fn newest_life(self, stream: StreamId) -> StreamId {
         Some(self.point(0)).filter(|point| epoch(*point) > epoch(stream)).unwrap_or(stream)
@@ -50,6 +56,26 @@ pub(super) fn position_of(id: StreamId) -> Option<u64> {
     let (high, low) = id.as_uuid().as_u64_pair();
     let is_point = (high >> 12) & 0xf == VERSION && low >> POSITION_BITS == TAG;
     is_point.then_some(low & ((1 << POSITION_BITS) - 1))
+}
+
+impl Incarnation<'_> {
+    /// The *branches* of the stream, oldest first, each with its last position: the stream's id, and
+    /// another id for the data after each restore. For readers that keep positions, not offsets.
+    pub fn branches(self) -> impl Iterator<Item = (StreamId, u64)> {
+        let points =
+            self.lineage.iter().map(|part| part.id).filter(|id| position_of(*id).is_some());
+        let branch = move |point: StreamId| {
+            let (restore, _) = point.as_uuid().as_u64_pair();
+            StreamId::new(Uuid::from_u128(self.id.as_uuid().as_u128() ^ u128::from(restore)))
+        };
+        let ids = [self.id].into_iter().chain(points.clone().map(branch));
+        ids.zip(points.filter_map(position_of).chain([u64::MAX]))
+    }
+
+    /// The [branch](Self::branches) that has a position.
+    pub fn branch(self, position: u64) -> StreamId {
+        self.branches().find(|(_, until)| position <= *until).map_or(self.id, |(id, _)| id)
+    }
 }
 
 impl StreamState {
@@ -69,7 +95,7 @@ impl StreamState {
     }
 
     /// The parts of the stream that have an epoch of their own, as the lineage of an
-    /// [`Incarnation`](super::Incarnation). `None` unless it is a fork, or was restored.
+    /// [`Incarnation`]. `None` unless it is a fork, or was restored.
     pub fn epochs(&self) -> Option<&Arc<[Ancestor]>> {
         self.producers.epochs.as_ref().or(self.origin.as_ref().map(|origin| &origin.lineage))
     }
@@ -132,7 +158,7 @@ mod tests {
 
     use super::super::{Fork, StreamConfig, decide_fork, resolve_start};
     use super::*;
-    use crate::{Batch, ETag, IfMatch, Offset, ReadFrom, StreamName, Timestamp};
+    use crate::{Batch, ETag, IfMatch, Offset, ReadFrom, StreamName};
 
     const NOW: u64 = 1_800_000_000_000;
     const AT: Timestamp = Timestamp::from_millis(1);
@@ -186,8 +212,7 @@ mod tests {
             kept.push(append(&mut archived, restore));
             kept.push(append(&mut archived, restore));
             lost.push(append(&mut archived.clone(), restore));
-            let life =
-                super::super::Incarnation { id: restore.newest_life(archived.id), lineage: &[] };
+            let life = Incarnation { id: restore.newest_life(archived.id), lineage: &[] };
             assert!((0..=archived.tail).all(|position| takes(&archived, life.offset(position))));
         }
         lost.pop();

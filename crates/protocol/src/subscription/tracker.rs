@@ -32,6 +32,8 @@ pub struct Tracker {
     events: Vec<SubscriptionEvent>,
     /// The last restore of the storage that may have lost data.
     restore: Option<RestoreId>,
+    /// The generation that this restore has found. Its worker may have offsets of lost messages.
+    restored_generation: Option<u64>,
 }
 
 /// The tail of a stream.
@@ -104,13 +106,19 @@ impl Tracker {
             unlinked: 0,
             events: Vec::new(),
             restore: None,
+            restored_generation: None,
         }
     }
 
-    /// Makes the reported offsets of streams that are older than a restore have its epoch.
+    /// Makes the reported offsets of streams that are older than a restore have its epoch. The wake
+    /// of `restored_generation`, which began before the restore, is replaced by a new one.
     #[must_use]
-    pub fn after_restore(self, restore: Option<RestoreId>) -> Self {
-        Self { restore, ..self }
+    pub fn after_restore(
+        self,
+        restore: Option<RestoreId>,
+        restored_generation: Option<u64>,
+    ) -> Self {
+        Self { restore, restored_generation, ..self }
     }
 
     /// The id from which the reported offsets of a stream are made.
@@ -148,7 +156,11 @@ impl Tracker {
     /// is pending and no worker holds it. Must be called after every decision, and at the
     /// [deadline](Self::deadline).
     pub fn settle(&mut self, now: Timestamp, random: RandomBits) {
+        let is_restored = self.restored_generation == Some(self.state.generation);
         match &self.state.phase {
+            Phase::Waking { .. } | Phase::Leased { .. } if is_restored => {
+                self.emit(SubscriptionEvent::Released { reason: Release::Expired });
+            }
             Phase::Leased { expires_at, .. } if *expires_at <= now => {
                 self.emit(SubscriptionEvent::Released { reason: Release::Expired });
                 // Increase the backoff for webhooks that accept work and never call back.

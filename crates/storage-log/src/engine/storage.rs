@@ -17,6 +17,7 @@ mod queue;
 
 use std::collections::VecDeque;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
@@ -69,6 +70,8 @@ pub struct LogStorage {
     revision: Arc<SharedRevision>,
     /// A copy from the history, because every read asks for the revision.
     earlier_erasures: u64,
+    /// Likewise the last restore; 0 if there is none.
+    restore: AtomicU64,
     history: Mutex<History>,
 }
 
@@ -142,6 +145,7 @@ impl LogStorage {
             erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
             revision,
             earlier_erasures: history.earlier_erasures,
+            restore: AtomicU64::new(history.restore.unwrap_or(0)),
             history: Mutex::new(history),
         })
     }
@@ -356,7 +360,7 @@ impl Storage for LogStorage {
     }
 
     fn last_restore(&self) -> Option<RestoreId> {
-        self.history.lock().restore.map(RestoreId::new)
+        Some(self.restore.load(Ordering::Relaxed)).filter(|last| *last != 0).map(RestoreId::new)
     }
 
     fn eraser(&self) -> Option<&dyn Eraser> {

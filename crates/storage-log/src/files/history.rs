@@ -31,7 +31,7 @@ pub struct History {
     pub restore: Option<u64>,
     /// Number of erasures by versions that wrote no history.
     #[serde(default)]
-    pub(crate) earlier_erasures: u64,
+    pub earlier_erasures: u64,
     runs: Vec<Run>,
 }
 

@@ -65,13 +65,14 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use streamkeeper_protocol::Batch;
-use streamkeeper_protocol::stream::{StreamId, StreamState};
+use streamkeeper_protocol::stream::{RestoreId, StreamId, StreamState};
 use streamkeeper_storage::{Chunk, StorageError};
 
 use self::line::{End, Exported, Header};
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
 use crate::files::crc32c;
+use crate::files::history::History;
 use crate::tools::check::{Catalog, CheckReport, Coverage, Depth, check_loaded, holes, start};
 
 /// The name of the format in the first line.
@@ -182,10 +183,14 @@ fn write(
     }
     let (chosen, ancestors) = choose(&catalog, prefix);
     let bytes = chosen.iter().map(|id| size(&catalog, &coverage, *id)).sum();
-    let mut lines = Lines { output, release, crc: 0, line: Vec::new(), done: 0, bytes, progress };
+    // An import has no history, so streams without an append since the last restore note it here.
+    let history = History::read(&*catalog.env, &catalog.dir).map_err(OpenError::from)?;
+    let restore = history.and_then(|history| history.restore).map(RestoreId::new);
+    let mut lines =
+        Lines { output, release, restore, crc: 0, line: Vec::new(), done: 0, bytes, progress };
     let mut states = chosen.iter().filter_map(|id| catalog.stream(*id)?.state.as_ref());
-    let is_newer =
-        states.any(|state| state.config.folded || state.restore_points().next().is_some());
+    let is_newer = restore.is_some()
+        || states.any(|state| state.config.folded || state.restore_points().next().is_some());
     let version = if is_newer && release == ExportTarget::Current { 2 } else { 1 };
     let header = Header { format: FORMAT.into(), version, streams: chosen.len() as u64, bytes };
     lines.write(|line| serde_json::to_writer(line, &header))?;
@@ -242,6 +247,7 @@ fn choose(catalog: &Catalog, prefix: &str) -> (BTreeSet<StreamId>, Vec<String>) 
 }
 
 struct Lines<'a, W> {
+    restore: Option<RestoreId>,
     output: &'a mut W,
     release: ExportTarget,
     crc: u32,
@@ -278,6 +284,9 @@ impl<W: Write> Lines<'_, W> {
             gaps: gaps(coverage, state),
         };
         exported.state.config.folded &= self.release != ExportTarget::V0_1_0;
+        if let Some(restore) = self.restore {
+            exported.state.note_restore(restore);
+        }
         if self.release != ExportTarget::Current {
             exported.state.forget_restores();
         }

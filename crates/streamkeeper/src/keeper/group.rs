@@ -146,15 +146,27 @@ impl GroupFollower {
         names: impl IntoIterator<Item = StreamName>,
         start: impl Fn(StreamId) -> ReadFrom,
     ) {
+        self.resume(names, |_| None, start).await;
+    }
+
+    /// Like [`add`](Self::add), for a reader that has kept [`branches`](Self::branches). `known`
+    /// returns its position in a branch. If a restore has lost that position, the stream continues
+    /// at the restored end, after a [`GroupUpdate::Trimmed`].
+    pub async fn resume(
+        &mut self,
+        names: impl IntoIterator<Item = StreamName>,
+        known: impl Fn(StreamId) -> Option<u64>,
+        start: impl Fn(StreamId) -> ReadFrom,
+    ) {
         let new = names.into_iter().filter(|name| !self.members.contains_key(name));
         let new: Vec<StreamName> = new.collect();
         self.watch.add_names(&new);
-        let (keeper, start) = (&self.keeper, &start);
+        let (keeper, known, start) = (&self.keeper, &known, &start);
         // Collected first, because a lazy iterator would borrow for too long.
         let lookups: Vec<_> = new
             .into_iter()
             .map(|name| async move {
-                let found = keeper.find_member(&name, start).await;
+                let found = keeper.find_member(&name, known, start).await;
                 (name, found)
             })
             .collect();
@@ -244,6 +256,14 @@ impl GroupFollower {
     }
 
     /// Notes that a stream has changed.
+    /// Like [`positions`](Self::positions), but data after a restore has another id than its
+    /// stream. So a position in lost data is never taken for one in the data that replaces it.
+    pub fn branches(&self) -> impl Iterator<Item = (StreamId, u64, bool)> {
+        self.members.values().map(|Member { id, epochs, position, is_complete, .. }| {
+            (member::named(*id, epochs.as_ref()).branch(*position), *position, *is_complete)
+        })
+    }
+
     fn changed(&mut self, name: StreamName, exists: bool) {
         match self.members.get_mut(&name) {
             Some(member) => {

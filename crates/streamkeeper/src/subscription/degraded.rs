@@ -93,13 +93,8 @@ impl State {
     pub(super) fn reloaded(&mut self, loaded: Loaded) -> Result<(), ActorProcessingErr> {
         match loaded {
             Ok(Some((log, state))) => {
-                (self.log, self.tracker) = (
-                    log,
-                    Some(
-                        Tracker::load(state)
-                            .after_restore(self.system.runtime.storage.last_restore()),
-                    ),
-                );
+                let tracker = log.restored(Tracker::load(state), &*self.system.runtime.storage);
+                (self.log, self.tracker) = (log, Some(tracker));
                 for (page, reply) in std::mem::take(&mut self.degradation.describing) {
                     self.send_description(&page, reply);
                 }

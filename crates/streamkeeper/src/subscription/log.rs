@@ -5,7 +5,7 @@
 
 use streamkeeper_protocol::stream::{Expiry, Record, Retention, StreamConfig, StreamId};
 use streamkeeper_protocol::subscription::{
-    SubscriptionEvent, SubscriptionId, SubscriptionState, decode_events, encode_events,
+    SubscriptionEvent, SubscriptionId, SubscriptionState, Tracker, decode_events, encode_events,
 };
 use streamkeeper_protocol::{ContentType, StreamName, Timestamp};
 use streamkeeper_storage::{Entry, Range, Storage, StorageError};
@@ -32,13 +32,24 @@ pub(crate) struct EventLog {
     messages: u64,
     /// Size of the snapshot at the start of the log, in bytes.
     snapshot: u64,
+    /// The generation, if nothing was written since a restore that may have lost data.
+    restored_generation: Option<u64>,
 }
 
 impl EventLog {
     /// Creates an empty log.
     pub(crate) fn new(id: &SubscriptionId, life: StreamId) -> Self {
         let name = id.stream_name();
-        Self { name, life, version: 0, earliest: 0, tail: 0, messages: 0, snapshot: 0 }
+        Self {
+            name,
+            life,
+            version: 0,
+            earliest: 0,
+            tail: 0,
+            messages: 0,
+            snapshot: 0,
+            restored_generation: None,
+        }
     }
 
     /// Loads a subscription from storage; `None` if it does not exist.
@@ -56,6 +67,7 @@ impl EventLog {
             tail: stored.tail,
             messages: stored.messages,
             snapshot: 0,
+            restored_generation: None,
         };
         let mut state = None;
         let mut from = log.earliest;
@@ -81,7 +93,15 @@ impl EventLog {
             from = end;
         }
         let state = state.ok_or_else(|| corrupt(id, &"the first event is missing"))?;
+        let is_restored =
+            storage.last_restore().is_some_and(|last| last.is_after(stored.appended_at));
+        log.restored_generation = is_restored.then_some(state.generation);
         Ok(Some((log, state)))
+    }
+
+    /// Informs the tracker of this log of the last restore.
+    pub(crate) fn restored(&self, tracker: Tracker, storage: &dyn Storage) -> Tracker {
+        tracker.after_restore(storage.last_restore(), self.restored_generation)
     }
 
     pub(crate) fn incarnation(&self) -> StreamId {

@@ -201,8 +201,8 @@ impl State {
             AwaitingTails::Create { config, callback_url, reply } => {
                 let now = self.system.runtime.clock.now();
                 let seen = tails.into_iter().filter_map(|(stream, tail)| Some((stream, tail?)));
-                let tracker = Tracker::create(config, callback_url, seen, now)
-                    .after_restore(self.system.runtime.storage.last_restore());
+                let tracker = Tracker::create(config, callback_url, seen, now);
+                let tracker = self.log.restored(tracker, &*self.system.runtime.storage);
                 let description = tracker.describe(&self.id, &LinkPage::default());
                 self.tracker = Some(tracker);
                 self.apply_tail_updates();

@@ -50,7 +50,7 @@ impl State {
         let state = tracker.state().clone();
         let (linked, config) = (state.links.keys().cloned().collect(), state.config.clone());
         // Updates that arrive from now on are newer than the lookup.
-        *tracker = Tracker::load(state).after_restore(self.system.runtime.storage.last_restore());
+        *tracker = self.log.restored(Tracker::load(state), &*self.system.runtime.storage);
         self.look_up_tails(Some(config), linked, AwaitingTails::Load);
     }
 

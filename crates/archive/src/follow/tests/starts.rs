@@ -209,3 +209,30 @@ async fn an_unusable_store_is_refused_each_time() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_snapshot_that_takes_over_records_a_loss_although_it_has_all_archived_data() {
+    let store = S3Server::start();
+    let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();
+    kit.append(2).await;
+    kit.caught_up().await;
+    kit.abort();
+    kit.restart(store.bucket("a"), ArchiveOptions { takes_over: true, ..quick() }).await.unwrap();
+    let restore = kit.storage().history().restore;
+    kit.stop().await;
+    assert!(restore.is_some());
+    assert_eq!(successor(&store).await.storage().history().restore, restore);
+}
+
+#[tokio::test]
+async fn a_take_over_records_a_loss_before_the_store_answers() {
+    let store = S3Server::start();
+    let (mut kit, _) = stopped(&store, 2).await;
+    store.inject(Fault::new("/bucket", u32::MAX, Effect::Cut));
+    kit.restart(store.bucket("a"), ArchiveOptions { takes_over: true, ..quick() }).await.unwrap();
+    let restore = kit.storage().history().restore;
+    assert!(restore.is_some());
+    store.heal();
+    kit.stop().await;
+    assert_eq!(successor(&store).await.storage().history().restore, restore);
+}

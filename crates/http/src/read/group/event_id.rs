@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! id        base64url of: version (1), then for each stream
-//! stream    5 last bytes of the incarnation's UUID, which are random
+//! stream    5 last bytes of the incarnation's UUID, which are random; others after a restore
 //! position  varint (LEB128) of: position * 2, plus 1 if the end of the closed stream was sent
 //! ```
 //!

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use streamkeeper::protocol::stream::Incarnation;
 use streamkeeper::storage::StorageError;
 use streamkeeper::{
     GroupFollower, GroupUpdate, Offset, Page, ReadError, ReadFrom, StreamName, Unavailable,
@@ -97,7 +98,7 @@ impl Source {
             }
             check_count(names.len())?;
         }
-        group.add(names, |stream| start.at(stream)).await;
+        group.resume(names, |branch| start.known(branch), |_| start.from).await;
         // Streams that join later are new.
         let start = Start { from: ReadFrom::Start, ..start };
         let memory = Memory { budget: api.budget.clone(), wanted: None, permit: None };
@@ -200,7 +201,9 @@ impl Source {
     }
 
     fn take_page(&mut self, name: &StreamName, page: &Page) {
-        let known = self.start.resumed.as_ref().and_then(|resumed| resumed.get(page.id));
+        let lineage = page.lineage.as_deref().unwrap_or_default();
+        let branch = Incarnation { id: page.id, lineage }.branch(page.next_offset.position());
+        let known = self.start.resumed.as_ref().and_then(|resumed| resumed.get(branch));
         if page.chunks.is_empty() && known.is_some_and(|known| known.is_complete) {
             // The reader knows that the stream is closed.
             return;
@@ -231,7 +234,10 @@ impl Source {
                 self.add_status(&name, Status::TooMany, None);
                 self.state = State::Last;
             }
-            Ok(true) => self.group.add([name], |stream| self.start.at(stream)).await,
+            Ok(true) => {
+                let start = &self.start;
+                self.group.resume([name], |branch| start.known(branch), |_| start.from).await;
+            }
             Ok(false) if is_below => {}
             Ok(false) => self.add_status(&name, Status::Forbidden, None),
             // The next request gets the reason.
@@ -255,7 +261,7 @@ impl Source {
 
     fn positions(&self) -> Positions {
         let mut positions = Positions::default();
-        for (stream, position, is_complete) in self.group.positions() {
+        for (stream, position, is_complete) in self.group.branches() {
             positions.insert(stream, Position { position, is_complete });
         }
         if let (true, Some(resumed)) = (self.has_failed, &self.start.resumed) {

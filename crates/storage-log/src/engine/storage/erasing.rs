@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use streamkeeper_protocol::StreamName;
@@ -42,7 +43,8 @@ impl Eraser for LogStorage {
     }
 
     fn revision(&self) -> Revision {
-        self.revision.get().inheriting(self.earlier_erasures)
+        let revision = self.revision.get().inheriting(self.earlier_erasures);
+        revision.after_restore(self.restore.load(Ordering::Relaxed))
     }
 }
 

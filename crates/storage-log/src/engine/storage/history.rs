@@ -1,6 +1,7 @@
 //! The history of an open log.
 
 use std::io;
+use std::sync::atomic::Ordering;
 
 use super::LogStorage;
 use crate::engine::Engine;
@@ -46,6 +47,7 @@ impl LogStorage {
         let mut history = self.history();
         history.note_restore(millis, self.engine.env.draw());
         history.write(&*self.engine.env, &self.engine.dir)?;
+        self.restore.store(history.restore.unwrap_or(0), Ordering::Relaxed);
         *self.history.lock() = history;
         Ok(())
     }

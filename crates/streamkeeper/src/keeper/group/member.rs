@@ -1,9 +1,10 @@
 //! One stream of a group: finding it, and reading its next page.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
-use streamkeeper_protocol::stream::{StreamId, Trimmed};
-use streamkeeper_protocol::{ReadFrom, StreamName};
+use streamkeeper_protocol::stream::{Ancestor, Incarnation, StreamId, Trimmed};
+use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 
 use crate::keeper::follower::same_incarnation;
 use crate::keeper::page_request::MOST_BYTES_BACK;
@@ -14,6 +15,7 @@ use crate::{Page, ReadError, Streamkeeper};
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) id: StreamId,
+    pub(super) epochs: Option<Arc<[Ancestor]>>,
     pub(super) position: u64,
     /// Whether a read is in progress.
     pub(super) is_reading: bool,
@@ -27,17 +29,25 @@ pub(super) struct Member {
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) member: Member,
-    /// Retention has dropped the requested start; the reader begins at the earliest message.
+    /// Retention has dropped the requested start, or a restore has lost it. The reader begins at the
+    /// earliest message, or at the restored end.
     pub(super) trimmed: Option<Trimmed>,
     /// Whether there is something to read.
     pub(super) has_news: bool,
 }
 
+/// A stream with the parts that have an epoch of their own.
+pub(super) fn named(id: StreamId, epochs: Option<&Arc<[Ancestor]>>) -> Incarnation<'_> {
+    Incarnation { id, lineage: epochs.map_or(&[], |epochs| epochs) }
+}
+
 impl Streamkeeper {
-    /// Finds a stream that joins a group, and renews its TTL.
+    /// Finds a stream that joins a group, and renews its TTL. `known` returns the reader's position
+    /// in a branch, which takes precedence over `start`.
     pub(super) async fn find_member(
         &self,
         name: &StreamName,
+        known: impl Fn(StreamId) -> Option<u64>,
         start: impl Fn(StreamId) -> ReadFrom,
     ) -> Result<Found, ReadError> {
         self.settle(name).await;
@@ -45,15 +55,23 @@ impl Streamkeeper {
         if let Ok(handle) = &handle {
             self.touch(name, handle, &live);
         }
-        let request = self.resolve(name, start(live.id), &live, MOST_BYTES_BACK).await;
+        let branches = named(live.id, live.epochs.as_ref()).branches();
+        let resumed = branches.filter_map(|(branch, until)| Some((known(branch)?, until))).last();
+        let at = |(position, until): (u64, u64)| ReadFrom::At(Offset::new(position.min(until)));
+        let from = resumed.map_or_else(|| start(live.id), at);
+        let is_lost = resumed.is_some_and(|(position, until)| position > until);
+        let request = self.resolve(name, from, &live, MOST_BYTES_BACK).await;
         let begin = request.and_then(|request| Ok(live.start(request.from)?));
         let (position, trimmed) = match begin {
-            Ok(position) => (position, None),
+            Ok(position) => {
+                (position, is_lost.then(|| Trimmed { earliest: live.offset(position) }))
+            }
             Err(ReadError::Trimmed(trimmed)) => (trimmed.earliest.position(), Some(trimmed)),
             Err(error) => return Err(error),
         };
         let member = Member {
             id: live.id,
+            epochs: live.epochs.clone(),
             position,
             is_reading: false,
             has_changed: false,
