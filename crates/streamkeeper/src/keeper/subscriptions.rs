@@ -1,5 +1,7 @@
 //! Subscriptions: durable cursors that wake workers (PROTOCOL.md sections 6 and 7).
 
+mod restored;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -209,7 +211,8 @@ impl Subscriptions {
         };
         match self.ask(id, true, request).await {
             Ok(created) => {
-                let (fresh, description) = (created.fresh, created.description);
+                let (fresh, description) =
+                    (created.fresh, self.with_own_epochs(created.description).await);
                 Ok(CreatedSubscription { fresh, description })
             }
             Err(Refusal::Rejected(Conflict::Exists)) => Err(CreateSubscriptionError::Conflict),
@@ -255,7 +258,8 @@ impl Subscriptions {
         id: &SubscriptionId,
         page: LinkPage,
     ) -> Result<Description, SubscriptionError> {
-        Ok(self.ask(id, false, |reply| Request::Describe { page: page.clone(), reply }).await?)
+        let describe = |reply| Request::Describe { page: page.clone(), reply };
+        Ok(self.with_own_epochs(self.ask(id, false, describe).await?).await)
     }
 
     /// Returns the work that a subscription has not processed yet.
