@@ -52,6 +52,11 @@ fn a_server_deletes_nothing_of_one_on_a_copy_of_its_directory() {
 }
 
 #[test]
+fn a_late_answer_may_report_what_a_take_over_has_given_up() {
+    assert!(run(5223).contains(&"given up"));
+}
+
+#[test]
 fn no_history_loses_what_was_reported_as_archived() {
     let first = variable("STREAMKEEPER_ARCHIVE_SEED", 0);
     let histories = variable("STREAMKEEPER_ARCHIVE_HISTORIES", 25);

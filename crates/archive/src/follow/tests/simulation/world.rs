@@ -52,6 +52,10 @@ pub(super) struct World {
     last_message: u64,
     /// The messages that the newest state must have.
     promised: Messages,
+    /// The messages of the last restored state.
+    restored: Messages,
+    /// Archived messages that a take-over has given up. A paused server may report them later.
+    given_up: Messages,
     /// The objects and the number of promises at the last check.
     checked: (Vec<ObjectMeta>, usize),
     trace: Vec<String>,
@@ -78,6 +82,8 @@ impl World {
             machines: Vec::new(),
             last_message: 0,
             promised: Messages::new(),
+            restored: Messages::new(),
+            given_up: Messages::new(),
             checked: (Vec::new(), 0),
             trace: Vec::new(),
             outcomes: Vec::new(),
@@ -344,6 +350,14 @@ impl World {
     /// Fails unless the newest state has all promised messages, or a take-over has given them up.
     async fn compare(&mut self, objects: InMemory) {
         let restored = restore(objects, self.root.path()).await;
+        let vanished = &std::mem::replace(&mut self.restored, restored.clone()) - &restored;
+        let mut takers = self.machines.iter().filter_map(|machine| machine.taking_over.as_ref());
+        if takers.any(|has| has.is_disjoint(&vanished)) {
+            self.given_up.extend(vanished);
+        }
+        let promises = self.promised.len();
+        self.promised.retain(|number| restored.contains(number) || !self.given_up.contains(number));
+        self.outcomes.extend((self.promised.len() < promises).then_some("given up"));
         let missing: Messages = self.promised.difference(&restored).copied().collect();
         if !missing.is_empty() {
             let mut takers =
