@@ -11,9 +11,12 @@ use std::path::Path;
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use streamkeeper_conformance::Server;
-use streamkeeper_testkit::binary::{PATIENT, Shared, address_of};
+use streamkeeper_testkit::binary::{Shared, address_of};
 use streamkeeper_testkit::stream::{answer, offset};
 use streamkeeper_testkit::{Request, Response, Stream};
+
+/// Flags that no other tests have: an erasure changes the entity tags of all streams of a server.
+const ERASING: &[&str] = &["--long-poll-timeout", "41s"];
 
 async fn erase(stream: &Stream, messages: &str, query: &str) -> Response {
     let request = Request::new("PATCH", format!("{}?{query}", stream.path));
@@ -36,7 +39,7 @@ async fn letters(server: &Shared) -> Stream {
 
 #[tokio::test]
 async fn the_named_messages_become_blanks() {
-    let server = Shared::with(PATIENT);
+    let server = Shared::with(ERASING);
     for (messages, count, left) in [
         ("message:1", 1, "a;  c;d;e;f;"),
         (&*format!("{}+1", offset(4)), 1, "a;b;  d;e;f;"),
@@ -63,7 +66,7 @@ async fn the_named_messages_become_blanks() {
 
 #[tokio::test]
 async fn a_refused_request_erases_nothing() {
-    let server = Shared::with(PATIENT);
+    let server = Shared::with(ERASING);
     let stream = letters(&server).await;
     let trim = Request::new("PATCH", &stream.path).header("Stream-Earliest-Offset", "message:1");
     stream.send(&trim).await.expect(200);
@@ -97,7 +100,7 @@ async fn a_refused_request_erases_nothing() {
 
 #[tokio::test]
 async fn forks_lose_the_messages_of_their_source_but_cannot_erase_them() {
-    let server = Shared::with(PATIENT);
+    let server = Shared::with(ERASING);
     let (source, fork) = (letters(&server).await, Stream::fresh(server.address(), "text/plain"));
     fork.send(&fork.put_fork(&source)).await.expect(201);
     fork.append("g;").await;
@@ -113,7 +116,7 @@ async fn forks_lose_the_messages_of_their_source_but_cannot_erase_them() {
 
 #[tokio::test]
 async fn an_erased_line_leaves_the_others_and_changes_the_tag_of_a_raw_read() {
-    let server = Shared::with(PATIENT);
+    let server = Shared::with(ERASING);
     let stream = Stream::create(server.address(), "application/x-ndjson").await;
     for lines in ["{\"n\":1}\n", "{\"n\":2}\r\n3\n", "{\"n\":4}\n"] {
         stream.append(lines).await;

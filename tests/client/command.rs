@@ -158,6 +158,7 @@ async fn a_run_that_has_failed_does_not_count_for_the_next_stream() {
     ended(&bench.append(1, "a\nb\nc\nd\n", &arguments).await, 6);
     bench.client.stream("s").delete().await.unwrap();
     bench.create("s", "text/plain").await;
+    bench.answered.store(ALL, Ordering::SeqCst);
     bench.client.stream("s").append("other\n").producer("till", 0, 0).await.unwrap();
     ended(&bench.append(ALL, "a\nb\nc\nd\n", &arguments).await, 0);
     assert_eq!(bench.text("s").await, "other\na\nb\nc\nd\n");

@@ -2,9 +2,9 @@
 //!
 //! Two loops share the state of a `Writer`: one sends a step for each interval in which something
 //! became durable, the other one (`upkeep`) sends filed segments and cuts, audits the archive
-//! and deletes garbage. The decisions are pure functions: `start` (whether the server may write), `machine` (what follows
-//! from success and failure), `journal` (what a step contains), `settled` (which filed segments a
-//! cut names) and `needed` (which objects are garbage).
+//! and deletes garbage. The decisions are pure functions: `start` (whether the server may write),
+//! `machine` (what follows from success and failure), `journal` (what a step contains), `settled`
+//! (which filed segments a cut names) and `needed` (which objects are garbage).
 
 mod audit;
 mod claim;

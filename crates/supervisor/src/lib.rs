@@ -96,6 +96,7 @@ mod backoff;
 mod child_info;
 mod child_ref;
 mod child_spec;
+mod deadline;
 mod dynamic;
 mod early_exits;
 mod end_watch;

@@ -5,17 +5,13 @@ use std::time::Duration;
 use ractor::ActorCell;
 use tokio::time::{Instant, timeout_at};
 
+use crate::deadline::deadline_after;
 use crate::shutdown_report::KILL_GRACE;
 use crate::task::TaskLinks;
 use crate::{ChildRef, ExitReason, Shutdown, ShutdownReport};
 
 /// The time that a child has to stop after a missed deadline, before it is killed.
 pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
-
-/// Returns the end of a wait. Capped at 366 days, because adding `Duration::MAX` overflows.
-pub(crate) fn deadline_after(wait: Duration) -> Instant {
-    Instant::now() + wait.min(Duration::from_secs(366 * 24 * 60 * 60))
-}
 
 /// The time a child has to end before it counts as late.
 pub(crate) fn shutdown_timeout(shutdown: Shutdown) -> Duration {

@@ -11,7 +11,7 @@ pub(super) async fn fork_at(source: &Stream, position: usize) -> Stream {
 
 #[tokio::test]
 async fn a_fork_erases_what_no_source_can_read() {
-    let server = Shared::with(PATIENT);
+    let server = Shared::with(super::ERASING);
     let source = letters(&server).await;
     let (child, sibling) = (fork_at(&source, 8).await, fork_at(&source, 12).await);
     child.append("x;").await;
@@ -33,7 +33,7 @@ async fn a_fork_erases_what_no_source_can_read() {
 
 #[tokio::test]
 async fn a_source_behind_a_deleted_one_keeps_its_messages() {
-    let server = Shared::with(PATIENT);
+    let server = Shared::with(super::ERASING);
     let source = letters(&server).await;
     let child = fork_at(&source, 4).await;
     child.append("x;").await;

@@ -47,7 +47,7 @@ async fn a_row_of_a_folded_table_ends_with_its_newest_change() {
 
 #[tokio::test]
 async fn a_fork_gets_no_older_change_of_an_erased_row() {
-    let server = Shared::with(PATIENT);
+    let server = Shared::with(super::ERASING);
     let (table, fork) = (folded(server.address()).await, Stream::fresh(server.address(), JSON));
     set(&table, 0..3).await;
     fork.send(&fork.put_fork(&table)).await.expect(201);
@@ -61,7 +61,7 @@ async fn a_fork_gets_no_older_change_of_an_erased_row() {
 
 #[tokio::test]
 async fn a_table_with_its_history_returns_to_the_previous_change() {
-    let server = Shared::with(PATIENT);
+    let server = Shared::with(super::ERASING);
     let table = Stream::create(server.address(), JSON).await;
     set(&table, 0..3).await;
     erase(&table, "now-1", "").await.expect(200);

@@ -214,7 +214,8 @@ describe("limits", () => {
   test("memory is bounded while the first client does not read", async () => {
     setFlagsFromString("--expose-gc")
     const gc = runInNewContext("gc")
-    const used = () => (gc(), process.memoryUsage().heapUsed + process.memoryUsage().arrayBuffers)
+    // Buffers are freed in the background, and the second collection waits for that.
+    const used = () => (gc(), gc(), process.memoryUsage().heapUsed + process.memoryUsage().arrayBuffers)
     const [before, event] = [used(), `data: ${"x".repeat(65_000)}\n\n`]
     let most = 0
     function* events() {

@@ -121,7 +121,8 @@ impl Writer {
         })
     }
 
-    /// Begins a term, by an empty step. Returns `false` if the archive has changed since the survey.
+    /// Begins a term, by an empty step. Returns `false` if the archive has changed since the
+    /// survey.
     async fn begin_term(
         &self,
         survey: &Survey,
@@ -164,7 +165,8 @@ impl Writer {
         term: u64,
         base: Option<(Restore, End)>,
     ) -> Result<Event, Trouble> {
-        // A restore reads all steps from the first one of the cut on, so only claims may be between.
+        // A restore reads all steps from the first one of the cut on, so only claims may be
+        // between.
         let base = base.filter(|(state, _)| {
             let between = survey.steps.iter().filter(|(number, _)| *number >= state.next_step());
             let claims = between.filter(|(_, size)| *size <= Step::MAX_CLAIM_BYTES).count();

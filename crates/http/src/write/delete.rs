@@ -6,8 +6,8 @@ use streamkeeper::StreamName;
 
 use super::binding::Binding;
 use crate::request::body::Ticket;
-use crate::request::strict_headers;
 use crate::request::target::Target;
+use crate::request::{read_query, strict_headers};
 use crate::{Api, Problem, response};
 
 pub(crate) async fn handle(
@@ -17,6 +17,8 @@ pub(crate) async fn handle(
     ticket: Option<&Ticket>,
 ) -> Result<Response, Problem> {
     strict_headers::unconditional(target.headers())?;
+    let query = target.request.uri.query().unwrap_or_default();
+    read_query::refuse(query, &["where"], "the deletion of a stream")?;
     let binding = Binding::of(api, target.headers())?;
     drop(target);
     if let Some(ticket) = ticket {

@@ -33,7 +33,7 @@ struct Row {
     needed: u64,
     /// The one that is the newest change so far.
     newest: u64,
-    /// Those that have a member which no later change has so far.
+    /// The changes that have a member which no later change has so far.
     members: HashMap<Vec<u8>, u64>,
     /// Number of fork points before the newest change.
     forks: usize,

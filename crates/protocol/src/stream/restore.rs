@@ -59,8 +59,9 @@ pub(super) fn position_of(id: StreamId) -> Option<u64> {
 }
 
 impl Incarnation<'_> {
-    /// The *branches* of the stream, oldest first, each with its last position: the stream's id, and
-    /// another id for the data after each restore. For readers that keep positions, not offsets.
+    /// The *branches* of the stream, oldest first, each with its last position: the stream's id,
+    /// and another id for the data after each restore. For readers that keep positions, not
+    /// offsets.
     pub fn branches(self) -> impl Iterator<Item = (StreamId, u64)> {
         let points =
             self.lineage.iter().map(|part| part.id).filter(|id| position_of(*id).is_some());

@@ -139,7 +139,7 @@ fn a_newer_state_is_refused_by_everything_that_reads_it() {
     let checked = check(&log.path(), Repair::Drop, &mut |_, _| {}).unwrap_err();
     let exported = export(&log.path(), "", &mut Vec::new(), &mut |_, _| {}).unwrap_err();
     for said in [started.to_string(), checked.to_string(), exported.to_string()] {
-        assert!(said.contains("the state of the stream `a` has the format 3"), "{said}");
+        assert!(said.contains("the state of the stream `a` has the format 4"), "{said}");
     }
     assert!(files(&log) == before);
 }

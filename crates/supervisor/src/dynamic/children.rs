@@ -24,12 +24,13 @@ use super::child::{Child, Phase, Purpose, terminated};
 use super::error::TerminateError;
 use super::message::{Message, StartReply, TerminateReply};
 use super::shutdown::Sweeps;
+use crate::deadline::deadline_after;
 use crate::early_exits::EarlyExits;
 use crate::event::emit;
 use crate::history::History;
 use crate::life_cycle::LifeCycle;
 use crate::starting;
-use crate::stopping::{deadline_after, expected_exit, shutdown_timeout, stop_all};
+use crate::stopping::{expected_exit, shutdown_timeout, stop_all};
 use crate::task::TaskLinks;
 use crate::{
     ChildCounts, ChildEvent, ChildId, ChildInfo, ChildRef, ChildSpec, ChildStartError, ChildState,

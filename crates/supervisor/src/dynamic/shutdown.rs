@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use super::child::Phase;
 use super::children::Children;
 use super::message::Message;
-use crate::stopping::{StopTarget, deadline_after, shutdown_timeout, stop_all};
+use crate::deadline::deadline_after;
+use crate::stopping::{StopTarget, shutdown_timeout, stop_all};
 use crate::{ChildEvent, ChildFailure, ExitReason, Key, ShutdownReport};
 
 /// Progress of a shutdown.

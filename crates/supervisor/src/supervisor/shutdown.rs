@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use super::flags::ShutdownOrder;
 use super::message::Message;
 use super::slots::{Phase, Slots};
-use crate::stopping::{StopTarget, deadline_after, shutdown_timeout, stop_all, stop_in_turn};
+use crate::deadline::deadline_after;
+use crate::stopping::{StopTarget, shutdown_timeout, stop_all, stop_in_turn};
 use crate::{ChildEvent, ChildFailure, ExitReason, ShutdownReport, TaskRef};
 
 /// The common deadline of a shutdown. If `None`, only the children's own timeouts apply.

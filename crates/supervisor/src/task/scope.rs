@@ -11,8 +11,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::registry::{Registry, RegistryGuard};
 use super::watched::TaskRef;
+use crate::deadline::deadline_after;
 use crate::shutdown_report::KILL_GRACE;
-use crate::stopping::deadline_after;
 use crate::{ExitReason, ShutdownReport};
 
 /// Runs short-lived tasks, in place of a bare `tokio::spawn`.

@@ -145,7 +145,8 @@ impl<'a> Search<'a> {
             }
             from = end;
         }
-        // Without ranges, the storage may still have copies of messages that the stream has dropped.
+        // Without ranges, the storage may still have copies of messages that the stream has
+        // dropped.
         if !ranges.is_empty() || state.id == self.live.id {
             self.keeper.erase_ranges(name, state.id, ranges).await?;
         }

@@ -29,8 +29,8 @@ pub(super) struct Member {
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) member: Member,
-    /// Retention has dropped the requested start, or a restore has lost it. The reader begins at the
-    /// earliest message, or at the restored end.
+    /// Retention has dropped the requested start, or a restore has lost it. The reader begins at
+    /// the earliest message, or at the restored end.
     pub(super) trimmed: Option<Trimmed>,
     /// Whether there is something to read.
     pub(super) has_news: bool,
