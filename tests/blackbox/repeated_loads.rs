@@ -44,7 +44,8 @@ async fn initials(stream: &Stream, query: &str) -> String {
 
 #[tokio::test]
 async fn every_change_of_the_stream_is_seen() {
-    let server = Shared::with(PATIENT);
+    // Its own server: an erasure changes the entity tags of all streams.
+    let server = Shared::with(&["--long-poll-timeout", "42s"]);
     let stream = letters(&server, "abc").await;
     let patch = async |name, value| {
         stream.send(&Request::new("PATCH", &stream.path).header(name, value)).await.expect(200)
