@@ -57,7 +57,7 @@ async fn a_restriction_that_cannot_be_applied_is_refused() {
         ("GET", "?where=to=ada", "invalid_where"),
         ("GET", "?fold=key", "invalid_fold"),
         ("GET", "?stream=a", "unknown_parameter"),
-        ("DELETE", "a?where=to=ada", "unknown_parameter"),
+        ("DELETE", "a?where=to=ada", "invalid_where"),
         ("PUT", "fork?where=to=ada", "invalid_where"),
         ("PUT", "fork?fold=key", "invalid_fold"),
         ("HEAD", "a?where=to", ""),
