@@ -47,9 +47,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let address = listener.local_addr()?;
     println!("http://{address}");
     let server = tokio::spawn(axum::serve(listener, app(room)).into_future());
-    match once {
-        true => look(address).await?,
-        false => tokio::signal::ctrl_c().await?,
+    if once {
+        look(address).await?
+    } else {
+        tokio::signal::ctrl_c().await?
     }
     // This ends the listeners, and with them their responses.
     keeper.shutdown(Duration::from_secs(5)).await;

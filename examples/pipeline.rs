@@ -46,9 +46,10 @@ impl BatchHandler for Sum {
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
-    let client = match std::env::args().any(|argument| argument == "--embedded") {
-        true => Client::embedded(streams("pipeline-data").await?)?,
-        false => Client::new("http://localhost:4437/v1/stream")?,
+    let client = if std::env::args().any(|argument| argument == "--embedded") {
+        Client::embedded(streams("pipeline-data").await?)?
+    } else {
+        Client::new("http://localhost:4437/v1/stream")?
     };
     let orders = client.stream("orders");
     // The epoch grows from run to run, so that appends are not mistaken for retries of an earlier

@@ -51,10 +51,7 @@ struct ReadOnly;
 #[async_trait]
 impl Authorizer for ReadOnly {
     async fn authorize(&self, access: Access<'_>) -> Result<(), Denied> {
-        match access.action.is_read() {
-            true => Ok(()),
-            false => Err(Denied::Forbidden),
-        }
+        if access.action.is_read() { Ok(()) } else { Err(Denied::Forbidden) }
     }
 }
 
@@ -121,9 +118,10 @@ async fn stop(
     State(chats): State<Chats>,
     Path((chat, answer)): Path<(String, String)>,
 ) -> StatusCode {
-    match chats.stop(&format!("chats/{chat}/answers/{answer}")) {
-        true => StatusCode::NO_CONTENT,
-        false => StatusCode::CONFLICT,
+    if chats.stop(&format!("chats/{chat}/answers/{answer}")) {
+        StatusCode::NO_CONTENT
+    } else {
+        StatusCode::CONFLICT
     }
 }
 
@@ -169,9 +167,10 @@ async fn crash(
 
 async fn page(State(chats): State<Chats>) -> Response {
     let page = include_str!("page.html");
-    let page = match chats.is_scripted() {
-        true => page.replace("data-model=\"service\"", "data-model=\"script\""),
-        false => page.to_owned(),
+    let page = if chats.is_scripted() {
+        page.replace("data-model=\"service\"", "data-model=\"script\"")
+    } else {
+        page.to_owned()
     };
     serve("text/html; charset=utf-8", page)
 }

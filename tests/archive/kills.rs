@@ -84,9 +84,8 @@ async fn kill_and_restore(kills: std::ops::Range<u64>, random: &mut SmallRng) {
             sleep(Duration::from_millis(random.random_range(20..600))).await;
             let safe = lag.safe().await;
             let delay = Instant::now() - safe;
-            tokio::task::block_in_place(|| match is_killed {
-                true => server.kill(),
-                false => server.terminate().map(drop),
+            tokio::task::block_in_place(|| {
+                if is_killed { server.kill() } else { server.terminate().map(drop) }
             })
             .expect("a server without complaints");
             (safe, delay.as_millis())

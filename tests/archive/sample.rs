@@ -18,9 +18,10 @@ use crate::crash::client::{Client, Request};
 fn upload(dir: &Path, prefix: &str, store: &S3Server) {
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
         let name = format!("{prefix}/{}", entry.file_name().to_str().unwrap());
-        match entry.path().is_dir() {
-            true => upload(&entry.path(), &name, store),
-            false => store.replace(&name, Some(fs::read(entry.path()).unwrap().into())),
+        if entry.path().is_dir() {
+            upload(&entry.path(), &name, store)
+        } else {
+            store.replace(&name, Some(fs::read(entry.path()).unwrap().into()))
         }
     }
 }

@@ -28,12 +28,11 @@ async fn messages_pass_at_once_and_a_cut_stays_a_cut() {
             writer.write(&chunk_of(event.as_bytes())).await;
             assert_eq!(reader.chunk().await.unwrap().unwrap(), event.as_bytes());
         }
-        match is_deleted {
-            true => _ = stream.delete().await.expect(204),
-            false => {
-                writer.write(b"0\r\n\r\n").await;
-                assert!(writer.response("POST").await.expect(204).closed());
-            }
+        if is_deleted {
+            stream.delete().await.expect(204);
+        } else {
+            writer.write(b"0\r\n\r\n").await;
+            assert!(writer.response("POST").await.expect(204).closed());
         }
         assert_eq!(reader.chunk().await.is_none(), is_deleted, "only a closure is a proper end");
     }

@@ -251,9 +251,10 @@ async fn an_end_over_http_2_tells_whether_the_stream_is_closed() {
         let mut body = within("a head", client.send_request(request)).await.unwrap().into_body();
         let first = within("data", body.frame()).await.unwrap().unwrap();
         assert_eq!(first.into_data().unwrap(), "data: 1\n\n");
-        match is_deleted {
-            true => _ = stream.delete().await.expect(204),
-            false => _ = stream.close().await,
+        if is_deleted {
+            stream.delete().await.expect(204);
+        } else {
+            stream.close().await;
         }
         assert_eq!(within("the end", body.collect()).await.is_err(), is_deleted);
     }

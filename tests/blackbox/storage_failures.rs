@@ -53,9 +53,10 @@ async fn an_append_that_fails_leaves_no_trace_and_its_retry_is_written_once() {
     stream.send(&stream.post("a").producer("p", 0, 0).header("Stream-Seq", "1")).await.expect(200);
     let request = stream.post("b").producer("p", 0, 1).header("Stream-Seq", "2");
     for later in [false, true] {
-        match later {
-            false => server.storage.refuse_next(unavailable()),
-            true => server.storage.fail_next(unavailable()),
+        if !later {
+            server.storage.refuse_next(unavailable())
+        } else {
+            server.storage.fail_next(unavailable())
         }
         let failed = begun(&stream, &request).await.expect_problem(503, "storage_unavailable");
         assert!(failed.header("retry-after").is_some(), "{failed:?}");

@@ -89,10 +89,7 @@ async fn a_callback_acks_and_then_its_token_is_fenced() {
     let none = subscription.post("callback", "", ack_of(&wake, true)).await;
     none.expect_problem(401, "token_invalid");
     let forged = format!("{}A", &token[..token.len() - 1]);
-    let forged = match forged == token {
-        true => format!("{}B", &token[..token.len() - 1]),
-        false => forged,
-    };
+    let forged = if forged == token { format!("{}B", &token[..token.len() - 1]) } else { forged };
     let forged = subscription.post("callback", &forged, ack_of(&wake, true)).await;
     assert_eq!(forged.header("www-authenticate"), Some("Bearer"));
     forged.expect_problem(401, "token_invalid");

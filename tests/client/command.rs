@@ -71,9 +71,10 @@ async fn answer_or_lose(
     let seq = request.headers().get("producer-seq");
     let is_batch = seq.is_some_and(|seq| seq.len() < 16);
     let response = next.run(request).await;
-    match is_batch && answered.fetch_sub(1, Ordering::SeqCst) <= 0 {
-        true => StatusCode::BAD_GATEWAY.into_response(),
-        false => response,
+    if is_batch && answered.fetch_sub(1, Ordering::SeqCst) <= 0 {
+        StatusCode::BAD_GATEWAY.into_response()
+    } else {
+        response
     }
 }
 

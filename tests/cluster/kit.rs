@@ -106,9 +106,10 @@ impl Node {
 
     /// The address that serves health checks without TLS.
     async fn health_address(&self) -> SocketAddr {
-        match self.server.url().starts_with("http://") {
-            true => self.address(),
-            false => self.operators_address().await,
+        if self.server.url().starts_with("http://") {
+            self.address()
+        } else {
+            self.operators_address().await
         }
     }
 

@@ -255,8 +255,5 @@ fn check_order(appends: &[Append], ends: &HashMap<&str, u64>) -> Result<(), Stri
         }
     }
     let twice: HashSet<_> = appends.iter().map(|append| (&append.key, append.writer)).collect();
-    match twice.len() == appends.len() {
-        true => Ok(()),
-        false => Err("the test has sent a key twice".into()),
-    }
+    if twice.len() == appends.len() { Ok(()) } else { Err("the test has sent a key twice".into()) }
 }

@@ -224,17 +224,19 @@ impl ExpiringStream {
         }
         let name = format!("mortal/{}", context.index);
         let ttl = Duration::from_secs(self.ttl);
-        let idle = match context.rng.random_bool(0.04) {
-            true => ttl.mul_f64(context.rng.random_range(0.9..2.0)) + Duration::from_millis(500),
-            false => Duration::from_millis(context.rng.random_range(0..100)),
+        let idle = if context.rng.random_bool(0.04) {
+            ttl.mul_f64(context.rng.random_range(0.9..2.0)) + Duration::from_millis(500)
+        } else {
+            Duration::from_millis(context.rng.random_range(0..100))
         };
         self.idle_until = Some(Instant::now() + idle);
         let State::Live(now) = world.state(&name, context.json) else {
             return context.create(world, client, &name, Some(self.ttl)).await.map(drop);
         };
-        match context.rng.random_bool(0.5) {
-            true => world.verify(client, &name).await,
-            false => context.append(world, client, &name, now).await.map(drop),
+        if context.rng.random_bool(0.5) {
+            world.verify(client, &name).await
+        } else {
+            context.append(world, client, &name, now).await.map(drop)
         }
     }
 }

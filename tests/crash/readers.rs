@@ -138,9 +138,10 @@ impl Reader {
             let control: Value = serde_json::from_str(&data)?;
             return self.stands_at(control["streamNextOffset"].as_str().and_then(position));
         }
-        let bytes = match json {
-            true => stored(true, data.as_bytes()),
-            false => STANDARD.decode(data).map_err(io::Error::other)?,
+        let bytes = if json {
+            stored(true, data.as_bytes())
+        } else {
+            STANDARD.decode(data).map_err(io::Error::other)?
         };
         self.record(world, "sse", bytes);
         Ok(())
@@ -155,13 +156,11 @@ impl Reader {
 
     /// Checks that the reported offset matches the data received so far.
     fn stands_at(&self, said: Option<u64>) -> io::Result<()> {
-        match said == Some(self.offset) {
-            true => Ok(()),
-            false => {
-                let what =
-                    format!("the reader is at {}, the server reported {said:?}", self.offset);
-                Err(io::Error::other(what))
-            }
+        if said == Some(self.offset) {
+            Ok(())
+        } else {
+            let what = format!("the reader is at {}, the server reported {said:?}", self.offset);
+            Err(io::Error::other(what))
         }
     }
 

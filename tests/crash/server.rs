@@ -183,8 +183,9 @@ fn complaints(log: &Path) -> io::Result<()> {
         damaged || ["panicked", "poisoned", "\"level\":\"ERROR\""].iter().any(|s| line.contains(s))
     };
     let bad: Vec<&str> = text.lines().filter(|line| is_bad(line)).take(20).collect();
-    match bad.is_empty() {
-        true => Ok(()),
-        false => Err(io::Error::other(format!("{}: {}", log.display(), bad.join("\n")))),
+    if bad.is_empty() {
+        Ok(())
+    } else {
+        Err(io::Error::other(format!("{}: {}", log.display(), bad.join("\n"))))
     }
 }

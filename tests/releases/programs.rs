@@ -4,6 +4,7 @@
 //! ccd8d3b9 added `client`, `consumer`, `quarantine`, `resume` and `serve`. Its other programs make
 //! the same calls as those of 749bce9.
 #![allow(dead_code, reason = "programs that serve until they are stopped are only compiled")]
+#![allow(clippy::match_bool, reason = "the programs stay as they were released")]
 
 mod client;
 mod consumer;

@@ -99,9 +99,10 @@ impl Restore {
         if gap < cut.next_step {
             return Err(missing());
         }
-        let next = match last.is_some_and(|(number, _)| number > gap) {
-            true => NextStep::Unreadable(missing()),
-            false => NextStep::Unrelated,
+        let next = if last.is_some_and(|(number, _)| number > gap) {
+            NextStep::Unreadable(missing())
+        } else {
+            NextStep::Unrelated
         };
         steps.retain(|(number, _)| *number < gap);
         let mut found = Self { time: cut.time, cut, steps, stubs: 0, is_stopped: false };

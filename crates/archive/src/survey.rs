@@ -93,9 +93,10 @@ impl Survey {
             bucket.put(Name::Log, log.clone()).await?;
         }
         // A store that ignores the condition would let two servers write.
-        match bucket.overwrites(Name::Log, log).await? {
-            true => Err(ArchiveError::Unconditional(bucket.url().to_owned())),
-            false => Ok(Some(id)),
+        if bucket.overwrites(Name::Log, log).await? {
+            Err(ArchiveError::Unconditional(bucket.url().to_owned()))
+        } else {
+            Ok(Some(id))
         }
     }
 }

@@ -124,9 +124,10 @@ impl FromStr for Scope {
         if let Some(prefix) = text.strip_suffix('*') {
             return decode(prefix).map(Self::Prefix);
         }
-        match text.ends_with('/') {
-            true => decode(text).map(Self::Prefix),
-            false => decode(text).map(Self::Name),
+        if text.ends_with('/') {
+            decode(text).map(Self::Prefix)
+        } else {
+            decode(text).map(Self::Name)
         }
     }
 }

@@ -318,10 +318,7 @@ fn time(seconds: f64) -> Result<Timestamp, Rejected> {
     // Beyond it a float has no whole milliseconds; no token is for so long.
     let is_time = millis.is_finite() && millis.abs() < 9e15;
     #[expect(clippy::cast_possible_truncation, reason = "it was just checked to be in range")]
-    match is_time {
-        true => Ok(Timestamp::from_millis(millis as i64)),
-        false => Err(Rejected::Malformed),
-    }
+    if is_time { Ok(Timestamp::from_millis(millis as i64)) } else { Err(Rejected::Malformed) }
 }
 
 /// Whether the modulus of an RSA key, in base64, has enough bits.

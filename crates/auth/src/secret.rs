@@ -86,10 +86,7 @@ impl<'a> SecretParts<'a> {
         let is_id = id.len() == 2 * ID_BYTES && id.bytes().all(|byte| byte.is_ascii_hexdigit());
         // 32 bytes are 43 characters in Base64.
         let is_secret = secret.len() == (SECRET_BYTES * 4).div_ceil(3) && secret.is_ascii();
-        match is_id && is_secret {
-            true => Ok(Self { id, whole: text }),
-            false => Err(Rejected::Malformed),
-        }
+        if is_id && is_secret { Ok(Self { id, whole: text }) } else { Err(Rejected::Malformed) }
     }
 
     /// SHA-256 of the whole text; only this hash is stored. A fast hash is enough, because 256

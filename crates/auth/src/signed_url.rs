@@ -94,10 +94,7 @@ impl<'a> SignedUrl<'a> {
         {
             return Err(Rejected::Mismatch);
         }
-        match now < self.expires_at {
-            true => Ok(()),
-            false => Err(Rejected::Expired),
-        }
+        if now < self.expires_at { Ok(()) } else { Err(Rejected::Expired) }
     }
 }
 

@@ -83,10 +83,7 @@ impl Doctor {
                 }
             }
         }
-        match findings.is_fine() {
-            true => ExitCode::SUCCESS,
-            false => ExitCode::FAILURE,
-        }
+        if findings.is_fine() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 }
 

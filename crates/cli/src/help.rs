@@ -78,9 +78,10 @@ fn with_examples(command: Command, name: &str, examples: &[&str]) -> Command {
         for example in examples {
             let _ = write!(text, "\n  streamkeeper {example}");
         }
-        let command = match WITHOUT_RESULT.contains(&name) {
-            true => command.mut_arg("output", |flag| flag.hide_short_help(true)),
-            false => command,
+        let command = if WITHOUT_RESULT.contains(&name) {
+            command.mut_arg("output", |flag| flag.hide_short_help(true))
+        } else {
+            command
         };
         let names_server = command.get_arguments().any(|flag| flag.get_long() == Some("url"));
         let hint = if names_server { SERVER_HINT } else { "" };

@@ -116,13 +116,14 @@ impl Restore {
         renamed.map_err(|error| Failure::general(format!("{}: {error}", target.display())))?;
         let (read, time) = (ByteSize::b(restored.read_bytes), restored.time.to_rfc3339());
         note(format_args!("{}: {read} read, the state of {time}", target.display()));
-        match is_clean {
-            true => Ok(()),
-            false => Err(Failure::general(format!(
+        if is_clean {
+            Ok(())
+        } else {
+            Err(Failure::general(format!(
                 "{0}: the log had damage when it was backed up: `streamkeeper log check {0}` says \
-                 more",
+             more",
                 target.display()
-            ))),
+            )))
         }
     }
 }

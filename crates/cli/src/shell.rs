@@ -62,10 +62,9 @@ fn with_stream_hints(command: Command) -> Command {
     let is_stream = |flag: &Arg| ["stream", "source", "prefix"].contains(&flag.get_id().as_str());
     OF_STREAMS.iter().fold(command, |command, name| {
         command.mut_subcommand(name, |command| {
-            command.mut_args(|flag| match is_stream(&flag) {
-                true => flag.value_hint(ValueHint::Url),
-                false => flag,
-            })
+            command.mut_args(
+                |flag| if is_stream(&flag) { flag.value_hint(ValueHint::Url) } else { flag },
+            )
         })
     })
 }
@@ -96,9 +95,10 @@ impl Manual {
             }
             None => {
                 let page = page(command()).map_err(Failure::general)?;
-                match io::stdout().is_terminal() && is_read_by_man(&page) {
-                    true => Ok(()),
-                    false => print(&page),
+                if io::stdout().is_terminal() && is_read_by_man(&page) {
+                    Ok(())
+                } else {
+                    print(&page)
                 }
             }
         }

@@ -85,9 +85,12 @@ fn data_dir(dir: &Path) -> Result<(), Failure> {
 }
 
 fn writable(flag: &str, dir: &Path) -> Result<(), Failure> {
-    let found = fs::metadata(dir).and_then(|found| match found.is_dir() {
-        true => access(dir, Access::WRITE_OK | Access::EXEC_OK).map_err(io::Error::from),
-        false => Err(io::ErrorKind::NotADirectory.into()),
+    let found = fs::metadata(dir).and_then(|found| {
+        if found.is_dir() {
+            access(dir, Access::WRITE_OK | Access::EXEC_OK).map_err(io::Error::from)
+        } else {
+            Err(io::ErrorKind::NotADirectory.into())
+        }
     });
     found.map_err(|error| Failure::general(format!("{flag}: {}: {error}", dir.display())))
 }

@@ -152,9 +152,10 @@ impl Client {
             BufferedResponse { status: head.status, headers: head.headers, body, in_doubt: false };
         let error = RequestError::from_response(call.context(), &response);
         let is_final = !error.is_retryable() && head.status != StatusCode::UNAUTHORIZED;
-        match is_final {
-            true => Ok(response),
-            false => Err(Failed { error, retry_after: response.retry_after() }),
+        if is_final {
+            Ok(response)
+        } else {
+            Err(Failed { error, retry_after: response.retry_after() })
         }
     }
 
@@ -335,9 +336,10 @@ impl Retries {
         let Failed { error, retry_after } = failed;
         self.in_doubt |= error.outcome_unknown();
         let harmless = call.repeatable == Repeatable::Always || !error.outcome_unknown();
-        match error.is_retryable() && harmless {
-            true => self.wait(client, error, retry_after).await,
-            false => Err(error.in_doubt(self.in_doubt)),
+        if error.is_retryable() && harmless {
+            self.wait(client, error, retry_after).await
+        } else {
+            Err(error.in_doubt(self.in_doubt))
         }
     }
 
@@ -353,12 +355,11 @@ impl Retries {
         let Some(delay) = client.0.retry.delay(self.count, elapsed, retry_after, fraction) else {
             return Err(error.in_doubt(self.in_doubt));
         };
-        match elapsed >= WORTH_A_WARNING && !self.has_warned {
-            true => {
-                self.has_warned = true;
-                tracing::warn!(%error, "the request fails and is repeated");
-            }
-            false => tracing::debug!(%error, ?delay, "request failed, retrying"),
+        if elapsed >= WORTH_A_WARNING && !self.has_warned {
+            self.has_warned = true;
+            tracing::warn!(%error, "the request fails and is repeated");
+        } else {
+            tracing::debug!(%error, ?delay, "request failed, retrying")
         }
         self.count = self.count.saturating_add(1);
         sleep(delay).await;

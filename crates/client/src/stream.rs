@@ -231,9 +231,10 @@ impl Stream {
         let call = self.call(Method::DELETE);
         let response = self.execute_bound(call.clone()).await?;
         let gone = response.status == 404 || response.status == 410 || response.is_replaced();
-        match response.status.is_success() || (response.in_doubt && gone) {
-            true => Ok(()),
-            false => Err(StreamError::from_response(call.context(), &response)),
+        if response.status.is_success() || (response.in_doubt && gone) {
+            Ok(())
+        } else {
+            Err(StreamError::from_response(call.context(), &response))
         }
     }
 

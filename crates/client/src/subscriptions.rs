@@ -281,9 +281,10 @@ impl Subscription {
 
     async fn send(&self, call: &Call) -> Result<BufferedResponse, SubscriptionError> {
         let response = self.client.execute(call).await?;
-        match response.status.is_success() {
-            true => Ok(response),
-            false => Err(SubscriptionError::from_response(call.context(), &response)),
+        if response.status.is_success() {
+            Ok(response)
+        } else {
+            Err(SubscriptionError::from_response(call.context(), &response))
         }
     }
 }

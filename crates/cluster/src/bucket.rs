@@ -124,12 +124,17 @@ impl ClusterBucket {
         let jetstream = ContextBuilder::new().timeout(REQUEST_TIMEOUT).build(link.client().clone());
         let get_store = || jetstream.get_key_value(&prefix);
         let store = patiently(TIMEOUT, get_store, |error| !is_refusal(error)).await;
-        store.map(|store| Self { store, link }).map_err(|error| match is_missing(&error) {
-            true => BucketError {
-                what: "opening",
-                reason: format!("JetStream has no cluster {prefix}: no server was started with it"),
-            },
-            false => failed("opening")(error),
+        store.map(|store| Self { store, link }).map_err(|error| {
+            if is_missing(&error) {
+                BucketError {
+                    what: "opening",
+                    reason: format!(
+                        "JetStream has no cluster {prefix}: no server was started with it"
+                    ),
+                }
+            } else {
+                failed("opening")(error)
+            }
         })
     }
 
@@ -208,15 +213,12 @@ impl ClusterBucket {
     /// JetStream does not answer within 15 s.
     pub async fn drain(&self, node: &str, drained: bool) -> Result<(), BucketError> {
         let key = format!("{DRAIN}{node}");
-        match drained {
-            true => {
-                let put = patiently(TIMEOUT, || self.store.put(&key, "".into()), |_| true).await;
-                put.map(drop).map_err(failed("draining"))?;
-            }
-            false => {
-                let delete = patiently(TIMEOUT, || self.store.delete(&key), |_| true).await;
-                delete.map_err(failed("draining"))?;
-            }
+        if drained {
+            let put = patiently(TIMEOUT, || self.store.put(&key, "".into()), |_| true).await;
+            put.map(drop).map_err(failed("draining"))?;
+        } else {
+            let delete = patiently(TIMEOUT, || self.store.delete(&key), |_| true).await;
+            delete.map_err(failed("draining"))?;
         }
         self.notify().await;
         Ok(())
@@ -381,9 +383,10 @@ impl Contents {
             let member = is_there.then(|| serde_json::from_slice(&message.payload).ok()).flatten();
             self.members.push((node.to_owned(), member));
         } else if let Some(node) = key.strip_prefix(DRAIN) {
-            match is_there {
-                true => self.drained.insert(node.to_owned()),
-                false => self.drained.remove(node),
+            if is_there {
+                self.drained.insert(node.to_owned())
+            } else {
+                self.drained.remove(node)
             };
         }
     }

@@ -57,10 +57,7 @@ impl Following {
         for wanted in parts(wanted) {
             peer.change(here, node, Some((follower, wanted))).await?;
         }
-        match self.has(node, &peer) {
-            true => Ok(()),
-            false => Err(Unanswered(format!("{node} has left"))),
-        }
+        if self.has(node, &peer) { Ok(()) } else { Err(Unanswered(format!("{node} has left"))) }
     }
 
     /// Finds the peer, or adds it and starts to request its changes.

@@ -294,10 +294,7 @@ impl Node {
     }
 
     async fn step(self: &Arc<Self>, shard: u32, take: bool, _busy: BusyGuard) {
-        match take {
-            true => self.take_over(shard).await,
-            false => self.hand_over(shard).await,
-        }
+        if take { self.take_over(shard).await } else { self.hand_over(shard).await }
     }
 
     async fn take_over(self: &Arc<Self>, shard: u32) {

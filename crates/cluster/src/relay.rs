@@ -129,12 +129,11 @@ impl Relay {
             Ok(response) => {
                 let (mut head, body) = response.into_parts();
                 remove_hop_by_hop(&mut head.headers);
-                let body = match body.is_end_stream() {
-                    true => Body::empty(),
-                    false => {
-                        let silent = Box::pin(silent.cancelled_owned());
-                        Body::new(PeerBody { body: Body::new(body), silent })
-                    }
+                let body = if body.is_end_stream() {
+                    Body::empty()
+                } else {
+                    let silent = Box::pin(silent.cancelled_owned());
+                    Body::new(PeerBody { body: Body::new(body), silent })
                 };
                 Ok(Response::from_parts(head, body))
             }

@@ -63,9 +63,10 @@ impl Cluster {
         let is_here = |shard| {
             self.node.state(|s, now| matches!(s.location(shard, now), Some(Location::Here)))
         };
-        match shard.is_none_or(is_here) {
-            true => self.node.answer(question).await,
-            false => ask_again("this node does not own the shard"),
+        if shard.is_none_or(is_here) {
+            self.node.answer(question).await
+        } else {
+            ask_again("this node does not own the shard")
         }
     }
 }

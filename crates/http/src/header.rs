@@ -61,9 +61,10 @@ const EXTENSIONS: &str = "retention, max-bytes, if-match, metadata, content-enco
 
 /// The value of [`STREAM_EXTENSIONS`].
 pub(crate) fn extensions(options: &HttpConfig) -> HeaderValue {
-    match options.listing {
-        true => const { HeaderValue::from_static(EXTENSIONS) },
-        false => HeaderValue::from_static(EXTENSIONS.trim_end_matches(", listing")),
+    if options.listing {
+        const { HeaderValue::from_static(EXTENSIONS) }
+    } else {
+        HeaderValue::from_static(EXTENSIONS.trim_end_matches(", listing"))
     }
 }
 

@@ -173,10 +173,7 @@ pub(crate) fn pieces(page: &Page) -> Vec<Bytes> {
 }
 
 fn framed(stored: Vec<Bytes>, is_json: bool) -> Vec<Bytes> {
-    match is_json {
-        true => json::wrap(&stored),
-        false => stored,
-    }
+    if is_json { json::wrap(&stored) } else { stored }
 }
 
 /// The messages in one piece: a copy costs less than passing on many pieces.

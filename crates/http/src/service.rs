@@ -163,10 +163,7 @@ impl StreamService {
         let router = Router::new()
             .route_service(&format!("{path}/"), self.clone())
             .route_service(&format!("{path}/{{*name}}"), self.clone());
-        match path.is_empty() {
-            true => router,
-            false => router.route_service(&path, self),
-        }
+        if path.is_empty() { router } else { router.route_service(&path, self) }
     }
 
     pub(crate) fn api(&self) -> &Arc<Api> {

@@ -147,10 +147,7 @@ impl Call<'_> {
             return Err(invalid.into());
         }
         let created = self.subscriptions.create(&id, config, Some(callback)).await?;
-        let status = match created.fresh {
-            true => StatusCode::CREATED,
-            false => StatusCode::OK,
-        };
+        let status = if created.fresh { StatusCode::CREATED } else { StatusCode::OK };
         Ok(self.describe(status, &created.description))
     }
 

@@ -67,10 +67,13 @@ impl Act {
     async fn carry_out(&self, keeper: &Streamkeeper) -> Result<(), ActError> {
         match self {
             Self::Kill(name) => keeper.kill(name).then_some(()).ok_or(ActError::NoActor),
-            Self::LiftQuarantine(name) => match keeper.lift_quarantine(name).await? {
-                true => Ok(()),
-                false => Err(ActError::NotQuarantined),
-            },
+            Self::LiftQuarantine(name) => {
+                if keeper.lift_quarantine(name).await? {
+                    Ok(())
+                } else {
+                    Err(ActError::NotQuarantined)
+                }
+            }
             Self::Compact(name) => Ok(keeper.retention().compact(name).await?),
             Self::Delete(name) => Ok(keeper.delete(name).await?),
             Self::CheckRetention => Ok(keeper.retention().check_now().await?),

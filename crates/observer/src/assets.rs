@@ -35,9 +35,10 @@ pub(crate) async fn serve(Path(file): Path<String>, request: HeaderMap) -> Respo
     };
     let tag = tag(content);
     let known = request.get(IF_NONE_MATCH).is_some_and(|tags| tags == tag);
-    let mut response = match known {
-        true => StatusCode::NOT_MODIFIED.into_response(),
-        false => Response::new(Body::from(*content)),
+    let mut response = if known {
+        StatusCode::NOT_MODIFIED.into_response()
+    } else {
+        Response::new(Body::from(*content))
     };
     let headers = response.headers_mut();
     layout::protect(headers);

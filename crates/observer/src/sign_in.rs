@@ -64,10 +64,8 @@ pub(crate) async fn sign_in(gate: &dyn Gate, request: Request) -> Response {
         return page;
     };
     let page = field("page").filter(|page| is_relative(page)).unwrap_or_default();
-    let secure = match gate.is_https() || is_forwarded_from_https(&request.headers) {
-        true => "; Secure",
-        false => "",
-    };
+    let secure =
+        if gate.is_https() || is_forwarded_from_https(&request.headers) { "; Secure" } else { "" };
     let value = format!("{cookie}={credential}; Path=/; HttpOnly; SameSite=Strict{secure}");
     let mut response = Redirect::to(&format!("./{page}")).into_response();
     layout::protect(response.headers_mut());

@@ -67,10 +67,7 @@ impl StreamName {
     /// see [`check_new`](Self::check_new).
     pub fn new(name: &str) -> Result<Self, InvalidName> {
         let name = Self::stored(name)?;
-        match name.is_reserved() {
-            true => Err(InvalidName::Reserved),
-            false => Ok(name),
-        }
+        if name.is_reserved() { Err(InvalidName::Reserved) } else { Ok(name) }
     }
 
     /// Checks a name from storage: like [`new`](Self::new), but reserved names are allowed.
@@ -109,9 +106,10 @@ impl StreamName {
     /// ```
     pub fn check_new(&self) -> Result<(), InvalidName> {
         let is_refused = |c: char| is_invisible(c) && !JOINERS.contains(&c);
-        match !self.0.is_ascii() && self.0.chars().any(is_refused) {
-            true => Err(InvalidName::FormatCharacter),
-            false => Ok(()),
+        if !self.0.is_ascii() && self.0.chars().any(is_refused) {
+            Err(InvalidName::FormatCharacter)
+        } else {
+            Ok(())
         }
     }
 

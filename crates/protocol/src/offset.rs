@@ -161,10 +161,7 @@ impl FromStr for Offset {
         };
         let (epoch, position) = (number(&bytes[..HALF]), number(&bytes[HALF + 1..]));
         // No server generates such an epoch, so treat the offset as past the end of any stream.
-        Ok(match epoch <= MAX_EPOCH {
-            true => Self { epoch, position },
-            false => Self::new(MAX_POSITION),
-        })
+        Ok(if epoch <= MAX_EPOCH { Self { epoch, position } } else { Self::new(MAX_POSITION) })
     }
 }
 

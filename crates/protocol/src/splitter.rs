@@ -98,10 +98,7 @@ impl MessageSplitter {
     ///
     /// One of them is too large. It and everything after it was dropped.
     pub fn check(&self) -> Result<(), MessageTooLarge> {
-        match self.is_exceeded {
-            true => Err(MessageTooLarge { limit: self.most }),
-            false => Ok(()),
-        }
+        if self.is_exceeded { Err(MessageTooLarge { limit: self.most }) } else { Ok(()) }
     }
 
     /// Takes the first `length` bytes without the spare memory behind them, because stored messages

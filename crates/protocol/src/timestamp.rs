@@ -50,9 +50,10 @@ impl Timestamp {
     pub fn parse_rfc3339(text: &str) -> Result<Self, InvalidTimestamp> {
         let time = DateTime::parse_from_rfc3339(text).map_err(|_| InvalidTimestamp)?;
         let millis = time.timestamp_millis();
-        match (FIRST_NAMED..=LAST_NAMED).contains(&millis) {
-            true => Ok(Self(millis)),
-            false => Err(InvalidTimestamp),
+        if (FIRST_NAMED..=LAST_NAMED).contains(&millis) {
+            Ok(Self(millis))
+        } else {
+            Err(InvalidTimestamp)
         }
     }
 
@@ -104,9 +105,10 @@ impl From<SystemTime> for Timestamp {
 impl From<Timestamp> for SystemTime {
     fn from(time: Timestamp) -> Self {
         let span = Duration::from_millis(time.0.unsigned_abs());
-        let time = match time.0 < 0 {
-            true => Self::UNIX_EPOCH.checked_sub(span),
-            false => Self::UNIX_EPOCH.checked_add(span),
+        let time = if time.0 < 0 {
+            Self::UNIX_EPOCH.checked_sub(span)
+        } else {
+            Self::UNIX_EPOCH.checked_add(span)
         };
         // Only reached on platforms that store seconds in fewer than 64 bits. We know of none.
         time.unwrap_or(Self::UNIX_EPOCH)

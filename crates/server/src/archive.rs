@@ -113,9 +113,10 @@ impl Archive {
     ///
     /// The archive lacks acknowledged data.
     pub(crate) async fn finish(&self, deadline: Instant) -> Result<(), RunError> {
-        match self.archiver.finish(deadline.saturating_duration_since(Instant::now())).await {
-            true => Ok(()),
-            false => Err(RunError::Unarchived { reason: behind(&self.archiver.status()) }),
+        if self.archiver.finish(deadline.saturating_duration_since(Instant::now())).await {
+            Ok(())
+        } else {
+            Err(RunError::Unarchived { reason: behind(&self.archiver.status()) })
         }
     }
 

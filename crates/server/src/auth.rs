@@ -101,10 +101,11 @@ impl Gatekeeper {
         let tokens = Tokens::open(&config.jwt, &routes.jwt_grant, token_cache.clone())?;
         let everything =
             || AccessGrant { actions: Permissions::STREAMS, scope: Scope::Prefix(String::new()) };
-        let grants = match config.is_on() {
-            true => config.anonymous_grants(),
+        let grants = if config.is_on() {
+            config.anonymous_grants()
+        } else {
             // Only rates or quotas are configured, so everything is allowed.
-            false => [everything()].into_iter().collect(),
+            [everything()].into_iter().collect()
         };
         let anonymous = Arc::new(Principal::anonymous(grants));
         let (conceal, clock) = (config.conceal, Arc::new(SystemClock));
@@ -250,10 +251,7 @@ impl Inner {
             Some(Sender::Anonymous) | None if allows(&self.anonymous) => return Ok(()),
             Some(Sender::Anonymous) | None => return Err(Denied::unauthenticated("Bearer")),
         };
-        match allows(principal) || allows(&self.anonymous) {
-            true => Ok(()),
-            false => Err(Denied::Forbidden),
-        }
+        if allows(principal) || allows(&self.anonymous) { Ok(()) } else { Err(Denied::Forbidden) }
     }
 
     async fn sender(&self, request: &Parts) -> Arc<Sender> {

@@ -196,9 +196,10 @@ pub struct ContradictoryConfig {
 pub fn ignore_empty_variables(command: Command) -> Command {
     let command = command.mut_args(|flag| {
         let value = flag.get_env().and_then(env::var_os);
-        match value.is_some_and(|value| value.is_empty()) {
-            true => flag.env(None::<&'static str>),
-            false => flag,
+        if value.is_some_and(|value| value.is_empty()) {
+            flag.env(None::<&'static str>)
+        } else {
+            flag
         }
     });
     command.mut_subcommands(ignore_empty_variables)

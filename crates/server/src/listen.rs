@@ -57,10 +57,7 @@ fn bind_all(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
             }
         }
     }
-    match listeners.is_empty() {
-        true => Err(failed),
-        false => Ok(listeners),
-    }
+    if listeners.is_empty() { Err(failed) } else { Ok(listeners) }
 }
 
 fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {

@@ -179,16 +179,13 @@ impl Reloader {
                 },
                 _ => false,
             };
-            match applied {
-                true => {
-                    tracing::info!(setting = name, "setting changed");
-                    current.take_over(&name, &new);
-                    report.reloaded.push(name);
-                }
-                false => {
-                    tracing::warn!(setting = name, "changed setting needs a restart");
-                    report.needs_restart.push(name);
-                }
+            if applied {
+                tracing::info!(setting = name, "setting changed");
+                current.take_over(&name, &new);
+                report.reloaded.push(name);
+            } else {
+                tracing::warn!(setting = name, "changed setting needs a restart");
+                report.needs_restart.push(name);
             }
         }
     }

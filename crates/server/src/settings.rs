@@ -30,10 +30,10 @@ pub(crate) fn system_config(config: &ServerConfig) -> SystemConfig {
 /// matter if the server requires none.
 fn allowed_hosts(config: &ServerConfig) -> AllowedHosts {
     let AuthConfig { anonymous, .. } = &config.auth;
-    match config.auth.has_credentials() && anonymous.is_empty() && config.web.allow_host.is_empty()
-    {
-        true => AllowedHosts::Any,
-        false => config.web.hosts(own_host(config)),
+    if config.auth.has_credentials() && anonymous.is_empty() && config.web.allow_host.is_empty() {
+        AllowedHosts::Any
+    } else {
+        config.web.hosts(own_host(config))
     }
 }
 

@@ -173,9 +173,10 @@ impl BatchState {
     /// batch may have been written.
     pub(crate) fn abandon(&mut self) -> Next {
         let reason = format!("no answer from JetStream: {}", self.reason);
-        let (why, next) = match self.in_doubt {
-            true => (StorageError::Unavailable(reason), Next::Prove),
-            false => (StorageError::NotReady(reason), Next::Inspect),
+        let (why, next) = if self.in_doubt {
+            (StorageError::Unavailable(reason), Next::Prove)
+        } else {
+            (StorageError::NotReady(reason), Next::Inspect)
         };
         self.abandoned.get_or_insert(why);
         next

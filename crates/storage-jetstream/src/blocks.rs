@@ -81,13 +81,12 @@ impl Cache {
         };
         let (young, old) = (floor(&halves.young), floor(&halves.old));
         let holds = |block: &Option<Arc<Block>>| block.as_ref().is_some_and(|b| b.end() > position);
-        match holds(&old) && !holds(&young) {
-            true => {
-                let block = old?;
-                halves.insert(id, block.clone(), self.half_bytes());
-                Some(block)
-            }
-            false => young.or(old),
+        if holds(&old) && !holds(&young) {
+            let block = old?;
+            halves.insert(id, block.clone(), self.half_bytes());
+            Some(block)
+        } else {
+            young.or(old)
         }
     }
 

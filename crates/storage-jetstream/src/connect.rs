@@ -90,9 +90,10 @@ async fn agree(
                     .source()
                     .and_then(|cause| cause.downcast_ref())
                     .is_some_and(lacks_servers);
-                match is_refused {
-                    true => ConnectError::Replicas(options.replicas),
-                    false => failed(reason(&error)),
+                if is_refused {
+                    ConnectError::Replicas(options.replicas)
+                } else {
+                    failed(reason(&error))
                 }
             })?
         }
@@ -139,9 +140,10 @@ async fn check(
     };
     let stream =
         patiently(PATIENCE, || jetstream.get_or_create_stream(config.clone()), is_not_ready).await;
-    let stream = stream.map_err(|error| match lacks_servers(&error) {
-        true => ConnectError::Replicas(replicas),
-        false => {
+    let stream = stream.map_err(|error| {
+        if lacks_servers(&error) {
+            ConnectError::Replicas(replicas)
+        } else {
             let what = format!("the stream {name} with {replicas} replicas");
             ConnectError::JetStream { what, reason: reason(&error) }
         }

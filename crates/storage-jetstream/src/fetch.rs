@@ -146,12 +146,11 @@ impl Source {
         let (mut found, mut high_position, mut halves) = (begin(&first), end.label.position, false);
         while high - low.0 > 1 {
             let range = u128::from(high - low.0);
-            let part = match halves {
-                true => range / 2,
-                false => {
-                    let bytes = u128::from((high_position - low.1).max(1));
-                    range * u128::from(position - low.1) / bytes
-                }
+            let part = if halves {
+                range / 2
+            } else {
+                let bytes = u128::from((high_position - low.1).max(1));
+                range * u128::from(position - low.1) / bytes
             };
             halves = !halves;
             // The part is smaller than the range, which is a `u64`.

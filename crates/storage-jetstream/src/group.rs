@@ -61,9 +61,10 @@ pub(crate) fn decode(bytes: &Bytes) -> Result<Group, Malformed> {
         records.push(decode_record(&mut Reader(head), payload.slice(begin..end))?);
         begin = end;
     }
-    match begin == payload.len() {
-        true => Ok(Group { state, records, payload }),
-        false => Err(Malformed("too many messages")),
+    if begin == payload.len() {
+        Ok(Group { state, records, payload })
+    } else {
+        Err(Malformed("too many messages"))
     }
 }
 

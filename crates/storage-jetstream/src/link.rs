@@ -71,10 +71,7 @@ impl NatsLink {
 
     /// Records whether JetStream has confirmed a write that was sent at `sent`.
     pub async fn sent(&self, sent: Instant, is_confirmed: bool) {
-        match is_confirmed {
-            true => self.confirmed(None),
-            false => self.unconfirmed(None, sent).await,
-        }
+        if is_confirmed { self.confirmed(None) } else { self.unconfirmed(None, sent).await }
     }
 
     /// All messages of a JetStream stream whose subjects match `filter`, oldest first. If a message

@@ -69,12 +69,11 @@ impl NatsOptions {
             url: self.servers.iter().find_map(|url| UrlCredentials::of(url)),
             file: self.credentials.clone(),
         };
-        let mut connect = match credentials.is_some() {
-            true => {
-                let credentials = credentials.clone();
-                ConnectOptions::with_auth_callback(move |nonce| credentials.clone().answer(nonce))
-            }
-            false => ConnectOptions::new(),
+        let mut connect = if credentials.is_some() {
+            let credentials = credentials.clone();
+            ConnectOptions::with_auth_callback(move |nonce| credentials.clone().answer(nonce))
+        } else {
+            ConnectOptions::new()
         };
         connect = connect
             .name(name)

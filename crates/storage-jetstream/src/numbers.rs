@@ -45,14 +45,14 @@ impl Streams {
             return Ok(None);
         };
         let Some(state) = found.group.state else { return Ok(None) };
-        let numbered = match base == begin {
+        let numbered = if base == begin {
             // The state is the one after the group that contains the position.
-            true => {
-                let batches = found.group.records.iter().filter_map(Record::batch);
-                let count: u64 = batches.map(Batch::count).sum();
-                Numbered::new(found.label.position, state.messages.saturating_sub(count))
-            }
-            false => Numbered::new(state.tail, state.messages),
+
+            let batches = found.group.records.iter().filter_map(Record::batch);
+            let count: u64 = batches.map(Batch::count).sum();
+            Numbered::new(found.label.position, state.messages.saturating_sub(count))
+        } else {
+            Numbered::new(state.tail, state.messages)
         };
         Ok(Some(numbered).filter(|numbered| numbered.position <= position))
     }

@@ -191,10 +191,7 @@ fn never(error: &impl ToString) -> Failure {
 /// Parses the answer to a message that is not the last of its batch. It is empty if the message was
 /// accepted.
 fn accepted(answer: &Bytes) -> Result<(), Failure> {
-    match answer.is_empty() {
-        true => Ok(()),
-        false => stored(answer.clone()).map(drop),
-    }
+    if answer.is_empty() { Ok(()) } else { stored(answer.clone()).map(drop) }
 }
 
 /// Parses the answer to a single message, or to the last one of a batch.

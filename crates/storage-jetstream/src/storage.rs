@@ -345,10 +345,7 @@ impl Node {
     /// Checks a result of "not found" for a name: it is only valid if the node owned the shard the
     /// whole time.
     fn still_owns(&self, name: &StreamName, owned: &Arc<Owned>) -> Result<(), StorageError> {
-        match Arc::ptr_eq(&self.owner_of(name)?, owned) {
-            true => Ok(()),
-            false => Err(StorageError::Fenced),
-        }
+        if Arc::ptr_eq(&self.owner_of(name)?, owned) { Ok(()) } else { Err(StorageError::Fenced) }
     }
 
     /// Handles the end of a shard's writer.
@@ -423,9 +420,10 @@ impl Storage for JetStreamStorage {
             Some((name, owned)) => self.node.still_owns(name, &owned?)?,
             // The stream may be on a shard of another node.
             None if (0..self.shard_count()).any(|shard| !self.owns(shard)) => {
-                return match range.from < range.until {
-                    true => self.node.streams.read_inherited(&range, self.shard_count()).await,
-                    false => Err(StorageError::Fenced),
+                return if range.from < range.until {
+                    self.node.streams.read_inherited(&range, self.shard_count()).await
+                } else {
+                    Err(StorageError::Fenced)
                 };
             }
             None => {}

@@ -69,16 +69,15 @@ pub(crate) async fn run(streams: &Streams) {
 async fn sweep(streams: &Streams, life: &Arc<Life>) -> Result<(), StorageError> {
     let held = life.held();
     let source = &streams.source;
-    let before = match held.ended {
-        true => None,
-        false => {
-            // If the shard was taken over, its new owner sweeps it.
-            let ours = streams.index.by_id(life.id).is_some_and(|at| Arc::ptr_eq(&at, life));
-            let state = if ours { streams.state(life).await? } else { None };
-            let Some(state) = state else { return Ok(()) };
-            // The last state must stay, even if no message before it does.
-            Some(source.locate(life, state.kept()).await?.min(held.base))
-        }
+    let before = if held.ended {
+        None
+    } else {
+        // If the shard was taken over, its new owner sweeps it.
+        let ours = streams.index.by_id(life.id).is_some_and(|at| Arc::ptr_eq(&at, life));
+        let state = if ours { streams.state(life).await? } else { None };
+        let Some(state) = state else { return Ok(()) };
+        // The last state must stay, even if no message before it does.
+        Some(source.locate(life, state.kept()).await?.min(held.base))
     };
     let failed = |error: &dyn std::fmt::Display| StorageError::Unavailable(error.to_string());
     let jetstream = jetstream::new(source.link.client.clone());

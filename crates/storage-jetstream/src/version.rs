@@ -49,10 +49,7 @@ impl Support {
             return Self::Refused;
         }
         let sound = SOUND.iter().rfind(|sound| (sound.0, sound.1) <= (version.0, version.1));
-        match sound.is_some_and(|sound| version >= *sound) {
-            true => Self::Good,
-            false => Self::Risky,
-        }
+        if sound.is_some_and(|sound| version >= *sound) { Self::Good } else { Self::Risky }
     }
 }
 

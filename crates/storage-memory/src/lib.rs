@@ -243,13 +243,12 @@ impl Storage for MemoryStorage {
     fn health(&self) -> StorageHealth {
         let (used, refused) =
             (self.used.load(Ordering::Relaxed), self.refused.load(Ordering::Relaxed));
-        match refused > 0 && used.saturating_add(refused) > self.limit {
-            false => StorageHealth::healthy(),
-            true => {
-                let limit = self.limit;
-                let detail = format!("{used} of {limit} bytes are used (--memory-limit)");
-                StorageHealth::healthy().with(StorageProblemKind::Full, detail)
-            }
+        if !(refused > 0 && used.saturating_add(refused) > self.limit) {
+            StorageHealth::healthy()
+        } else {
+            let limit = self.limit;
+            let detail = format!("{used} of {limit} bytes are used (--memory-limit)");
+            StorageHealth::healthy().with(StorageProblemKind::Full, detail)
         }
     }
 

@@ -202,10 +202,7 @@ pub fn check(ttl: Option<Duration>, journal: &[&Durable], calls: &[Call]) {
     events.sort_unstable();
     let mut known = vec![0; calls.len()];
     for (_, ended, i) in events {
-        match ended {
-            false => known[i] = sweep.known,
-            true => sweep.place(&calls[i], known[i]),
-        }
+        if !ended { known[i] = sweep.known } else { sweep.place(&calls[i], known[i]) }
     }
 }
 

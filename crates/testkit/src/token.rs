@@ -59,9 +59,6 @@ impl PartialEq for OffsetToken {
 impl PartialOrd for OffsetToken {
     /// Compares like clients.
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        match self == other {
-            true => Some(Ordering::Equal),
-            false => Some(self.0.cmp(&other.0)),
-        }
+        if self == other { Some(Ordering::Equal) } else { Some(self.0.cmp(&other.0)) }
     }
 }

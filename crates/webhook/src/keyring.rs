@@ -177,10 +177,7 @@ impl Keyring {
     pub fn tend(&self, now: Timestamp) -> Result<(), KeyringError> {
         let file = self.file.lock();
         // Another caller may have replaced the key already.
-        match self.is_due(now) {
-            true => self.replace(file.as_ref(), now),
-            false => Ok(()),
-        }
+        if self.is_due(now) { self.replace(file.as_ref(), now) } else { Ok(()) }
     }
 
     /// Schedules a new key to take over soon. Blocks on the disk. Not for [shared](Self::shared)

@@ -149,10 +149,13 @@ fn difference(asked: &Value, answer: &Response) -> Option<String> {
     let before = before.iter().filter(|(name, _)| is_of_stream(name));
     before.map(|(name, value)| (name, value.as_str().unwrap())).find_map(|(name, before)| {
         let now = now.get(name);
-        let is_same = now.is_some_and(|now| match name.ends_with("-offset") {
-            true => OffsetToken::from(now.as_str()) == OffsetToken::from(before),
-            // 853dfe1 returned times beyond the year 9999, which are not valid in RFC 3339.
-            false => now == before || before.starts_with("+10000"),
+        let is_same = now.is_some_and(|now| {
+            if name.ends_with("-offset") {
+                OffsetToken::from(now.as_str()) == OffsetToken::from(before)
+            } else {
+                // 853dfe1 returned times beyond the year 9999, which are not valid in RFC 3339.
+                now == before || before.starts_with("+10000")
+            }
         });
         (!is_same).then(|| format!("{name}: {now:?} instead of {before:?}"))
     })

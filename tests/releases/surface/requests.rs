@@ -54,9 +54,12 @@ fn difference(response: &Response, expected: &str) -> Option<String> {
     if response.status.to_string() != status {
         return Some(format!("{} {}", response.status, response.text()));
     }
-    let is_there = |word: &&str| match word.contains('_') {
-        true => response.text().contains(&format!("\"{word}\"")),
-        false => response.header(word).is_some(),
+    let is_there = |word: &&str| {
+        if word.contains('_') {
+            response.text().contains(&format!("\"{word}\""))
+        } else {
+            response.header(word).is_some()
+        }
     };
     let missing: Vec<&str> = expected.filter(|word| !is_there(word)).collect();
     (!missing.is_empty()).then(|| format!("has no {}: {response:?}", missing.join(", ")))

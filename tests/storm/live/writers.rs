@@ -118,15 +118,14 @@ impl Writer {
         let outcome = WriteOutcome::Unknown;
         self.sent.push(Sent { stream, text, begin, end: u64::MAX, outcome });
         let index = self.sent.len() - 1;
-        match self.idempotent {
-            true => self.retry(lane, index, 1).await,
-            false => {
-                let began = Instant::now();
-                let outcome = self.attempt(lane, index, 1).await;
-                self.record_outcome(lane, index, outcome.0);
-                if self.fate(lane) == Fate::Calm {
-                    self.waits.push(began.elapsed());
-                }
+        if self.idempotent {
+            self.retry(lane, index, 1).await
+        } else {
+            let began = Instant::now();
+            let outcome = self.attempt(lane, index, 1).await;
+            self.record_outcome(lane, index, outcome.0);
+            if self.fate(lane) == Fate::Calm {
+                self.waits.push(began.elapsed());
             }
         }
         if self.rng.random_ratio(1, 16) {

@@ -57,9 +57,10 @@ impl Writer {
             return Err(damaged("the disk has another file of this name").into());
         }
         if !is_intact(&self.bucket, name, object.size, object.checksum).await? {
-            return Err(match self.upload_again(file, object).await? {
-                true => damaged("it differed from its file, which was uploaded again").into(),
-                false => damaged("the object and the local file both fail their checksum").into(),
+            return Err(if self.upload_again(file, object).await? {
+                damaged("it differed from its file, which was uploaded again").into()
+            } else {
+                damaged("the object and the local file both fail their checksum").into()
             });
         }
         let (log, stub) = (self.log.clone(), self.dir.0.join(TEMPORARY));

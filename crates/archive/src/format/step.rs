@@ -150,10 +150,7 @@ impl Step {
                 *bytes = inline.split_to(length);
             }
         }
-        match inline.is_empty() {
-            true => Ok(step),
-            false => Err(Unreadable::Damaged("bytes are left over")),
-        }
+        if inline.is_empty() { Ok(step) } else { Err(Unreadable::Damaged("bytes are left over")) }
     }
 }
 
@@ -182,9 +179,10 @@ mod tests {
         let place = (any::<u64>(), any::<u64>(), 0..u64::MAX / 2);
         let part =
             (place, bytes, any::<bool>()).prop_map(|((segment, salt, from), bytes, object)| {
-                match object {
-                    true => Part::object(segment, salt, from, &bytes),
-                    false => Part::inline(segment, salt, from, bytes.into()),
+                if object {
+                    Part::object(segment, salt, from, &bytes)
+                } else {
+                    Part::inline(segment, salt, from, bytes.into())
                 }
             });
         let parts = prop::collection::vec(part, 0..5);

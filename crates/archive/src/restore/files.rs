@@ -80,11 +80,10 @@ impl Files {
             note(bytes.len() as u64, 0);
         }
         file.sync_all().map_err(&failed)?;
-        match is_complete(&path, filed).map_err(&failed)? {
-            true => Ok(()),
-            false => {
-                Err(ArchiveError::object(bucket, name)(Unreadable::Damaged("checksum mismatch")))
-            }
+        if is_complete(&path, filed).map_err(&failed)? {
+            Ok(())
+        } else {
+            Err(ArchiveError::object(bucket, name)(Unreadable::Damaged("checksum mismatch")))
         }
     }
 
@@ -130,9 +129,10 @@ fn remove_except(dir: &Path, names: &HashSet<OsString>) -> io::Result<()> {
         if names.contains(&entry.file_name()) {
             continue;
         }
-        match entry.file_type()?.is_dir() {
-            true => fs::remove_dir_all(entry.path())?,
-            false => fs::remove_file(entry.path())?,
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?
+        } else {
+            fs::remove_file(entry.path())?
         }
     }
     Ok(())

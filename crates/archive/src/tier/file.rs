@@ -31,9 +31,12 @@ pub(super) fn resolve(
         return Ok(file);
     }
     let length = file.len()?;
-    let stub = Stub::decode(&description.into()).and_then(|stub| match stub.length() == length {
-        true => Ok(stub),
-        false => Err(Unreadable::Damaged("it has another length than it describes")),
+    let stub = Stub::decode(&description.into()).and_then(|stub| {
+        if stub.length() == length {
+            Ok(stub)
+        } else {
+            Err(Unreadable::Damaged("it has another length than it describes"))
+        }
     });
     let stub = stub.map_err(|reason| {
         let what = format!(

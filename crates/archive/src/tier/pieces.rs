@@ -165,10 +165,7 @@ impl Pieces {
 
 /// The numbers of the pieces with bytes of a range.
 fn numbers(range: &Range<u64>) -> Range<u64> {
-    match range.is_empty() {
-        true => 0..0,
-        false => range.start / PIECE_BYTES..range.end.div_ceil(PIECE_BYTES),
-    }
+    if range.is_empty() { 0..0 } else { range.start / PIECE_BYTES..range.end.div_ceil(PIECE_BYTES) }
 }
 
 /// Copies from a piece what belongs into a buffer for the bytes at an offset.

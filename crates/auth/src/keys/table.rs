@@ -78,9 +78,10 @@ impl KeyTable {
         let secret = SecretParts::parse(secret)?;
         let key = self.by_id.get(secret.id).ok_or(Rejected::Unknown)?;
         let hash = key.hash.ok_or(Rejected::Unknown)?;
-        match constant_time_eq_32(&hash, &secret.hash()) {
-            true => key.principal_at(now),
-            false => Err(Rejected::Mismatch),
+        if constant_time_eq_32(&hash, &secret.hash()) {
+            key.principal_at(now)
+        } else {
+            Err(Rejected::Mismatch)
         }
     }
 

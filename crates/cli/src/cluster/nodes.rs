@@ -92,15 +92,13 @@ async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
         }
     }
     let fewest = shards.iter().map(|replicas| replicas.count).min().unwrap_or(0);
-    let (severity, hint) = match fewest < 3 {
-        true => (Severity::Warning, ": the loss of a NATS server loses records or stops writes"),
-        false => (Severity::Ok, ""),
+    let (severity, hint) = if fewest < 3 {
+        (Severity::Warning, ": the loss of a NATS server loses records or stops writes")
+    } else {
+        (Severity::Ok, "")
     };
     findings.report(severity, &format!("{} shards with {fewest} replicas{hint}", shards.len()));
-    match findings.is_fine() {
-        true => Ok(()),
-        false => Err(Failure::quiet()),
-    }
+    if findings.is_fine() { Ok(()) } else { Err(Failure::quiet()) }
 }
 
 async fn find(bucket: &ClusterBucket, node: &str) -> Result<Sighting, Failure> {

@@ -194,12 +194,13 @@ fn print_marked(out: &mut impl Write, marked: &[String]) -> io::Result<()> {
     for stream in marked {
         writeln!(out, "  not served: stream {stream}")?;
     }
-    match marked.is_empty() {
-        true => Ok(()),
-        false => writeln!(
+    if marked.is_empty() {
+        Ok(())
+    } else {
+        writeln!(
             out,
             "  --repair --truncate-damaged serves such streams without what is lost; --repair --drop-damaged \
-             drops them"
-        ),
+         drops them"
+        )
     }
 }

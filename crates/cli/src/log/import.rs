@@ -106,9 +106,10 @@ impl Import {
     }
 
     fn open(&self) -> Result<File, Failure> {
-        let file = match self.reads_stdin() {
-            true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
-            false => File::open(&self.file),
+        let file = if self.reads_stdin() {
+            io::stdin().as_fd().try_clone_to_owned().map(File::from)
+        } else {
+            File::open(&self.file)
         };
         file.map_err(|error| self.unreadable(&error))
     }

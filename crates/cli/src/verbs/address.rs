@@ -37,9 +37,10 @@ pub(crate) fn base(text: &str) -> Result<String, Failure> {
         return Err(of_observer(text));
     }
     let is_page = path.strip_prefix(PAGES).is_some_and(|name| !name.is_empty());
-    match is_page || path.trim_matches('/').is_empty() {
-        true => Ok(format!("{origin}{MOUNT}")),
-        false => Ok(url),
+    if is_page || path.trim_matches('/').is_empty() {
+        Ok(format!("{origin}{MOUNT}"))
+    } else {
+        Ok(url)
     }
 }
 

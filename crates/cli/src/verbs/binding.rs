@@ -16,9 +16,10 @@ pub(super) struct Binding {
 
 /// Refuses a mistyped id, which would look like that of a replaced stream.
 fn incarnation(text: &str) -> Result<String, &'static str> {
-    match text.len() == 32 && text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        true => Ok(text.to_ascii_lowercase()),
-        false => Err("expected the 32 hex digits that `streamkeeper head --incarnation` prints"),
+    if text.len() == 32 && text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        Ok(text.to_ascii_lowercase())
+    } else {
+        Err("expected the 32 hex digits that `streamkeeper head --incarnation` prints")
     }
 }
 

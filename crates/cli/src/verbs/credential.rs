@@ -21,10 +21,7 @@ pub(super) fn header(saved: &[u8]) -> Result<String, String> {
         return Err("expected a token of visible ASCII characters".to_owned());
     }
     // A header has a scheme and a space; a token has none.
-    Ok(match value.contains(' ') {
-        true => value.to_owned(),
-        false => format!("Bearer {value}"),
-    })
+    Ok(if value.contains(' ') { value.to_owned() } else { format!("Bearer {value}") })
 }
 
 #[cfg(test)]

@@ -102,12 +102,13 @@ async fn expect_single_lines(stream: &Stream, messages: &str) -> Result<(), Fail
         return Ok(());
     };
     let lines = page.data.split_inclusive(|byte| *byte == b'\n').count();
-    match has_lines(&found.content_type) && lines > count {
-        false => Ok(()),
-        true => Err(Failure::usage(format!(
+    if !(has_lines(&found.content_type) && lines > count) {
+        Ok(())
+    } else {
+        Err(Failure::usage(format!(
             "{messages}: the lines that one request appended are one message, so this reaches {lines} lines. \
-             Nothing was erased. --all-lines erases whole messages."
-        ))),
+         Nothing was erased. --all-lines erases whole messages."
+        )))
     }
 }
 

@@ -132,9 +132,8 @@ impl Failure {
 /// Joins sentences whose last full stop may be missing.
 pub(super) fn sentences(parts: &[&str]) -> String {
     let parts = parts.iter().map(|part| part.trim()).filter(|part| !part.is_empty());
-    let ended = parts.map(|part| match part.ends_with(['.', '?', '!']) {
-        true => part.to_owned(),
-        false => format!("{part}."),
+    let ended = parts.map(|part| {
+        if part.ends_with(['.', '?', '!']) { part.to_owned() } else { format!("{part}.") }
     });
     ended.collect::<Vec<_>>().join(" ")
 }

@@ -93,15 +93,9 @@ impl From<RequestError> for Failure {
             ),
             RequestError::Forbidden { context, detail } => {
                 // The response to HEAD has no explanation.
-                let why = match context.method == Method::HEAD {
-                    true => "the token may not read the stream",
-                    false => detail.as_str(),
-                };
+                let why = if context.method == Method::HEAD { "the token may not read the stream" } else { detail.as_str() };
                 // Other servers and proxies have no grants.
-                let needs = match why.starts_with("the credential") {
-                    true => format!(". The request needs {}", grant(&context)),
-                    false => String::new(),
-                };
+                let needs = if why.starts_with("the credential") { format!(". The request needs {}", grant(&context)) } else { String::new() };
                 let what = format!("forbidden (403): {why}{needs}");
                 let next = "Use another token by STREAM_AUTH or --token-file; `streamkeeper key --help` explains the grants";
                 (Code::Unauthorized, context, what, next)
@@ -123,10 +117,7 @@ impl From<RequestError> for Failure {
             RequestError::Server { context, code: Some(code), detail, .. }
                 if FULL.contains(&code.as_str()) =>
             {
-                let next = match code == FULL[0] {
-                    true => "Write to another stream, or create it with a higher --max-bytes",
-                    false => "Delete streams that are no longer needed, or ask for a higher quota",
-                };
+                let next = if code == FULL[0] { "Write to another stream, or create it with a higher --max-bytes" } else { "Delete streams that are no longer needed, or ask for a higher quota" };
                 (Code::Unavailable, context, format!("full: {detail}"), next)
             }
             RequestError::Server { context, code: Some(code), detail, .. }
@@ -211,9 +202,10 @@ impl From<CreateError> for Failure {
         let (code, context, what, next) = match error {
             CreateError::Request(error) => return error.into(),
             CreateError::Conflict { context, detail, .. } => {
-                let next = match detail.contains("forks") {
-                    true => "Delete the forks, or choose another name",
-                    false => "`streamkeeper head` shows the stream that exists",
+                let next = if detail.contains("forks") {
+                    "Delete the forks, or choose another name"
+                } else {
+                    "`streamkeeper head` shows the stream that exists"
                 };
                 (Code::Conflict, context, format!("not created: {detail}"), next)
             }
@@ -304,9 +296,10 @@ impl From<WriterError> for Failure {
             WriterError::Failed { error, .. } => Self::from(error),
             error => Self::general(error),
         };
-        match doubt {
-            true => failure.after("the last data may or may not have been written"),
-            false => failure,
+        if doubt {
+            failure.after("the last data may or may not have been written")
+        } else {
+            failure
         }
     }
 }

@@ -46,10 +46,8 @@ impl<T> Incoming<T> {
         batches: impl Stream<Item = Result<T, E>> + Send + 'static,
         to_stdout: bool,
     ) -> Self {
-        let stdout_closed: Pin<Box<dyn Future<Output = ()> + Send>> = match to_stdout {
-            true => Box::pin(stdout_closed()),
-            false => Box::pin(std::future::pending()),
-        };
+        let stdout_closed: Pin<Box<dyn Future<Output = ()> + Send>> =
+            if to_stdout { Box::pin(stdout_closed()) } else { Box::pin(std::future::pending()) };
         Self { batches: batches.map_err(Into::into).boxed(), stdout_closed }
     }
 

@@ -93,9 +93,10 @@ pub(super) fn not_json(text: &[u8], is_line: bool) -> Option<Failure> {
         _ => {
             // For a single line only the column is useful.
             let found = format!("not JSON: {found}").replace("at line 1 column", "at column");
-            let hint = match found.contains("trailing characters") {
-                true => "A message is one value. Without --whole, each line is a message",
-                false => "Names and texts have double quotes, such as '{\"id\": 1}' in a shell",
+            let hint = if found.contains("trailing characters") {
+                "A message is one value. Without --whole, each line is a message"
+            } else {
+                "Names and texts have double quotes, such as '{\"id\": 1}' in a shell"
             };
             Failure::general(format!("{found}. {hint}"))
         }
@@ -111,12 +112,11 @@ impl Input {
     ) -> Result<Self, Failure> {
         let name = format!("--input {}", path.display());
         let unreadable = |error| unreadable(&name, &error);
-        let mut from: Box<dyn AsyncBufRead + Send + Unpin> = match path == Path::new("-") {
-            true => Box::new(BufReader::with_capacity(BUFFER_BYTES, io::stdin())),
-            false => {
-                let file = File::open(path).await.map_err(unreadable)?;
-                Box::new(BufReader::with_capacity(BUFFER_BYTES, file))
-            }
+        let mut from: Box<dyn AsyncBufRead + Send + Unpin> = if path == Path::new("-") {
+            Box::new(BufReader::with_capacity(BUFFER_BYTES, io::stdin()))
+        } else {
+            let file = File::open(path).await.map_err(unreadable)?;
+            Box::new(BufReader::with_capacity(BUFFER_BYTES, file))
         };
         let mut start = Vec::new();
         let encoding = match content {

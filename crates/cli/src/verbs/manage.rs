@@ -121,9 +121,10 @@ impl Create {
             if self.json || self.fold { "application/json".to_owned() } else { self.content_type };
         let data = Bytes::from(self.data.unwrap_or_default());
         let has_data = !data.is_empty();
-        let data = match has_data && !self.no_newline && has_lines(&content_type) {
-            true => with_line_end(data),
-            false => data,
+        let data = if has_data && !self.no_newline && has_lines(&content_type) {
+            with_line_end(data)
+        } else {
+            data
         };
         let mut create = self.new.apply(stream.create().content_type(content_type));
         if self.fold {

@@ -69,9 +69,8 @@ async fn search(client: &Client, path: &str) -> Result<Option<String>, ListError
 }
 
 fn nearest(path: &str, names: impl Iterator<Item = String>) -> Option<String> {
-    let distance = |name: &str| match name.eq_ignore_ascii_case(path) {
-        true => 0,
-        false => strsim::damerau_levenshtein(path, name),
+    let distance = |name: &str| {
+        if name.eq_ignore_ascii_case(path) { 0 } else { strsim::damerau_levenshtein(path, name) }
     };
     let near = names.map(|name| (distance(&name), name)).min()?;
     // In a short name, three letters are most of it.

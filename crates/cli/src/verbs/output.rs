@@ -70,9 +70,10 @@ impl Output {
 
     /// Writes JSON, with colours on a terminal. `NO_COLOR` turns them off.
     pub(crate) fn json(&mut self, text: &[u8]) -> Result<(), Failure> {
-        match self.has_colours {
-            true => self.bytes(&colour::json(escaped(text).as_bytes())),
-            false => self.text(text),
+        if self.has_colours {
+            self.bytes(&colour::json(escaped(text).as_bytes()))
+        } else {
+            self.text(text)
         }
     }
 
@@ -121,9 +122,10 @@ fn escaped(text: &[u8]) -> String {
     for chunk in text.utf8_chunks() {
         for letter in chunk.valid().replace("\r\n", "\n").chars() {
             let turns = matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-            match turns || letter.is_control() && !matches!(letter, '\n' | '\t') {
-                true => shown += &format!("\\u{:04x}", u32::from(letter)),
-                false => shown.push(letter),
+            if turns || letter.is_control() && !matches!(letter, '\n' | '\t') {
+                shown += &format!("\\u{:04x}", u32::from(letter))
+            } else {
+                shown.push(letter)
             }
         }
         shown += &chunk.invalid().escape_ascii().to_string();

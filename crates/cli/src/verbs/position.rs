@@ -31,11 +31,10 @@ pub(super) async fn resolve(
         return Ok(found.next_offset.clone());
     }
     if !found.has_extension("relative-offsets") {
-        return match is_time || is_counted || is_numbered {
-            true => Err(Failure::usage(format!(
-                "{flag} {text}: this server knows only offsets and now"
-            ))),
-            false => Ok(text.into()),
+        return if is_time || is_counted || is_numbered {
+            Err(Failure::usage(format!("{flag} {text}: this server knows only offsets and now")))
+        } else {
+            Ok(text.into())
         };
     }
     let invalid = |error| match error {

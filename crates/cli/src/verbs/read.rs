@@ -118,23 +118,26 @@ impl Read {
             _ if needs_whole => position::resolve(&stream, &found, "--from", &self.from).await?,
             _ => self.from.as_str().into(),
         };
-        let (live, pages) = match self.follow {
-            true => (self.live.into(), self.connection.lasting(&client)?.stream(&path)),
-            false => (Live::CatchUp, stream.clone()),
+        let (live, pages) = if self.follow {
+            (self.live.into(), self.connection.lasting(&client)?.stream(&path))
+        } else {
+            (Live::CatchUp, stream.clone())
         };
         let (items, pages) = self.items(&found, &form, pages);
-        let stream = match items.are_original() {
-            true => stream.with_parameter(MESSAGE_OFFSETS, "false"),
-            false => stream,
+        let stream = if items.are_original() {
+            stream.with_parameter(MESSAGE_OFFSETS, "false")
+        } else {
+            stream
         };
         let items = items.selected(self.selected.conditions.clone());
         let mut batches = self.selected.select(pages).follow(from.clone(), live);
         if self.skip_ahead {
             batches = batches.skip_ahead();
         }
-        let batches = match needs_whole {
-            true => self.selected.with_offsets(batches, &stream, &from),
-            false => batches.boxed(),
+        let batches = if needs_whole {
+            self.selected.with_offsets(batches, &stream, &from)
+        } else {
+            batches.boxed()
         };
         let mut batches = Incoming::new(batches, self.out == Path::new("-"));
         let bytes = self.bytes.map(|size| usize::try_from(size.as_u64()).unwrap_or(usize::MAX));
@@ -164,9 +167,10 @@ impl Read {
                 Err(failure) if failure.is_quiet() => return Err(failure),
                 Err(failure) => break Some(failure),
             };
-            let batch = match last.is_none() && counts_bytes && !is_json {
-                true => position::without_beginning(batch, from.as_str()),
-                false => batch,
+            let batch = if last.is_none() && counts_bytes && !is_json {
+                position::without_beginning(batch, from.as_str())
+            } else {
+                batch
             };
             transferred += batch.data.len() as u64;
             if let Some(bar) = &bar {
@@ -227,10 +231,11 @@ impl Read {
             false if self.is_limited() => stream.with_parameter(PAGE_SIZE, SMALL_PAGE),
             false => stream,
         };
-        match is_json && !is_plain {
+        if is_json && !is_plain {
             // Without the offsets that the server would add to messages of the State Protocol.
-            true => (Items::original(split), stream.with_parameter(MESSAGE_OFFSETS, "false")),
-            false => (Items::new(split), stream),
+            (Items::original(split), stream.with_parameter(MESSAGE_OFFSETS, "false"))
+        } else {
+            (Items::new(split), stream)
         }
     }
 }

@@ -34,13 +34,14 @@ pub(super) async fn last(
 
 /// Refuses a stream whose messages have no members. `flag` needs them.
 pub(super) fn require_json(flag: &str, stream: &Stream, found: &Metadata) -> Result<(), Failure> {
-    match is_json(&found.content_type) {
-        true => Ok(()),
-        false => Err(Failure::usage(format!(
+    if is_json(&found.content_type) {
+        Ok(())
+    } else {
+        Err(Failure::usage(format!(
             "{flag} needs a stream of application/json, and {} is {}",
             stream.url(),
             found.content_type
-        ))),
+        )))
     }
 }
 

@@ -95,9 +95,10 @@ impl Tail {
         let stream = client.stream(&path);
         let found = self.find(&client, &path).await?;
         let json = items::is_json(&found.content_type);
-        let (live, pages) = match self.follow {
-            true => (self.live.into(), self.connection.lasting(&client)?.stream(&path)),
-            false => (Live::CatchUp, stream.clone()),
+        let (live, pages) = if self.follow {
+            (self.live.into(), self.connection.lasting(&client)?.stream(&path))
+        } else {
+            (Live::CatchUp, stream.clone())
         };
         if self.conditions.is_some() {
             selection::require_json("--where", &stream, &found)?;
@@ -117,9 +118,10 @@ impl Tail {
             _ => position::of_last_lines(&stream, self.messages).await?,
         };
         let split = if json { Split::Values } else { Split::Lines };
-        let (items, pages) = match json && form != Form::Plain {
-            true => (Items::original(split), pages.with_parameter(MESSAGE_OFFSETS, "false")),
-            false => (Items::new(split), pages),
+        let (items, pages) = if json && form != Form::Plain {
+            (Items::original(split), pages.with_parameter(MESSAGE_OFFSETS, "false"))
+        } else {
+            (Items::new(split), pages)
         };
         let mut items = items.selected(self.conditions.clone());
         let counts_bytes =
@@ -129,9 +131,10 @@ impl Tail {
         };
         let selected = self.conditions.as_ref().map(|conditions| conditions.select(&pages));
         let batches = selected.as_ref().unwrap_or(&pages).follow(from.clone(), live).skip_ahead();
-        let batches = match selected.is_some() && counts_bytes && form != Form::Plain {
-            true => selection::in_whole_pages(batches, pages, from),
-            false => batches.boxed(),
+        let batches = if selected.is_some() && counts_bytes && form != Form::Plain {
+            selection::in_whole_pages(batches, pages, from)
+        } else {
+            batches.boxed()
         };
         let mut batches = Incoming::new(batches, true);
         let mut out = Output::stdout();
@@ -186,10 +189,7 @@ impl Tail {
     async fn find(&self, client: &Client, path: &str) -> Result<Metadata, Failure> {
         let found = client.stream(path).head().await.map_err(Failure::from);
         let names_many = path.ends_with(['/', '*']);
-        let found = match names_many {
-            true => found,
-            false => or_nearest(client, path, found).await,
-        };
+        let found = if names_many { found } else { or_nearest(client, path, found).await };
         let prefix = for_shell(path.trim_end_matches('*'));
         found.map_err(|failure| match failure.is_missing() {
             true if names_many => {

@@ -54,9 +54,10 @@ async fn first_kept(
 ) -> Result<StreamOffset, Failure> {
     let Some(count) = position::before_now(before) else { return Ok(before.into()) };
     let found = or_nearest(client, stream.path(), stream.head().await).await?;
-    match has_lines(&found.content_type) && found.has_extension(position::PAGE_SIZE) {
-        true => position::of_last_lines(stream, count).await,
-        false => Ok(before.into()),
+    if has_lines(&found.content_type) && found.has_extension(position::PAGE_SIZE) {
+        position::of_last_lines(stream, count).await
+    } else {
+        Ok(before.into())
     }
 }
 

@@ -111,9 +111,10 @@ impl Transport for ReportingTransport {
         let outage_reporter = self.outage_reporter.clone();
         async move {
             let mut sent = pin!(sent);
-            let response = match may_take_long {
-                true => sent.await,
-                false => match timeout(SILENCE, &mut sent).await {
+            let response = if may_take_long {
+                sent.await
+            } else {
+                match timeout(SILENCE, &mut sent).await {
                     Ok(response) => response,
                     Err(_) => {
                         outage_reporter.with(|outage| {
@@ -123,7 +124,7 @@ impl Transport for ReportingTransport {
                         outage_reporter.report(&server, None);
                         sent.await
                     }
-                },
+                }
             };
             outage_reporter.note(&server, &response);
             response

@@ -134,9 +134,10 @@ fn data_survives_an_export_and_an_import() {
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
     for path in fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("a name").path()) {
-        match path.is_dir() {
-            true => files.extend(self::files(&path)),
-            false => drop(files.insert(path.clone(), fs::read(&path).expect("a file"))),
+        if path.is_dir() {
+            files.extend(self::files(&path))
+        } else {
+            drop(files.insert(path.clone(), fs::read(&path).expect("a file")))
         }
     }
     files

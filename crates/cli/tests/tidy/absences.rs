@@ -70,9 +70,10 @@ fn absences_hold_in_the_code() {
         for file in sources(folder).into_iter().filter(|file| file.contains("/src/")) {
             let code = code(&file);
             for word in words.iter().filter(|word| code.contains(*word)) {
-                match except.contains(&file.as_str()) {
-                    true => drop(excused.insert(file.clone())),
-                    false => wrong.push(format!("{file} must not say `{word}`")),
+                if except.contains(&file.as_str()) {
+                    drop(excused.insert(file.clone()))
+                } else {
+                    wrong.push(format!("{file} must not say `{word}`"))
                 }
             }
         }

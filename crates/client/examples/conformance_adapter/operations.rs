@@ -53,12 +53,13 @@ impl Adapter {
     pub(crate) async fn append(&mut self, command: Command) -> Outcome {
         let prepared = self.prepare(&command)?;
         let text = command.data.unwrap_or_default();
-        let data = match command.binary {
-            false => Bytes::from(text),
-            true => STANDARD
+        let data = if !command.binary {
+            Bytes::from(text)
+        } else {
+            STANDARD
                 .decode(text)
                 .map_err(|error| Failure::new("INVALID_ARGUMENT", None, error))?
-                .into(),
+                .into()
         };
         // The suite expects a plain append to be retried after a 500.
         let mut append = prepared.stream.append(data).repeat();

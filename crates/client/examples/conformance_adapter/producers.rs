@@ -60,10 +60,13 @@ impl Adapter {
         let stream = self.prepare(&command)?.stream;
         let in_flight = command.max_in_flight.unwrap_or(1);
         let concurrent = in_flight > 1;
-        let writer = start(&stream, &command, |builder| match concurrent {
-            // Batches of one item, so that there are several batches in flight.
-            true => builder.max_in_flight(in_flight).max_batch_items(1).linger(Duration::ZERO),
-            false => builder.max_in_flight(1).linger(Duration::from_secs(1)),
+        let writer = start(&stream, &command, |builder| {
+            if concurrent {
+                // Batches of one item, so that there are several batches in flight.
+                builder.max_in_flight(in_flight).max_batch_items(1).linger(Duration::ZERO)
+            } else {
+                builder.max_in_flight(1).linger(Duration::from_secs(1))
+            }
         })?;
         for item in command.items {
             writer.append(item).await?;

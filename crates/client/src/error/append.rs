@@ -166,9 +166,10 @@ impl AppendError {
             // error.
             _ => !has_seq || detail.to_ascii_lowercase().contains("content"),
         };
-        match about_type {
-            true => Self::ContentTypeMismatch { context, sent: sent.to_owned(), detail },
-            false => Self::SeqRegression { context, detail },
+        if about_type {
+            Self::ContentTypeMismatch { context, sent: sent.to_owned(), detail }
+        } else {
+            Self::SeqRegression { context, detail }
         }
     }
 }

@@ -99,10 +99,8 @@ impl Stream {
             has_ended: false,
             in_doubt: false,
         };
-        let appended = match found.closed {
-            true => Err(append.closed()),
-            false => append.run(pin!(input)).await,
-        };
+        let appended =
+            if found.closed { Err(append.closed()) } else { append.run(pin!(input)).await };
         let Err(error) = appended else { return Ok(append.stored) };
         let error = append.or_replaced(error, found.created_at).await;
         Err(LiveAppendError { error, stored: append.stored })
@@ -211,12 +209,13 @@ impl LiveAppend {
                 self.unconfirmed.finish()
             }
         };
-        match self.unconfirmed.is_exceeded() {
-            true => Err(AppendError::TooLarge {
+        if self.unconfirmed.is_exceeded() {
+            Err(AppendError::TooLarge {
                 context: self.stream.call(Method::POST).context(),
                 detail: "a message is larger than 16 MiB".to_owned(),
-            }),
-            false => Ok(complete),
+            })
+        } else {
+            Ok(complete)
         }
     }
 
@@ -265,9 +264,10 @@ impl LiveAppend {
         loop {
             let page = self.stream.read(self.stored.next_offset.clone()).await;
             let page = page.map_err(|error| self.unreadable(error))?;
-            let data = match self.unconfirmed.is_json {
-                true => lines(&page.data).map_err(|error| self.undecided(error))?,
-                false => page.data,
+            let data = if self.unconfirmed.is_json {
+                lines(&page.data).map_err(|error| self.undecided(error))?
+            } else {
+                page.data
             };
             if !self.unconfirmed.confirm(&data) {
                 let context = self.stream.call(Method::POST).context();

@@ -75,10 +75,7 @@ impl AsyncRead for RawReader {
             };
             let batch = batch.map_err(io::Error::other)?;
             self.is_closed = batch.closed;
-            self.data = match self.is_json {
-                true => lines(&batch.data)?,
-                false => batch.data,
-            };
+            self.data = if self.is_json { lines(&batch.data)? } else { batch.data };
         }
         let length = self.data.len().min(buffer.remaining());
         buffer.put_slice(&self.data[..length]);

@@ -80,10 +80,7 @@ impl Unconfirmed {
 
     fn keep(&mut self, batch: Option<Batch>) -> Bytes {
         let Some(batch) = batch else { return Bytes::new() };
-        let messages = match self.is_json {
-            true => stored_lines(&batch),
-            false => batch.payload().clone(),
-        };
+        let messages = if self.is_json { stored_lines(&batch) } else { batch.payload().clone() };
         self.messages.extend_from_slice(&messages);
         messages
     }

@@ -194,9 +194,10 @@ impl Append {
         };
         let call = self.call(&content_type)?;
         let context = call.context();
-        let response = match self.close && self.data.is_empty() && self.producer.is_none() {
-            true => self.stream.execute_bound(call).await?,
-            false => self.stream.client.execute(&self.stream.bound(call)?).await?,
+        let response = if self.close && self.data.is_empty() && self.producer.is_none() {
+            self.stream.execute_bound(call).await?
+        } else {
+            self.stream.client.execute(&self.stream.bound(call)?).await?
         };
         *attempts = Attempts { in_doubt: response.in_doubt, incarnation: response.incarnation() };
         if response.status.is_success() {

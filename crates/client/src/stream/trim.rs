@@ -68,9 +68,10 @@ impl Stream {
             call.repeatable = Repeatable::IfNotExecuted;
         }
         let response = self.execute_bound(call.clone()).await?;
-        match response.status.is_success() {
-            true => Ok(trimmed(&call, &response)?),
-            false => Err(refusal(&call, &response)),
+        if response.status.is_success() {
+            Ok(trimmed(&call, &response)?)
+        } else {
+            Err(refusal(&call, &response))
         }
     }
 }

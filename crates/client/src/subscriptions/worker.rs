@@ -289,9 +289,10 @@ where
                 Err(error) => return Err(Stopped::Work(error.into())),
             };
             let ack = Ack { stream: item.path.clone(), offset: offset.clone() };
-            match offset < item.tail_offset {
-                true => lease.ack(&[ack]).await.map_err(Stopped::Lease)?,
-                false => last.push(ack),
+            if offset < item.tail_offset {
+                lease.ack(&[ack]).await.map_err(Stopped::Lease)?
+            } else {
+                last.push(ack)
             }
         }
     }

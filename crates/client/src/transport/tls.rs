@@ -46,9 +46,10 @@ pub(crate) fn config(options: &HttpOptions) -> Result<ClientConfig, InvalidOptio
             builder.with_client_auth_cert(chain, key).map_err(|e| invalid(e.to_string()))?
         }
     };
-    config.alpn_protocols = match options.http2_only {
-        true => vec![b"h2".to_vec()],
-        false => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
+    config.alpn_protocols = if options.http2_only {
+        vec![b"h2".to_vec()]
+    } else {
+        vec![b"h2".to_vec(), b"http/1.1".to_vec()]
     };
     Ok(config)
 }

@@ -362,10 +362,7 @@ impl<R> Machine<R> {
 
     /// Fails the writer with an error from outside.
     pub(crate) fn abort<E>(&mut self, error: E) -> Outcome<R, E> {
-        match self.failed {
-            true => Outcome::Nothing,
-            false => self.fail(error),
-        }
+        if self.failed { Outcome::Nothing } else { self.fail(error) }
     }
 
     pub(crate) fn epoch(&self) -> u64 {

@@ -147,9 +147,10 @@ async fn a_live_append_names_a_trim_or_a_replacement_during_a_lost_connection() 
         }
         // As if the lost request had been executed.
         bench.direct.stream("a").append("words").await.unwrap();
-        match is_replaced {
-            true => bench.replace("a", "words").await,
-            false => drop(bench.direct.stream("a").trim("now").await.unwrap()),
+        if is_replaced {
+            bench.replace("a", "words").await
+        } else {
+            drop(bench.direct.stream("a").trim("now").await.unwrap())
         }
         gate.notify_one();
         let failed = appending.await.unwrap().unwrap_err();

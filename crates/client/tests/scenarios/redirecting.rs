@@ -26,11 +26,10 @@ impl Transport for Servers {
         let body = String::from_utf8_lossy(request.body()).into_owned();
         let (method, uri) = (request.method(), request.uri());
         self.seen.lock().unwrap().push(format!("{method} {uri} {credential} {body}"));
-        let response = match uri.path().starts_with("/old/") {
-            true => http::Response::builder().status(307).header(LOCATION, &self.location),
-            false => {
-                http::Response::builder().status(self.status).header("Stream-Next-Offset", "1")
-            }
+        let response = if uri.path().starts_with("/old/") {
+            http::Response::builder().status(307).header(LOCATION, &self.location)
+        } else {
+            http::Response::builder().status(self.status).header("Stream-Next-Offset", "1")
         };
         let body = stream::empty().boxed();
         async move { Ok(response.body(body).unwrap()) }.boxed()

@@ -45,10 +45,7 @@ impl Future for OthersFirst {
             return Poll::Pending;
         };
         state.task.register(context.waker());
-        match state.is_done.load(Ordering::Acquire) {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
-        }
+        if state.is_done.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 

@@ -125,10 +125,11 @@ async fn catch_up(
             reader => OpenPage::read(api, reader, &target, query.message_offsets, revision).await?,
         },
     };
-    let caching = match open.page.up_to_date {
+    let caching = if open.page.up_to_date {
         // The next append changes the page.
-        true => Caching::NoStore,
-        false => Caching::history(api, &name, &target.authorization).await,
+        Caching::NoStore
+    } else {
+        Caching::history(api, &name, &target.authorization).await
     };
     respond(api, target, &query, open, caching, revision)
 }
@@ -232,16 +233,18 @@ fn respond(
     let etag = (query.from != ReadFrom::Now).then(|| response::etag(&page, revision));
     let etag = if compresses { etag.map(|etag| etag.encoded(GZIP)) } else { etag };
     let is_known = Conditions::of(target.headers()).check(etag.as_ref())?;
-    let mut response = match is_known {
-        true => response::not_modified(&page),
-        false => {
-            let gzip = compresses.then(|| match is_selected {
-                true => api.compression.begin_selected(&page),
-                false => api.compression.begin(&page, query.message_offsets, revision, &api.keeper),
-            });
-            let large = large.map(|body| body.within(Lease::new(api, &target.authorization)));
-            messages(&page, large, gzip, ReusedHeaders::of(target.request))
-        }
+    let mut response = if is_known {
+        response::not_modified(&page)
+    } else {
+        let gzip = compresses.then(|| {
+            if is_selected {
+                api.compression.begin_selected(&page)
+            } else {
+                api.compression.begin(&page, query.message_offsets, revision, &api.keeper)
+            }
+        });
+        let large = large.map(|body| body.within(Lease::new(api, &target.authorization)));
+        messages(&page, large, gzip, ReusedHeaders::of(target.request))
     };
     response::caching(response.headers_mut(), caching, etag);
     if may_compress && caching != Caching::NoStore {

@@ -106,9 +106,10 @@ pub(crate) async fn handle(
             Some(selection) => read_selected(api, &name, &query, selection, timeout).await,
             None => {
                 let (page, permit) = read(api, &name, &query, timeout).await?;
-                Ok(match query.message_offsets && page.content_type.is_json() {
-                    true => (add_offsets(api, page, revision).await, permit),
-                    false => (page, permit),
+                Ok(if query.message_offsets && page.content_type.is_json() {
+                    (add_offsets(api, page, revision).await, permit)
+                } else {
+                    (page, permit)
                 })
             }
         }
@@ -121,33 +122,29 @@ pub(crate) async fn handle(
     };
     let (page, permit) = read.ok_or_else(lapsed)?;
     // A page without a selected message may end before the tail.
-    let mut response = match page.chunks.is_empty() && page.up_to_date {
-        true => {
-            let mut response = response::empty(StatusCode::NO_CONTENT);
-            response::position(response.headers_mut(), &page);
-            response::caching(response.headers_mut(), Caching::NoStore, None);
-            response
-        }
-        false => {
-            // Cached by cursor, which changes soon, so many readers can share the response. But
-            // "now" is a different position for each of them.
-            let (caching, etag) = match query.from {
-                ReadFrom::Now | ReadFrom::Last(_) => (Caching::NoStore, None),
-                _ => (
-                    Caching::history(api, &name, &authorization).await,
-                    Some(response::etag(&page, revision)),
-                ),
-            };
-            let mut response = match conditions.check(etag.as_ref())? {
-                true => response::not_modified(&page),
-                false => {
-                    let messages = response::messages(&page, permit);
-                    response::page(&page, messages, ReusedHeaders::default())
-                }
-            };
-            response::caching(response.headers_mut(), caching, etag);
-            response
-        }
+    let mut response = if page.chunks.is_empty() && page.up_to_date {
+        let mut response = response::empty(StatusCode::NO_CONTENT);
+        response::position(response.headers_mut(), &page);
+        response::caching(response.headers_mut(), Caching::NoStore, None);
+        response
+    } else {
+        // Cached by cursor, which changes soon, so many readers can share the response. But
+        // "now" is a different position for each of them.
+        let (caching, etag) = match query.from {
+            ReadFrom::Now | ReadFrom::Last(_) => (Caching::NoStore, None),
+            _ => (
+                Caching::history(api, &name, &authorization).await,
+                Some(response::etag(&page, revision)),
+            ),
+        };
+        let mut response = if conditions.check(etag.as_ref())? {
+            response::not_modified(&page)
+        } else {
+            let messages = response::messages(&page, permit);
+            response::page(&page, messages, ReusedHeaders::default())
+        };
+        response::caching(response.headers_mut(), caching, etag);
+        response
     };
     response::start(response.headers_mut(), query.from, page.start);
     if !page.closed {

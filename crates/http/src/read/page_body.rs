@@ -73,10 +73,7 @@ enum Framing {
 
 impl Framing {
     fn of(page: &Page) -> Self {
-        match page.content_type.is_json() {
-            true => Self::Json,
-            false => Self::Bytes,
-        }
+        if page.content_type.is_json() { Self::Json } else { Self::Bytes }
     }
 
     /// The length of `stored` bytes in the response body.
@@ -217,12 +214,11 @@ impl PageBody {
 
     /// Returns the body, and the same page for connections that can send files.
     pub(crate) fn into_stored(self) -> (Body, Option<FilePage>) {
-        match self.rest.is_some() && self.left.is_some() {
-            true => {
-                let (from_files, body) = FilePage::offer(self);
-                (body, Some(from_files))
-            }
-            false => (Body::new(self), None),
+        if self.rest.is_some() && self.left.is_some() {
+            let (from_files, body) = FilePage::offer(self);
+            (body, Some(from_files))
+        } else {
+            (Body::new(self), None)
         }
     }
 
@@ -302,9 +298,10 @@ impl Shares {
             ready!(pause.poll_unpin(cx));
             (self.pause, self.taken) = (None, 0);
         }
-        let share = match piece.len() <= self.bytes {
-            true => pieces.pop_front(),
-            false => Some(piece.split_to(self.bytes)),
+        let share = if piece.len() <= self.bytes {
+            pieces.pop_front()
+        } else {
+            Some(piece.split_to(self.bytes))
         };
         self.taken += share.as_ref().map_or(0, Bytes::len);
         Poll::Ready(share)

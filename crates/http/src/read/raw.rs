@@ -155,9 +155,10 @@ async fn seek(
 }
 
 fn common(headers: &mut HeaderMap, metadata: &Metadata) {
-    let content_type = match metadata.content_type.is_json() {
-        true => LINES,
-        false => header::content_type(&metadata.content_type),
+    let content_type = if metadata.content_type.is_json() {
+        LINES
+    } else {
+        header::content_type(&metadata.content_type)
     };
     headers.insert(CONTENT_TYPE, content_type);
     response::protect(headers, &metadata.content_type);

@@ -51,10 +51,11 @@ pub(crate) async fn read(
     let examined = if is_whole { limits.page } else { limits.examined };
     let mut reader = api.keeper.open_page(name, from, examined).await?;
     let left = reader.left();
-    let mut permit = match left > SMALL_BYTES {
+    let mut permit = if left > SMALL_BYTES {
         // Twice the page, because the response is a copy.
-        true => Some(api.budget.reserve(2 * left.min(limits.page)).await?),
-        false => None,
+        Some(api.budget.reserve(2 * left.min(limits.page)).await?)
+    } else {
+        None
     };
     let page = reader.begin(limits.piece.min(SMALL_BYTES)).await?;
     selection::require_json(&page.content_type)?;

@@ -49,12 +49,11 @@ impl<'a> Selection<'a> {
 
 /// Checks that messages have members to select by.
 pub(crate) fn require_json(content_type: &ContentType) -> Result<(), Problem> {
-    match content_type.is_json() {
-        true => Ok(()),
-        false => {
-            let detail = "`where` and `fold` need a stream of application/json";
-            Err(Problem::invalid("json_required", detail))
-        }
+    if content_type.is_json() {
+        Ok(())
+    } else {
+        let detail = "`where` and `fold` need a stream of application/json";
+        Err(Problem::invalid("json_required", detail))
     }
 }
 

@@ -355,12 +355,11 @@ impl Events {
     /// Text is split only between characters: a message that ends inside a character waits for the
     /// next one.
     fn text(&mut self, page: &Page) -> (Option<Bytes>, Offset) {
-        let text = match self.text_buffer.is_clean_for(page) {
-            true => {
-                self.text_buffer.advance(page.next_offset);
-                page.stored()
-            }
-            false => self.text_buffer.add(page).unwrap_or_default(),
+        let text = if self.text_buffer.is_clean_for(page) {
+            self.text_buffer.advance(page.next_offset);
+            page.stored()
+        } else {
+            self.text_buffer.add(page).unwrap_or_default()
         };
         let data = (!text.is_empty()).then(|| data_event(SseEncoding::Text, &text));
         (data, self.text_buffer.position())

@@ -83,9 +83,10 @@ impl Authorization {
 
     /// Checks that the credential is still valid, for a request that has waited.
     pub(crate) fn check_valid(&self, api: &Api) -> Result<(), Problem> {
-        match self.expires_at().is_some_and(|end| end <= api.keeper.now()) || self.is_revoked() {
-            true => Err(lapsed()),
-            false => Ok(()),
+        if self.expires_at().is_some_and(|end| end <= api.keeper.now()) || self.is_revoked() {
+            Err(lapsed())
+        } else {
+            Ok(())
         }
     }
 

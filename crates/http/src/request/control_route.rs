@@ -112,13 +112,11 @@ impl ControlAction {
 
 /// Whether a segment is the reserved one, possibly percent-encoded.
 fn is_reserved(segment: &str) -> bool {
-    match segment.starts_with(['_', '%']) {
-        true => {
-            let named = StreamName::from_path(segment);
-            segment == RESERVED_SEGMENT
-                || named == Err(streamkeeper_protocol::InvalidName::Reserved)
-        }
-        false => false,
+    if segment.starts_with(['_', '%']) {
+        let named = StreamName::from_path(segment);
+        segment == RESERVED_SEGMENT || named == Err(streamkeeper_protocol::InvalidName::Reserved)
+    } else {
+        false
     }
 }
 

@@ -90,10 +90,7 @@ pub(crate) fn addressed(
     }
     let Some(host) = uri.host().or(header) else { return Ok(()) };
     let is_own = || public_url.is_some_and(|url| host_of(url) == Some(host.to_ascii_lowercase()));
-    match allowed.allows(host) || is_own() {
-        true => Ok(()),
-        false => Err(Problem::host_not_allowed(host)),
-    }
+    if allowed.allows(host) || is_own() { Ok(()) } else { Err(Problem::host_not_allowed(host)) }
 }
 
 /// Fast path: recognizes the usual names of this machine without parsing, because every request has

@@ -15,10 +15,8 @@ pub(crate) fn of(uri: &Uri, headers: &HeaderMap, options: &HttpConfig) -> Option
     if let Some(public) = &options.public_url {
         return Some(public.clone());
     }
-    let forwarded = match options.trust_forwarded {
-        true => Forwarded::of(headers),
-        false => Forwarded::default(),
-    };
+    let forwarded =
+        if options.trust_forwarded { Forwarded::of(headers) } else { Forwarded::default() };
     let scheme = forwarded.scheme.or(options.https.then_some("https")).or(uri.scheme_str());
     let scheme = scheme.unwrap_or("http");
     let host = forwarded.host.as_deref().or(called(uri, headers))?;

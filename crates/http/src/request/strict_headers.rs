@@ -68,11 +68,13 @@ pub(crate) fn unconditional(headers: &HeaderMap) -> Result<(), Problem> {
 /// 400 for any other precondition: the client relies on it.
 pub(crate) fn only_new(headers: &HeaderMap) -> Result<bool, Problem> {
     let is_star = |list: Cow<'_, [u8]>| list.trim_ascii() == b"*";
-    match list(headers, &IF_NONE_MATCH).is_some_and(is_star) {
-        true if !headers.contains_key(IF_MATCH) && !headers.contains_key(IF_UNMODIFIED_SINCE) => {
-            Ok(true)
-        }
-        _ => unconditional(headers).map(|()| false),
+    if list(headers, &IF_NONE_MATCH).is_some_and(is_star)
+        && !headers.contains_key(IF_MATCH)
+        && !headers.contains_key(IF_UNMODIFIED_SINCE)
+    {
+        Ok(true)
+    } else {
+        unconditional(headers).map(|()| false)
     }
 }
 

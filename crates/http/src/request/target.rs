@@ -34,9 +34,10 @@ impl Target {
     /// The stream name of a path below the mount point.
     pub(crate) fn name(&self, path: &str) -> Result<StreamName, Problem> {
         let name = StreamName::from_path(path)?;
-        match self.prefix.is_empty() {
-            true => Ok(name),
-            false => Ok(StreamName::new(&format!("{}{name}", self.prefix))?),
+        if self.prefix.is_empty() {
+            Ok(name)
+        } else {
+            Ok(StreamName::new(&format!("{}{name}", self.prefix))?)
         }
     }
 
@@ -62,9 +63,10 @@ impl Target {
         options: &HttpConfig,
     ) -> Option<Result<StreamName, Problem>> {
         let Parts { uri, headers, .. } = &self.request;
-        let path = match url.starts_with('/') {
-            true => url,
-            false => origin::path_on(url, &origin::of(uri, headers, options)?)?,
+        let path = if url.starts_with('/') {
+            url
+        } else {
+            origin::path_on(url, &origin::of(uri, headers, options)?)?
         };
         let path = path.split(['?', '#']).next().unwrap_or_default();
         let mount = uri.path().get(..self.mount)?;

@@ -153,9 +153,10 @@ fn destination(target: &Target, options: &HttpConfig) -> Result<Destination, Pro
     let Parts { uri, method, .. } = &target.request;
     if let Some(route) = ControlRoute::of(uri, target.mount) {
         // Subscriptions use full stream names and could match streams with other prefixes.
-        return match target.prefix.is_empty() {
-            true => Ok(Destination::Control(route)),
-            false => Err(Problem::nothing_here()),
+        return if target.prefix.is_empty() {
+            Ok(Destination::Control(route))
+        } else {
+            Err(Problem::nothing_here())
         };
     }
     let below = &uri.path()[target.mount..];

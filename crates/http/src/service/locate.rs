@@ -117,12 +117,11 @@ impl StreamService {
         let max_wait = self.api().options.max_body_time;
         // After the timeout the request is sent anyway: the other server may refuse it.
         let turn = async move { _ = ticket.wait(max_wait).await };
-        let body = match body.is_end_stream() {
-            true => {
-                turn.await;
-                body
-            }
-            false => Body::new(HeldBack::new(body, turn)),
+        let body = if body.is_end_stream() {
+            turn.await;
+            body
+        } else {
+            Body::new(HeldBack::new(body, turn))
         };
         http::Request::from_parts(parts, body)
     }

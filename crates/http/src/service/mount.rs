@@ -22,9 +22,10 @@ impl Mount {
     pub(crate) fn at(path: &str) -> Self {
         let is_path = path.is_empty() || (path.starts_with('/') && !path.ends_with('/'));
         assert!(is_path, "a mount begins with a slash and does not end with one, unlike {path:?}");
-        match path.split('/').any(is_variable) {
-            true => Self::Pattern(path.into()),
-            false => Self::Path(path.into()),
+        if path.split('/').any(is_variable) {
+            Self::Pattern(path.into())
+        } else {
+            Self::Path(path.into())
         }
     }
 

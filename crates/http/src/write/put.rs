@@ -78,10 +78,8 @@ pub(super) fn requested(
 }
 
 pub(super) fn accepted(created: &Created, options: &HttpConfig) -> Response {
-    let mut response = response::empty(match created.fresh {
-        true => StatusCode::CREATED,
-        false => StatusCode::OK,
-    });
+    let mut response =
+        response::empty(if created.fresh { StatusCode::CREATED } else { StatusCode::OK });
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, header::content_type(&created.content_type));
     headers.insert(header::STREAM_NEXT_OFFSET, header::offset(created.next_offset));

@@ -125,9 +125,10 @@ impl Removal {
 fn without_offset(headers: &HeaderMap) -> Problem {
     let detail = "PATCH needs the header Stream-Earliest-Offset, which deletes all messages before an offset, \
                   or Stream-Erase; nothing was done";
-    match headers.keys().any(|name| name.as_str().starts_with("stream-")) {
-        true => Problem::invalid("earliest_offset_missing", detail),
+    if headers.keys().any(|name| name.as_str().starts_with("stream-")) {
+        Problem::invalid("earliest_offset_missing", detail)
+    } else {
         // The first release answers so, and supports no PATCH.
-        false => Problem { detail: detail.into(), ..Problem::method_not_allowed() },
+        Problem { detail: detail.into(), ..Problem::method_not_allowed() }
     }
 }

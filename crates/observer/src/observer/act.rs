@@ -39,9 +39,10 @@ pub(super) async fn admit(state: &ObserverState, request: Request) -> Result<For
     // The credential may have ended while the body arrived.
     admitted().await?;
     let form = Form::parse(&body.map_err(|_| refuse(StatusCode::BAD_REQUEST))?);
-    match state.acts && is_ours(state, &request, &form) {
-        true => Ok(form),
-        false => Err(refuse(StatusCode::FORBIDDEN)),
+    if state.acts && is_ours(state, &request, &form) {
+        Ok(form)
+    } else {
+        Err(refuse(StatusCode::FORBIDDEN))
     }
 }
 

@@ -102,9 +102,10 @@ pub(super) fn describe(event: &SupervisionEvent) -> (&'static str, String) {
         Event::Started { .. } => (LIFE, "started".to_owned()),
         Event::Crashed { cause, .. } => (CRASH, format!("crashed: {cause}")),
         Event::Restarting { after, restarts, .. } => {
-            let when = match after.is_zero() {
-                true => "at once".to_owned(),
-                false => format!("in {}", format::time(*after)),
+            let when = if after.is_zero() {
+                "at once".to_owned()
+            } else {
+                format!("in {}", format::time(*after))
             };
             (CRASH, format!("restarts {when} (restart {restarts})"))
         }

@@ -28,9 +28,10 @@ const COLUMNS: &[(&str, &str)] = &[
 pub(super) async fn show(State((state, base)): State<Mounted>, request: Request) -> Response {
     let (request, _) = request.into_parts();
     let content = async {
-        match parameter(&request, "all").is_some() {
-            true => names(&state, &request).await,
-            false => Ok(table(&state, &request)),
+        if parameter(&request, "all").is_some() {
+            names(&state, &request).await
+        } else {
+            Ok(table(&state, &request))
         }
     };
     state.show(&request, &base, "Streams", content).await

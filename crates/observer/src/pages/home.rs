@@ -106,10 +106,7 @@ async fn listing(site: &Site, request: &Parts) -> Option<Streams> {
     let mut rows = Vec::with_capacity(listing.names.len());
     for name in listing.names {
         let may_read = site.gate.admit(request, Wish::Read(&name)).await.is_ok();
-        let metadata = match may_read {
-            true => site.keeper.metadata(&name).await.ok(),
-            false => None,
-        };
+        let metadata = if may_read { site.keeper.metadata(&name).await.ok() } else { None };
         rows.push((name, metadata));
     }
     Some(Streams { prefix, rows, next: listing.next })

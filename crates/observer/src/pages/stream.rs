@@ -332,8 +332,5 @@ fn ends(stream: &Metadata) -> Markup {
 }
 
 fn example(stream: &Metadata) -> &'static str {
-    match stream.content_type.is_json() {
-        true => "{\"hello\": \"world\"}",
-        false => "Type what to append",
-    }
+    if stream.content_type.is_json() { "{\"hello\": \"world\"}" } else { "Type what to append" }
 }

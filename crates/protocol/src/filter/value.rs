@@ -35,9 +35,10 @@ impl FilterValue {
         let quoted = quoted.ok_or_else(invalid)?;
         let end = list[quoted..].find([',', '|']).map_or(list.len(), |end| quoted + end);
         let (value, rest) = list.split_at(end);
-        let text = match is_quoted {
-            true => serde_json::from_str(value).map_err(|_| invalid())?,
-            false => value.into(),
+        let text = if is_quoted {
+            serde_json::from_str(value).map_err(|_| invalid())?
+        } else {
+            value.into()
         };
         Ok((Self { text, is_quoted }, rest))
     }

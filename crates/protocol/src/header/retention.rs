@@ -95,10 +95,7 @@ impl<'de> Deserialize<'de> for MaxAge {
 pub fn retention_limit(value: &[u8]) -> Result<NonZeroU64, InvalidRetention> {
     let number = canonical_decimal(value).and_then(NonZeroU64::new);
     let number = number.ok_or(InvalidRetention::NotPositive)?;
-    match number.get() <= MAX_RETENTION_LIMIT {
-        true => Ok(number),
-        false => Err(InvalidRetention::TooLarge),
-    }
+    if number.get() <= MAX_RETENTION_LIMIT { Ok(number) } else { Err(InvalidRetention::TooLarge) }
 }
 
 /// Parses `Stream-Retention-Max-Age`: seconds, with up to three decimal places.

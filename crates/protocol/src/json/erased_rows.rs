@@ -137,9 +137,10 @@ mod tests {
         for (_, text) in table.range(..end) {
             let change: Value = serde_json::from_str(text).unwrap();
             let (key, value) = (change["key"].to_string(), change["value"].as_object().unwrap());
-            match change["headers"]["operation"] == "delete" {
-                true => drop(rows.remove(&key)),
-                false => rows.entry(key).or_default().extend(value.clone()),
+            if change["headers"]["operation"] == "delete" {
+                drop(rows.remove(&key))
+            } else {
+                rows.entry(key).or_default().extend(value.clone())
             }
         }
         rows

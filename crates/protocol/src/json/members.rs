@@ -30,9 +30,10 @@ impl<'a> Iterator for Members<'a> {
 /// Returns the text of a JSON string; `None` for other values.
 pub(crate) fn text(value: &[u8]) -> Option<Cow<'_, [u8]>> {
     let inner = value.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
-    match plain_length(inner) == inner.len() {
-        true => Some(inner.into()),
-        false => serde_json::from_slice(value).ok().map(|text: String| text.into_bytes().into()),
+    if plain_length(inner) == inner.len() {
+        Some(inner.into())
+    } else {
+        serde_json::from_slice(value).ok().map(|text: String| text.into_bytes().into())
     }
 }
 

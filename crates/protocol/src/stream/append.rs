@@ -149,9 +149,10 @@ pub fn decide_append(
     }
     if state.closed {
         let close_only = append.close && append.batch.is_none() && append.producer.is_none();
-        return match close_only {
-            true => Ok(AppendDecision::AlreadyClosed),
-            false => Err(AppendRejection::Closed { next_offset: state.next_offset() }),
+        return if close_only {
+            Ok(AppendDecision::AlreadyClosed)
+        } else {
+            Err(AppendRejection::Closed { next_offset: state.next_offset() })
         };
     }
     producer?;
@@ -217,9 +218,10 @@ fn check_if_match(state: &StreamState, append: &Append) -> Result<(), AppendReje
         return Err(AppendRejection::IfMatchWithProducer);
     }
     let next_offset = state.next_offset();
-    match if_match.matches(state.id, next_offset) {
-        true => Ok(()),
-        false => Err(AppendRejection::TailMismatch { id: state.id, next_offset }),
+    if if_match.matches(state.id, next_offset) {
+        Ok(())
+    } else {
+        Err(AppendRejection::TailMismatch { id: state.id, next_offset })
     }
 }
 

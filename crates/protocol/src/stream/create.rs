@@ -187,9 +187,10 @@ fn mismatch(state: &StreamState, request: &ExtendedCreate) -> Option<Mismatch> {
         Some(asked) => state.config.retention == asked,
         None => inherits || state.config.retention.is_unlimited(),
     };
-    let same_folding = match request.folded && state.config.content_type.is_json() {
-        true => state.config.folded,
-        false => inherits || !state.config.folded,
+    let same_folding = if request.folded && state.config.content_type.is_json() {
+        state.config.folded
+    } else {
+        inherits || !state.config.folded
     };
     let same_limit = match create.size_limit {
         None => inherits || state.config.size_limit.is_none(),

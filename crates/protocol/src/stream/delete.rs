@@ -43,8 +43,5 @@ pub fn decide_truncate(state: Option<&StreamState>, cut: Cut) -> Option<Record> 
 }
 
 fn end(state: &StreamState) -> Record {
-    match state.forks.is_empty() {
-        true => Record::Deleted,
-        false => Record::SoftDeleted,
-    }
+    if state.forks.is_empty() { Record::Deleted } else { Record::SoftDeleted }
 }

@@ -90,9 +90,10 @@ impl NumberSearch {
         if self.has_read {
             return None;
         }
-        let guess = match self.halves || estimate <= begin {
-            true => begin + (self.high.position - begin) / 2,
-            false => estimate,
+        let guess = if self.halves || estimate <= begin {
+            begin + (self.high.position - begin) / 2
+        } else {
+            estimate
         };
         self.halves = !self.halves;
         Some(guess)

@@ -49,10 +49,7 @@ impl SubscriptionId {
     /// Checks whether a new subscription may have the id. Earlier versions allowed format
     /// characters, and their subscriptions are still served.
     pub fn check_new(&self) -> Result<(), InvalidId> {
-        match self.0.chars().any(is_invisible) {
-            true => Err(InvalidId::FormatCharacter),
-            false => Ok(()),
-        }
+        if self.0.chars().any(is_invisible) { Err(InvalidId::FormatCharacter) } else { Ok(()) }
     }
 
     /// Checks the id of an existing subscription. Earlier versions allowed format characters.

@@ -110,9 +110,10 @@ impl Tracker {
     ) -> Result<(), AckRejection> {
         let current = self.state.generation;
         let same_wake = self.state.wake().is_some_and(|wake| wake.id.0 == wake_id);
-        match token == current && generation == current && same_wake {
-            true => Ok(()),
-            false => Err(AckRejection::Fenced),
+        if token == current && generation == current && same_wake {
+            Ok(())
+        } else {
+            Err(AckRejection::Fenced)
         }
     }
 }

@@ -48,9 +48,10 @@ impl Tracker {
             return;
         }
         let known = self.tails.entry(stream.clone()).or_insert(tail);
-        *known = match known.life == tail.life {
-            true => Tail { life: tail.life, position: known.position.max(tail.position) },
-            false => tail,
+        *known = if known.life == tail.life {
+            Tail { life: tail.life, position: known.position.max(tail.position) }
+        } else {
+            tail
         };
         match self.state.links.get(stream) {
             Some(link) if link.life == Some(tail.life) => {}

@@ -209,9 +209,10 @@ impl<'de> Deserialize<'de> for Members {
 
 /// Checks the number of streams before their names are parsed.
 pub(super) fn check_count(streams: &Value) -> Result<(), InvalidRequest> {
-    match streams.as_array().is_some_and(|names| names.len() > MAX_NAMED_STREAMS) {
-        true => Err(InvalidRequest::TooManyStreams),
-        false => Ok(()),
+    if streams.as_array().is_some_and(|names| names.len() > MAX_NAMED_STREAMS) {
+        Err(InvalidRequest::TooManyStreams)
+    } else {
+        Ok(())
     }
 }
 

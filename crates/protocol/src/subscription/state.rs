@@ -281,9 +281,6 @@ impl SubscriptionState {
 impl Link {
     /// The link type for responses: explicit takes precedence (section 6.1).
     pub fn link_type(&self) -> LinkType {
-        match self.explicit {
-            true => LinkType::Explicit,
-            false => LinkType::Glob,
-        }
+        if self.explicit { LinkType::Explicit } else { LinkType::Glob }
     }
 }

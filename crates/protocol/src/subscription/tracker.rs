@@ -252,9 +252,10 @@ impl Tracker {
         let ahead = link
             .zip(tail)
             .is_some_and(|(link, tail)| link.life == Some(tail.life) && tail.position > link.acked);
-        match ahead {
-            true => drop(self.ahead.insert(stream.clone())),
-            false => drop(self.ahead.remove(stream)),
+        if ahead {
+            drop(self.ahead.insert(stream.clone()))
+        } else {
+            drop(self.ahead.remove(stream))
         }
     }
 

@@ -191,10 +191,13 @@ impl World {
                 }
                 vec![words("truncated")]
             }
-            Command::Sweep { name } => match self.bury(*name) {
-                true => vec![words("expired")],
-                false => vec![words("lives on")],
-            },
+            Command::Sweep { name } => {
+                if self.bury(*name) {
+                    vec![words("expired")]
+                } else {
+                    vec![words("lives on")]
+                }
+            }
             Command::Pass(millis) => {
                 self.now += millis;
                 vec![words("passed")]

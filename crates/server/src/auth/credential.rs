@@ -31,9 +31,10 @@ impl<'a> Credential<'a> {
             let text = header.to_str().map_err(|_| Rejected::Malformed)?;
             let (scheme, token) = text.split_once(' ').ok_or(Rejected::Malformed)?;
             let is_bearer = scheme.eq_ignore_ascii_case("bearer") && headers.next().is_none();
-            return match is_bearer {
-                true => Ok(Some(Self::Token(token.trim()))),
-                false => Err(Rejected::Malformed),
+            return if is_bearer {
+                Ok(Some(Self::Token(token.trim())))
+            } else {
+                Err(Rejected::Malformed)
             };
         }
         if let Some(url) = SignedUrl::find(request.uri.query().unwrap_or_default())? {

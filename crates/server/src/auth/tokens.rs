@@ -88,22 +88,19 @@ impl Tokens {
             return Ok(None);
         };
         let policy = TokenPolicy { issuer: issuer.clone(), audience: audience.clone() };
-        let (source, keys) = match jwks.contains("://") {
-            true => {
-                // The operator has configured the URL, so loopback addresses are allowed.
-                let fetcher = Fetcher::new(UrlPolicy { allow_localhost: true });
-                let fetcher = fetcher.map_err(|error| AuthError::Jwks(error.to_string()))?;
-                fetcher.check(jwks).map_err(|error| AuthError::Jwks(format!("{jwks}: {error}")))?;
-                (Source::Url { url: jwks.clone(), fetcher }, TokenKeys::default())
-            }
-            false => {
-                let path = PathBuf::from(jwks);
-                let watched = WatchedFiles::new([path.as_path()]);
-                let failed = |error: String| AuthError::Jwks(format!("{jwks}: {error}"));
-                let bytes = std::fs::read(&path).map_err(|error| failed(error.to_string()))?;
-                let keys = TokenKeys::parse(&bytes).map_err(|error| failed(error.to_string()))?;
-                (Source::File { path, watched }, keys)
-            }
+        let (source, keys) = if jwks.contains("://") {
+            // The operator has configured the URL, so loopback addresses are allowed.
+            let fetcher = Fetcher::new(UrlPolicy { allow_localhost: true });
+            let fetcher = fetcher.map_err(|error| AuthError::Jwks(error.to_string()))?;
+            fetcher.check(jwks).map_err(|error| AuthError::Jwks(format!("{jwks}: {error}")))?;
+            (Source::Url { url: jwks.clone(), fetcher }, TokenKeys::default())
+        } else {
+            let path = PathBuf::from(jwks);
+            let watched = WatchedFiles::new([path.as_path()]);
+            let failed = |error: String| AuthError::Jwks(format!("{jwks}: {error}"));
+            let bytes = std::fs::read(&path).map_err(|error| failed(error.to_string()))?;
+            let keys = TokenKeys::parse(&bytes).map_err(|error| failed(error.to_string()))?;
+            (Source::File { path, watched }, keys)
         };
         let is_known = matches!(source, Source::File { .. });
         let (state, _) = watch::channel(FetchState { is_running: false, ended: 0, is_known });
@@ -140,9 +137,10 @@ impl Tokens {
                 Err(JwtError::UnknownKey) => break,
             }
         }
-        match self.fetches.state.borrow().is_known {
-            true => Err(NoPrincipal::Rejected(Rejected::Unknown)),
-            false => Err(NoPrincipal::Unavailable),
+        if self.fetches.state.borrow().is_known {
+            Err(NoPrincipal::Rejected(Rejected::Unknown))
+        } else {
+            Err(NoPrincipal::Unavailable)
         }
     }
 
@@ -214,9 +212,10 @@ impl Tokens {
                 };
             });
             // Retry more often until the first keys are available.
-            let rest = match self.fetches.state.borrow().is_known {
-                true => REFRESH_INTERVAL,
-                false => FETCH_INTERVAL,
+            let rest = if self.fetches.state.borrow().is_known {
+                REFRESH_INTERVAL
+            } else {
+                FETCH_INTERVAL
             };
             tokio::select! {
                 () = sleep(rest) => {}

@@ -36,9 +36,10 @@ fn domain(text: &str) -> Result<String, String> {
         (1..=63).contains(&label.len()) && label.bytes().all(is_inner)
     };
     let is_address = text.rsplit('.').next().is_some_and(|last| last.parse::<u32>().is_ok());
-    match text.len() < 254 && text.split('.').all(is_label) && !is_address {
-        true => Ok(text.to_ascii_lowercase()),
-        false => Err("expected a host name without a wildcard, such as streams.example".to_owned()),
+    if text.len() < 254 && text.split('.').all(is_label) && !is_address {
+        Ok(text.to_ascii_lowercase())
+    } else {
+        Err("expected a host name without a wildcard, such as streams.example".to_owned())
     }
 }
 
@@ -56,8 +57,9 @@ fn contact(text: &str) -> Result<String, String> {
 fn directory(text: &str) -> Result<String, String> {
     let text = bare(text);
     let url: Option<Uri> = text.parse().ok();
-    match url.is_some_and(|url| url.scheme_str() == Some("https") && url.host().is_some()) {
-        true => Ok(text.to_owned()),
-        false => Err(format!("expected an https URL, such as {LETS_ENCRYPT}")),
+    if url.is_some_and(|url| url.scheme_str() == Some("https") && url.host().is_some()) {
+        Ok(text.to_owned())
+    } else {
+        Err(format!("expected an https URL, such as {LETS_ENCRYPT}"))
     }
 }

@@ -130,11 +130,12 @@ impl ArchiveConfig {
 /// Parses the URL of an archive.
 fn url(text: &str) -> Result<String, String> {
     let text = value::text(text)?;
-    match Bucket::is_url(&text) {
-        true => Ok(text),
-        false => Err("expected s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or \
-                      file:///DIR"
-            .to_owned()),
+    if Bucket::is_url(&text) {
+        Ok(text)
+    } else {
+        Err("expected s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or \
+              file:///DIR"
+            .to_owned())
     }
 }
 

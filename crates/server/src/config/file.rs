@@ -134,15 +134,15 @@ impl ConfigFile {
 
     /// Parses the values as if they were flags on a command line.
     fn try_out(&self, command: &Command) -> Result<(), Error> {
-        let arguments = self.values.iter().flat_map(|(name, values)| {
-            let is_switch = flags(command)
-                .any(|flag| flag.get_long() == Some(name.as_str()) && is_switch(flag));
-            let values = values.iter().filter(move |value| !is_switch || *value == "true");
-            values.map(move |value| match is_switch {
-                true => format!("--{name}"),
-                false => format!("--{name}={value}"),
-            })
-        });
+        let arguments =
+            self.values.iter().flat_map(|(name, values)| {
+                let is_switch = flags(command)
+                    .any(|flag| flag.get_long() == Some(name.as_str()) && is_switch(flag));
+                let values = values.iter().filter(move |value| !is_switch || *value == "true");
+                values.map(move |value| {
+                    if is_switch { format!("--{name}") } else { format!("--{name}={value}") }
+                })
+            });
         let only_flags = Command::new("streamkeeper").no_binary_name(true);
         let only_flags =
             only_flags.args(flags(command).cloned().map(|flag| flag.env(None::<&str>)));

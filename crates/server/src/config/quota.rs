@@ -82,9 +82,10 @@ fn names_below(prefix: &str) -> Result<String, InvalidQuota> {
             .is_some_and(|(name, _)| StreamQuota::default().limit(name.trim()).is_some())
     };
     let is_list = begin.split([',', ';', ' ']).skip(1).any(has_limit);
-    match !prefix.is_empty() && is_name && !is_list && !begin.contains('*') {
-        true => Ok(begin.to_owned()),
-        false => Err(InvalidQuota),
+    if !prefix.is_empty() && is_name && !is_list && !begin.contains('*') {
+        Ok(begin.to_owned())
+    } else {
+        Err(InvalidQuota)
     }
 }
 

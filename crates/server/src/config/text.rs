@@ -78,10 +78,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     for decoded in char::decode_utf16(units.iter().copied().map(unit)) {
         text.push(decoded.map_err(|_| NotText { at: 2 * text.encode_utf16().count() })?);
     }
-    match rest.is_empty() {
-        true => Ok(text),
-        false => Err(NotText { at: bytes.len() - 1 }),
-    }
+    if rest.is_empty() { Ok(text) } else { Err(NotText { at: bytes.len() - 1 }) }
 }
 
 #[cfg(test)]

@@ -31,10 +31,7 @@ pub fn duration(
         let accepted = || format!("a time from {least:?} to 3650d, such as 5s, 90s or 2m");
         let time = written_duration(text);
         let time = time.map_err(|error| format!("{error}; expected {}", accepted()))?;
-        match time >= least {
-            true => Ok(time.min(LONGEST)),
-            false => Err(format!("expected {}", accepted())),
-        }
+        if time >= least { Ok(time.min(LONGEST)) } else { Err(format!("expected {}", accepted())) }
     }
 }
 
@@ -66,10 +63,7 @@ pub fn bytes(
             format!("expected a size from {least} to {most}, such as 64KiB, 16MiB or 1000")
         };
         let size = written_size(text).ok_or_else(refused)?;
-        match (least..=most).contains(&size) {
-            true => Ok(size),
-            false => Err(refused()),
-        }
+        if (least..=most).contains(&size) { Ok(size) } else { Err(refused()) }
     }
 }
 
@@ -140,9 +134,10 @@ pub fn public_url(text: &str) -> Result<String, String> {
     let refused = "expected a URL without a query, such as https://streams.example";
     let url: Uri = text.parse().map_err(|error| format!("{error}; {refused}"))?;
     let scheme = url.scheme_str().is_some_and(|scheme| ["http", "https"].contains(&scheme));
-    match scheme && url.query().is_none() {
-        true => Ok(text.trim_end_matches('/').to_owned()),
-        false => Err(refused.to_owned()),
+    if scheme && url.query().is_none() {
+        Ok(text.trim_end_matches('/').to_owned())
+    } else {
+        Err(refused.to_owned())
     }
 }
 
@@ -156,9 +151,10 @@ pub fn base_path(text: &str) -> Result<String, String> {
             "expected a URL path of ASCII letters, digits and `-._~`, such as /v1/stream";
         return Err(expected.to_owned());
     }
-    match RESERVED.contains(&path) {
-        true => Err(format!("{path} is reserved; expected another path, such as /v1/stream")),
-        false => Ok(path.to_owned()),
+    if RESERVED.contains(&path) {
+        Err(format!("{path} is reserved; expected another path, such as /v1/stream"))
+    } else {
+        Ok(path.to_owned())
     }
 }
 
@@ -174,9 +170,10 @@ pub fn file(text: &str) -> Result<PathBuf, String> {
 
 /// Parses a URL or the path of a file, see [`written`].
 pub fn url_or_file(text: &str) -> Result<String, String> {
-    match text.contains("://") {
-        true => self::text(text),
-        false => Ok(path(text)?.to_string_lossy().into_owned()),
+    if text.contains("://") {
+        self::text(text)
+    } else {
+        Ok(path(text)?.to_string_lossy().into_owned())
     }
 }
 
@@ -187,9 +184,10 @@ pub fn name(
     move |text| {
         let text = bare(text);
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        match (1..=most).contains(&text.len()) && text.bytes().all(is_plain) {
-            true => Ok(text.to_owned()),
-            false => Err(format!("expected 1 to {most} ASCII letters, digits, `-` and `_`")),
+        if (1..=most).contains(&text.len()) && text.bytes().all(is_plain) {
+            Ok(text.to_owned())
+        } else {
+            Err(format!("expected 1 to {most} ASCII letters, digits, `-` and `_`"))
         }
     }
 }

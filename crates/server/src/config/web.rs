@@ -33,9 +33,10 @@ pub struct WebConfig {
 impl WebConfig {
     /// The allowed host names, including `own`, the public name of the server.
     pub(crate) fn hosts(&self, own: Option<String>) -> AllowedHosts {
-        match self.allow_host.iter().any(|host| host == "*") {
-            true => AllowedHosts::Any,
-            false => AllowedHosts::Loopback(self.allow_host.iter().cloned().chain(own).collect()),
+        if self.allow_host.iter().any(|host| host == "*") {
+            AllowedHosts::Any
+        } else {
+            AllowedHosts::Loopback(self.allow_host.iter().cloned().chain(own).collect())
         }
     }
 
@@ -55,9 +56,10 @@ fn host(text: &str) -> Result<String, String> {
     let text = bare(text);
     let name = text.strip_prefix("*.").unwrap_or(text);
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    match text == "*" || (!name.is_empty() && name.bytes().all(is_name)) {
-        true => Ok(text.to_ascii_lowercase()),
-        false => Err("expected a host name without a port, such as streams.example".to_owned()),
+    if text == "*" || (!name.is_empty() && name.bytes().all(is_name)) {
+        Ok(text.to_ascii_lowercase())
+    } else {
+        Err("expected a host name without a port, such as streams.example".to_owned())
     }
 }
 

@@ -75,9 +75,10 @@ impl OperatorGate {
     /// Limits the lifetime of event feeds, so that a revoked or expired credential does not stay in
     /// use. Browsers reconnect.
     pub(crate) fn bound_feeds(&self, routes: Router) -> Router {
-        match self.is_open() {
-            true => routes,
-            false => routes.layer(middleware::map_response_with_state(self.lifetime, bound)),
+        if self.is_open() {
+            routes
+        } else {
+            routes.layer(middleware::map_response_with_state(self.lifetime, bound))
         }
     }
 
@@ -91,9 +92,12 @@ impl OperatorGate {
     fn while_valid(&self, caller: Caller, body: Body) -> Body {
         let Some(gatekeeper) = self.gatekeeper.clone() else { return body };
         let pieces = body.into_data_stream().chain(stream::iter([Ok(Bytes::new())]));
-        Body::from_stream(pieces.map(move |piece| match gatekeeper.has_ended(&caller) {
-            true => Err(axum::Error::new("the credential has expired or was revoked")),
-            false => piece,
+        Body::from_stream(pieces.map(move |piece| {
+            if gatekeeper.has_ended(&caller) {
+                Err(axum::Error::new("the credential has expired or was revoked"))
+            } else {
+                piece
+            }
         }))
     }
 }

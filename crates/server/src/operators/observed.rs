@@ -79,9 +79,10 @@ impl PublicPages {
         let address = self.address?;
         let has_own_host = !address.ip().is_unspecified() && !address.ip().is_loopback();
         let (scheme, port) = (self.scheme, address.port());
-        match has_own_host {
-            true => Some(format!("{scheme}://{address}")),
-            false => Some(format!("{scheme}://{host}:{port}")),
+        if has_own_host {
+            Some(format!("{scheme}://{address}"))
+        } else {
+            Some(format!("{scheme}://{host}:{port}"))
         }
     }
 }

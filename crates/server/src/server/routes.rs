@@ -96,13 +96,12 @@ impl ClientRoutes {
         let base_paths = base_paths.collect();
         let routes = health.layer(middleware::from_fn(health::one_host)).merge(self.added);
         // Routes of the program take precedence over the pages.
-        let routes = match self.has_pages {
-            true => {
-                let gate = StreamGate::new(streams.clone(), &self.http);
-                let pages = Pages::new(keeper, gate).router();
-                routes.fallback_service(pages.fallback(streamkeeper_http::not_found))
-            }
-            false => routes.fallback(streamkeeper_http::not_found),
+        let routes = if self.has_pages {
+            let gate = StreamGate::new(streams.clone(), &self.http);
+            let pages = Pages::new(keeper, gate).router();
+            routes.fallback_service(pages.fallback(streamkeeper_http::not_found))
+        } else {
+            routes.fallback(streamkeeper_http::not_found)
         };
         App::new(base_paths, node, routes)
     }

@@ -149,9 +149,10 @@ impl Health {
     }
 
     fn answer(&self, reasons: Vec<Reason>) -> Response {
-        let (code, status) = match reasons.is_empty() {
-            true => (StatusCode::OK, "ok"),
-            false => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+        let (code, status) = if reasons.is_empty() {
+            (StatusCode::OK, "ok")
+        } else {
+            (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
         };
         let (warnings, cluster) = (self.warnings(), self.cluster());
         let report = Report { status, reasons, warnings, cluster };

@@ -90,10 +90,7 @@ impl Exposition {
 
 /// The bucket bounds of a histogram.
 fn buckets(name: &str) -> Vec<f64> {
-    match name.ends_with("_seconds") {
-        true => LATENCIES.to_vec(),
-        false => COUNTS.to_vec(),
-    }
+    if name.ends_with("_seconds") { LATENCIES.to_vec() } else { COUNTS.to_vec() }
 }
 
 /// The metrics that are measured on request.

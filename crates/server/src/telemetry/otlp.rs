@@ -24,9 +24,6 @@ impl Otlp {
         for variable in ignored {
             tracing::warn!("{variable}");
         }
-        match traces || metrics {
-            true => Self::start(traces, metrics),
-            false => Self::default(),
-        }
+        if traces || metrics { Self::start(traces, metrics) } else { Self::default() }
     }
 }

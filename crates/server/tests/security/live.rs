@@ -19,9 +19,10 @@ impl Upload {
     async fn begin(base: &str, request: &str, key: &Secret, headers: &str) -> Self {
         let socket = TcpStream::connect(base.trim_start_matches("http://")).await;
         let mut upload = Self(socket.expect("a connection"));
-        let credential = match request.contains("ds-signature") {
-            true => String::new(),
-            false => format!("Authorization: Bearer {}\r\n", key.reveal()),
+        let credential = if request.contains("ds-signature") {
+            String::new()
+        } else {
+            format!("Authorization: Bearer {}\r\n", key.reveal())
         };
         let head = format!(
             "{request} HTTP/1.1\r\nHost: localhost\r\n{credential}{headers}\

@@ -32,10 +32,8 @@ impl Engine {
         match self.health() {
             Ok(()) => {
                 let is_whole = self.reserve.fill() || (self.free_unneeded() && self.reserve.fill());
-                let takes_data = match is_whole {
-                    true => self.check_limits(),
-                    false => Err(StorageError::Full),
-                };
+                let takes_data =
+                    if is_whole { self.check_limits() } else { Err(StorageError::Full) };
                 for commit in submissions.drain(..) {
                     match &takes_data {
                         Err(error) if !commit.entry.frees_space() => {
@@ -129,10 +127,8 @@ impl Engine {
             self.check_place()?;
         }
         let journal = self.writing_to(writing).map_err(not_begun)?;
-        let is_intact = match is_in_place {
-            true => Ok(true),
-            false => journal.segment.file.is_intact(journal.end()),
-        };
+        let is_intact =
+            if is_in_place { Ok(true) } else { journal.segment.file.is_intact(journal.end()) };
         if !is_intact.map_err(|error| not_begun(WriteError::Passing(error)))? {
             return Err(not_begun(WriteError::Poisoned(ErrorKind::NotFound.into())));
         }

@@ -108,9 +108,10 @@ impl Engine {
             let segments = self.segments.read();
             sealed.iter().filter_map(|number| segments.get(number).cloned()).collect()
         };
-        let most = match self.is_short_of_space() {
-            true => 1,
-            false => self.max_group.load(Ordering::Relaxed).min(GROUP_SEGMENTS),
+        let most = if self.is_short_of_space() {
+            1
+        } else {
+            self.max_group.load(Ordering::Relaxed).min(GROUP_SEGMENTS)
         };
         let mut group: Vec<Segment> = Vec::new();
         let mut bytes = 0;
@@ -176,9 +177,10 @@ impl Engine {
         }
         let income = self.pace.income(commits.unwrap_or(0), written);
         let rate = pace::throttled_rate(most, income, behind, limit / HASTE_PART);
-        match self.condition.is_erasing() {
-            true => rate.max(self.options.merging_bytes_per_second.min(most)),
-            false => rate,
+        if self.condition.is_erasing() {
+            rate.max(self.options.merging_bytes_per_second.min(most))
+        } else {
+            rate
         }
     }
 
@@ -249,11 +251,12 @@ impl Engine {
         // A spare file would keep the messages that are being erased.
         let may_keep = self.options.prepared_bytes > 0 && !self.condition.is_erasing();
         let is_wanted = may_keep && self.spare.lock().is_none();
-        let retired = match is_wanted && is_large && !self.is_short_of_space() {
-            true => Spare::keep(&*self.env, &self.journal_dir, segment).map(|kept| {
+        let retired = if is_wanted && is_large && !self.is_short_of_space() {
+            Spare::keep(&*self.env, &self.journal_dir, segment).map(|kept| {
                 *self.spare.lock() = kept;
-            }),
-            false => self.env.remove(&journal::path(&self.journal_dir.path, number)),
+            })
+        } else {
+            self.env.remove(&journal::path(&self.journal_dir.path, number))
         };
         // If a crash undoes the removal, the next opening repeats it.
         if let Err(error) = retired {

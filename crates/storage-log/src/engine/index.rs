@@ -142,9 +142,10 @@ impl Index {
         stream: &Arc<Stream>,
         peek: impl FnOnce(&mut Slot) -> T,
     ) -> Option<T> {
-        match stream.is_asleep_with(WOKEN_BYTES) {
-            true => self.wake(stream, |slot| (!slot.ended).then(|| peek(slot))),
-            false => stream.peek_if_alive(peek),
+        if stream.is_asleep_with(WOKEN_BYTES) {
+            self.wake(stream, |slot| (!slot.ended).then(|| peek(slot)))
+        } else {
+            stream.peek_if_alive(peek)
         }
     }
 

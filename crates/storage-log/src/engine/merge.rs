@@ -24,9 +24,10 @@ impl Engine {
     /// rate, but is lower if no journal segment waits for compaction.
     fn merging_rate(&self, written: u64) -> u64 {
         let rate = self.compaction_rate(written);
-        match self.segments.read().len() > 1 || self.is_short_of_space() {
-            true => rate,
-            false => rate.min(self.options.merging_bytes_per_second),
+        if self.segments.read().len() > 1 || self.is_short_of_space() {
+            rate
+        } else {
+            rate.min(self.options.merging_bytes_per_second)
         }
     }
 

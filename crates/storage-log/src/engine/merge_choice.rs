@@ -35,10 +35,11 @@ impl Filed {
     /// Number of bytes that a rewrite would save.
     fn frees(&self) -> u64 {
         let dead = self.dead.load(Ordering::Relaxed);
-        match dead < self.runs.bytes {
-            true => dead.saturating_sub(self.runs.uncut),
+        if dead < self.runs.bytes {
+            dead.saturating_sub(self.runs.uncut)
+        } else {
             // All of it is garbage.
-            false => dead,
+            dead
         }
     }
 }

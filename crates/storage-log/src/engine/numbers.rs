@@ -41,9 +41,10 @@ impl Engine {
         if (begin..=position).contains(&known.position) {
             return Ok(Some(known));
         }
-        let after = match known.position > filed_end {
-            true => self.count_in_journal(id, filed_end, known.position)?,
-            false => 0,
+        let after = if known.position > filed_end {
+            self.count_in_journal(id, filed_end, known.position)?
+        } else {
+            0
         };
         let after = after + self.count_filed(&runs, known.position)?;
         let messages = (known.messages + self.count_filed(&runs, begin)?).checked_sub(after);
@@ -68,9 +69,10 @@ impl Engine {
         let noted = slot.numbers.iter().filter(|noted| noted.position >= kept);
         let noted = noted.take_while(|noted| noted.position <= position).last();
         let known = noted.copied().filter(|n| n.position > known.position).unwrap_or(known);
-        let (from, until) = match known.position <= position {
-            true => (known.position, position.min(filed_end)),
-            false => (position, known.position.min(filed_end)),
+        let (from, until) = if known.position <= position {
+            (known.position, position.min(filed_end))
+        } else {
+            (position, known.position.min(filed_end))
         };
         let filed = self.filed.read();
         let missing = || StorageError::Corrupt("a file of the log is missing".into());

@@ -55,10 +55,8 @@ impl Pauses {
     /// Pauses now, or postpones a short pause.
     pub(super) fn add(&self, env: &dyn Env, pause: Duration) {
         let pause = pause + Duration::from_nanos(self.nanos.load(Ordering::Relaxed));
-        let (now, later) = match pause < MIN_PAUSE {
-            true => (Duration::ZERO, pause.as_nanos() as u64),
-            false => (pause, 0),
-        };
+        let (now, later) =
+            if pause < MIN_PAUSE { (Duration::ZERO, pause.as_nanos() as u64) } else { (pause, 0) };
         self.nanos.store(later, Ordering::Relaxed);
         if !now.is_zero() {
             env.pause(now);

@@ -79,9 +79,10 @@ impl Reserve {
             }
             return Ok(Self::none());
         }
-        let file = match there {
-            true => env.open(&path)?,
-            false => match env.create(&path) {
+        let file = if there {
+            env.open(&path)?
+        } else {
+            match env.create(&path) {
                 Ok(file) => file,
                 Err(error) if IoFailure::of(&error) == IoFailure::Full => {
                     tracing::warn!(
@@ -90,7 +91,7 @@ impl Reserve {
                     return Ok(Self::none());
                 }
                 Err(error) => return Err(error),
-            },
+            }
         };
         let mut size = file.len()?;
         // Also checks an existing file: an older version did not detect that it takes no space.

@@ -373,9 +373,10 @@ impl Slot {
             let number = |r: &mut Reader<'_>| Ok(Numbered::new(r.varint()?, r.varint()?));
             (0..count).map(|_| number(&mut r)).collect::<Result<_, Malformed>>()?
         };
-        let state = match r.bool()? {
-            true => codec::with_id(r.0, id).ok_or(Malformed("no state"))?.into(),
-            false => r.0.into(),
+        let state = if r.bool()? {
+            codec::with_id(r.0, id).ok_or(Malformed("no state"))?.into()
+        } else {
+            r.0.into()
         };
         let (state, ended) = (State::Cold(state), flags & 1 != 0);
         Ok(Self { state, producers, filed, journal, numbers, corrupt, ended })

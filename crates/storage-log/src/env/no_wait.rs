@@ -20,9 +20,10 @@ pub(crate) struct NoWait {
 
 impl File for NoWait {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let read = match buffer.len() > MAX_READ_BYTES {
-            true => Err(ErrorKind::WouldBlock.into()),
-            false => self.file.read_cached_at(buffer, offset),
+        let read = if buffer.len() > MAX_READ_BYTES {
+            Err(ErrorKind::WouldBlock.into())
+        } else {
+            self.file.read_cached_at(buffer, offset)
         };
         if read.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
             self.would_wait.store(true, Ordering::Relaxed);

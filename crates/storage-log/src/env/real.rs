@@ -49,11 +49,10 @@ impl Env for RealEnv {
                 _ => sync_directory(parent(directory))?,
             }
         }
-        match at(path, || fs::metadata(or_here(path)))?.is_dir() {
-            true => Ok(()),
-            false => {
-                Err(named(path, io::Error::new(ErrorKind::AlreadyExists, "it is not a directory")))
-            }
+        if at(path, || fs::metadata(or_here(path)))?.is_dir() {
+            Ok(())
+        } else {
+            Err(named(path, io::Error::new(ErrorKind::AlreadyExists, "it is not a directory")))
         }
     }
 
@@ -260,9 +259,10 @@ impl File for RealFile {
         uninterrupted(|| {
             Ok(rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, length)?)
         })?;
-        match is_allocated(self.file.metadata()?.blocks(), length) {
-            true => Ok(()),
-            false => Err(ErrorKind::Unsupported.into()),
+        if is_allocated(self.file.metadata()?.blocks(), length) {
+            Ok(())
+        } else {
+            Err(ErrorKind::Unsupported.into())
         }
     }
 
@@ -323,10 +323,7 @@ struct RealDirectory {
 
 impl Directory for RealDirectory {
     fn check(&self, path: &Path) -> io::Result<()> {
-        match Identity::at(path)? == self.identity {
-            true => Ok(()),
-            false => Err(ErrorKind::NotFound.into()),
-        }
+        if Identity::at(path)? == self.identity { Ok(()) } else { Err(ErrorKind::NotFound.into()) }
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -347,10 +344,11 @@ impl LockFile {
         let file = at(path, || options.open(path))?;
         uninterrupted(|| file.try_lock().map_err(io::Error::from))?;
         let identity = Identity::of(&file.metadata()?);
-        match Identity::at(path)? == identity {
-            true => Ok(Self { _file: file, identity }),
+        if Identity::at(path)? == identity {
+            Ok(Self { _file: file, identity })
+        } else {
             // Another process replaced the file between the two calls, and has the lock now.
-            false => Err(ErrorKind::WouldBlock.into()),
+            Err(ErrorKind::WouldBlock.into())
         }
     }
 }

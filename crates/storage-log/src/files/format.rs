@@ -55,9 +55,10 @@ impl Format {
 
     /// Reads the format, and passes each segment to `check`.
     fn read_with(env: &dyn Env, dir: &Path, check: SegmentCheck) -> Result<Self, OpenError> {
-        let format = match env.list(dir)?.iter().any(|name| name == FORMAT) {
-            true => Self::parse(&env.open_to_read(&dir.join(FORMAT))?.read(0, MAX_BYTES)?)?,
-            false => Self::Missing,
+        let format = if env.list(dir)?.iter().any(|name| name == FORMAT) {
+            Self::parse(&env.open_to_read(&dir.join(FORMAT))?.read(0, MAX_BYTES)?)?
+        } else {
+            Self::Missing
         };
         expect_known_segments(env, dir, check)?;
         Ok(format)

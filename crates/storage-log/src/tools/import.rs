@@ -158,9 +158,10 @@ impl<'a> Target<'a> {
 
     /// Moves the staged log to the directory. Returns the new path of the previous log.
     fn put(&self) -> io::Result<Option<PathBuf>> {
-        match self.fills {
-            true => fill(self.dir, &self.staging, self.replaces),
-            false => swap(self.dir, &self.staging, self.replaces),
+        if self.fills {
+            fill(self.dir, &self.staging, self.replaces)
+        } else {
+            swap(self.dir, &self.staging, self.replaces)
         }
     }
 }

@@ -170,18 +170,12 @@ impl<'a> Reader<'a> {
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, Malformed>,
     ) -> Result<Option<T>, Malformed> {
-        match self.bool()? {
-            true => read(self).map(Some),
-            false => Ok(None),
-        }
+        if self.bool()? { read(self).map(Some) } else { Ok(None) }
     }
 
     /// Fails if bytes are left.
     pub fn finish(self) -> Result<(), Malformed> {
-        match self.0.is_empty() {
-            true => Ok(()),
-            false => Err(Malformed("bytes are left over")),
-        }
+        if self.0.is_empty() { Ok(()) } else { Err(Malformed("bytes are left over")) }
     }
 
     #[inline]

@@ -110,10 +110,7 @@ struct UnlessGone(Arc<dyn RestartPolicy>);
 
 impl RestartPolicy for UnlessGone {
     fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        match incident.exit.is_abnormal() {
-            true => self.0.decide(incident),
-            false => Verdict::Stop,
-        }
+        if incident.exit.is_abnormal() { self.0.decide(incident) } else { Verdict::Stop }
     }
 
     fn intensity(&self) -> Intensity {

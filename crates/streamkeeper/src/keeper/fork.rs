@@ -165,9 +165,10 @@ impl Streamkeeper {
         }
         // Covers the page in memory.
         let _permit = self.take_permit(SUB_OFFSET_PAGE_BYTES as usize)?;
-        let state = match json && from.sub_offset > 0 {
-            true => self.system.runtime.storage.load_without_producers(&from.source).await,
-            false => Ok(None),
+        let state = if json && from.sub_offset > 0 {
+            self.system.runtime.storage.load_without_producers(&from.source).await
+        } else {
+            Ok(None)
         };
         let state = state.map_err(Unavailable::from)?.filter(|state| state.id == source.id);
         let (mut at, mut left) = (anchor.position(), from.sub_offset);

@@ -17,10 +17,11 @@ pub(super) fn is_large(body: &[u8]) -> bool {
 
 /// [`json::frame`] for a body of any size.
 pub(super) async fn frame(runtime: &Runtime, body: &[u8]) -> Result<Option<Batch>, InvalidJson> {
-    match is_large(body) {
+    if is_large(body) {
         // Boxed to keep the futures of small requests small.
-        true => Box::pin(in_parts(runtime, Framer::new(body)?)).await,
-        false => json::frame(body),
+        Box::pin(in_parts(runtime, Framer::new(body)?)).await
+    } else {
+        json::frame(body)
     }
 }
 

@@ -146,9 +146,10 @@ impl LiveAppend {
             self.store(remaining, self.closes).await?;
             self.failed = Some(LiveAppendError::Finished);
         }
-        let outcome = match self.closes && !self.has_begun {
-            true => AppendOutcome::Closed,
-            false => AppendOutcome::Appended,
+        let outcome = if self.closes && !self.has_begun {
+            AppendOutcome::Closed
+        } else {
+            AppendOutcome::Appended
         };
         Ok(Appended {
             id: self.id,

@@ -85,9 +85,10 @@ impl Streamkeeper {
         let at = parts.partition_point(|part| part.number <= number) - 1;
         let part = parts[at];
         let own = |number| number - part.number;
-        let low = match live.earliest > part.begin {
-            true => Numbered::new(live.earliest, own(earliest)),
-            false => Numbered::new(part.begin, 0),
+        let low = if live.earliest > part.begin {
+            Numbered::new(live.earliest, own(earliest))
+        } else {
+            Numbered::new(part.begin, 0)
         };
         let next = parts.get(at + 1).map_or(end, |next| next.number);
         let search = NumberSearch::new(own(number), low, Numbered::new(part.end, own(next)));
@@ -144,12 +145,11 @@ impl Streamkeeper {
         }
         let (_, live) = self.find_live(name).await?;
         let page = self.page(&live, known.into(), bytes).await?;
-        match (page.start, page.next_offset) == (known.offset, offset) {
-            true => {
-                let counts = page.chunks.iter().map(|shared| shared.chunk.batch.count());
-                Ok(known.number + counts.sum::<u64>())
-            }
-            false => self.message_number(name, offset).await,
+        if (page.start, page.next_offset) == (known.offset, offset) {
+            let counts = page.chunks.iter().map(|shared| shared.chunk.batch.count());
+            Ok(known.number + counts.sum::<u64>())
+        } else {
+            self.message_number(name, offset).await
         }
     }
 

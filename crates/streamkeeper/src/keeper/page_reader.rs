@@ -85,10 +85,11 @@ impl PageReader {
     /// Returns the maximum number of bytes left to read, unless a single message is larger than the
     /// page.
     pub fn left(&self) -> u64 {
-        match self.first.is_empty() && self.at == self.start {
+        if self.first.is_empty() && self.at == self.start {
             // Before `begin`: up to the tail or the page limit.
-            true => (self.live.tail - self.start).min(self.max_bytes),
-            false => self.end - self.at,
+            (self.live.tail - self.start).min(self.max_bytes)
+        } else {
+            self.end - self.at
         }
     }
 

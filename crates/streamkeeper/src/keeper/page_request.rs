@@ -61,9 +61,10 @@ impl Streamkeeper {
         };
         let most = max_bytes.min(MOST_BYTES_BACK);
         let start = self.count_back(live, end, count, most).await?;
-        let from = match end == live.tail {
-            true => from_position(live, start),
-            false => ReadFrom::At(live.offset(start)),
+        let from = if end == live.tail {
+            from_position(live, start)
+        } else {
+            ReadFrom::At(live.offset(start))
         };
         let bytes = end - start;
         let max_bytes = (bytes > 0 || end == live.tail).then_some(bytes.min(max_bytes));
@@ -137,8 +138,5 @@ impl Streamkeeper {
 
 /// Converts a position. The earliest one becomes `Start`, because retention may move it meanwhile.
 fn from_position(live: &Live, position: u64) -> ReadFrom {
-    match position <= live.earliest {
-        true => ReadFrom::Start,
-        false => ReadFrom::At(live.offset(position)),
-    }
+    if position <= live.earliest { ReadFrom::Start } else { ReadFrom::At(live.offset(position)) }
 }

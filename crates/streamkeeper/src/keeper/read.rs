@@ -323,9 +323,10 @@ impl Streamkeeper {
 
 /// Reads from the tail cache; `None` if it does not hold the position.
 fn read_cached(live: &Live, start: u64, max_bytes: u64) -> Option<Vec<Arc<SharedChunk>>> {
-    match start == live.tail {
-        true => Some(Vec::new()),
-        false => live.recent.read(start, live.tail, max_bytes),
+    if start == live.tail {
+        Some(Vec::new())
+    } else {
+        live.recent.read(start, live.tail, max_bytes)
     }
 }
 

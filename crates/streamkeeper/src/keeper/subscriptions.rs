@@ -407,9 +407,10 @@ impl Subscriptions {
         let Some(webhooks) = self.webhooks() else {
             let (generation, proof) = token.split_once('.').ok_or(AckError::TokenInvalid)?;
             let generation = generation.parse().map_err(|_| AckError::TokenInvalid)?;
-            return match proof == wake_id {
-                true => Ok(Token { life: None, generation, webhook }),
-                false => Err(AckError::TokenInvalid),
+            return if proof == wake_id {
+                Ok(Token { life: None, generation, webhook })
+            } else {
+                Err(AckError::TokenInvalid)
             };
         };
         let scope = webhooks.verify_token(token, self.system.runtime.clock.now());
@@ -417,9 +418,10 @@ impl Subscriptions {
             TokenError::Invalid => AckError::TokenInvalid,
             TokenError::Expired => AckError::TokenExpired,
         })?;
-        match scope.subscription == *id && scope.purpose == purpose {
-            true => Ok(Token { life: Some(scope.life), generation: scope.generation, webhook }),
-            false => Err(AckError::TokenInvalid),
+        if scope.subscription == *id && scope.purpose == purpose {
+            Ok(Token { life: Some(scope.life), generation: scope.generation, webhook })
+        } else {
+            Err(AckError::TokenInvalid)
         }
     }
 

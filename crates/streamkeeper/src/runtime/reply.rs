@@ -57,10 +57,8 @@ impl<T> Reply<T> {
 impl<T> Drop for Reply<T> {
     fn drop(&mut self) {
         if let Some(sender) = self.sender.take() {
-            let why = match self.taken {
-                true => ReplyError::OutcomeUnknown,
-                false => ReplyError::NotProcessed,
-            };
+            let why =
+                if self.taken { ReplyError::OutcomeUnknown } else { ReplyError::NotProcessed };
             let _ = sender.send(Err(why));
         }
     }

@@ -221,10 +221,7 @@ impl State {
 
     /// Completes when storage has reported outcomes that are not processed yet.
     fn poll_outcomes(&self, context: &mut Context<'_>) -> Poll<()> {
-        match self.pipeline.is_empty() {
-            true => Poll::Pending,
-            false => self.completions.poll(context),
-        }
+        if self.pipeline.is_empty() { Poll::Pending } else { self.completions.poll(context) }
     }
 
     /// Completes when the timer fires.

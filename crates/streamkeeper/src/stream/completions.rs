@@ -56,10 +56,7 @@ impl Completions {
     pub(super) fn poll(&self, context: &mut Context<'_>) -> Poll<()> {
         // Register the waker before checking the queue, so that no outcome in between is missed.
         self.actor.register(context.waker());
-        match self.queued.lock().is_empty() {
-            true => Poll::Pending,
-            false => Poll::Ready(()),
-        }
+        if self.queued.lock().is_empty() { Poll::Pending } else { Poll::Ready(()) }
     }
 }
 

@@ -233,9 +233,10 @@ impl State {
     /// Counts a request that changes nothing as a use of the stream.
     fn touched(&mut self) -> Result<(), ChildFailure> {
         let Some(incarnation) = &self.incarnation else { return Ok(()) };
-        match incarnation.access.note(self.runtime.clock.now(), incarnation.config.expiry) {
-            true => self.record_access(),
-            false => Ok(()),
+        if incarnation.access.note(self.runtime.clock.now(), incarnation.config.expiry) {
+            self.record_access()
+        } else {
+            Ok(())
         }
     }
 

@@ -92,9 +92,10 @@ impl Pipeline {
 
     /// Sends the answer as soon as every earlier commit is durable.
     pub(crate) fn answer(&mut self, answer: PendingReply) {
-        match self.queue.is_empty() {
-            true => answer.send(),
-            false => self.push(InFlight { effect: None, answer }),
+        if self.queue.is_empty() {
+            answer.send()
+        } else {
+            self.push(InFlight { effect: None, answer })
         }
     }
 

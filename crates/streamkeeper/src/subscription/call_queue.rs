@@ -159,9 +159,10 @@ impl CallQueue {
             let permit = self.take(&mut state, &name);
             let host = state.hosts.entry(name.clone()).or_default();
             let granted = permit.and_then(|permit| Some((host.waiting.pop_front()?, permit)));
-            match host.waiting.is_empty() {
-                true => host.listed = false,
-                false => state.turns.push_back(name),
+            if host.waiting.is_empty() {
+                host.listed = false
+            } else {
+                state.turns.push_back(name)
             }
             if granted.is_some() {
                 return granted;

@@ -58,9 +58,10 @@ impl Handle {
     ) -> Option<Result<T, Refusal<R>>> {
         let (reply, mut answer) = crate::runtime::Reply::new();
         let sent = self.actor.cast(Message::Request(request(reply), permit)).is_ok();
-        let answer = match sent {
-            false => Err(ReplyError::NotProcessed),
-            true => tokio::select! {
+        let answer = if !sent {
+            Err(ReplyError::NotProcessed)
+        } else {
+            tokio::select! {
                 biased;
                 answer = &mut answer => answer.unwrap_or(Err(ReplyError::OutcomeUnknown)),
                 // tokio may leave a racing message in the channel when its receiver ends. It was
@@ -71,7 +72,7 @@ impl Handle {
                         TryRecvError::Closed => ReplyError::OutcomeUnknown,
                     }))
                 }
-            },
+            }
         };
         let unavailable = |why| Some(Err(Refusal::Unavailable(why)));
         match answer {

@@ -227,8 +227,5 @@ fn admit(tracker: &Tracker, token: Token, life: StreamId) -> Result<(), Denial> 
     if tracker.state().config.is_webhook() != token.webhook {
         return Err(Denial::WrongDelivery);
     }
-    match token.life.is_none_or(|of| of == life) {
-        true => Ok(()),
-        false => Err(Denial::TokenInvalid),
-    }
+    if token.life.is_none_or(|of| of == life) { Ok(()) } else { Err(Denial::TokenInvalid) }
 }

@@ -55,13 +55,13 @@ impl WakeEvent {
         let live = view.live().ok_or("the wake stream does not exist")?;
         let content_type = live.config.content_type.clone();
         let mut body = self.body();
-        let batch = match content_type.is_json() {
-            true => json::frame(&body).map_err(|error| error.to_string())?,
+        let batch = if content_type.is_json() {
+            json::frame(&body).map_err(|error| error.to_string())?
+        } else {
             // Write one event per line.
-            false => {
-                body.push(b'\n');
-                Batch::one(Bytes::from(body))
-            }
+
+            body.push(b'\n');
+            Batch::one(Bytes::from(body))
         };
         let (content_type, producer) = (Some(content_type), self.producer());
         Ok(Append { content_type, batch, producer, ..Append::default() })

@@ -95,9 +95,12 @@ fn covering(prefix: &str) -> Option<Pattern> {
     let parents = prefix.char_indices().rev().filter(|(_, char)| *char == '/');
     let mut parents = parents.map(|(end, _)| &prefix[..end]);
     // Patterns ignore leading slashes, which names may have.
-    let below = parents.find_map(|parent| match parent.starts_with('/') || parent.is_empty() {
-        true => None,
-        false => Pattern::parse(&format!("{parent}/**")).ok(),
+    let below = parents.find_map(|parent| {
+        if parent.starts_with('/') || parent.is_empty() {
+            None
+        } else {
+            Pattern::parse(&format!("{parent}/**")).ok()
+        }
     });
     below.or_else(|| Pattern::parse("**").ok())
 }

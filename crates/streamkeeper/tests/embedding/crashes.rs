@@ -141,9 +141,8 @@ async fn an_append_is_never_sent_twice() {
         let s = name(&format!("s{round}"));
         keeper.create(&s, stream()).await.unwrap();
         let mut crashed = false;
-        storage.script(move |_| match std::mem::replace(&mut crashed, true) {
-            false => Fault::PanicAfter,
-            true => Fault::None,
+        storage.script(move |_| {
+            if !std::mem::replace(&mut crashed, true) { Fault::PanicAfter } else { Fault::None }
         });
         let answer = keeper.append(&s, message("a")).await;
         storage.calm();

@@ -221,9 +221,10 @@ async fn a_caller_who_leaves_in_the_middle_leaks_nothing() {
             call.abort();
             assert!(call.await.unwrap_err().is_cancelled());
             storage.calm();
-            match succeeds {
-                true => storage.release_all(),
-                false => storage.fail_held(held, StorageError::Full),
+            if succeeds {
+                storage.release_all()
+            } else {
+                storage.fail_held(held, StorageError::Full)
             }
             tokio::time::sleep(Duration::from_secs(5)).await;
             if succeeds {

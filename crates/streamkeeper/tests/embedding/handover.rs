@@ -36,9 +36,10 @@ impl Door {
 #[async_trait]
 impl Storage for Door {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
-        match self.open.load(Ordering::SeqCst) {
-            true => self.shared.load(name).await,
-            false => Err(StorageError::Fenced),
+        if self.open.load(Ordering::SeqCst) {
+            self.shared.load(name).await
+        } else {
+            Err(StorageError::Fenced)
         }
     }
 

@@ -165,9 +165,10 @@ async fn a_shutdown_that_is_cancelled_frees_the_directory() {
     for is_guarded in [false, true] {
         let dir = tempdir().unwrap();
         let keeper = start(Streamkeeper::builder().log(dir.path())).await;
-        let report = match is_guarded {
-            true => keeper.shutdown_guard(DEADLINE).shutdown().now_or_never(),
-            false => keeper.shutdown(DEADLINE).now_or_never(),
+        let report = if is_guarded {
+            keeper.shutdown_guard(DEADLINE).shutdown().now_or_never()
+        } else {
+            keeper.shutdown(DEADLINE).now_or_never()
         };
         assert!(report.is_none());
         tokio::time::timeout(DEADLINE, keeper.stopped()).await.unwrap();
@@ -180,9 +181,10 @@ async fn a_shutdown_without_a_time_limit_frees_the_directory() {
     for by_parent in [false, true] {
         let (dir, parent) = (tempdir().unwrap(), parent().await);
         let keeper = start(Streamkeeper::builder().log(dir.path()).parent(parent.cell())).await;
-        let report = match by_parent {
-            true => parent.shutdown(Duration::MAX).await,
-            false => keeper.shutdown(Duration::MAX).await,
+        let report = if by_parent {
+            parent.shutdown(Duration::MAX).await
+        } else {
+            keeper.shutdown(Duration::MAX).await
         };
         assert!(report.is_clean() && report.drained == 1, "{report:?}");
         assert_free(dir.path()).await;

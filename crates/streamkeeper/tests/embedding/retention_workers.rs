@@ -67,10 +67,9 @@ async fn a_failed_worker_affects_no_other_and_is_retried() {
         let names = due(&keeper, 8).await;
         let bad = names[3].clone();
         let id = storage.state(&bad).unwrap().id;
-        storage.script_reads(move |range| match range.id == id {
-            true => fault.clone(),
-            false => ReadFault::None,
-        });
+        storage.script_reads(
+            move |range| if range.id == id { fault.clone() } else { ReadFault::None },
+        );
         let loads = storage.loads(&bad);
         let status = compacted(&keeper).await;
         assert_eq!((status.compactions, status.failures), (7, 1));

@@ -20,10 +20,7 @@ async fn requests_that_a_crashing_actor_has_not_processed_are_asked_again() {
     let s = name("s");
     keeper.create(&s, stream()).await.unwrap();
     let mut first = true;
-    storage.script(move |_| match std::mem::take(&mut first) {
-        true => Fault::Panic,
-        false => Fault::None,
-    });
+    storage.script(move |_| if std::mem::take(&mut first) { Fault::Panic } else { Fault::None });
     // All requests are in the mailbox before the actor runs, because the runtime has one thread.
     let calls = ["a", "b", "c", "d"].map(|body| spawn(append(&keeper, &s, message(body))));
     let mut answers = Vec::new();

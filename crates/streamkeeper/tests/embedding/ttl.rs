@@ -132,18 +132,15 @@ async fn a_restart_never_makes_it_earlier() {
             }
             let last = clock.millis();
             settle().await;
-            let keeper = match crash {
-                true => {
-                    storage.script(|_| Fault::Panic);
-                    assert!(keeper.append(&s, message("a")).await.is_err());
-                    storage.calm();
-                    settle().await;
-                    keeper
-                }
-                false => {
-                    keeper.shutdown(HOUR).await;
-                    keeper_at(&storage, &clock).await
-                }
+            let keeper = if crash {
+                storage.script(|_| Fault::Panic);
+                assert!(keeper.append(&s, message("a")).await.is_err());
+                storage.calm();
+                settle().await;
+                keeper
+            } else {
+                keeper.shutdown(HOUR).await;
+                keeper_at(&storage, &clock).await
             };
             clock.set(last + 9_999);
             assert!(keeper.metadata(&s).await.is_ok(), "pace {pace}, crash {crash}");

@@ -153,10 +153,7 @@ impl TaskRef {
     pub(crate) fn poll_requested(&self, context: &mut Context<'_>) -> Poll<()> {
         // Registered before the check, so that a request in between is not missed.
         self.0.task.register(context.waker());
-        match self.is_requested() {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
-        }
+        if self.is_requested() { Poll::Ready(()) } else { Poll::Pending }
     }
 
     /// Waits until the task was asked to stop, or, unless `stop` is set, to drain.

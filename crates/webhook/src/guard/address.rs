@@ -73,10 +73,7 @@ pub(super) fn not_public(address: IpAddr) -> Option<&'static str> {
 
 /// Returns a description of the address if it is not a loopback address.
 pub(super) fn not_loopback(address: IpAddr) -> Option<&'static str> {
-    match address.is_loopback() {
-        true => None,
-        false => Some("not a loopback address"),
-    }
+    if address.is_loopback() { None } else { Some("not a loopback address") }
 }
 
 /// Extracts the IPv4 address that is embedded in an IPv6 address.
@@ -85,12 +82,11 @@ fn inner(address: IpAddr) -> IpAddr {
     if let Some(v4) = v6.to_ipv4_mapped() {
         return IpAddr::V4(v4);
     }
-    match NAT64.has(v6) {
-        true => {
-            let [.., a, b, c, d] = v6.octets();
-            IpAddr::V4(Ipv4Addr::new(a, b, c, d))
-        }
-        false => address,
+    if NAT64.has(v6) {
+        let [.., a, b, c, d] = v6.octets();
+        IpAddr::V4(Ipv4Addr::new(a, b, c, d))
+    } else {
+        address
     }
 }
 

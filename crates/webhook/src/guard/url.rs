@@ -178,9 +178,10 @@ fn judge_name(name: &str) -> Result<(), UrlRejection> {
     if name.ends_with(".localhost") || name == "localhost" {
         return Err(UrlRejection::Forbidden(Ipv4Addr::LOCALHOST.into(), "a loopback address"));
     }
-    match name.contains('.') && !name.ends_with('.') {
-        true => Ok(()),
-        false => Err(UrlRejection::NoPublicHost),
+    if name.contains('.') && !name.ends_with('.') {
+        Ok(())
+    } else {
+        Err(UrlRejection::NoPublicHost)
     }
 }
 

@@ -267,9 +267,10 @@ pub(super) fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let (entry, is_dir) = entry.map(|entry| (entry.file_name(), entry.path().is_dir()))?;
-        match is_dir {
-            true => copy_dir(&from.join(&entry), &to.join(&entry))?,
-            false => drop(fs::copy(from.join(&entry), to.join(&entry))?),
+        if is_dir {
+            copy_dir(&from.join(&entry), &to.join(&entry))?
+        } else {
+            drop(fs::copy(from.join(&entry), to.join(&entry))?)
         }
     }
     Ok(())

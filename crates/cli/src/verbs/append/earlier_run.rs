@@ -106,8 +106,5 @@ impl EarlierRun {
 
 /// The body of a batch, as a writer sends it.
 fn body(messages: &[Bytes], is_json: bool) -> Vec<u8> {
-    match is_json {
-        true => [b"[", &messages.join(&b","[..])[..], b"]"].concat(),
-        false => messages.concat(),
-    }
+    if is_json { [b"[", &messages.join(&b","[..])[..], b"]"].concat() } else { messages.concat() }
 }

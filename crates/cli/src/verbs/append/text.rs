@@ -19,8 +19,9 @@ pub(super) fn check_json(text: &str) -> Result<(), Failure> {
 pub(super) fn or_file(refused: Failure, text: &[String]) -> Failure {
     let [name] = text else { return refused };
     let name = name.strip_prefix('@').unwrap_or(name);
-    match Path::new(name).is_file() {
-        true => refused.then(format!("To append the file, use --input {}", for_shell(name))),
-        false => refused,
+    if Path::new(name).is_file() {
+        refused.then(format!("To append the file, use --input {}", for_shell(name)))
+    } else {
+        refused
     }
 }

@@ -73,12 +73,11 @@ async fn measure(streams: &[Stream], plan: &Plan) -> Result<Measured, Failure> {
     let read_began = Instant::now();
     try_join_all(streams.iter().zip(&stretches).map(|(stream, stretch)| async {
         let found = verify(stream, Live::CatchUp, plan.size, None).await?;
-        match found == stretch.messages {
-            true => Ok(()),
-            false => {
-                let missing = format!("{} appended, {found} read", stretch.messages);
-                Err(Failure::general(format!("{}: {missing}", stream.url())))
-            }
+        if found == stretch.messages {
+            Ok(())
+        } else {
+            let missing = format!("{} appended, {found} read", stretch.messages);
+            Err(Failure::general(format!("{}: {missing}", stream.url())))
         }
     }))
     .await?;
@@ -187,9 +186,10 @@ async fn verify(
         }
         partial.drain(..whole);
     }
-    match partial.is_empty() {
-        true => Ok(chain.len()),
-        false => Err(Failure::general(format!("{}: the last message is not whole", stream.url()))),
+    if partial.is_empty() {
+        Ok(chain.len())
+    } else {
+        Err(Failure::general(format!("{}: the last message is not whole", stream.url())))
     }
 }
 

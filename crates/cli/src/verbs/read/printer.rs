@@ -58,9 +58,10 @@ impl Printer {
         let end = item.end(batch_end, self.counts_bytes);
         let text = self.form.of(&item.data, end.as_ref(), self.is_json);
         let printed = self.limit.take(&text);
-        match self.form.is_json(self.is_json) {
-            true => self.out.json(&printed)?,
-            false => self.out.bytes(&printed)?,
+        if self.form.is_json(self.is_json) {
+            self.out.json(&printed)?
+        } else {
+            self.out.bytes(&printed)?
         }
         let left = text.len() - printed.len();
         self.end = match end {

@@ -58,9 +58,10 @@ impl Selected {
         whole: &Stream,
         from: &StreamOffset,
     ) -> BoxStream<'static, Result<DataBatch, ReadError>> {
-        match self.conditions.is_some() && !self.fold {
-            true => selection::in_whole_pages(batches, whole.clone(), from.clone()),
-            false => batches.boxed(),
+        if self.conditions.is_some() && !self.fold {
+            selection::in_whole_pages(batches, whole.clone(), from.clone())
+        } else {
+            batches.boxed()
         }
     }
 }

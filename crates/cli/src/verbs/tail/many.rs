@@ -41,9 +41,10 @@ impl Tail {
             };
             is_silent &= batch.updates.is_empty();
             for update in backlog.pass(batch.updates, batch.up_to_date).await {
-                match !self.follow && is_unread(&update) {
-                    true => unread.push(update),
-                    false => printer.print(&update)?,
+                if !self.follow && is_unread(&update) {
+                    unread.push(update)
+                } else {
+                    printer.print(&update)?
                 }
             }
             printer.out.flush()?;

@@ -120,10 +120,7 @@ fn deflate(data: &[u8]) -> Bytes {
         // If the buffer is full, the output may be incomplete.
         done.is_ok() && deflated.len() < deflated.capacity()
     });
-    match is_whole {
-        true => Bytes::copy_from_slice(&deflated),
-        false => store(data),
-    }
+    if is_whole { Bytes::copy_from_slice(&deflated) } else { store(data) }
 }
 
 /// Encodes data that does not shrink as a stored DEFLATE block. Such a block holds up to 64 KiB.

@@ -22,9 +22,10 @@ impl Access {
     pub(super) fn of(target: &Target) -> Self {
         let authorization = target.authorization.clone();
         // Copied, because the original keeps the connection's read buffer in memory.
-        let request = match authorization.is_checked() {
-            true => copy(&target.request),
-            false => Request::new(()).into_parts().0,
+        let request = if authorization.is_checked() {
+            copy(&target.request)
+        } else {
+            Request::new(()).into_parts().0
         };
         Self { authorization, request, base: target.prefix.clone() }
     }

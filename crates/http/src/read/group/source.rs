@@ -142,12 +142,11 @@ impl Source {
                 continue;
             }
             self.memory.wait().await.ok()?;
-            let update = match has_event {
-                false => Ok(self.group.next().await),
-                true => {
-                    let due = *self.due.get_or_insert_with(|| Instant::now() + LINGER);
-                    timeout_at(due, self.group.next()).await
-                }
+            let update = if !has_event {
+                Ok(self.group.next().await)
+            } else {
+                let due = *self.due.get_or_insert_with(|| Instant::now() + LINGER);
+                timeout_at(due, self.group.next()).await
             };
             match update {
                 Ok(Some((name, update))) => self.take(name, update),
@@ -225,9 +224,10 @@ impl Source {
     /// Adds a stream that has appeared, if the caller may read it.
     async fn join(&mut self, name: StreamName) {
         let is_below = self.prefix.as_ref().is_some_and(|prefix| name.as_str().starts_with(prefix));
-        let allowed = match is_below {
-            true => self.access.may_join(&name).await,
-            false => self.access.may_read(&name).await,
+        let allowed = if is_below {
+            self.access.may_join(&name).await
+        } else {
+            self.access.may_read(&name).await
         };
         match allowed {
             Ok(true) if self.group.len() >= MAX_STREAMS => {

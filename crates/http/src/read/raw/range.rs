@@ -43,17 +43,19 @@ pub(super) fn first(range: &[u8]) -> Option<u64> {
 pub(super) fn part(first: Option<u64>, available: u64, is_closed: bool) -> Result<Part, Problem> {
     let Some(first) = first else { return Ok(Part::Whole) };
     if first > available || (first == available && is_closed) {
-        let detail = match first == available {
-            true => "the client has all data, and the stream is closed".to_owned(),
-            false => format!("the range begins at byte {first}, and there are {available} bytes"),
+        let detail = if first == available {
+            "the client has all data, and the stream is closed".to_owned()
+        } else {
+            format!("the range begins at byte {first}, and there are {available} bytes")
         };
         let problem =
             Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, "range_not_satisfiable", detail);
         return Err(problem.with(CONTENT_RANGE, format!("bytes */{available}")));
     }
-    let range = match is_closed {
-        true => format!("bytes {first}-{}/{available}", available - 1),
-        false => format!("bytes {first}-{ENDLESS}/*"),
+    let range = if is_closed {
+        format!("bytes {first}-{}/{available}", available - 1)
+    } else {
+        format!("bytes {first}-{ENDLESS}/*")
     };
     Ok(Part::From { first, range })
 }

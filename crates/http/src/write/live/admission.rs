@@ -76,9 +76,10 @@ pub(super) async fn limit_creator(
     tail: Offset,
 ) -> LiveAppendRequest {
     let action = if request.close { Action::AppendAndClose } else { Action::Append };
-    match target.authorization.may(action, name, &target.request).await {
-        true => request,
-        false => request.if_match(tail),
+    if target.authorization.may(action, name, &target.request).await {
+        request
+    } else {
+        request.if_match(tail)
     }
 }
 

@@ -38,9 +38,8 @@ fn read(part: &FilePart) -> io::Result<Vec<u8>> {
 /// Sends as much as the socket accepts. Returns 0 if the data is not cached.
 #[cfg(target_os = "linux")]
 async fn send_cached(socket: &WatchedSocket, part: &FilePart) -> io::Result<usize> {
-    let send = |stream: &tokio::net::TcpStream| match is_cached(part) {
-        true => crate::connection::socket::send_file(stream, part),
-        false => Ok(0),
+    let send = |stream: &tokio::net::TcpStream| {
+        if is_cached(part) { crate::connection::socket::send_file(stream, part) } else { Ok(0) }
     };
     std::future::poll_fn(|context| socket.poll_send(context, send)).await
 }

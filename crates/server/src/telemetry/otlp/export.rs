@@ -119,8 +119,9 @@ impl Otlp {
 fn resource() -> Resource {
     let configured = Resource::builder().build();
     let is_named = |name: Value| !name.as_str().starts_with("unknown_service");
-    match configured.get(&Key::from_static_str("service.name")).is_some_and(is_named) {
-        true => configured,
-        false => Resource::builder().with_service_name(NAME).build(),
+    if configured.get(&Key::from_static_str("service.name")).is_some_and(is_named) {
+        configured
+    } else {
+        Resource::builder().with_service_name(NAME).build()
     }
 }

@@ -52,9 +52,10 @@ impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let is_authority =
             hello.alpn().is_some_and(|mut offered| offered.all(|name| name == ACME_PROTOCOL));
-        match is_authority {
-            true => self.challenges.answers.read().get(hello.server_name()?).cloned(),
-            false => self.certificate.clone(),
+        if is_authority {
+            self.challenges.answers.read().get(hello.server_name()?).cloned()
+        } else {
+            self.certificate.clone()
         }
     }
 }

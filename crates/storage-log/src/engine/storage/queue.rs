@@ -95,9 +95,10 @@ impl Queue {
 /// `yield_now` would wait until no task is ready, or for dozens of tasks.
 async fn yield_once() {
     let mut queued = false;
-    poll_fn(|context| match mem::replace(&mut queued, true) {
-        true => Poll::Ready(()),
-        false => {
+    poll_fn(|context| {
+        if mem::replace(&mut queued, true) {
+            Poll::Ready(())
+        } else {
             context.waker().wake_by_ref();
             Poll::Pending
         }

@@ -78,9 +78,10 @@ pub(super) fn decode(body: &Bytes) -> Result<Chunk, Malformed> {
     }
     let (count, mut lengths) = (r.count()?, Lengths::default());
     r.lengths(count, &mut lengths)?;
-    let messages = match is_sparse {
-        true => restore(&lengths, r.0).ok_or(UNEVEN)?.into(),
-        false => body.slice(body.len() - r.0.len()..),
+    let messages = if is_sparse {
+        restore(&lengths, r.0).ok_or(UNEVEN)?.into()
+    } else {
+        body.slice(body.len() - r.0.len()..)
     };
     Ok(Chunk { position, batch: Batch::many(messages, lengths).ok_or(UNEVEN)? })
 }

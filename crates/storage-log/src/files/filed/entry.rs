@@ -75,10 +75,7 @@ fn entry<T>(
     make: &mut impl FnMut(StreamId, Option<(StreamName, &[u8], Vec<Run>)>) -> T,
 ) -> Result<T, Malformed> {
     let id = r.id()?;
-    let live = match r.bool()? {
-        true => Some((read_name(r)?, r.bytes()?, runs(r)?)),
-        false => None,
-    };
+    let live = if r.bool()? { Some((read_name(r)?, r.bytes()?, runs(r)?)) } else { None };
     Ok(make(id, live))
 }
 

@@ -171,10 +171,7 @@ impl FiledReader {
     fn bytes(&self, offset: u64, size: u64) -> Result<Vec<u8>, StorageError> {
         let size = usize::try_from(size).map_err(|_| self.damaged(offset))?;
         let bytes = self.file.read(offset, size).map_err(unavailable)?;
-        match bytes.len() == size {
-            true => Ok(bytes),
-            false => Err(self.damaged(offset)),
-        }
+        if bytes.len() == size { Ok(bytes) } else { Err(self.damaged(offset)) }
     }
 
     pub(super) fn damaged(&self, offset: u64) -> StorageError {

@@ -94,9 +94,10 @@ pub(crate) fn read_footer(
         return search.footer(&**file, is_trailer.then_some(claimed), at, damage);
     }
     // A segment of an older version has no copies. Its footer is the last frame.
-    let offset = match is_trailer {
-        true => Some(claimed),
-        false => walk(&**file, HEADER_BYTES, at).last().map(|(offset, _)| *offset),
+    let offset = if is_trailer {
+        Some(claimed)
+    } else {
+        walk(&**file, HEADER_BYTES, at).last().map(|(offset, _)| *offset)
     };
     let found = offset.map(|offset| older_footer(&**file, offset, at)).transpose()?.flatten();
     Ok(match found {
@@ -287,9 +288,10 @@ fn find_copy(file: &dyn File, salt: Salt, from: u64, length: u64) -> io::Result<
             }
         }
         // A tag may cross the end of the window.
-        match window.len() == SEARCH_BYTES {
-            true => at += (SEARCH_BYTES - 2 * frame::HEADER_BYTES) as u64,
-            false => break,
+        if window.len() == SEARCH_BYTES {
+            at += (SEARCH_BYTES - 2 * frame::HEADER_BYTES) as u64
+        } else {
+            break;
         }
     }
     Ok(length)
@@ -329,15 +331,14 @@ impl Search {
             holes.push(between(before, None));
         }
         let complete = holes.is_empty();
-        let what = match complete {
-            true => {
-                "the footer is damaged; it is rebuilt from the copies of its entries".to_owned()
-            }
-            false => format!(
+        let what = if complete {
+            "the footer is damaged; it is rebuilt from the copies of its entries".to_owned()
+        } else {
+            format!(
                 "the footer is damaged, and so are some copies of its entries: the affected streams are \
-                 unknown, but their ids lie {}",
+             unknown, but their ids lie {}",
                 holes.join(", or ")
-            ),
+            )
         };
         damage.push((footer.unwrap_or(end), what));
         Ok(Footer { entries: found.into_values().collect(), complete, damage })

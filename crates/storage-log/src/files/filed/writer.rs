@@ -302,9 +302,10 @@ impl<'a> FiledWriter<'a> {
 
 /// Removes the temporary file of an incomplete segment, if there is one.
 pub(crate) fn discard(env: &dyn Env, dir: &Path) -> io::Result<()> {
-    match env.list(dir)?.iter().any(|name| name == TEMPORARY) {
-        true => env.remove(&dir.join(TEMPORARY)),
-        false => Ok(()),
+    if env.list(dir)?.iter().any(|name| name == TEMPORARY) {
+        env.remove(&dir.join(TEMPORARY))
+    } else {
+        Ok(())
     }
 }
 

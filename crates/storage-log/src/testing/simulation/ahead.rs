@@ -199,9 +199,10 @@ fn zeros_in_the_place_of_what_was_durable_are_damage() {
         let from = length(&world) - zeros(&world);
         world.batch(|b| b.append("a", 300));
         let until = length(&world) - zeros(&world);
-        match sealed {
-            true => world.seal(),
-            false => drop(world.batch(|b| b.append("b", 10))),
+        if sealed {
+            world.seal()
+        } else {
+            drop(world.batch(|b| b.append("b", 10)))
         }
         world.end(End::Kill);
         let mut bytes = world.env.read_file(&path()).expect("a segment");

@@ -122,10 +122,8 @@ impl World {
         let id = (!ids.is_empty()).then(|| self.chance.pick(&ids))?;
         let (first, end) = (self.model.tapes[&id].first, self.model.tapes[&id].end());
         let from = self.chance.between(first, end + 5);
-        let until = match self.chance.one_in(3) {
-            true => self.chance.between(from + 1, end + 6),
-            false => u64::MAX,
-        };
+        let until =
+            if self.chance.one_in(3) { self.chance.between(from + 1, end + 6) } else { u64::MAX };
         let max_bytes = self.chance.pick(&[0, 1, 50, 1000, 1 << 16, u64::MAX]);
         Some(Range { name: None, id, from, until, max_bytes })
     }

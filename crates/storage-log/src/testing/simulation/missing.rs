@@ -106,9 +106,10 @@ fn lose(world: &mut World) -> Option<String> {
     let at = usize::try_from(world.chance.below(candidates.len() as u64)).ok()?;
     let lost = candidates.get(at)?;
     world.note(|| format!("lost: {}", lost.display()));
-    match lost.starts_with("journal") {
-        true => world.stats.missing_journals += 1,
-        false => world.stats.missing_filed += 1,
+    if lost.starts_with("journal") {
+        world.stats.missing_journals += 1
+    } else {
+        world.stats.missing_filed += 1
     }
     let path = dir().join(lost);
     world.env.remove(&path).expect("it is removed");

@@ -80,9 +80,10 @@ impl Tape {
         let kept = self.message_at(range.from.max(oldest));
         let Some(first) = chunks.first() else {
             // Messages before the oldest one may have been dropped.
-            return match range.until <= oldest || self.is_nothing_from(kept, range.until) {
-                true => Ok(None),
-                false => Err(format!("nothing is read, but {} is there", self.begin(kept))),
+            return if range.until <= oldest || self.is_nothing_from(kept, range.until) {
+                Ok(None)
+            } else {
+                Err(format!("nothing is read, but {} is there", self.begin(kept)))
             };
         };
         let begin = (asked..=kept).find(|message| self.begin(*message) == first.position);
@@ -110,9 +111,10 @@ impl Tape {
                 size += end - begin;
             }
         }
-        match size <= range.max_bytes || count == 1 {
-            true => Ok(chunks.last().map(Chunk::end)),
-            false => Err(format!("{size} bytes in a page of {}", range.max_bytes)),
+        if size <= range.max_bytes || count == 1 {
+            Ok(chunks.last().map(Chunk::end))
+        } else {
+            Err(format!("{size} bytes in a page of {}", range.max_bytes))
         }
     }
 }

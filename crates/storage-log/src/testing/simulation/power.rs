@@ -70,9 +70,10 @@ impl World {
             Err(error) => {
                 self.note(|| format!("not opened: {error}"));
                 assert!(self.may_fail(), "the log does not open: {error}");
-                match self.env.is_down() {
-                    true => self.stats.broken_recoveries += 1,
-                    false => self.stats.failed_opens += 1,
+                if self.env.is_down() {
+                    self.stats.broken_recoveries += 1
+                } else {
+                    self.stats.failed_opens += 1
                 }
                 None
             }

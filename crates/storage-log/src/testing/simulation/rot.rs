@@ -94,12 +94,11 @@ fn rot_once(world: &mut World) -> bool {
     let report = world.open().expect("the log opens");
     assert_eq!(report.damage, Vec::<String>::new(), "there is no damage any more");
     let marked = flipped.stream().is_some_and(|id| is_marked(world, id));
-    match marked {
-        true => check_rotten(world, &flipped, false),
-        false => {
-            world.check_states();
-            world.check_bytes();
-        }
+    if marked {
+        check_rotten(world, &flipped, false)
+    } else {
+        world.check_states();
+        world.check_bytes();
     }
     !marked
 }
@@ -131,10 +130,8 @@ fn check_rotten(world: &mut World, flipped: &FlippedBit, silent: bool) {
         if grows || excused && !silent {
             continue;
         }
-        let tolerance = match flipped.may_be_corrupt(id) {
-            true => Tolerance::Corrupt,
-            false => Tolerance::None,
-        };
+        let tolerance =
+            if flipped.may_be_corrupt(id) { Tolerance::Corrupt } else { Tolerance::None };
         if is_served {
             world.check_all_bytes(id, tolerance);
         }

@@ -312,9 +312,10 @@ impl Catalog {
     fn find_journals(&mut self) -> Result<BTreeMap<u64, (PathBuf, bool)>, OpenError> {
         let folder = self.dir.join("journal");
         let filed_to = self.filed.keys().map(|cover| cover.last).max();
-        let numbers = match names(&*self.env, &folder)?.is_empty() {
-            true => Vec::new(),
-            false => journal::list(&*self.env, &folder)?,
+        let numbers = if names(&*self.env, &folder)?.is_empty() {
+            Vec::new()
+        } else {
+            journal::list(&*self.env, &folder)?
         };
         let mut files = BTreeMap::new();
         for number in &numbers {
@@ -333,9 +334,10 @@ impl Catalog {
             let other = journal_path(written);
             self.find(&path, 0, format!("it is a copy of {}", other.display()));
             let is_elsewhere = numbers.contains(&written) || files.contains_key(&written);
-            match is_elsewhere || Some(written) <= filed_to {
-                true => self.useless.push(path),
-                false => drop(files.insert(written, (path, true))),
+            if is_elsewhere || Some(written) <= filed_to {
+                self.useless.push(path)
+            } else {
+                drop(files.insert(written, (path, true)))
             }
         }
         Ok(files)

@@ -187,9 +187,10 @@ impl<'a> Plan<'a> {
         }
         for (id, stream, reason) in damaged {
             let kept = left.contains(&id) && !self.ends.contains(&id);
-            let what = match kept {
-                true => format!("{reason}; what its forks inherit is kept"),
-                false => reason.to_owned(),
+            let what = if kept {
+                format!("{reason}; what its forks inherit is kept")
+            } else {
+                reason.to_owned()
             };
             report.dropped.push(describe(id, stream, &what));
             if let Some(state) = self.state(id).filter(|_| kept) {

@@ -36,9 +36,10 @@ pub(crate) fn read_blocks(
             let end = run.offset + u64::from(run.size);
             let frames = walk(&*reader.file, run.offset, end);
             let whole = frames.iter().map(|(_, size)| size).sum::<u64>() == u64::from(run.size);
-            let what = match whole {
-                true => "the index of a run is damaged; its blocks were found without it",
-                false => "the index of a run is damaged, and so are its blocks",
+            let what = if whole {
+                "the index of a run is damaged; its blocks were found without it"
+            } else {
+                "the index of a run is damaged, and so are its blocks"
             };
             (positions(reader, run, &frames), Some((run.index, what.to_owned())))
         }

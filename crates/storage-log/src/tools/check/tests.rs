@@ -256,12 +256,11 @@ fn a_lost_footer_costs_nothing() {
         let before = log.contents();
         let file = log.files("filed").remove(0);
         let length = fs::metadata(&file).unwrap().len();
-        match cut {
-            true => {
-                let file = fs::File::options().write(true).open(&file).unwrap();
-                file.set_len(length - 20).unwrap();
-            }
-            false => flip(&file, length as usize - 30),
+        if cut {
+            let file = fs::File::options().write(true).open(&file).unwrap();
+            file.set_len(length - 20).unwrap();
+        } else {
+            flip(&file, length as usize - 30)
         }
         assert_eq!(log.contents(), before, "the start reads the copies, too");
         has(&log.check(Repair::Mark), None, "the footer is damaged");
@@ -360,9 +359,10 @@ fn copy_dir(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let to = to.join(entry.file_name());
-        match entry.file_type().unwrap().is_dir() {
-            true => copy_dir(&entry.path(), &to),
-            false => drop(fs::copy(entry.path(), to).unwrap()),
+        if entry.file_type().unwrap().is_dir() {
+            copy_dir(&entry.path(), &to)
+        } else {
+            drop(fs::copy(entry.path(), to).unwrap())
         }
     }
 }

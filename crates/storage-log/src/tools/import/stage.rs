@@ -64,12 +64,13 @@ fn verify(env: &Arc<dyn Env>, dir: &Path, streams: u64) -> Result<(), ImportErro
     }
     let options = LogOptions { has_reserve: false, ..LogOptions::default() };
     let (_, opened) = Engine::open(env.clone(), dir, options)?;
-    match opened.streams as u64 == streams && opened.damage.is_empty() {
-        true => Ok(()),
-        false => Err(OpenError::Io(std::io::Error::other(
+    if opened.streams as u64 == streams && opened.damage.is_empty() {
+        Ok(())
+    } else {
+        Err(OpenError::Io(std::io::Error::other(
             "the written log has other streams than the export when it is opened",
         ))
-        .into()),
+        .into())
     }
 }
 
@@ -127,9 +128,10 @@ impl Staging<'_> {
                 let report = self.end(streams, &crc32c, crc)?;
                 self.number += 1;
                 let rest = input.fill_buf().map_err(ImportError::Read)?;
-                return match rest.is_empty() {
-                    true => Ok(report),
-                    false => Err(self.wrong("something follows the last line")),
+                return if rest.is_empty() {
+                    Ok(report)
+                } else {
+                    Err(self.wrong("something follows the last line"))
                 };
             }
             crc = crc32c::append(crc, &bytes);

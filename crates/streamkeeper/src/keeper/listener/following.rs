@@ -160,10 +160,7 @@ impl Following {
             self.phase = Phase::Complete;
         }
         let messages: Vec<_> = page.messages().collect();
-        match messages.is_empty() {
-            true => Step::At(page.next_offset),
-            false => Step::Data(messages),
-        }
+        if messages.is_empty() { Step::At(page.next_offset) } else { Step::Data(messages) }
     }
 
     fn is_another_incarnation(&self, id: StreamId) -> bool {

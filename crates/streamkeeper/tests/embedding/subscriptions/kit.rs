@@ -64,10 +64,7 @@ impl Drop for Calling<'_> {
 #[async_trait]
 impl Webhooks for Receiver {
     fn check_url(&self, url: &str) -> Result<(), String> {
-        match url.starts_with("https://") {
-            true => Ok(()),
-            false => Err("https only".into()),
-        }
+        if url.starts_with("https://") { Ok(()) } else { Err("https only".into()) }
     }
 
     async fn deliver(&self, url: &str, body: Bytes, _: Option<TraceParent>) -> WebhookOutcome {
@@ -297,9 +294,12 @@ impl World {
 
     /// Simulates a full disk for all writes of subscriptions, or ends this.
     pub(crate) fn full(&self, full: bool) {
-        self.lifeline.script(move |entry| match full && entry.name.is_reserved() {
-            true if entry.record != Record::Deleted => Fault::Refuse(StorageError::Full),
-            _ => Fault::None,
+        self.lifeline.script(move |entry| {
+            if full && entry.name.is_reserved() && entry.record != Record::Deleted {
+                Fault::Refuse(StorageError::Full)
+            } else {
+                Fault::None
+            }
         });
     }
 

@@ -28,9 +28,10 @@ struct Split {
 
 impl Split {
     fn owner(&self, name: &StreamName, subscriptions: &AtomicUsize) -> usize {
-        match name.is_reserved() {
-            true => subscriptions.load(Ordering::SeqCst),
-            false => usize::from(name.as_str().ends_with('1') || name.as_str() == "wakes"),
+        if name.is_reserved() {
+            subscriptions.load(Ordering::SeqCst)
+        } else {
+            usize::from(name.as_str().ends_with('1') || name.as_str() == "wakes")
         }
     }
 
@@ -49,16 +50,18 @@ struct Part {
 #[async_trait]
 impl Storage for Part {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
-        match self.split.loads(name) == self.system {
-            true => self.storage.load(name).await,
-            false => Err(StorageError::Fenced),
+        if self.split.loads(name) == self.system {
+            self.storage.load(name).await
+        } else {
+            Err(StorageError::Fenced)
         }
     }
 
     fn commit(&self, entry: Entry) -> Commit {
-        match self.split.owner(&entry.name, &self.split.written) == self.system {
-            true => self.storage.commit(entry),
-            false => Commit::ready(Err(StorageError::Fenced)),
+        if self.split.owner(&entry.name, &self.split.written) == self.system {
+            self.storage.commit(entry)
+        } else {
+            Commit::ready(Err(StorageError::Fenced))
         }
     }
 

@@ -16,9 +16,12 @@ const MESSAGES: u64 = 100;
 /// Total size in bytes of the files below a directory.
 fn du(dir: &Path) -> u64 {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap());
-    let size = |entry: fs::DirEntry| match entry.file_type().unwrap().is_dir() {
-        true => du(&entry.path()),
-        false => entry.metadata().unwrap().len(),
+    let size = |entry: fs::DirEntry| {
+        if entry.file_type().unwrap().is_dir() {
+            du(&entry.path())
+        } else {
+            entry.metadata().unwrap().len()
+        }
     };
     entries.map(size).sum()
 }

@@ -103,15 +103,17 @@ pub(super) fn draw(world: &mut World) -> Option<FlippedBit> {
         let is_filed = path.extension().is_some_and(|e| e == "filed");
         let least = if is_filed { 0 } else { SEGMENT_HEADER_BYTES };
         // Zeros at the end of the journal were written ahead of the data.
-        let last = match is_filed {
-            true => bytes.len().checked_sub(1),
-            false => bytes.iter().rposition(|byte| *byte != 0),
+        let last = if is_filed {
+            bytes.len().checked_sub(1)
+        } else {
+            bytes.iter().rposition(|byte| *byte != 0)
         };
         let Some(last) = last.filter(|last| *last as u64 >= least) else { continue };
         let offset = world.chance.between(least, last as u64);
-        let part = match is_filed {
-            true => part_of_filed(world, path, &bytes, offset),
-            false => part_of_journal(world, path, &bytes, offset, Some(path) == written),
+        let part = if is_filed {
+            part_of_filed(world, path, &bytes, offset)
+        } else {
+            part_of_journal(world, path, &bytes, offset, Some(path) == written)
         };
         if let Some(part) = part {
             return Some(FlippedBit {
