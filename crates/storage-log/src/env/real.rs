@@ -128,13 +128,13 @@ impl Env for RealEnv {
         let held = LockFile::take(path)?;
         let directory = uninterrupted(|| fs::File::open(parent(path)))?;
         let identity = Identity::of(&directory.metadata()?);
-        let is_lasting = match uninterrupted(|| directory.try_lock().map_err(io::Error::from)) {
+        let directory = match Locked::new(directory) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(error),
             // Not every file system locks directories.
-            locked => locked.is_ok(),
+            locked => locked.ok(),
         };
         let (path, held) = (path.to_path_buf(), Mutex::new(held));
-        Ok(Box::new(RealLock { path, held, identity, is_lasting, _directory: directory }))
+        Ok(Box::new(RealLock { path, held, identity, directory }))
     }
 
     fn lock_to_read(&self, path: &Path) -> io::Result<Option<Box<dyn LockGuard>>> {
@@ -150,8 +150,7 @@ impl Env for RealEnv {
             }
             file => file?,
         };
-        uninterrupted(|| file.try_lock().map_err(io::Error::from))?;
-        Ok(Some(Box::new(ReadLock { _file: file })))
+        Ok(Some(Box::new(Locked::new(file)?)))
     }
 }
 
@@ -331,9 +330,30 @@ impl Directory for RealDirectory {
     }
 }
 
-/// A locked file. Closing it releases the lock.
+/// An exclusive lock on a file or directory, until it is dropped.
+struct Locked(fs::File);
+
+impl Locked {
+    fn new(file: fs::File) -> io::Result<Self> {
+        uninterrupted(|| file.try_lock().map_err(io::Error::from))?;
+        Ok(Self(file))
+    }
+}
+
+impl Drop for Locked {
+    /// Closing is not enough: a child process shares the descriptor until its program starts.
+    fn drop(&mut self) {
+        if let Err(error) = uninterrupted(|| self.0.unlock()) {
+            tracing::debug!(%error, "a lock is released by closing its file");
+        }
+    }
+}
+
+impl LockGuard for Locked {}
+
+/// The lock file of a log.
 struct LockFile {
-    _file: fs::File,
+    _file: Locked,
     identity: Identity,
 }
 
@@ -341,9 +361,8 @@ impl LockFile {
     fn take(path: &Path) -> io::Result<Self> {
         let mut options = fs::File::options();
         options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
-        let file = at(path, || options.open(path))?;
-        uninterrupted(|| file.try_lock().map_err(io::Error::from))?;
-        let identity = Identity::of(&file.metadata()?);
+        let file = Locked::new(at(path, || options.open(path))?)?;
+        let identity = Identity::of(&file.0.metadata()?);
         if Identity::at(path)? == identity {
             Ok(Self { _file: file, identity })
         } else {
@@ -357,14 +376,13 @@ struct RealLock {
     path: PathBuf,
     held: Mutex<LockFile>,
     identity: Identity,
-    /// Whether the directory is locked, too.
-    is_lasting: bool,
-    _directory: fs::File,
+    /// `None` if the file system does not lock directories.
+    directory: Option<Locked>,
 }
 
 impl LockGuard for RealLock {
     fn is_lasting(&self) -> bool {
-        self.is_lasting
+        self.directory.is_some()
     }
 
     fn check(&self) -> io::Result<()> {
@@ -381,13 +399,6 @@ impl LockGuard for RealLock {
         Ok(())
     }
 }
-
-/// The lock of a process that only reads.
-struct ReadLock {
-    _file: fs::File,
-}
-
-impl LockGuard for ReadLock {}
 
 /// Repeats a call while signals interrupt it.
 fn uninterrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {

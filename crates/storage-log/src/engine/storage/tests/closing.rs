@@ -52,3 +52,17 @@ fn a_read_that_still_runs_does_not_keep_the_lock() {
     drop(log);
     open(dir.path()).unwrap();
 }
+
+#[test]
+fn a_starting_child_process_does_not_keep_the_lock() {
+    use crate::env::{Env, RealEnv};
+
+    let dir = tempfile::tempdir().unwrap();
+    let start = || assert!(std::process::Command::new("true").status().unwrap().success());
+    std::thread::scope(|scope| {
+        let starting = scope.spawn(|| (0..100).for_each(|_| start()));
+        while !starting.is_finished() {
+            RealEnv.lock(&dir.path().join("LOCK")).unwrap();
+        }
+    });
+}
