@@ -75,7 +75,7 @@ fn nginx_takes_the_shipped_configuration() {
     let made = rcgen::generate_simple_self_signed(["streams.example".to_owned()]).unwrap();
     fs::write(files.path().join("cert.pem"), made.cert.pem()).unwrap();
     fs::write(files.path().join("key.pem"), made.signing_key.serialize_pem()).unwrap();
-    let shipped = include_str!("../../deploy/nginx.conf")
+    let shipped = include_str!("../../../deploy/nginx.conf")
         .replace("/etc/ssl/streams.example.pem", "cert.pem")
         .replace("/etc/ssl/private/streams.example.key", "key.pem");
     let config = files.path().join("nginx.conf");

@@ -4,7 +4,7 @@ use streamkeeper_testkit::binary::{PATIENT, Shared};
 use streamkeeper_testkit::request::chunk_of;
 use streamkeeper_testkit::{Connection, Stream};
 
-use crate::blackbox::nginx::Nginx;
+use super::nginx::Nginx;
 
 const SETTINGS: &str =
     "proxy_request_buffering off; client_body_timeout 1h; proxy_read_timeout 1h;";

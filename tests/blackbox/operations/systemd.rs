@@ -33,11 +33,11 @@ async fn it_is_told_when_the_server_is_ready_and_when_it_stops() {
 /// The unit must allow what the configuration opens and the server reads.
 #[test]
 fn the_shipped_unit_fits_the_shipped_configuration() {
-    let unit = include_str!("../../deploy/streamkeeper.service");
+    let unit = include_str!("../../../deploy/streamkeeper.service");
     let values = |key: &str| -> Vec<&str> {
         unit.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix('=')).collect()
     };
-    let folder = include_str!("../../deploy/streamkeeper.toml")
+    let folder = include_str!("../../../deploy/streamkeeper.toml")
         .lines()
         .find_map(|line| line.strip_prefix("# listen-unix = \"/run/")?.split('/').next())
         .expect("an example of a Unix socket");

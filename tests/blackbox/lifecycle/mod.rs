@@ -1,0 +1,10 @@
+//! The life of a stream: forks, expiry, deletion, and the removal of old data.
+
+mod deleting;
+mod expiry;
+mod folded_tables;
+mod fork_lifecycle;
+mod forks;
+mod incarnations;
+mod retention;
+mod trim;

@@ -1,0 +1,8 @@
+//! Limits on what clients can make the server hold.
+
+mod body_limit;
+mod outgoing;
+mod overload;
+mod reloading;
+mod silence;
+mod slow_writers;

@@ -1,0 +1,10 @@
+//! The process as operators see it: flags, signals, certificates, logs and metrics.
+
+mod acme;
+mod command_line;
+mod metrics;
+mod operation;
+mod request_ids;
+mod shutdown;
+mod systemd;
+mod tracing;

@@ -1,0 +1,4 @@
+//! The server behind real proxies.
+
+mod nginx;
+mod pipes_behind_nginx;

@@ -1,0 +1,6 @@
+//! Subscriptions: their routes, webhooks and workers.
+
+mod pull_wake;
+mod subscription_listing;
+mod subscription_routes;
+mod webhooks;

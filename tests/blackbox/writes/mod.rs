@@ -1,0 +1,8 @@
+//! Appends: their encoding, their order, and their producers.
+
+mod content_encoding;
+mod json_fidelity;
+mod live_appends;
+mod producers;
+mod request_order;
+mod size_limit;
