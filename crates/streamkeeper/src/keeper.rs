@@ -1,31 +1,11 @@
 //! Handle to a system of streams, with its start and shutdown.
 
-mod administration;
-mod append;
+mod admin;
 mod builder;
-mod create;
-mod delete;
-mod details;
-mod erase;
-mod first_message;
-mod follower;
-mod fork;
-mod framing;
-mod group;
-mod handover;
-mod list;
-mod listener;
-mod live_append;
-mod numbers;
-mod observation;
-mod page_reader;
-mod page_request;
-mod raw_reader;
 mod read;
-mod retention;
 mod shutdown_guard;
-mod subscribed_streams;
 mod subscriptions;
+mod write;
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,26 +14,28 @@ use std::time::Duration;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_supervisor::{ExitReason, ShutdownReport};
 
-pub use self::builder::Builder;
-pub use self::details::{ForkInfo, MAX_DETAILS, ProducerInfo, StreamDetails};
-pub use self::erase::{EraseError, EraseReport, EraseRequest};
-pub use self::follower::Follower;
-pub use self::group::{GROUP_PAGE_BYTES, GroupFollower, GroupUpdate};
-pub use self::list::Listing;
-pub use self::listener::{LISTENER_BACKOFF, LISTENER_PAGE_BYTES, Listener, ListenerStatus, Update};
-pub use self::live_append::{LiveAppend, LiveAppendError, LiveWriter};
-pub use self::numbers::NumberedOffset;
-pub use self::observation::{
+pub use self::admin::details::{ForkInfo, MAX_DETAILS, ProducerInfo, StreamDetails};
+pub use self::admin::observation::{
     Process, ProcessPage, QuarantinedStream, StreamActivity, StreamProcess, Tree,
 };
-pub use self::page_reader::PageReader;
-pub use self::raw_reader::RawReader;
-pub use self::retention::RetentionScheduler;
+pub use self::admin::retention::RetentionScheduler;
+pub use self::builder::Builder;
+pub use self::read::follower::Follower;
+pub use self::read::group::{GROUP_PAGE_BYTES, GroupFollower, GroupUpdate};
+pub use self::read::list::Listing;
+pub use self::read::listener::{
+    LISTENER_BACKOFF, LISTENER_PAGE_BYTES, Listener, ListenerStatus, Update,
+};
+pub use self::read::numbers::NumberedOffset;
+pub use self::read::page_reader::PageReader;
+pub use self::read::raw_reader::RawReader;
 pub use self::shutdown_guard::ShutdownGuard;
 pub use self::subscriptions::{
     AckError, AddStreamsError, ClaimError, CreateSubscriptionError, CreatedSubscription,
     SubscriptionError, Subscriptions,
 };
+pub use self::write::erase::{EraseError, EraseReport, EraseRequest};
+pub use self::write::live_append::{LiveAppend, LiveAppendError, LiveWriter};
 
 use crate::runtime::{Events, Permit};
 use crate::tree::{Root, System};

@@ -1,5 +1,15 @@
 //! Catch-up reads and metadata. They never queue behind writes.
 
+mod first_message;
+pub(super) mod follower;
+pub(super) mod group;
+pub(super) mod list;
+pub(super) mod listener;
+pub(super) mod numbers;
+pub(super) mod page_reader;
+mod page_request;
+pub(super) mod raw_reader;
+
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -7,8 +17,8 @@ use streamkeeper_protocol::stream::Trimmed;
 use streamkeeper_protocol::{ReadFrom, StreamName};
 use streamkeeper_storage::StorageError;
 
+use self::page_request::PageRequest;
 use super::Streamkeeper;
-use super::page_request::PageRequest;
 use crate::directory::{CallError, Open};
 use crate::stream::{Handle, Host, Incarnation, Live, TailCache, View, read_through};
 use crate::{
@@ -166,7 +176,7 @@ impl Streamkeeper {
     }
 
     /// Records an access, which renews the stream's TTL.
-    pub(super) fn touch(&self, name: &StreamName, handle: &Handle, live: &Live) {
+    fn touch(&self, name: &StreamName, handle: &Handle, live: &Live) {
         if live.may_expire() && !handle.touch(live, self.system.runtime.clock.now()) {
             // The actor has just stopped because the stream was idle; the next one records the
             // access.
@@ -248,7 +258,7 @@ impl Streamkeeper {
     }
 
     /// Reads the requested page.
-    pub(super) async fn requested_page(
+    async fn requested_page(
         &self,
         live: &Live,
         request: PageRequest,
@@ -331,7 +341,7 @@ fn read_cached(live: &Live, start: u64, max_bytes: u64) -> Option<Vec<Arc<Shared
 }
 
 /// Builds a page from chunks.
-pub(super) fn page_of(live: &Live, start: u64, chunks: Vec<Arc<SharedChunk>>) -> Page {
+fn page_of(live: &Live, start: u64, chunks: Vec<Arc<SharedChunk>>) -> Page {
     let first = chunks.first().map_or(start, |shared| shared.chunk.position);
     let end = chunks.last().map_or(start, |shared| shared.chunk.end());
     let up_to_date = end == live.tail;
@@ -368,7 +378,7 @@ impl Metadata {
 }
 
 /// Returns the stream of a view, if it can be read.
-pub(super) fn readable(view: &View) -> Result<&Live, ReadError> {
+fn readable(view: &View) -> Result<&Live, ReadError> {
     match view {
         View::Live(live) => Ok(live),
         View::SoftDeleted => Err(ReadError::Gone),

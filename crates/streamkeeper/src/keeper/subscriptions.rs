@@ -1,6 +1,7 @@
 //! Subscriptions: durable cursors that wake workers (PROTOCOL.md sections 6 and 7).
 
 mod restored;
+mod subscribed_streams;
 
 use std::collections::BTreeSet;
 use std::fmt;

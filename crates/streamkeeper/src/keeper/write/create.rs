@@ -5,7 +5,8 @@ use futures::future::BoxFuture;
 use streamkeeper_protocol::stream::{Create, ExtendedCreate, ForkRequest};
 use streamkeeper_protocol::{Batch, ContentType, StreamName};
 
-use super::{Streamkeeper, framing};
+use super::framing;
+use crate::Streamkeeper;
 use crate::directory::{CallError, Open};
 use crate::error::{CreateError, Unavailable};
 use crate::name::IntoStreamName;

@@ -2,7 +2,7 @@
 
 use streamkeeper_protocol::StreamName;
 
-use super::Streamkeeper;
+use crate::Streamkeeper;
 
 impl Streamkeeper {
     /// Releases the streams selected by `wanted`, because another system takes them over. Their

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use streamkeeper_protocol::stream::{Ancestor, Incarnation, StreamId, Trimmed};
 use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 
-use crate::keeper::follower::same_incarnation;
-use crate::keeper::page_request::MOST_BYTES_BACK;
+use crate::keeper::read::follower::same_incarnation;
+use crate::keeper::read::page_request::MOST_BYTES_BACK;
 use crate::stream::Message;
 use crate::{Page, ReadError, Streamkeeper};
 

@@ -4,11 +4,10 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::DeleteRejection;
 use streamkeeper_storage::StorageError;
 
-use super::Streamkeeper;
 use crate::directory::{CallError, Open};
 use crate::retention::compact;
 use crate::stream::Message;
-use crate::{DeleteError, IntoStreamName, Unavailable};
+use crate::{DeleteError, IntoStreamName, Streamkeeper, Unavailable};
 
 /// Number of streams that can expire to list at once.
 const SCHEDULED_AT_ONCE: usize = 1000;

@@ -5,8 +5,7 @@ use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::StorageError;
 
-use super::Streamkeeper;
-use crate::{IntoStreamName, ReadError};
+use crate::{IntoStreamName, ReadError, Streamkeeper};
 
 impl Streamkeeper {
     /// Returns the time at which the oldest message that is kept was appended; `None` if the stream

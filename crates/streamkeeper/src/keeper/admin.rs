@@ -1,9 +1,14 @@
 //! Monitoring: the supervision tree, the streams as processes, and the quarantine.
 
+pub(super) mod details;
+mod handover;
+pub(super) mod observation;
+pub(super) mod retention;
+
 use streamkeeper_protocol::StreamName;
 
+use self::observation::{Process, ProcessPage, QuarantinedStream, StreamProcess, Tree};
 use super::Streamkeeper;
-use super::observation::{Process, ProcessPage, QuarantinedStream, StreamProcess, Tree};
 use crate::tree::STORAGE_CHILD;
 
 impl Streamkeeper {

@@ -14,11 +14,12 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 pub use self::error::LiveAppendError;
 pub use self::writer::LiveWriter;
-use super::{Streamkeeper, framing};
+use super::framing;
 use crate::error::{ReadError, Unavailable};
 use crate::stream::{Message, Waiter};
 use crate::{
-    AppendError, AppendOutcome, Appended, IntoStreamName, LiveAppendRequest, TraceContext,
+    AppendError, AppendOutcome, Appended, IntoStreamName, LiveAppendRequest, Streamkeeper,
+    TraceContext,
 };
 
 /// Maximum time that messages wait until the requests of others have left room for them.

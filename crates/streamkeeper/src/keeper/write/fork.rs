@@ -8,7 +8,7 @@ use streamkeeper_protocol::stream::{
 };
 use streamkeeper_protocol::{ContentType, Offset, ReadFrom, StreamName};
 
-use super::Streamkeeper;
+use crate::Streamkeeper;
 use crate::directory::{CallError, Open};
 use crate::error::{CreateError, ReadError, Unavailable};
 use crate::fork_sources::{ForkPoint, ForkReference, ForkSources};

@@ -4,8 +4,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use streamkeeper_protocol::{RESERVED_SEGMENT, StreamName};
 
-use super::Streamkeeper;
-use crate::{ListError, Unavailable};
+use crate::{ListError, Streamkeeper, Unavailable};
 
 /// The number of streams that a listing checks concurrently.
 const LOOKS: usize = 16;

@@ -4,9 +4,8 @@ use futures::future::BoxFuture;
 use streamkeeper_protocol::stream::Trimmed;
 use streamkeeper_protocol::{ReadFrom, StreamName};
 
-use super::Streamkeeper;
 use crate::stream::Live;
-use crate::{Page, ReadError};
+use crate::{Page, ReadError, Streamkeeper};
 
 /// The maximum number of bytes searched when counting messages back.
 pub(super) const MOST_BYTES_BACK: u64 = 64 << 20;
@@ -73,7 +72,7 @@ impl Streamkeeper {
 
     /// Returns the start of the message at which a read begins, or the tail. Unlike a read, it
     /// counts messages back without a limit.
-    pub(super) async fn beginning(&self, live: &Live, from: ReadFrom) -> Result<u64, ReadError> {
+    pub(crate) async fn beginning(&self, live: &Live, from: ReadFrom) -> Result<u64, ReadError> {
         let (end, count) = match from {
             ReadFrom::Last(count) => (live.tail, count),
             ReadFrom::Before(end, count) => (live.start(ReadFrom::At(end))?, count),

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use streamkeeper_protocol::{ReadFrom, StreamName};
 use streamkeeper_storage::{FilePart, StorageError};
 
-use super::Streamkeeper;
+use super::page_of;
 use super::page_request::PageRequest;
-use super::read::page_of;
 use crate::stream::{Live, find_in_files, read_through};
-use crate::{Page, ReadError, SharedChunk};
+use crate::{Page, ReadError, SharedChunk, Streamkeeper};
 
 /// A page with fewer messages than this ended because of its byte limit.
 const MANY_MESSAGES: u64 = 1024;

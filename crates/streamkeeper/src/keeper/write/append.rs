@@ -7,11 +7,13 @@ use streamkeeper_protocol::json;
 use streamkeeper_protocol::stream::{Append, AppendRejection};
 use streamkeeper_protocol::{Batch, ContentType, Producer, ProducerId, StreamName};
 
-use super::{Streamkeeper, framing};
+use super::framing;
 use crate::directory::{CallError, Open};
 use crate::runtime::{Permit, REQUEST_OVERHEAD};
 use crate::stream::{Handle, Message, Permits, View};
-use crate::{AppendError, AppendRequest, Appended, IntoStreamName, TraceContext, Unavailable};
+use crate::{
+    AppendError, AppendRequest, Appended, IntoStreamName, Streamkeeper, TraceContext, Unavailable,
+};
 
 impl Streamkeeper {
     /// Appends messages, closes the stream, or both in one step (PROTOCOL.md sections 5.2 and 5.3).

@@ -15,9 +15,8 @@ use streamkeeper_storage::{Eraser, Revision, StorageError};
 
 use self::forks::{Source, first_own};
 use self::search::Search;
-use super::Streamkeeper;
 use crate::runtime::MessageCache;
-use crate::{IntoStreamName, InvalidName, ReadError};
+use crate::{IntoStreamName, InvalidName, ReadError, Streamkeeper};
 
 /// The messages that [`Streamkeeper::erase`] is to erase. Positions mean the same as for reads.
 #[derive(Debug, Clone, Default)]

@@ -5,8 +5,7 @@ use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::SubscriptionId;
 use streamkeeper_protocol::{Offset, StreamName, Timestamp};
 
-use super::{StreamProcess, Streamkeeper};
-use crate::{IntoStreamName, ReadError};
+use crate::{IntoStreamName, ReadError, StreamProcess, Streamkeeper};
 
 /// The maximum number of producers, and of forks, in [`StreamDetails`].
 pub const MAX_DETAILS: usize = 100;

@@ -7,12 +7,14 @@ use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_protocol::{ReadFrom, StreamName};
 use tokio::sync::oneshot;
 
-use super::{Listing, Streamkeeper};
 use crate::directory::CallError;
 use crate::retention::{RetentionSystem, SchedulerMessage as Message, compact, truncate};
 use crate::stream::{Dropped, Live};
 use crate::tree::Root;
-use crate::{IntoStreamName, Metadata, ReadError, RetentionStatus, TrimReport, Unavailable};
+use crate::{
+    IntoStreamName, Listing, Metadata, ReadError, RetentionStatus, Streamkeeper, TrimReport,
+    Unavailable,
+};
 
 /// Handle to the process that applies the streams' retention policies
 /// ([`Streamkeeper::retention`]). Cheap to clone.
@@ -138,7 +140,7 @@ impl Streamkeeper {
     }
 
     /// Loads the state of a stream, without its producers.
-    pub(super) async fn state_of(
+    pub(crate) async fn state_of(
         &self,
         name: &StreamName,
         live: &Live,

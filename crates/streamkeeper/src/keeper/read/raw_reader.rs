@@ -12,8 +12,7 @@ use futures::future::BoxFuture;
 use streamkeeper_protocol::{Offset, ReadFrom};
 use tokio::io::{AsyncRead, ReadBuf};
 
-use super::{Follower, Streamkeeper};
-use crate::{IntoStreamName, Page, ReadError};
+use crate::{Follower, IntoStreamName, Page, ReadError, Streamkeeper};
 
 /// Size of the pages that are read from history.
 const PAGE_BYTES: u64 = 64 << 10;

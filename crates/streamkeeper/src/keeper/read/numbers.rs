@@ -6,9 +6,8 @@ use streamkeeper_protocol::stream::{NumberSearch, Numbered, StreamId, Trimmed};
 use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 use streamkeeper_storage::{Chunk, Range, StorageError};
 
-use super::Streamkeeper;
 use crate::stream::Live;
-use crate::{IntoStreamName, ReadError};
+use crate::{IntoStreamName, ReadError, Streamkeeper};
 
 /// Number of bytes that are read at first to count messages. Each read is twice as large as the one
 /// before.

@@ -9,12 +9,11 @@ use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 use streamkeeper_storage::StorageError;
 use tokio::time::{Instant, timeout_at};
 
-use super::Streamkeeper;
 use super::page_request::MOST_BYTES_BACK;
-use super::read::readable;
+use super::readable;
 use crate::runtime::ReplyError;
 use crate::stream::{FollowedViews, Handle, Live, Message, View, Waiter};
-use crate::{IntoStreamName, Messages, Page, ReadError, Unavailable};
+use crate::{IntoStreamName, Messages, Page, ReadError, Streamkeeper, Unavailable};
 
 impl Streamkeeper {
     /// Reads one page. If it is empty, waits for new messages or for the stream to be closed or to
