@@ -12,10 +12,10 @@ use streamkeeper_server::config::{Settings, ignore_empty_variables};
 use crate::cli::Cli;
 use crate::help::arranged;
 use crate::hints::with_hint;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
 use crate::trial;
 use crate::values::read_alike;
-use crate::verbs::exit::Failure;
-use crate::verbs::output::note;
 
 /// Check a configuration, or show each value and its source
 ///

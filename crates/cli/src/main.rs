@@ -12,11 +12,14 @@ mod help;
 mod hints;
 mod key;
 mod log;
+mod messages;
 mod progress;
+mod remote;
 mod restore;
 mod serve;
 mod shell;
 mod sign;
+mod terminal;
 mod trial;
 mod values;
 mod verbs;
@@ -28,7 +31,7 @@ use streamkeeper_server::logging;
 
 use cli::Command;
 use config::Invocation;
-use verbs::exit::Failure;
+use terminal::exit::Failure;
 
 fn main() -> ExitCode {
     let Invocation { cli, matches, file } = Invocation::read();

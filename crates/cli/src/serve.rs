@@ -9,7 +9,7 @@ use streamkeeper_server::{RunError, ServerStartError, logging};
 use streamkeeper_storage_log::OpenError;
 
 use crate::log::holder;
-use crate::verbs::exit::Failure;
+use crate::terminal::exit::Failure;
 use crate::{allocator, config};
 
 /// Time limit for blocking work of other tasks after the server has stopped.

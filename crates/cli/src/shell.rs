@@ -10,8 +10,8 @@ use clap_mangen::Man;
 
 use crate::cli::Cli;
 use crate::help::arranged;
-use crate::verbs::exit::Failure;
-use crate::verbs::output::{Output, note};
+use crate::terminal::exit::Failure;
+use crate::terminal::output::{Output, note};
 
 /// Completion of stream names, which the generated scripts lack.
 const BASH_STREAMS: &str = include_str!("streams.bash");

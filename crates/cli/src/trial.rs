@@ -9,8 +9,8 @@ use rustix::fs::{Access, access};
 use streamkeeper_server::config::{ListenAddress, StorageKind};
 use streamkeeper_server::{Server, ServerConfig, ServerStartError, check_keys};
 
-use crate::verbs::block_on;
-use crate::verbs::exit::Failure;
+use crate::terminal::block_on;
+use crate::terminal::exit::Failure;
 
 /// Checks a configuration.
 ///

@@ -1,43 +1,26 @@
 //! The verbs of the command line against a server: each is a client of the protocol.
 
-pub(crate) mod address;
 mod append;
 mod bench;
-mod binding;
-mod colour;
-mod conditions;
-pub(crate) mod connection;
 mod context;
-mod credential;
 mod delete;
 mod erase;
-pub(crate) mod exit;
-mod explain;
-mod form;
-mod incoming;
-mod input;
-pub(crate) mod items;
 mod list;
 mod manage;
-mod name;
-mod nearest;
-pub(crate) mod output;
 mod ping;
-mod position;
 mod read;
-mod selection;
-pub(crate) mod server;
 mod sub;
 mod tail;
 mod trim;
-mod waiting;
 
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use tokio::signal::unix::{SignalKind, signal};
 
-use exit::Failure;
+pub(crate) use crate::messages::items;
+pub(crate) use crate::remote::{address, connection, server};
+use crate::terminal::exit::Failure;
+pub(crate) use crate::terminal::{block_on, exit, output};
 
 /// Commands for streams, on any server of the protocol.
 #[derive(Debug, Subcommand)]
@@ -72,16 +55,6 @@ pub(crate) fn run(verb: Verb) -> ExitCode {
     }
 }
 
-/// Runs the future of a command in a new runtime.
-pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(Failure::general)?;
-    let done = runtime.block_on(work);
-    // A read of standard input cannot be cancelled; the process does not wait for it.
-    runtime.shutdown_background();
-    done
-}
-
 async fn carry_out(verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Create(create) => create.run().await,
@@ -99,21 +72,5 @@ async fn carry_out(verb: Verb) -> Result<(), Failure> {
         Verb::Ping(ping) => ping.run().await,
         Verb::Bench(bench) => bench.run().await,
         Verb::Context(context) => context.run(),
-    }
-}
-
-/// Waits for SIGTERM, with which service managers stop a program.
-async fn terminated() {
-    match signal(SignalKind::terminate()) {
-        Ok(mut signals) => drop(signals.recv().await),
-        Err(_) => std::future::pending().await,
-    }
-}
-
-/// Waits for Ctrl-C.
-async fn interrupted() {
-    if tokio::signal::ctrl_c().await.is_err() {
-        // The platform has no such signal.
-        std::future::pending().await
     }
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::connection::Connection;
-use super::exit::Failure;
+use crate::remote::connection::Connection;
+use crate::terminal::exit::Failure;
 
 /// Measure a server: append to streams, follow them, read them back, and verify every message
 ///

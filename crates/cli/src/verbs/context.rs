@@ -1,19 +1,14 @@
-//! Contexts: servers with names, stored in a file.
+//! `context`: adds, selects, lists and removes named servers.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use serde::{Deserialize, Serialize};
 use streamkeeper_client::Client;
-use streamkeeper_server::config::path::written;
-use streamkeeper_server::config::text::decode;
 
-use super::address::{base, with_scheme};
-use super::exit::{Code, Failure};
-use super::output::{Output, note};
+use crate::remote::address::{base, with_scheme};
+use crate::remote::contexts::{Contexts, Server};
+use crate::terminal::exit::Failure;
+use crate::terminal::output::{Output, note};
 
 /// Manage named servers, and select the current one
 ///
@@ -53,20 +48,6 @@ enum Action {
         /// Name of the server
         name: String,
     },
-}
-
-/// A named server.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Server {
-    pub(super) url: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) token_file: Option<PathBuf>,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct Contexts {
-    current: Option<String>,
-    servers: BTreeMap<String, Server>,
 }
 
 impl Context {
@@ -121,76 +102,4 @@ impl Context {
             }
         }
     }
-}
-
-/// Returns the server with a name, or the current one.
-pub(super) fn find(name: Option<&str>) -> Result<Option<Server>, Failure> {
-    let contexts = Contexts::load()?;
-    match name.or(contexts.current.as_deref()) {
-        Some(name) => {
-            let server = contexts.get(name)?;
-            Ok(Some(Server { url: with_scheme(&server.url), ..server }))
-        }
-        None => Ok(None),
-    }
-}
-
-impl Contexts {
-    fn get(&self, name: &str) -> Result<Server, Failure> {
-        let missing = || {
-            let known: Vec<_> = self.servers.keys().map(String::as_str).collect();
-            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            let hint = "`streamkeeper context add NAME --url URL` adds one";
-            let message = format!("no context {name:?}; there are: {known}. {hint}");
-            Failure::new(Code::NotFound, message)
-        };
-        self.servers.get(name).cloned().ok_or_else(missing)
-    }
-
-    fn load() -> Result<Self, Failure> {
-        let Some(path) = path()? else { return Ok(Self::default()) };
-        let on = |error: &dyn std::fmt::Display| {
-            Failure::general(format!("the contexts in {}: {error}", path.display()))
-        };
-        match fs::read(&path) {
-            Ok(bytes) => {
-                let json = decode(&bytes).map_err(|error| on(&error))?;
-                serde_json::from_str(&json).map_err(|error| on(&error))
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(error) => Err(on(&error)),
-        }
-    }
-
-    fn save(&self) -> Result<(), Failure> {
-        let path = path()?.ok_or_else(|| {
-            Failure::general("there is no place for contexts: set STREAM_CONTEXTS or HOME")
-        })?;
-        let on = |error: io::Error| {
-            Failure::general(format!("the contexts in {}: {error}", path.display()))
-        };
-        if let Some(directory) = path.parent() {
-            fs::create_dir_all(directory).map_err(on)?;
-        }
-        let json = serde_json::to_vec_pretty(self).map_err(Failure::general)?;
-        // Replaced atomically, because another command may read the file at the same time.
-        let new = path.with_extension("json.new");
-        fs::write(&new, json).and_then(|()| crate::durable::rename(&new, &path)).map_err(on)
-    }
-}
-
-fn path() -> Result<Option<PathBuf>, Failure> {
-    let set = |name: &str| {
-        let value = std::env::var_os(name).filter(|value| !value.is_empty());
-        let path = value.map(|value| written(&value)).transpose();
-        path.map_err(|error| Failure::usage(format!("{name}: {error}")))
-    };
-    if let Some(path) = set("STREAM_CONTEXTS")? {
-        return Ok(Some(path));
-    }
-    let config = match set("XDG_CONFIG_HOME")? {
-        Some(config) => Some(config),
-        None => set("HOME")?.map(|home| home.join(".config")),
-    };
-    Ok(config.map(|config| config.join("streamkeeper").join("contexts.json")))
 }

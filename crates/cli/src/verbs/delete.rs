@@ -6,11 +6,11 @@ use clap::Args;
 use futures::TryStreamExt;
 use streamkeeper_client::Client;
 
-use super::binding::Binding;
-use super::connection::Connection;
-use super::exit::{Code, Failure};
-use super::nearest::or_nearest;
-use super::output::{for_shell, note};
+use crate::remote::binding::Binding;
+use crate::remote::connection::Connection;
+use crate::remote::nearest::or_nearest;
+use crate::terminal::exit::{Code, Failure};
+use crate::terminal::output::{for_shell, note};
 
 /// Delete streams and their data
 ///

@@ -4,15 +4,15 @@ use clap::Args;
 use serde_json::json;
 use streamkeeper_client::{Erased, RequestError, Stream, StreamError};
 
-use super::binding::Binding;
-use super::conditions::Conditions;
-use super::connection::{Connection, Format};
-use super::exit::Failure;
-use super::items::has_lines;
 use super::manage::print_object;
-use super::nearest::or_nearest;
-use super::output::note;
-use super::position::PAGE_SIZE;
+use crate::messages::conditions::Conditions;
+use crate::messages::items::has_lines;
+use crate::messages::position::PAGE_SIZE;
+use crate::remote::binding::Binding;
+use crate::remote::connection::{Connection, Format};
+use crate::remote::nearest::or_nearest;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
 
 /// Erase messages: overwrite them on the server's disk, also in forks
 ///

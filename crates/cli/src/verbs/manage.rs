@@ -8,13 +8,13 @@ use serde_json::json;
 use streamkeeper_client::{CreateError, Created, RetentionLimits, Stream};
 use streamkeeper_server::{Clock, SystemClock, Timestamp};
 
-use super::binding::{self, Binding};
-use super::connection::{Connection, Format};
-use super::exit::Failure;
-use super::items::{has_lines, with_line_end};
-use super::nearest::or_nearest;
-use super::output::{Output, for_shell, note};
-use super::position;
+use crate::messages::items::{has_lines, with_line_end};
+use crate::messages::position;
+use crate::remote::binding::{self, Binding};
+use crate::remote::connection::{Connection, Format};
+use crate::remote::nearest::or_nearest;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::{Output, for_shell, note};
 
 /// Options of a new stream
 #[derive(Debug, Args)]

@@ -5,10 +5,10 @@ use serde_json::json;
 use streamkeeper_client::StreamError;
 use tokio::time::Instant;
 
-use super::address::with_scheme;
-use super::connection::Connection;
-use super::exit::Failure;
 use super::manage::print_object;
+use crate::remote::address::with_scheme;
+use crate::remote::connection::Connection;
+use crate::terminal::exit::Failure;
 
 /// The requested stream. It need not exist.
 const NAME: &str = "streamkeeper-ping";

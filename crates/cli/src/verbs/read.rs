@@ -12,15 +12,15 @@ use streamkeeper_client::{DataBatch, Live, Metadata, Stream, StreamOffset};
 use printer::{Limit, Printer};
 use selected::Selected;
 
-use super::connection::Connection;
-use super::exit::Failure;
-use super::form::{Form, Template};
-use super::incoming::{Incoming, LiveMode};
-use super::items::{self, Items, Split};
-use super::nearest::or_nearest;
-use super::output::{Output, note};
-use super::position::{self, MESSAGE_OFFSETS, PAGE_SIZE};
+use crate::messages::form::{Form, Template};
+use crate::messages::incoming::{Incoming, LiveMode};
+use crate::messages::items::{self, Items, Split};
+use crate::messages::position::{self, MESSAGE_OFFSETS, PAGE_SIZE};
 use crate::progress;
+use crate::remote::connection::Connection;
+use crate::remote::nearest::or_nearest;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::{Output, note};
 
 /// Page size in bytes when only a part of the stream is read.
 const SMALL_PAGE: &str = "1048576";

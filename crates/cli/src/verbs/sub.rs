@@ -8,11 +8,11 @@ use serde_json::json;
 use streamkeeper_client::subscriptions::{ListedSubscription, SubscriptionInfo};
 use streamkeeper_client::{Client, CreateError, ListError, SubscriptionError, SubscriptionSpec};
 
-use super::connection::{Connection, Format};
-use super::exit::Failure;
 use super::manage::print_object;
-use super::nearest::or_other_url;
-use super::output::{Output, for_shell, note};
+use crate::remote::connection::{Connection, Format};
+use crate::remote::nearest::or_other_url;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::{Output, for_shell, note};
 
 /// Subscriptions: create, show and delete them, and work for them
 #[derive(Debug, Args)]

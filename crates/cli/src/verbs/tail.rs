@@ -11,16 +11,16 @@ use clap::Args;
 use futures::StreamExt;
 use streamkeeper_client::{Client, Live, Metadata, StreamOffset};
 
-use super::conditions::Conditions;
-use super::connection::Connection;
-use super::exit::Failure;
-use super::form::{Form, Template};
-use super::incoming::{Incoming, LiveMode};
-use super::items::{self, Item, Items, Split};
-use super::nearest::or_nearest;
-use super::output::{Output, for_shell, for_template, note};
-use super::position::{self, MESSAGE_OFFSETS, PAGE_SIZE};
-use super::selection;
+use crate::messages::conditions::Conditions;
+use crate::messages::form::{Form, Template, for_template};
+use crate::messages::incoming::{Incoming, LiveMode};
+use crate::messages::items::{self, Item, Items, Split};
+use crate::messages::position::{self, MESSAGE_OFFSETS, PAGE_SIZE};
+use crate::messages::selection;
+use crate::remote::connection::Connection;
+use crate::remote::nearest::or_nearest;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::{Output, for_shell, note};
 
 /// The extension by which a server counts messages backwards. Streamkeeper has it.
 const RELATIVE_OFFSETS: &str = "relative-offsets";

@@ -4,15 +4,15 @@ use clap::Args;
 use serde_json::json;
 use streamkeeper_client::{Client, RequestError, Stream, StreamError, StreamOffset, Trimmed};
 
-use super::binding::Binding;
-use super::connection::{Connection, Format};
-use super::exit::Failure;
-use super::explain::POSITIONS;
-use super::items::has_lines;
 use super::manage::print_object;
-use super::nearest::or_nearest;
-use super::output::note;
-use super::position;
+use crate::messages::items::has_lines;
+use crate::messages::position;
+use crate::remote::binding::Binding;
+use crate::remote::connection::{Connection, Format};
+use crate::remote::explain::POSITIONS;
+use crate::remote::nearest::or_nearest;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
 
 /// Delete the oldest messages of a stream
 ///

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use streamkeeper_client::{AppendError, Stream};
 
 use super::journal::{Journal, Sent, hash};
-use crate::verbs::exit::{Code, Failure};
+use crate::terminal::exit::{Code, Failure};
 
 /// The remaining batches of the earlier run, and the messages read so far of the next one.
 pub(super) struct EarlierRun {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use ring::digest::{SHA256, digest};
 use streamkeeper_client::Stream;
 
-use crate::verbs::exit::Failure;
+use crate::terminal::exit::Failure;
 
 const VERSION: &str = "streamkeeper append 1";
 

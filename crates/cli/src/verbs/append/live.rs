@@ -5,10 +5,10 @@ use bytesize::ByteSize;
 use futures::{StreamExt, stream};
 use streamkeeper_client::{AppendError, LiveAppendError, LiveAppended, RequestError, Stream};
 
-use crate::verbs::exit::{Code, Failure};
-use crate::verbs::input::Input;
-use crate::verbs::interrupted;
-use crate::verbs::output::note;
+use crate::messages::input::Input;
+use crate::terminal::exit::{Code, Failure};
+use crate::terminal::interrupted;
+use crate::terminal::output::note;
 
 /// Maximum number of lines that are sent together.
 const MAX_LINES: usize = 10_000;

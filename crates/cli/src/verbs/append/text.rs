@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::verbs::exit::Failure;
-use crate::verbs::input::not_json;
-use crate::verbs::output::for_shell;
+use crate::messages::input::not_json;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::for_shell;
 
 /// Checks a text for a JSON stream before anything is sent.
 pub(super) fn check_json(text: &str) -> Result<(), Failure> {

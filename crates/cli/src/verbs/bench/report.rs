@@ -4,10 +4,10 @@ use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use super::run::Measured;
-use crate::verbs::connection::Format;
-use crate::verbs::exit::Failure;
+use crate::remote::connection::Format;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::Output;
 use crate::verbs::manage::print_object;
-use crate::verbs::output::Output;
 
 pub(super) fn print(measured: &Measured, format: Format) -> Result<(), Failure> {
     let bytes = measured.messages as f64 * measured.size as f64;

@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Plan;
 use super::chain::Chain;
-use crate::verbs::exit::Failure;
-use crate::verbs::output::note;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
 
 /// The results of a run.
 #[derive(Debug)]

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use streamkeeper_client::{DataBatch, StreamOffset};
 
-use crate::verbs::exit::Failure;
-use crate::verbs::form::Form;
-use crate::verbs::items::{Item, Items};
-use crate::verbs::output::Output;
-use crate::verbs::position;
+use crate::messages::form::Form;
+use crate::messages::items::{Item, Items};
+use crate::messages::position;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::Output;
 
 /// Prints data up to the limits.
 pub(super) struct Printer {

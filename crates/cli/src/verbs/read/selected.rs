@@ -5,9 +5,9 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use streamkeeper_client::{DataBatch, Follow, Metadata, ReadError, Stream, StreamOffset};
 
-use crate::verbs::conditions::Conditions;
-use crate::verbs::exit::Failure;
-use crate::verbs::selection;
+use crate::messages::conditions::Conditions;
+use crate::messages::selection;
+use crate::terminal::exit::Failure;
 
 /// The flags that select messages
 #[derive(Debug, Args)]

@@ -9,10 +9,10 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::watch;
 
-use crate::verbs::exit::Failure;
-use crate::verbs::nearest::or_other_url;
-use crate::verbs::output::note;
-use crate::verbs::{interrupted, terminated};
+use crate::remote::nearest::or_other_url;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
+use crate::terminal::{interrupted, terminated};
 
 /// Works until Ctrl-C or SIGTERM, or until the command cannot be started.
 pub(super) async fn run(

@@ -8,7 +8,7 @@ use futures::{StreamExt, stream};
 use serde_json::value::RawValue;
 use streamkeeper_client::{Client, ReadError, Stream, StreamOffset, StreamUpdate};
 
-use crate::verbs::conditions::Conditions;
+use crate::messages::conditions::Conditions;
 
 /// Number of streams whose lines are read at the same time.
 const CONCURRENT_READS: usize = 8;

@@ -4,8 +4,8 @@
 use futures::future::join_all;
 
 use super::{RELATIVE_OFFSETS, Tail};
-use crate::verbs::exit::{Code, Failure};
-use crate::verbs::form::{Form, Template};
+use crate::messages::form::{Form, Template};
+use crate::terminal::exit::{Code, Failure};
 
 impl Tail {
     /// Whether the server of a stream is not Streamkeeper. A stream that cannot be read leaves that

@@ -7,12 +7,12 @@ use streamkeeper_client::{
 
 use super::Tail;
 use super::backlog::Backlog;
-use crate::verbs::conditions::Conditions;
-use crate::verbs::exit::{Code, Failure};
-use crate::verbs::form::Form;
-use crate::verbs::incoming::Incoming;
-use crate::verbs::items::{Item, Items, Split};
-use crate::verbs::output::{Output, for_template, note};
+use crate::messages::conditions::Conditions;
+use crate::messages::form::{Form, for_template};
+use crate::messages::incoming::Incoming;
+use crate::messages::items::{Item, Items, Split};
+use crate::terminal::exit::{Code, Failure};
+use crate::terminal::output::{Output, note};
 
 impl Tail {
     /// Prints the updates of all streams that the command line names.

@@ -1,9 +1,6 @@
 //! Addresses of servers and streams as people type and paste them. Pure.
 
-use super::exit::Failure;
-
-/// Default path of the streams on a server.
-pub(crate) const MOUNT: &str = "/v1/stream";
+use crate::terminal::exit::{Failure, MOUNT};
 
 /// Path of the pages for people, one for each stream.
 const PAGES: &str = "/streams/";
@@ -45,7 +42,7 @@ pub(crate) fn base(text: &str) -> Result<String, Failure> {
 }
 
 /// Whether a URL is that of a whole server.
-pub(super) fn is_bare(url: &str) -> bool {
+pub(crate) fn is_bare(url: &str) -> bool {
     split(url).1.trim_matches('/').is_empty()
 }
 
@@ -77,7 +74,7 @@ pub(crate) fn of_stream(url: &str) -> Result<Option<(String, &str)>, Failure> {
 }
 
 /// The URL that a stream has by default, for a URL that lacks [`MOUNT`].
-pub(super) fn likely_stream(url: &str) -> String {
+pub(crate) fn likely_stream(url: &str) -> String {
     let (origin, path) = split(url);
     format!("{origin}{MOUNT}{path}")
 }

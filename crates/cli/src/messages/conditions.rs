@@ -8,7 +8,7 @@ use streamkeeper_client::{Filter, InvalidFilter, Stream};
 
 /// Conditions on the members of messages, such as `level=warning|error,ms>=10`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Conditions {
+pub(crate) struct Conditions {
     text: String,
     filter: Filter,
 }
@@ -24,12 +24,12 @@ impl FromStr for Conditions {
 
 impl Conditions {
     /// Whether a message meets the conditions.
-    pub(super) fn hold(&self, message: &str) -> bool {
+    pub(crate) fn hold(&self, message: &str) -> bool {
         self.filter.matches(message.as_bytes())
     }
 
     /// The stream without the messages that do not meet the conditions.
-    pub(super) fn select(&self, stream: &Stream) -> Stream {
+    pub(crate) fn select(&self, stream: &Stream) -> Stream {
         stream.clone().with_parameter("where", self.text.clone())
     }
 }

@@ -3,11 +3,11 @@
 use clap::Args;
 use streamkeeper_client::{Metadata, RequestError, Stream, StreamError};
 
-use super::exit::Failure;
+use crate::terminal::exit::Failure;
 
 /// The condition that the stream was not replaced.
 #[derive(Debug, Args)]
-pub(super) struct Binding {
+pub(crate) struct Binding {
     /// Change nothing if the stream was deleted and created again since `head --incarnation`
     /// printed this ID
     #[arg(long, value_name = "ID", value_parser = incarnation)]
@@ -25,7 +25,7 @@ fn incarnation(text: &str) -> Result<String, &'static str> {
 
 impl Binding {
     /// Binds the stream if the flag is given. Refuses a server that would ignore the binding.
-    pub(super) async fn apply(&self, stream: Stream) -> Result<Stream, Failure> {
+    pub(crate) async fn apply(&self, stream: Stream) -> Result<Stream, Failure> {
         let Some(incarnation) = &self.incarnation else { return Ok(stream) };
         let stream = stream.with_incarnation(incarnation);
         match stream.head().await {
@@ -37,7 +37,7 @@ impl Binding {
 }
 
 /// The incarnation of a stream, which other servers do not report.
-pub(super) fn reported(stream: &Stream, found: Metadata) -> Result<String, Failure> {
+pub(crate) fn reported(stream: &Stream, found: Metadata) -> Result<String, Failure> {
     let what = "this server does not support --incarnation. Nothing was changed.";
     found.incarnation.ok_or_else(|| Failure::general(format!("{}: {what}", stream.url())))
 }

@@ -4,8 +4,10 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
-use super::address::MOUNT;
 use super::output::note;
+
+/// The path at which a server has its streams by default.
+pub(crate) const MOUNT: &str = "/v1/stream";
 
 /// The next step for a name that does not exist.
 const LIST: &str = "`streamkeeper list` shows which do";
@@ -56,21 +58,21 @@ impl Failure {
     }
 
     /// There is no such stream.
-    pub(super) fn missing(message: impl fmt::Display) -> Self {
+    pub(crate) fn missing(message: impl fmt::Display) -> Self {
         Self::missing_with(format!("{message}."), LIST)
     }
 
     /// There is no such stream, and this is what to do.
-    pub(super) fn missing_with(message: impl fmt::Display, next: &'static str) -> Self {
+    pub(crate) fn missing_with(message: impl fmt::Display, next: &'static str) -> Self {
         Self { missing: Some(next), ..Self::new(Code::NotFound, message) }
     }
 
-    pub(super) fn is_missing(&self) -> bool {
+    pub(crate) fn is_missing(&self) -> bool {
         self.missing.is_some()
     }
 
     /// Adds the name of a similar stream.
-    pub(super) fn suggest(mut self, name: Option<String>) -> Self {
+    pub(crate) fn suggest(mut self, name: Option<String>) -> Self {
         if let Some(name) = name {
             self.message = format!("{} Did you mean {name}?", self.message);
             self.missing = None;
@@ -79,13 +81,13 @@ impl Failure {
     }
 
     /// Replaces the next step for a stream that does not exist.
-    pub(super) fn instead(mut self, next: impl fmt::Display) -> Self {
+    pub(crate) fn instead(mut self, next: impl fmt::Display) -> Self {
         self.missing = None;
         self.then(next)
     }
 
     /// Adds that the server may have no streams at this URL.
-    pub(super) fn suggest_other_url(mut self, url: &str) -> Self {
+    pub(crate) fn suggest_other_url(mut self, url: &str) -> Self {
         if url.ends_with(MOUNT) {
             // Other servers of the protocol have this path, too, and do not list their streams.
             if self.missing == Some(LIST) {
@@ -114,7 +116,7 @@ impl Failure {
     }
 
     /// Prints the message now. What remains is the exit code.
-    pub(super) fn reported(self) -> Self {
+    pub(crate) fn reported(self) -> Self {
         let code = self.code;
         self.report();
         Self { code, ..Self::quiet() }
@@ -130,7 +132,7 @@ impl Failure {
 }
 
 /// Joins sentences whose last full stop may be missing.
-pub(super) fn sentences(parts: &[&str]) -> String {
+pub(crate) fn sentences(parts: &[&str]) -> String {
     let parts = parts.iter().map(|part| part.trim()).filter(|part| !part.is_empty());
     let ended = parts.map(|part| {
         if part.ends_with(['.', '?', '!']) { part.to_owned() } else { format!("{part}.") }

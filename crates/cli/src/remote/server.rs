@@ -8,8 +8,8 @@ use streamkeeper_server::config::path::bare;
 use url::Url;
 
 use super::address::with_scheme;
-use super::context::{self, Server};
-use super::exit::Failure;
+use super::contexts::{self, Server};
+use crate::terminal::exit::Failure;
 
 /// Default base URL.
 const DEFAULT_URL: &str = "http://localhost:4437/v1/stream";
@@ -31,16 +31,16 @@ struct ServerFlags {
 
 /// A server as flags and variables name it.
 #[derive(Debug, Clone, Default)]
-pub(super) struct ServerChoice {
-    pub(super) url: Option<FlagValue>,
-    pub(super) context: Option<FlagValue>,
+pub(crate) struct ServerChoice {
+    pub(crate) url: Option<FlagValue>,
+    pub(crate) context: Option<FlagValue>,
 }
 
 /// A value, and whether it comes from a flag or from a variable.
 #[derive(Debug, Clone)]
-pub(super) struct FlagValue {
-    pub(super) text: String,
-    pub(super) is_typed: bool,
+pub(crate) struct FlagValue {
+    pub(crate) text: String,
+    pub(crate) is_typed: bool,
 }
 
 impl FlagValue {
@@ -55,14 +55,14 @@ impl FlagValue {
 
 /// A server, and the credentials that may be sent to it.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Target {
-    pub(super) url: String,
+pub(crate) struct Target {
+    pub(crate) url: String,
     /// The token file of the context that names this server.
-    pub(super) token_file: Option<PathBuf>,
+    pub(crate) token_file: Option<PathBuf>,
     /// Whether that file overrides STREAM_AUTH, because its context was given as a flag.
-    pub(super) prefers_file: bool,
+    pub(crate) prefers_file: bool,
     /// The server of STREAM_URL, if that is another one. STREAM_AUTH belongs to it.
-    pub(super) other: Option<String>,
+    pub(crate) other: Option<String>,
 }
 
 impl Args for ServerChoice {
@@ -99,20 +99,20 @@ pub(crate) fn current_url() -> Result<String, Failure> {
 
 impl ServerChoice {
     /// The server of a URL that was typed.
-    pub(super) fn of_url(url: &str) -> Self {
+    pub(crate) fn of_url(url: &str) -> Self {
         let url = FlagValue { text: with_scheme(bare(url)), is_typed: true };
         Self { url: Some(url), context: None }
     }
 
     /// The selected server. Order of precedence: the URL flag, the context flag, STREAM_URL,
     /// STREAM_CONTEXT, the current context, the default.
-    pub(super) fn target(&self) -> Result<Target, Failure> {
+    pub(crate) fn target(&self) -> Result<Target, Failure> {
         let variable = std::env::var("STREAM_URL").ok().filter(|url| !url.is_empty());
-        self.choose(context::find, variable.map(|url| with_scheme(bare(&url))))
+        self.choose(contexts::find, variable.map(|url| with_scheme(bare(&url))))
     }
 
     /// Whether a flag names the server.
-    pub(super) fn is_typed(&self) -> bool {
+    pub(crate) fn is_typed(&self) -> bool {
         [&self.url, &self.context].into_iter().flatten().any(|given| given.is_typed)
     }
 

@@ -9,11 +9,11 @@ use streamkeeper_client::{Client, InvalidOption, RetryPolicy, Stream};
 
 use super::address::base;
 use super::credential;
-use super::exit::Failure;
 use super::name::{self, Named};
-use super::output::note;
 use super::server::{FlagValue, ServerChoice, Target};
 use super::waiting::OutageReporter;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
 
 /// Default time for which a request is retried.
 const SHORT: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ const LASTING: Duration = Duration::from_secs(3600);
 
 /// Output format of results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub(super) enum Format {
+pub(crate) enum Format {
     /// For people.
     #[default]
     Text,
@@ -35,7 +35,7 @@ pub(super) enum Format {
 /// The server and its credentials.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Server")]
-pub(super) struct Connection {
+pub(crate) struct Connection {
     #[command(flatten)]
     server: ServerChoice,
 
@@ -44,7 +44,7 @@ pub(super) struct Connection {
 
     /// Output format of results
     #[arg(long, value_name = "FORMAT", default_value = "text", help_heading = None::<&str>)]
-    pub(super) output: Format,
+    pub(crate) output: Format,
 }
 
 /// Connection options for a server whose URL is known.
@@ -73,18 +73,18 @@ pub(crate) struct Access {
 }
 
 impl Connection {
-    pub(super) fn client(&self) -> Result<Client, Failure> {
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
         self.access.client_of(&self.server.target()?)
     }
 
     /// The stream of a path or a URL. A URL names the server, too.
-    pub(super) fn stream(&self, name: &str) -> Result<Stream, Failure> {
+    pub(crate) fn stream(&self, name: &str) -> Result<Stream, Failure> {
         let (client, path) = self.locate(name)?;
         Ok(client.stream(&path))
     }
 
     /// The same client for the part of a command that runs until it is stopped.
-    pub(super) fn lasting(&self, client: &Client) -> Result<Client, Failure> {
+    pub(crate) fn lasting(&self, client: &Client) -> Result<Client, Failure> {
         match self.access.retry_for {
             Some(_) => Ok(client.clone()),
             None => {
@@ -95,7 +95,7 @@ impl Connection {
     }
 
     /// The path of a further stream of the same client, which a URL may name.
-    pub(super) fn path(&self, client: &Client, name: &str) -> Result<String, Failure> {
+    pub(crate) fn path(&self, client: &Client, name: &str) -> Result<String, Failure> {
         let named = name::read(name, client.url())?;
         match named.base {
             None => Ok(named.path),
@@ -107,12 +107,12 @@ impl Connection {
     }
 
     /// The server and the path of a stream.
-    pub(super) fn locate(&self, name: &str) -> Result<(Client, String), Failure> {
+    pub(crate) fn locate(&self, name: &str) -> Result<(Client, String), Failure> {
         self.locate_by(name, name::read)
     }
 
     /// The server and the beginning of names, which may be empty.
-    pub(super) fn locate_prefix(&self, prefix: &str) -> Result<(Client, String), Failure> {
+    pub(crate) fn locate_prefix(&self, prefix: &str) -> Result<(Client, String), Failure> {
         self.locate_by(prefix, name::read_prefix)
     }
 

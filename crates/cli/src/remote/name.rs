@@ -3,22 +3,22 @@
 use percent_encoding::percent_decode_str;
 
 use super::address;
-use super::exit::Failure;
+use crate::terminal::exit::Failure;
 
 /// The first part of the paths of the protocol itself.
 const RESERVED: &str = "__ds";
 
 /// A parsed stream name.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Named {
+pub(crate) struct Named {
     /// The base URL of its server, if it is a URL that is not below the given one.
-    pub(super) base: Option<String>,
+    pub(crate) base: Option<String>,
     /// The path of the stream.
-    pub(super) path: String,
+    pub(crate) path: String,
 }
 
 /// Parses the name of a stream. `base` is the base URL for a name that is only a path.
-pub(super) fn read(name: &str, base: &str) -> Result<Named, Failure> {
+pub(crate) fn read(name: &str, base: &str) -> Result<Named, Failure> {
     let named = read_prefix(name, base)?;
     let is_empty = |text: &str| text.trim_matches('/').is_empty();
     let refused = match is_empty(&named.path) {
@@ -36,7 +36,7 @@ pub(super) fn read(name: &str, base: &str) -> Result<Named, Failure> {
 }
 
 /// Parses the beginning of names, which may be empty.
-pub(super) fn read_prefix(name: &str, base: &str) -> Result<Named, Failure> {
+pub(crate) fn read_prefix(name: &str, base: &str) -> Result<Named, Failure> {
     let is_url = ["http://", "https://"].iter().any(|scheme| name.starts_with(scheme));
     let url = match is_url {
         true => name.to_owned(),

@@ -1,6 +1,7 @@
 //! The form in which `read` and `tail` print messages: as they are, by a template, or as JSON
-//! objects. Pure.
+//! objects.
 
+use std::io::{self, IsTerminal};
 use std::str::FromStr;
 
 use base64::Engine;
@@ -10,12 +11,13 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use streamkeeper_client::StreamOffset;
 
-use super::connection::Format;
-use super::exit::Failure;
+use crate::remote::connection::Format;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::escaped;
 
 /// The form of a message in the output.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Form {
+pub(crate) enum Form {
     /// The data as it is.
     Plain,
     Template(Template),
@@ -27,7 +29,7 @@ pub(super) enum Form {
 
 /// A text with placeholders, such as `{offset} {data}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Template(Vec<Part>);
+pub(crate) struct Template(Vec<Part>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
@@ -39,7 +41,7 @@ enum Part {
 
 impl Form {
     /// The form that the flags choose.
-    pub(super) fn chosen(template: Option<&Template>, format: Format) -> Result<Self, Failure> {
+    pub(crate) fn chosen(template: Option<&Template>, format: Format) -> Result<Self, Failure> {
         match (template, format) {
             (Some(_), Format::Json) => Err(Failure::usage(
                 "--format and --output json exclude each other: the first prints text, the second JSON objects",
@@ -51,7 +53,7 @@ impl Form {
     }
 
     /// Fills in the name of the stream.
-    pub(super) fn named(self, stream: &str) -> Self {
+    pub(crate) fn named(self, stream: &str) -> Self {
         let Self::Template(Template(parts)) = self else { return self };
         let parts = parts.into_iter().map(|part| match part {
             Part::Stream => Part::Text(stream.to_owned()),
@@ -61,7 +63,7 @@ impl Form {
     }
 
     /// The form of messages of one of several streams.
-    pub(super) fn of_one(&self, stream: &str) -> Self {
+    pub(crate) fn of_one(&self, stream: &str) -> Self {
         match self {
             Self::Object { .. } => Self::Object { stream: Some(stream.to_owned()) },
             form => form.clone().named(stream),
@@ -69,12 +71,12 @@ impl Form {
     }
 
     /// Whether a message is JSON in this form.
-    pub(super) fn is_json(&self, of_json: bool) -> bool {
+    pub(crate) fn is_json(&self, of_json: bool) -> bool {
         matches!(self, Self::Object { .. }) || of_json && *self == Self::Plain
     }
 
     /// The text of a message. `offset` is the position from which a read continues after it.
-    pub(super) fn of(&self, data: &Bytes, offset: Option<&StreamOffset>, is_json: bool) -> Bytes {
+    pub(crate) fn of(&self, data: &Bytes, offset: Option<&StreamOffset>, is_json: bool) -> Bytes {
         let offset = offset.map(StreamOffset::as_str);
         let line = data.strip_suffix(b"\n").unwrap_or(data);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -114,7 +116,7 @@ impl Form {
 
 impl Template {
     /// A line that begins with the name of its stream.
-    pub(super) fn with_name() -> Self {
+    pub(crate) fn with_name() -> Self {
         Self(vec![Part::Stream, Part::Text(": ".to_owned()), Part::Data])
     }
 }
@@ -155,6 +157,14 @@ impl FromStr for Template {
         }
         parts.push(Part::Text(plain));
         Ok(Self(parts))
+    }
+}
+
+/// The data of a message for a template. It is escaped on a terminal, and the template is not.
+pub(crate) fn for_template(form: &Form, data: &Bytes) -> Bytes {
+    match form {
+        Form::Template(_) if io::stdout().is_terminal() => escaped(data).into(),
+        _ => data.clone(),
     }
 }
 

@@ -6,12 +6,12 @@ use serde_json::value::RawValue;
 use streamkeeper_client::{DataBatch, Follow, Metadata, ReadError, Stream, StreamOffset};
 
 use super::conditions::Conditions;
-use super::exit::Failure;
 use super::items::is_json;
 use super::position::{self, PAGE_SIZE};
+use crate::terminal::exit::Failure;
 
 /// The offset behind which the last `count` messages that meet the conditions are, or all of them.
-pub(super) async fn last(
+pub(crate) async fn last(
     stream: &Stream,
     conditions: &Conditions,
     count: usize,
@@ -33,7 +33,7 @@ pub(super) async fn last(
 }
 
 /// Refuses a stream whose messages have no members. `flag` needs them.
-pub(super) fn require_json(flag: &str, stream: &Stream, found: &Metadata) -> Result<(), Failure> {
+pub(crate) fn require_json(flag: &str, stream: &Stream, found: &Metadata) -> Result<(), Failure> {
     if is_json(&found.content_type) {
         Ok(())
     } else {
@@ -46,7 +46,7 @@ pub(super) fn require_json(flag: &str, stream: &Stream, found: &Metadata) -> Res
 }
 
 /// Refuses a server that does not fold tables. It ignores the parameter, even with a wrong value.
-pub(super) async fn require_fold(stream: &Stream) -> Result<(), Failure> {
+pub(crate) async fn require_fold(stream: &Stream) -> Result<(), Failure> {
     match stream.clone().with_parameter("fold", "?").read(StreamOffset::now()).await {
         Err(ReadError::Request(error)) if error.status() == Some(StatusCode::BAD_REQUEST) => Ok(()),
         Err(error) => Err(error.into()),
@@ -59,7 +59,7 @@ pub(super) async fn require_fold(stream: &Stream) -> Result<(), Failure> {
 
 /// Replaces batches with selected messages by the whole pages that contain them, in which the
 /// offset of each message can be counted. `from` is the offset at which the first batch begins.
-pub(super) fn in_whole_pages(
+pub(crate) fn in_whole_pages(
     selected: Follow,
     whole: Stream,
     from: StreamOffset,

@@ -7,7 +7,7 @@ const OTHER: &str = "\u{1b}[36m";
 const END: &str = "\u{1b}[0m";
 
 /// Adds colours to JSON, and changes nothing else.
-pub(super) fn json(text: &[u8]) -> Vec<u8> {
+pub(crate) fn json(text: &[u8]) -> Vec<u8> {
     let mut coloured = Vec::with_capacity(text.len() * 2);
     let mut rest = text;
     while let Some(first) = rest.first() {

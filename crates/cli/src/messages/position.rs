@@ -4,21 +4,21 @@
 use serde::de::IgnoredAny;
 use streamkeeper_client::{DataBatch, Metadata, ReadError, Stream, StreamOffset};
 
-use super::exit::Failure;
-use super::explain::POSITIONS;
 use super::items::is_json;
+use crate::remote::explain::POSITIONS;
+use crate::terminal::exit::Failure;
 
 /// The query parameter for smaller pages, and the name of that extension.
-pub(super) const PAGE_SIZE: &str = "page-size";
+pub(crate) const PAGE_SIZE: &str = "page-size";
 
 /// The query parameter for the offsets that a server adds to messages of the State Protocol.
-pub(super) const MESSAGE_OFFSETS: &str = "message-offsets";
+pub(crate) const MESSAGE_OFFSETS: &str = "message-offsets";
 
 /// Digits of each half of an offset of Streamkeeper.
 const HALF: usize = 16;
 
 /// Resolves a position to its current offset. `flag` is the name of its flag, for errors.
-pub(super) async fn resolve(
+pub(crate) async fn resolve(
     stream: &Stream,
     found: &Metadata,
     flag: &str,
@@ -89,18 +89,18 @@ async fn counted_back(
 }
 
 /// Whether a position has the form of an offset of Streamkeeper.
-pub(super) fn is_offset(text: &str) -> bool {
+pub(crate) fn is_offset(text: &str) -> bool {
     text.split('_').all(|half| half.len() == HALF && half.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 /// The number in `now-5`.
-pub(super) fn before_now(text: &str) -> Option<usize> {
+pub(crate) fn before_now(text: &str) -> Option<usize> {
     text.strip_prefix("now-")?.parse().ok()
 }
 
 /// The offset at which the last lines begin. One append may have many lines, or a part of one, so
 /// the offset can be within the data of an append.
-pub(super) async fn of_last_lines(stream: &Stream, lines: usize) -> Result<StreamOffset, Failure> {
+pub(crate) async fn of_last_lines(stream: &Stream, lines: usize) -> Result<StreamOffset, Failure> {
     let (mut from, mut messages, mut ends) = (StreamOffset::last(1), 1_u32, 0);
     loop {
         let page = stream.read(from).await?;
@@ -135,20 +135,20 @@ fn bytes(offset: &str) -> Option<usize> {
 }
 
 /// The offset some bytes before another one.
-pub(super) fn earlier(offset: &StreamOffset, by: usize) -> Option<StreamOffset> {
+pub(crate) fn earlier(offset: &StreamOffset, by: usize) -> Option<StreamOffset> {
     let position = bytes(offset.as_str())?.checked_sub(by)?;
     let (incarnation, _) = offset.as_str().split_once('_')?;
     Some(format!("{incarnation}_{position:0HALF$}").into())
 }
 
 /// Bytes between two offsets.
-pub(super) fn distance(from: &str, to: &StreamOffset) -> Option<usize> {
+pub(crate) fn distance(from: &str, to: &StreamOffset) -> Option<usize> {
     bytes(to.as_str())?.checked_sub(bytes(from)?)
 }
 
 /// Removes the data before an offset from the first batch of a text stream: a server begins with
 /// the append that the offset is in.
-pub(super) fn without_beginning(mut batch: DataBatch, from: &str) -> DataBatch {
+pub(crate) fn without_beginning(mut batch: DataBatch, from: &str) -> DataBatch {
     if let Some(left) = distance(from, &batch.next_offset).filter(|left| *left < batch.data.len()) {
         batch.data = batch.data.slice(batch.data.len() - left..);
     }
@@ -156,7 +156,7 @@ pub(super) fn without_beginning(mut batch: DataBatch, from: &str) -> DataBatch {
 }
 
 /// Removes the data behind an offset from a batch of a text stream.
-pub(super) fn without_end(mut batch: DataBatch, end: &StreamOffset) -> Option<DataBatch> {
+pub(crate) fn without_end(mut batch: DataBatch, end: &StreamOffset) -> Option<DataBatch> {
     let surplus = distance(end.as_str(), &batch.next_offset)?;
     batch.data = batch.data.slice(..batch.data.len().saturating_sub(surplus));
     batch.next_offset = end.clone();
@@ -165,7 +165,7 @@ pub(super) fn without_end(mut batch: DataBatch, end: &StreamOffset) -> Option<Da
 
 /// Reads the messages between two offsets, when a page of `size` bytes extends beyond the second.
 /// Smaller pages end at message boundaries.
-pub(super) async fn between(
+pub(crate) async fn between(
     stream: &Stream,
     mut from: StreamOffset,
     end: &StreamOffset,

@@ -13,7 +13,7 @@ use streamkeeper_client::transport::{TransportBody, TransportError};
 use tokio::time::{Instant, timeout};
 
 use super::explain::cause;
-use super::output::note;
+use crate::terminal::output::note;
 
 /// Time without an answer after which a message is printed.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ const LARGE: usize = 64 << 10;
 
 /// The state of the connection to a server.
 #[derive(Debug, Clone, Default)]
-pub(super) struct OutageReporter(Arc<Mutex<Outage>>);
+pub(crate) struct OutageReporter(Arc<Mutex<Outage>>);
 
 #[derive(Debug, Default)]
 struct Outage {
@@ -38,12 +38,12 @@ struct Outage {
 
 impl OutageReporter {
     /// Sets the time for which requests are retried.
-    pub(super) fn set_limit(&self, limit: Duration) {
+    pub(crate) fn set_limit(&self, limit: Duration) {
         self.with(|outage| outage.limit = limit);
     }
 
     /// Wraps the transport of a client.
-    pub(super) fn layer(&self, inner: Arc<dyn Transport>) -> impl Transport + use<> {
+    pub(crate) fn layer(&self, inner: Arc<dyn Transport>) -> impl Transport + use<> {
         ReportingTransport { inner, outage_reporter: self.clone() }
     }
 

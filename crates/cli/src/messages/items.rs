@@ -5,12 +5,12 @@ use serde_json::value::RawValue;
 use streamkeeper_client::StreamOffset;
 
 use super::conditions::Conditions;
-use super::exit::Failure;
 use super::position;
+use crate::terminal::exit::Failure;
 
 /// The unit into which data is split.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Split {
+pub(crate) enum Split {
     /// The values of a JSON stream.
     Values,
     /// Lines, which keep their line ends.
@@ -21,17 +21,17 @@ pub(super) enum Split {
 
 /// A part of a batch.
 #[derive(Debug)]
-pub(super) struct Item {
+pub(crate) struct Item {
     /// The data. A JSON value ends with a line end.
-    pub(super) data: Bytes,
+    pub(crate) data: Bytes,
     /// Bytes of the stream between the item and the end of its batch, if they can be computed.
-    pub(super) behind: Option<usize>,
+    pub(crate) behind: Option<usize>,
 }
 
 impl Item {
     /// The position behind the item, for the end of its batch. Without `counts_bytes`, only the
     /// last item has one.
-    pub(super) fn end(&self, batch: &StreamOffset, counts_bytes: bool) -> Option<StreamOffset> {
+    pub(crate) fn end(&self, batch: &StreamOffset, counts_bytes: bool) -> Option<StreamOffset> {
         match self.behind? {
             0 => Some(batch.clone()),
             behind if counts_bytes => position::earlier(batch, behind),
@@ -42,7 +42,7 @@ impl Item {
 
 /// Splits batches into items.
 #[derive(Debug)]
-pub(super) struct Items {
+pub(crate) struct Items {
     split: Split,
     /// Whether the server may have added offsets to the messages.
     has_offsets: bool,
@@ -52,27 +52,27 @@ pub(super) struct Items {
 }
 
 impl Items {
-    pub(super) fn new(split: Split) -> Self {
+    pub(crate) fn new(split: Split) -> Self {
         Self { split, has_offsets: true, conditions: None, partial: Vec::new() }
     }
 
     /// Items of a stream that is read with `message-offsets=false`.
-    pub(super) fn original(split: Split) -> Self {
+    pub(crate) fn original(split: Split) -> Self {
         Self { has_offsets: false, ..Self::new(split) }
     }
 
     /// Leaves out values that do not meet the conditions.
-    pub(super) fn selected(self, conditions: Option<Conditions>) -> Self {
+    pub(crate) fn selected(self, conditions: Option<Conditions>) -> Self {
         Self { conditions, ..self }
     }
 
     /// Whether the stream is read with `message-offsets=false`.
-    pub(super) fn are_original(&self) -> bool {
+    pub(crate) fn are_original(&self) -> bool {
         !self.has_offsets
     }
 
     /// Returns the items that the data of a batch completes.
-    pub(super) fn push(&mut self, data: &Bytes) -> Result<Vec<Item>, Failure> {
+    pub(crate) fn push(&mut self, data: &Bytes) -> Result<Vec<Item>, Failure> {
         match self.split {
             Split::Values => self.values(data),
             Split::Lines => Ok(self.lines(data)),
@@ -120,7 +120,7 @@ impl Items {
     }
 
     /// Returns the last line, if it has no line break.
-    pub(super) fn rest(&mut self) -> Option<Item> {
+    pub(crate) fn rest(&mut self) -> Option<Item> {
         let rest = std::mem::take(&mut self.partial);
         (!rest.is_empty()).then(|| Item { data: rest.into(), behind: Some(0) })
     }
@@ -132,7 +132,7 @@ pub(crate) fn is_json(content_type: &str) -> bool {
 }
 
 /// Whether a content type is text, which has lines.
-pub(super) fn has_lines(content_type: &str) -> bool {
+pub(crate) fn has_lines(content_type: &str) -> bool {
     let lower = content_type.to_ascii_lowercase();
     // A line end has two or four bytes there.
     let is_wide = ["utf-16", "utf-32", "ucs-"].iter().any(|charset| lower.contains(charset));
@@ -142,7 +142,7 @@ pub(super) fn has_lines(content_type: &str) -> bool {
 }
 
 /// Adds a line end to a text that has none.
-pub(super) fn with_line_end(text: Bytes) -> Bytes {
+pub(crate) fn with_line_end(text: Bytes) -> Bytes {
     if text.ends_with(b"\n") { text } else { [&text[..], b"\n"].concat().into() }
 }
 

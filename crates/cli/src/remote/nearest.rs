@@ -5,8 +5,8 @@ use std::time::Duration;
 use streamkeeper_client::{Client, ListError, RetryPolicy};
 use tokio::time::timeout;
 
-use super::exit::Failure;
-use super::output::for_shell;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::for_shell;
 
 /// Maximum edit distance at which a name counts as misspelt.
 const NEAR: usize = 3;
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Adds the nearest name to the failure of a request for a stream that does not exist, or the hint
 /// that the URL may be wrong.
-pub(super) async fn or_nearest<T, E: Into<Failure>>(
+pub(crate) async fn or_nearest<T, E: Into<Failure>>(
     client: &Client,
     path: &str,
     result: Result<T, E>,
@@ -34,7 +34,7 @@ pub(super) async fn or_nearest<T, E: Into<Failure>>(
 
 /// Adds the hint that the URL may be wrong to the failure of a request for something else that does
 /// not exist.
-pub(super) async fn or_other_url<T, E: Into<Failure>>(
+pub(crate) async fn or_other_url<T, E: Into<Failure>>(
     client: &Client,
     result: Result<T, E>,
 ) -> Result<T, Failure> {

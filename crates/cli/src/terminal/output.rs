@@ -7,11 +7,8 @@ use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-
 use super::colour;
 use super::exit::Failure;
-use super::form::Form;
 
 /// The output of data.
 pub(crate) struct Output {
@@ -107,17 +104,9 @@ impl Output {
     }
 }
 
-/// The data of a message for a template. It is escaped on a terminal, and the template is not.
-pub(super) fn for_template(form: &Form, data: &Bytes) -> Bytes {
-    match form {
-        Form::Template(_) if io::stdout().is_terminal() => escaped(data).into(),
-        _ => data.clone(),
-    }
-}
-
 /// Escapes the characters that control a terminal or the direction of text, as in JSON. Tabs and
 /// line ends stay. Bytes that are not UTF-8 become `\xff`.
-fn escaped(text: &[u8]) -> String {
+pub(crate) fn escaped(text: &[u8]) -> String {
     let mut shown = String::with_capacity(text.len());
     for chunk in text.utf8_chunks() {
         for letter in chunk.valid().replace("\r\n", "\n").chars() {

@@ -10,12 +10,12 @@ use streamkeeper_client::Live;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-use super::exit::{Code, Failure};
-use super::interrupted;
+use crate::terminal::exit::{Code, Failure};
+use crate::terminal::interrupted;
 
 /// Protocol mode for live reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum LiveMode {
+pub(crate) enum LiveMode {
     /// The best mode that preserves every byte
     Auto,
     /// Server-sent events, which change line ends and characters that are not UTF-8
@@ -35,14 +35,14 @@ impl From<LiveMode> for Live {
 }
 
 /// The batches of one or more streams, which end when the output is closed.
-pub(super) struct Incoming<T> {
+pub(crate) struct Incoming<T> {
     batches: BoxStream<'static, Result<T, Failure>>,
     stdout_closed: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
 impl<T> Incoming<T> {
     /// Batches that are printed, or written to a file.
-    pub(super) fn new<E: Into<Failure> + 'static>(
+    pub(crate) fn new<E: Into<Failure> + 'static>(
         batches: impl Stream<Item = Result<T, E>> + Send + 'static,
         to_stdout: bool,
     ) -> Self {
@@ -52,7 +52,7 @@ impl<T> Incoming<T> {
     }
 
     /// The next batch.
-    pub(super) async fn next(&mut self) -> Result<Option<T>, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Option<T>, Failure> {
         tokio::select! {
             batch = self.batches.next() => batch.transpose(),
             () = interrupted() => Err(Failure::new(Code::Interrupted, "interrupted")),

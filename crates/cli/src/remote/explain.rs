@@ -9,11 +9,10 @@ use streamkeeper_client::{
     StreamError, SubscriptionError, WriterError,
 };
 
-use super::address::MOUNT;
-use super::exit::{Code, Failure, sentences};
+use crate::terminal::exit::{Code, Failure, MOUNT, sentences};
 
 /// The accepted forms of a position.
-pub(super) const POSITIONS: &str = "expected an offset as `read` and `head` show it, -1 (the beginning), now (the end), now-5, message:5, or a time such as @2026-01-31T12:00:00Z";
+pub(crate) const POSITIONS: &str = "expected an offset as `read` and `head` show it, -1 (the beginning), now (the end), now-5, message:5, or a time such as @2026-01-31T12:00:00Z";
 
 /// Codes of requests that are refused until data is deleted.
 const FULL: [&str; 2] = ["stream_limit_reached", "quota_exceeded"];
@@ -53,7 +52,7 @@ fn grant(context: &RequestContext) -> &'static str {
 }
 
 /// The cause of a network error, without the layers of libraries that report it.
-pub(super) fn cause(source: &TransportError) -> String {
+pub(crate) fn cause(source: &TransportError) -> String {
     let text = source.to_string();
     if source.is_misunderstanding() {
         return text;

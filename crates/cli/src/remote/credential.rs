@@ -6,7 +6,7 @@ use streamkeeper_server::config::text;
 /// Returns the header value for a text with a bare token, or with a whole header and its scheme.
 ///
 /// Accepts UTF-16, and removes byte order marks, empty lines, quotes and the name of the header.
-pub(super) fn header(saved: &[u8]) -> Result<String, String> {
+pub(crate) fn header(saved: &[u8]) -> Result<String, String> {
     let text = text::decode(saved).map_err(|error| error.to_string())?;
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let (Some(line), None) = (lines.next(), lines.next()) else {

@@ -12,9 +12,9 @@ use streamkeeper_server::config::text::Encoding;
 use tokio::fs::File;
 use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
 
-use super::exit::Failure;
 use super::items::{is_json, with_line_end};
-use super::output::note;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
 
 /// Maximum bytes of a line, or of an input that is one message.
 const MAX_ITEM_BYTES: u64 = 64 << 20;
@@ -24,7 +24,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 
 /// The kind of a stream's content, which determines how input is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Content {
+pub(crate) enum Content {
     /// JSON: only the values count.
     Json,
     /// Text in UTF-8: every byte counts, line ends too.
@@ -35,7 +35,7 @@ pub(super) enum Content {
 
 /// The parts in which the input is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pieces {
+pub(crate) enum Pieces {
     Lines,
     /// All of it as one message.
     Whole,
@@ -44,7 +44,7 @@ pub(super) enum Pieces {
 }
 
 /// The data of a file or of standard input.
-pub(super) struct Input {
+pub(crate) struct Input {
     from: Box<dyn AsyncBufRead + Send + Unpin>,
     /// The file, for messages.
     name: String,
@@ -60,7 +60,7 @@ pub(super) struct Input {
 
 impl Content {
     /// The content that a content type declares.
-    pub(super) fn of(content_type: &str) -> Self {
+    pub(crate) fn of(content_type: &str) -> Self {
         let lower = content_type.to_ascii_lowercase();
         let charset = lower.split_once("charset=").map_or("utf-8", |(_, charset)| charset);
         match charset.trim_start_matches('"').starts_with("utf-8") {
@@ -72,7 +72,7 @@ impl Content {
 
     /// The failure for a refused message, with the position of the error in it. A line may be a
     /// part of a value.
-    pub(super) fn refusal(self, message: &[u8], is_line: bool, error: WriterError) -> Failure {
+    pub(crate) fn refusal(self, message: &[u8], is_line: bool, error: WriterError) -> Failure {
         let is_invalid = matches!(error, WriterError::InvalidItem(_)) && self == Self::Json;
         let found = if is_invalid { not_json(message, is_line) } else { None };
         found.unwrap_or_else(|| error.into())
@@ -80,7 +80,7 @@ impl Content {
 }
 
 /// The failure for a text that is not one JSON value.
-pub(super) fn not_json(text: &[u8], is_line: bool) -> Option<Failure> {
+pub(crate) fn not_json(text: &[u8], is_line: bool) -> Option<Failure> {
     let found = serde_json::from_slice::<IgnoredAny>(text).err()?;
     Some(match found.classify() {
         Category::Eof if !is_line => Failure::general(
@@ -105,7 +105,7 @@ pub(super) fn not_json(text: &[u8], is_line: bool) -> Option<Failure> {
 
 impl Input {
     /// Opens a file, or standard input for `-`.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         path: &Path,
         pieces: Pieces,
         content: Content,
@@ -145,7 +145,7 @@ impl Input {
     }
 
     /// The next message; `None` at the end.
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         loop {
             if let Some(message) = self.further.pop_front() {
                 return Ok(Some(message));
@@ -177,7 +177,7 @@ impl Input {
 
     /// The next data as it comes: a line of JSON, and any other data in pieces, unchanged; `None`
     /// at the end.
-    pub(super) async fn next_piece(&mut self) -> Result<Option<Bytes>, Failure> {
+    pub(crate) async fn next_piece(&mut self) -> Result<Option<Bytes>, Failure> {
         if self.content != Content::Json && self.encoding == Encoding::Utf8 {
             let piece = arrived(&mut self.from).await;
             let piece = piece.map_err(|error| unreadable(&self.name, &error))?;
@@ -192,7 +192,7 @@ impl Input {
     }
 
     /// The failure for a refused message of this input.
-    pub(super) fn refusal(&self, message: &[u8], error: WriterError) -> Failure {
+    pub(crate) fn refusal(&self, message: &[u8], error: WriterError) -> Failure {
         self.content.refusal(message, !self.is_whole, error).after(self.at())
     }
 

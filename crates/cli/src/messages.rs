@@ -1,0 +1,9 @@
+//! The messages that commands read and write: positions, selection, splitting and printing.
+
+pub(crate) mod conditions;
+pub(crate) mod form;
+pub(crate) mod incoming;
+pub(crate) mod input;
+pub(crate) mod items;
+pub(crate) mod position;
+pub(crate) mod selection;

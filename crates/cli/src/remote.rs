@@ -1,0 +1,12 @@
+//! The server of a command: how it is chosen and reached, and how its errors are explained.
+
+pub(crate) mod address;
+pub(crate) mod binding;
+pub(crate) mod connection;
+pub(crate) mod contexts;
+mod credential;
+pub(crate) mod explain;
+mod name;
+pub(crate) mod nearest;
+pub(crate) mod server;
+mod waiting;

@@ -1,0 +1,35 @@
+//! The process of a command: its output, its exit code, its runtime and its signals.
+
+mod colour;
+pub(crate) mod exit;
+pub(crate) mod output;
+
+use tokio::signal::unix::{SignalKind, signal};
+
+use exit::Failure;
+
+/// Runs the future of a command in a new runtime.
+pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let runtime = runtime.map_err(Failure::general)?;
+    let done = runtime.block_on(work);
+    // A read of standard input cannot be cancelled; the process does not wait for it.
+    runtime.shutdown_background();
+    done
+}
+
+/// Waits for SIGTERM, with which service managers stop a program.
+pub(crate) async fn terminated() {
+    match signal(SignalKind::terminate()) {
+        Ok(mut signals) => drop(signals.recv().await),
+        Err(_) => std::future::pending().await,
+    }
+}
+
+/// Waits for Ctrl-C.
+pub(crate) async fn interrupted() {
+    if tokio::signal::ctrl_c().await.is_err() {
+        // The platform has no such signal.
+        std::future::pending().await
+    }
+}
