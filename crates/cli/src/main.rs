@@ -6,7 +6,6 @@ mod cli;
 mod cluster;
 mod config;
 mod doctor;
-mod durable;
 mod findings;
 mod help;
 mod hints;
@@ -28,6 +27,7 @@ use std::process::ExitCode;
 
 use streamkeeper_server::config::{LoggingConfig, Settings};
 use streamkeeper_server::logging;
+use streamkeeper_storage::durable;
 
 use cli::Command;
 use config::Invocation;

@@ -14,6 +14,8 @@ pub mod codec;
 mod commit;
 #[cfg(feature = "contract")]
 pub mod contract;
+#[doc(hidden)]
+pub mod durable;
 mod durations;
 mod erase;
 mod error;

@@ -26,6 +26,11 @@ impl Backoff {
     pub const NONE: Self =
         Self { initial: Duration::ZERO, max: Duration::ZERO, factor: 1.0, jitter: 0.0 };
 
+    /// Waits that double from `initial` up to `max`. Jitter removes up to half of each.
+    pub const fn doubling(initial: Duration, max: Duration) -> Self {
+        Self { initial, max, factor: 2.0, jitter: 0.5 }
+    }
+
     /// Returns the wait before restart `attempt` (from zero). `chance` is a random number, uniform
     /// in `[0, 1)`; zero gives the longest wait.
     pub fn delay(&self, attempt: u32, chance: f64) -> Duration {
@@ -34,7 +39,8 @@ impl Backoff {
         Duration::try_from_secs_f64(full * kept).unwrap_or(self.max).min(self.max)
     }
 
-    fn full(&self, attempt: u32) -> Duration {
+    /// Returns the wait before restart `attempt` (from zero), without jitter.
+    pub fn full(&self, attempt: u32) -> Duration {
         let (first, growth) = match attempt {
             0 => return self.initial.min(self.max),
             n if self.initial.is_zero() => (FIRST_STEP, n - 1),
@@ -50,7 +56,7 @@ impl Backoff {
 impl Default for Backoff {
     /// Immediate first restart, then 10 ms doubling up to 30 s; jitter removes up to half.
     fn default() -> Self {
-        Self { initial: Duration::ZERO, max: Duration::from_secs(30), factor: 2.0, jitter: 0.5 }
+        Self::doubling(Duration::ZERO, Duration::from_secs(30))
     }
 }
 

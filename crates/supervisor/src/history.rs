@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use crate::panic_message::panic_message;
+use crate::panics::panic_message;
 use crate::{ExitReason, Incident, Intensity, RestartPolicy, RestartWindow, Verdict};
 
 #[derive(Debug)]

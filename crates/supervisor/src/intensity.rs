@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use crate::RestartPolicy;
-use crate::panic_message::panic_message;
+use crate::panics::panic_message;
 
 /// OTP's `intensity` and `period`: at most `max_restarts` restarts are allowed within `period`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::end_watch::{EndReporter, end_watch};
 use crate::handle::Handle;
-use crate::panic_message::panic_message;
+use crate::panics::panic_message;
 use crate::{ChildFailure, ChildId, ChildStartError, ExitReason, ShutdownReport};
 
 /// The children of one kind of supervisor: the state of its actor.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ractor::SpawnErr;
 
-use crate::panic_message::panic_message;
+use crate::panics::panic_message;
 
 /// The reason why a child or a supervisor was not started.
 #[derive(Debug, Clone, thiserror::Error)]

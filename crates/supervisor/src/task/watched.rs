@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use crate::ExitReason;
-use crate::panic_message::panic_message;
+use crate::panics::panic_message;
 
 /// Identifies a watched task within the process. Never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
