@@ -2,8 +2,8 @@
 //! exhaustion of descriptors, disk, memory and permits. During each one, all requests of a
 //! bystander must succeed.
 //!
-//! The short form runs with all tests. `STREAMKEEPER_ATTACK=20 cargo test -p streamkeeper-tests
-//! --test faults attack::` makes every campaign twenty times as long.
+//! `.ci/run` runs the short form. `STREAMKEEPER_ATTACK=20 cargo test --workspace --test faults
+//! attack::` makes every campaign twenty times as long.
 
 mod bystander;
 mod descriptors;

@@ -6,7 +6,7 @@
 //! else.
 //!
 //! ```text
-//! cargo test -p streamkeeper-storage-log simulation                    as CI has it
+//! cargo test -p streamkeeper-storage-log simulation                    a few seeds
 //! STREAMKEEPER_SIM_SEEDS=100000 cargo test --release ... simulation    a hunt
 //! STREAMKEEPER_SIM_SEED=4711 STREAMKEEPER_SIM_SEEDS=1 cargo test ...   one run again
 //! ```

@@ -7,7 +7,7 @@
 //!
 //! | variable | |
 //! |---|---|
-//! | `STREAMKEEPER_ARCHIVE_HISTORIES` | number of histories (default 25) |
+//! | `STREAMKEEPER_ARCHIVE_HISTORIES` | number of histories (default 4; `.ci/run` has 25) |
 //! | `STREAMKEEPER_ARCHIVE_SEED` | seed of the first one (default 0) |
 //!
 //! The logs are real, so a seed gives the same actions, but not always the same compactions.
@@ -59,7 +59,7 @@ fn a_late_answer_may_report_what_a_take_over_has_given_up() {
 #[test]
 fn no_history_loses_what_was_reported_as_archived() {
     let first = variable("STREAMKEEPER_ARCHIVE_SEED", 0);
-    let histories = variable("STREAMKEEPER_ARCHIVE_HISTORIES", 25);
+    let histories = variable("STREAMKEEPER_ARCHIVE_HISTORIES", 4);
     let mut outcomes = BTreeMap::new();
     for seed in first..first + histories {
         for outcome in run(seed) {

@@ -19,7 +19,7 @@ use crate::tools::check::{Repair, check_in};
 
 #[test]
 fn a_lost_file_is_never_mistaken_for_a_removed_one() {
-    let stats = hunt::run("missing files", 500, run);
+    let stats = hunt::run("missing files", 50, run);
     let met = [stats.missing_journals, stats.missing_filed, stats.merges];
     assert!(met.iter().all(|count| *count > 0) || stats.runs < 500, "{stats}");
 }

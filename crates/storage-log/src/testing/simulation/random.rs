@@ -23,7 +23,7 @@ const STEPS: u64 = 50;
 
 #[test]
 fn nothing_is_lost_whatever_happens() {
-    let stats = hunt::run("random histories", 1200, run);
+    let stats = hunt::run("random histories", 100, run);
     for (kind, count) in stats.each() {
         let elsewhere = ["journal_rot", "filed_rot", "corrupt_answers"].contains(&kind)
             || kind.starts_with("missing_");
