@@ -71,7 +71,7 @@ fn absences_hold_in_the_code() {
             let code = code(&file);
             for word in words.iter().filter(|word| code.contains(*word)) {
                 if except.contains(&file.as_str()) {
-                    drop(excused.insert(file.clone()))
+                    excused.insert(file.clone());
                 } else {
                     wrong.push(format!("{file} must not say `{word}`"))
                 }

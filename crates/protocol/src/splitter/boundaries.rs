@@ -55,7 +55,7 @@ impl Boundaries {
             Self::Pieces { is_utf8 } => {
                 // Only the start of a character can be left, so `rest` is at most three bytes long.
                 let whole = [rest, piece].concat();
-                let cut = |at: usize| if is_utf8 { at - incomplete(&whole[..at]) } else { at };
+                let cut = |at: usize| if *is_utf8 { at - incomplete(&whole[..at]) } else { at };
                 let (mut start, end) = (0, cut(whole.len()));
                 while end - start > most {
                     let next = cut(start + most);

@@ -253,9 +253,9 @@ impl Tracker {
             .zip(tail)
             .is_some_and(|(link, tail)| link.life == Some(tail.life) && tail.position > link.acked);
         if ahead {
-            drop(self.ahead.insert(stream.clone()))
+            self.ahead.insert(stream.clone());
         } else {
-            drop(self.ahead.remove(stream))
+            self.ahead.remove(stream);
         }
     }
 

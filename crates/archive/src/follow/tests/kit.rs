@@ -270,7 +270,7 @@ pub(super) fn copy_dir(from: &Path, to: &Path) -> std::io::Result<()> {
         if is_dir {
             copy_dir(&from.join(&entry), &to.join(&entry))?
         } else {
-            drop(fs::copy(from.join(&entry), to.join(&entry))?)
+            fs::copy(from.join(&entry), to.join(&entry))?;
         }
     }
     Ok(())

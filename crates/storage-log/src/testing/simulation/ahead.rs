@@ -202,7 +202,7 @@ fn zeros_in_the_place_of_what_was_durable_are_damage() {
         if sealed {
             world.seal()
         } else {
-            drop(world.batch(|b| b.append("b", 10)))
+            world.batch(|b| b.append("b", 10));
         }
         world.end(End::Kill);
         let mut bytes = world.env.read_file(&path()).expect("a segment");
