@@ -13,7 +13,10 @@
 //!   release ----------------------------> drops the reference; the last one ends a deleted source
 //! ```
 //!
-//! A crash in between leaves a reference without a fork, see `lost_forks`.
+//! A crash in between leaves a reference without a fork, see `lost`.
+
+pub(crate) mod lost;
+pub(crate) mod sources;
 
 use axum::response::Response;
 use serde::Serialize;
@@ -21,21 +24,7 @@ use streamkeeper::protocol::stream::StreamId;
 use streamkeeper::{CreateError, ForkSources};
 
 use crate::node::Node;
-use crate::wire::{ForkQuestion, Refusal, UnknownForks, answered, ask_again};
-
-/// Answers a request of another node, or of this one.
-pub(crate) async fn answer(node: &Node, question: ForkQuestion) -> Response {
-    let keeper = &node.keeper;
-    match question {
-        ForkQuestion::Point(from) => decided(keeper.point(&from).await),
-        ForkQuestion::Refer(fork) => decided(keeper.refer(fork).await),
-        ForkQuestion::Release { source, fork } => match keeper.release(&source, fork).await {
-            Ok(()) => answered(&()),
-            Err(why) => ask_again(why),
-        },
-        ForkQuestion::Unknown(forks) => answered(&node.unknown_forks(forks).await),
-    }
-}
+use crate::peers::wire::{ForkQuestion, Refusal, UnknownForks, answered, ask_again};
 
 fn decided(outcome: Result<impl Serialize, CreateError>) -> Response {
     match outcome {
@@ -48,6 +37,20 @@ fn decided(outcome: Result<impl Serialize, CreateError>) -> Response {
 }
 
 impl Node {
+    /// Answers a request of another node, or of this one.
+    pub(crate) async fn answer_forks(&self, question: ForkQuestion) -> Response {
+        let keeper = &self.keeper;
+        match question {
+            ForkQuestion::Point(from) => decided(keeper.point(&from).await),
+            ForkQuestion::Refer(fork) => decided(keeper.refer(fork).await),
+            ForkQuestion::Release { source, fork } => match keeper.release(&source, fork).await {
+                Ok(()) => answered(&()),
+                Err(why) => ask_again(why),
+            },
+            ForkQuestion::Unknown(forks) => answered(&self.unknown_forks(forks).await),
+        }
+    }
+
     /// Selects the forks that are neither on this node nor about to be.
     pub(crate) async fn unknown_forks(&self, forks: Vec<StreamId>) -> UnknownForks {
         let before = self.terms();

@@ -1,5 +1,5 @@
 //! Sends and answers requests between nodes, other than forwarded requests of clients. Their format
-//! is in [`wire`](crate::wire).
+//! is in [`wire`](crate::peers::wire).
 //!
 //! ```text
 //! ask_owner(shard, question)          the node that serves a shard, whichever it is; waits for one
@@ -16,12 +16,11 @@ use http::header::CONTENT_TYPE;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use crate::arrival::Arrival;
-use crate::forks;
+use crate::membership::state::Location;
 use crate::node::Node;
-use crate::relay::ForwardError;
-use crate::state::Location;
-use crate::wire::{Envelope, PATH, Question, SIGNATURE, Unanswered, read};
+use crate::peers::arrival::Arrival;
+use crate::peers::relay::ForwardError;
+use crate::peers::wire::{Envelope, PATH, Question, SIGNATURE, Unanswered, read};
 
 /// Maximum time that a request waits for its shard to get an owner.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -81,7 +80,7 @@ impl Node {
     /// Answers a request of another node, or of this one.
     pub(crate) async fn answer(&self, question: Question) -> Response {
         match question {
-            Question::Fork(question) => forks::answer(self, question).await,
+            Question::Fork(question) => self.answer_forks(question).await,
             Question::Tails(question) => self.answer_tails(question).await,
         }
     }

@@ -36,7 +36,7 @@
 //! # }
 //! ```
 //!
-//! * Heartbeats determine which node *tries* to own a shard (`state`, `assignment`). The log of the
+//! * Heartbeats determine which node *tries* to own a shard (`membership`). The log of the
 //!   shard decides which node *may write*, see `streamkeeper-storage-jetstream`. No clock is
 //!   involved in that.
 //! * A node answers for its shards while it knows that the other nodes consider it alive, so that
@@ -44,31 +44,14 @@
 //!   JetStream confirms no heartbeats, each request waits until the node has written to the shard,
 //!   which proves the same.
 
-mod arrival;
-mod assignment;
-mod bucket;
-mod clock;
-mod crashes;
-mod feeds;
-mod following;
 mod forks;
-mod group;
-mod guarded_body;
 mod internal;
-mod listing;
-mod lost_forks;
-mod markers;
+mod membership;
 mod node;
-mod relay;
-mod roster;
-mod router;
-mod service;
-mod sources;
-mod state;
+mod peers;
+mod routing;
 mod storage;
 mod tails;
-mod trust;
-mod wire;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -83,17 +66,17 @@ use streamkeeper_supervisor::{
 };
 use tokio::time::Instant;
 
-pub use arrival::Arrival;
-pub use assignment::assign;
-pub use bucket::{Agreed, BucketError, ClusterBucket, Sighting};
-pub use roster::Member;
+pub use membership::assignment::assign;
+pub use membership::bucket::{Agreed, BucketError, ClusterBucket, Sighting};
+pub use membership::roster::Member;
+pub use peers::arrival::Arrival;
+pub use peers::trust::TrustError;
 pub use storage::{ClusterStorage, InCluster};
 pub use streamkeeper_storage_jetstream::{ConnectError, JetStreamOptions, NatsOptions};
-pub use trust::TrustError;
 
-use arrival::ClusterKey;
 use node::{Node, ShardedStorage};
-use relay::Relay;
+use peers::arrival::ClusterKey;
+use peers::relay::Relay;
 
 /// Time until the other nodes have learned that a shard has moved.
 const PROPAGATION_DELAY: Duration = Duration::from_millis(500);

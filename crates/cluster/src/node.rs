@@ -15,12 +15,12 @@ use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::bucket::{BucketError, ClusterBucket, Contents};
-use crate::clock::LeaseClock;
-use crate::crashes::Crashes;
-use crate::markers::Markers;
-use crate::relay::Relay;
-use crate::state::{OwnedShard, Route, State, Steps};
+use crate::membership::bucket::{BucketError, ClusterBucket, Contents};
+use crate::membership::clock::LeaseClock;
+use crate::membership::crashes::Crashes;
+use crate::membership::markers::Markers;
+use crate::membership::state::{OwnedShard, Route, State, Steps};
+use crate::peers::relay::Relay;
 
 /// Number of heartbeats per lease. A node that is silent for a whole lease is considered dead.
 const HEARTBEATS_PER_LEASE: u32 = 4;

@@ -12,11 +12,11 @@ use async_nats::jetstream::{self, Context, ErrorCode, kv, stream};
 use futures::TryStreamExt;
 use tokio::time::{Instant, sleep};
 
-use crate::errors::Meaning;
-use crate::fetch::Source;
-use crate::link::NatsLink;
-use crate::names::ClusterNames;
-use crate::options::{ConnectError, JetStreamOptions};
+use crate::format::names::ClusterNames;
+use crate::nats::errors::Meaning;
+use crate::nats::link::NatsLink;
+use crate::nats::options::{ConnectError, JetStreamOptions};
+use crate::streams::fetch::Source;
 
 /// The key of the number of shards.
 pub(crate) const SHARDS: &str = "shards";

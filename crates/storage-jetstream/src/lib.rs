@@ -26,45 +26,20 @@
 //! * **Dropping.** Ended streams and truncated beginnings are purged. After a crash this is
 //!   repeated.
 
-mod answer;
-mod batch;
-mod batch_state;
-mod blocks;
-mod confirmations;
 mod connect;
-mod credentials;
-mod direct;
-mod errors;
-mod fetch;
-mod group;
-mod hedging;
-mod index;
-mod inherited;
-mod inspect;
-mod label;
-mod limits;
-mod link;
-mod names;
+mod format;
 mod nats;
-mod numbers;
-mod options;
-mod publish;
-mod queue;
 mod replicas;
-mod round;
-mod shard;
 mod storage;
 mod streams;
-mod sweep;
-mod takeover;
 mod task;
-mod version;
+mod write;
 
 pub use connect::patiently;
-pub use direct::direct_get;
-pub use link::NatsLink;
-pub use names::shard_of;
+pub use format::names::shard_of;
 pub use nats::NatsOptions;
-pub use options::{AcquireError, ConnectError, JetStreamOptions, Term};
+pub use nats::direct::direct_get;
+pub use nats::link::NatsLink;
+pub use nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
 pub use replicas::{ShardReplicas, replicas};
 pub use storage::JetStreamStorage;

@@ -1,5 +1,15 @@
 //! The connection to NATS: servers, credentials, TLS.
 
+pub(crate) mod answer;
+pub(crate) mod confirmations;
+pub(crate) mod credentials;
+pub(crate) mod direct;
+pub(crate) mod errors;
+pub(crate) mod hedging;
+pub(crate) mod link;
+pub(crate) mod options;
+pub(crate) mod version;
+
 use std::fmt;
 use std::future::{Ready, ready};
 use std::path::PathBuf;
@@ -10,8 +20,8 @@ use async_nats::{Client, ConnectOptions, ReconnectToServer, Server, ServerAddr, 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::credentials::{Credentials, UrlCredentials};
-use crate::options::ConnectError;
+use crate::nats::credentials::{Credentials, UrlCredentials};
+use crate::nats::options::ConnectError;
 
 /// Interval of pings. A server that does not answer three of them is considered dead.
 const PING: Duration = Duration::from_millis(500);

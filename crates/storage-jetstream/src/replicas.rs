@@ -8,7 +8,7 @@ use async_nats::jetstream::stream::Info;
 use futures::{StreamExt, stream};
 
 use crate::connect::SHARDS;
-use crate::names::ClusterNames;
+use crate::format::names::ClusterNames;
 
 /// Maximum time to wait for a response from JetStream. A shard without a leader does not respond.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -16,22 +16,24 @@ use streamkeeper_storage::{
 use tokio::sync::{Mutex as TurnMutex, broadcast, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::blocks::Cache;
-use crate::fetch::{Source, number};
-use crate::index::{Index, Life};
-use crate::inherited::Ancestors;
-use crate::limits::BATCH_MESSAGES;
-use crate::link::NatsLink;
-use crate::names::{parse_subject, shard_of};
+use crate::connect;
+use crate::format::limits::BATCH_MESSAGES;
+use crate::format::names::{parse_subject, shard_of};
 use crate::nats::NatsOptions;
-use crate::options::{AcquireError, ConnectError, JetStreamOptions, Term};
-use crate::publish::{Failure, OWNER_HEADER};
-use crate::queue::{Barrier, Queue, Request};
-use crate::shard::Writer;
+use crate::nats::answer::number;
+use crate::nats::link::NatsLink;
+use crate::nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
 use crate::streams::Streams;
-use crate::sweep::{self, Sweeper};
+use crate::streams::blocks::Cache;
+use crate::streams::fetch::Source;
+use crate::streams::index::{Index, Life};
+use crate::streams::inherited::Ancestors;
+use crate::streams::sweep::{self, Sweeper};
+use crate::streams::takeover;
 use crate::task::{self, Background};
-use crate::{connect, takeover};
+use crate::write::publish::{Failure, OWNER_HEADER};
+use crate::write::queue::{Barrier, Queue, Request};
+use crate::write::shard::Writer;
 
 /// Maximum time to retry a takeover.
 const PATIENCE: Duration = Duration::from_secs(20);

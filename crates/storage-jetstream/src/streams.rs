@@ -1,17 +1,25 @@
 //! The streams of all shards of a node: reads them, and registers data to be dropped.
 
+pub(crate) mod blocks;
+pub(crate) mod fetch;
+pub(crate) mod index;
+pub(crate) mod inherited;
+pub(crate) mod numbers;
+pub(crate) mod sweep;
+pub(crate) mod takeover;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::{Chunk, Range, StorageError};
 
-use crate::blocks::{Block, Cache};
-use crate::fetch::Source;
-use crate::index::{Index, Life};
-use crate::inherited::Ancestors;
-use crate::limits::Limits;
-use crate::sweep::Sweeper;
+use crate::format::limits::Limits;
+use crate::streams::blocks::{Block, Cache};
+use crate::streams::fetch::Source;
+use crate::streams::index::{Index, Life};
+use crate::streams::inherited::Ancestors;
+use crate::streams::sweep::Sweeper;
 
 /// Number of bytes of history that are read from JetStream at once.
 const BLOCK_BYTES: u64 = 1 << 20;

@@ -1,0 +1,96 @@
+//! Access to the sources of forks on all nodes, for the streams of this node.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde::de::DeserializeOwned;
+use streamkeeper::protocol::stream::{Fork, StreamId};
+use streamkeeper::{
+    CreateError, ForkFrom, ForkPoint, ForkReference, ForkSources, StreamName, Unavailable,
+};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use crate::node::Node;
+use crate::peers::wire::{ForkQuestion, Question, Refusal, Unanswered};
+
+/// Maximum time for a search for lost forks. After that, the search waits for the next start of
+/// their source.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
+const SEARCH_PAUSE: Duration = Duration::from_millis(500);
+/// Maximum number of concurrent searches for lost forks: a takeover of a shard starts many.
+const MAX_SEARCHES: usize = 4;
+
+/// Sends requests to the owners of the sources. Fails until this node has joined the cluster.
+pub(crate) struct ClusterSources {
+    node: OnceLock<Weak<Node>>,
+    searches: Semaphore,
+}
+
+impl Default for ClusterSources {
+    fn default() -> Self {
+        Self { node: OnceLock::new(), searches: Semaphore::new(MAX_SEARCHES) }
+    }
+}
+
+impl ClusterSources {
+    pub(crate) fn join(&self, node: &Arc<Node>) {
+        // A node joins only once.
+        let _ = self.node.set(Arc::downgrade(node));
+    }
+
+    fn node(&self) -> Result<Arc<Node>, Unavailable> {
+        self.node.get().and_then(Weak::upgrade).ok_or(Unavailable::Restarting)
+    }
+
+    async fn ask<A: DeserializeOwned>(
+        &self,
+        source: &StreamName,
+        question: ForkQuestion,
+    ) -> Result<A, Unavailable> {
+        let node = self.node()?;
+        let shard = node.storage.shard_of(source);
+        let answer = node.ask_owner(shard, Question::Fork(question)).await;
+        answer.map_err(|Unanswered(reason)| {
+            tracing::warn!(%source, reason, "request to the owner of a fork's source failed");
+            Unavailable::Restarting
+        })
+    }
+}
+
+#[async_trait]
+impl ForkSources for ClusterSources {
+    async fn point(&self, from: &ForkFrom) -> Result<ForkPoint, CreateError> {
+        let question = ForkQuestion::Point(from.clone());
+        let answer: Result<ForkPoint, Refusal> = self.ask(&from.source, question).await?;
+        Ok(answer?)
+    }
+
+    async fn refer(&self, fork: Fork) -> Result<ForkReference, CreateError> {
+        let source = fork.source.clone();
+        let question = ForkQuestion::Refer(fork);
+        let answer: Result<ForkReference, Refusal> = self.ask(&source, question).await?;
+        Ok(answer?)
+    }
+
+    async fn release(&self, source: &StreamName, fork: StreamId) -> Result<(), Unavailable> {
+        let question = ForkQuestion::Release { source: source.clone(), fork };
+        self.ask(source, question).await
+    }
+
+    async fn lost(&self, forks: Vec<StreamId>) -> Result<Vec<StreamId>, Unavailable> {
+        let _permit = self.searches.acquire().await.map_err(|_| Unavailable::Stopped)?;
+        let deadline = Instant::now() + SEARCH_TIMEOUT;
+        loop {
+            if let Some(lost) = self.node()?.lost_forks(&forks).await {
+                return Ok(lost);
+            }
+            if Instant::now() > deadline {
+                return Err(Unavailable::Restarting);
+            }
+            // A shard has no owner yet.
+            sleep(SEARCH_PAUSE).await;
+        }
+    }
+}

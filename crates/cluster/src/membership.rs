@@ -1,0 +1,9 @@
+//! The live nodes and their shards: heartbeats, leases and the plan.
+
+pub(crate) mod assignment;
+pub(crate) mod bucket;
+pub(crate) mod clock;
+pub(crate) mod crashes;
+pub(crate) mod markers;
+pub(crate) mod roster;
+pub(crate) mod state;

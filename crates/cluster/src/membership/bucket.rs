@@ -1,0 +1,393 @@
+//! The bucket in JetStream through which the nodes of a cluster communicate.
+//!
+//! ```text
+//! node.NAME     the last heartbeat of a node
+//! drain.NAME    an operator wants the node to have no shards
+//! secret        signs the requests that nodes forward
+//! webhook-keys  sign webhooks and the tokens of workers
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_nats::jetstream::context::{
+    ContextBuilder, GetStreamError, GetStreamErrorKind, KeyValueError,
+};
+use async_nats::jetstream::{ErrorCode, kv};
+use async_nats::{Message, Subscriber};
+use bytes::Bytes;
+use futures::future::join_all;
+use streamkeeper_storage_jetstream::{
+    ConnectError, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, patiently, replicas,
+};
+use tokio::time::sleep;
+
+use crate::membership::roster::Member;
+
+/// Prefixes of the keys that change while the cluster runs.
+const NODE: &str = "node.";
+const DRAIN: &str = "drain.";
+const SECRET: &str = "secret";
+const SECRET_BYTES: usize = 32;
+/// Maximum number of reads of the secret while the servers agree on it.
+const MAX_ATTEMPTS: usize = 50;
+const PAUSE: Duration = Duration::from_millis(100);
+/// Time after which a request to JetStream is repeated. Requests get lost while its servers elect a
+/// leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for requests of operators: longer than JetStream usually takes to elect a leader.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// Pause before a server is asked again that has not yet replicated what another one has stored.
+const REPLICATION_PAUSE: Duration = Duration::from_millis(10);
+
+/// JetStream does not meet a requirement of the cluster.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("the bucket of the cluster: {what}: {reason}")]
+pub struct BucketError {
+    what: &'static str,
+    reason: String,
+}
+
+impl BucketError {
+    /// The error if JetStream does not answer in time.
+    pub(crate) fn silence() -> Self {
+        Self { what: "a heartbeat", reason: "no answer from JetStream".to_owned() }
+    }
+}
+
+fn failed<E: Display>(what: &'static str) -> impl Fn(E) -> BucketError {
+    move |error| BucketError { what, reason: error.to_string() }
+}
+
+/// The bucket of a cluster. It has its own connection to NATS, so that heartbeats do not wait
+/// behind the data of the streams.
+#[derive(Debug, Clone)]
+pub struct ClusterBucket {
+    store: kv::Store,
+    pub(crate) link: Arc<NatsLink>,
+}
+
+/// A node as seen by an operator.
+#[derive(Debug, Clone)]
+pub struct Sighting {
+    /// Its last heartbeat.
+    pub member: Member,
+    /// Whether it has sent a heartbeat between two reads.
+    pub lives: bool,
+    /// Whether an operator has drained it.
+    pub drained: bool,
+}
+
+/// A value that the nodes have agreed on. It may be secret.
+#[derive(Clone)]
+pub struct Agreed {
+    /// The latest value.
+    pub value: Vec<u8>,
+    /// The revision of the value, by which [`ClusterBucket::replace`] knows it.
+    pub revision: u64,
+}
+
+impl std::fmt::Debug for Agreed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Agreed").field("revision", &self.revision).finish_non_exhaustive()
+    }
+}
+
+/// The content of the bucket that changes while the cluster runs.
+#[derive(Debug, Default)]
+pub(crate) struct Contents {
+    /// The last heartbeats, oldest first. `None`: the node has left.
+    pub(crate) members: Vec<(String, Option<Member>)>,
+    /// The nodes that an operator has drained.
+    pub(crate) drained: BTreeSet<String>,
+    /// The revisions of markers that deletions have left.
+    pub(crate) markers: Vec<u64>,
+}
+
+impl ClusterBucket {
+    /// Opens the bucket of the cluster that a storage belongs to.
+    ///
+    /// # Errors
+    ///
+    /// JetStream has no such bucket, or does not answer.
+    pub async fn of(storage: &JetStreamStorage) -> Result<Self, BucketError> {
+        Self::open(storage.connect_apart("streamkeeper heartbeats").await, storage.prefix()).await
+    }
+
+    async fn open(
+        link: Result<NatsLink, ConnectError>,
+        prefix: String,
+    ) -> Result<Self, BucketError> {
+        let link = Arc::new(link.map_err(failed("opening"))?);
+        let jetstream = ContextBuilder::new().timeout(REQUEST_TIMEOUT).build(link.client().clone());
+        let get_store = || jetstream.get_key_value(&prefix);
+        let store = patiently(TIMEOUT, get_store, |error| !is_refusal(error)).await;
+        store.map(|store| Self { store, link }).map_err(|error| {
+            if is_missing(&error) {
+                BucketError {
+                    what: "opening",
+                    reason: format!(
+                        "JetStream has no cluster {prefix}: no server was started with it"
+                    ),
+                }
+            } else {
+                failed("opening")(error)
+            }
+        })
+    }
+
+    /// Like `of`, but through a new connection, for the tools of operators.
+    ///
+    /// # Errors
+    ///
+    /// NATS cannot be reached, or there is no such cluster.
+    pub async fn connect(nats: &NatsOptions, prefix: String) -> Result<Self, BucketError> {
+        Self::open(NatsLink::connect(nats, "streamkeeper cluster").await, prefix).await
+    }
+
+    /// Reads the heartbeats twice to find the live nodes: a live node sends one in between.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer within 15 s.
+    pub async fn sightings(
+        &self,
+        time: Duration,
+    ) -> Result<BTreeMap<String, Sighting>, BucketError> {
+        let read_all = || patiently(TIMEOUT, || self.read(0), |_| true);
+        let before = read_all().await?;
+        sleep(time).await;
+        let Contents { members, drained, .. } = read_all().await?;
+        let mut found = BTreeMap::new();
+        for (node, member) in members {
+            let lives = !before.members.iter().any(|seen| (&seen.0, &seen.1) == (&node, &member));
+            let drained = drained.contains(&node);
+            match member {
+                Some(member) => drop(found.insert(node, Sighting { member, lives, drained })),
+                None => drop(found.remove(&node)),
+            }
+        }
+        Ok(found)
+    }
+
+    /// The URL of another live node with the same name, which sends a heartbeat within `time`. A
+    /// heartbeat in the bucket alone proves nothing, because a killed node leaves one, too.
+    pub(crate) async fn namesake(
+        &self,
+        node: &str,
+        url: &str,
+        time: Duration,
+    ) -> Result<Option<String>, BucketError> {
+        let is_other = |sighting: &Sighting| sighting.member.url != url;
+        if !self.sightings(Duration::ZERO).await?.get(node).is_some_and(is_other) {
+            return Ok(None);
+        }
+        let found = self.sightings(time).await?.remove(node);
+        Ok(found.filter(|found| found.lives && is_other(found)).map(|found| found.member.url))
+    }
+
+    /// Removes a node that was killed and does not come back.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer within 15 s.
+    pub async fn forget(&self, node: &str) -> Result<(), BucketError> {
+        let key = format!("{NODE}{node}");
+        let deleted = patiently(TIMEOUT, || self.store.delete(&key), |_| true).await;
+        deleted.map_err(failed("forgetting a node"))?;
+        self.drain(node, false).await
+    }
+
+    /// The replicas of the shards in JetStream, in the order of the shards; `None` if JetStream
+    /// does not answer.
+    pub async fn replicas(&self) -> Option<Vec<ShardReplicas>> {
+        replicas(self.link.client(), &self.store.name).await
+    }
+
+    /// Requests a node to hand its shards over, or allows it to have shards again.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer within 15 s.
+    pub async fn drain(&self, node: &str, drained: bool) -> Result<(), BucketError> {
+        let key = format!("{DRAIN}{node}");
+        if drained {
+            let put = patiently(TIMEOUT, || self.store.put(&key, "".into()), |_| true).await;
+            put.map(drop).map_err(failed("draining"))?;
+        } else {
+            let delete = patiently(TIMEOUT, || self.store.delete(&key), |_| true).await;
+            delete.map_err(failed("draining"))?;
+        }
+        self.notify().await;
+        Ok(())
+    }
+
+    /// Whether a node is drained. It may have left since.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer within 15 s.
+    pub async fn is_drained(&self, node: &str) -> Result<bool, BucketError> {
+        let key = format!("{DRAIN}{node}");
+        let found = patiently(TIMEOUT, || self.store.get(&key), |_| true).await;
+        found.map(|found| found.is_some()).map_err(failed("looking for a node"))
+    }
+
+    /// Writes a heartbeat. Returns its revision.
+    pub(crate) async fn write_heartbeat(
+        &self,
+        node: &str,
+        member: &Member,
+    ) -> Result<u64, BucketError> {
+        let value = serde_json::to_vec(member).map_err(failed("a heartbeat"))?;
+        let put = self.store.put(format!("{NODE}{node}"), value.into()).await;
+        put.map_err(failed("a heartbeat"))
+    }
+
+    pub(crate) async fn leave(&self, node: &str) -> Result<(), BucketError> {
+        self.store.delete(format!("{NODE}{node}")).await.map_err(failed("leaving"))?;
+        self.notify().await;
+        Ok(())
+    }
+
+    /// The secret of the cluster, which the first node generates.
+    pub(crate) async fn secret(&self) -> Result<Vec<u8>, BucketError> {
+        let secret = || rand::random::<[u8; SECRET_BYTES]>().to_vec();
+        Ok(self.agree(SECRET, secret).await?.value)
+    }
+
+    /// The value that all nodes have agreed on under `key`. The first node that asks generates it.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer.
+    pub async fn agree(
+        &self,
+        key: &str,
+        draw: impl Fn() -> Vec<u8>,
+    ) -> Result<Agreed, BucketError> {
+        let mut reason = "no answer".to_owned();
+        for _ in 0..MAX_ATTEMPTS {
+            match self.store.entry(key).await {
+                Ok(Some(kv::Entry { value, revision, operation: kv::Operation::Put, .. })) => {
+                    return Ok(Agreed { value: value.to_vec(), revision });
+                }
+                Ok(_) => {
+                    let value = draw();
+                    // Fails if another node was first.
+                    if let Ok(revision) = self.store.create(key, value.clone().into()).await {
+                        return Ok(Agreed { value, revision });
+                    }
+                }
+                Err(error) => reason = error.to_string(),
+            }
+            sleep(PAUSE).await;
+        }
+        Err(BucketError { what: "an agreed value", reason })
+    }
+
+    /// Replaces a value that was agreed on. Fails if another node was first.
+    ///
+    /// # Errors
+    ///
+    /// Another node was first, or JetStream does not answer.
+    pub async fn replace(
+        &self,
+        key: &str,
+        value: Vec<u8>,
+        agreed: &Agreed,
+    ) -> Result<(), BucketError> {
+        let replaced = self.store.update(key, value.into(), agreed.revision).await;
+        replaced.map(drop).map_err(failed("replacing an agreed value"))
+    }
+
+    /// Reads the changing content, as of revision `least` or later.
+    pub(crate) async fn read(&self, least: u64) -> Result<Contents, BucketError> {
+        let kv::Store { name, stream_name, .. } = &self.store;
+        loop {
+            let found = self.link.read_all(stream_name, &format!("$KV.{name}.>")).await;
+            let found = found.map_err(failed("reading"))?;
+            // Any server may answer, and a follower may lag behind.
+            if found.last().map_or(0, revision) >= least {
+                let mut contents = Contents::default();
+                found.iter().for_each(|message| contents.add(name, message));
+                return Ok(contents);
+            }
+            sleep(REPLICATION_PAUSE).await;
+        }
+    }
+
+    /// Deletes markers of deletions. Keys that were written again are not affected.
+    pub(crate) async fn erase(&self, markers: Vec<u64>) {
+        // Another node may have been first.
+        join_all(markers.into_iter().map(|marker| self.store.stream.delete_message(marker))).await;
+    }
+
+    /// Notifies the other nodes to read the bucket now.
+    pub(crate) async fn notify(&self) {
+        // If this fails, they read it soon anyway.
+        let _ = self.link.client().publish(self.news_subject(), Bytes::new()).await;
+    }
+
+    /// Subscribes to the notifications of `notify`.
+    pub(crate) async fn news(&self) -> Result<Subscriber, BucketError> {
+        self.link.client().subscribe(self.news_subject()).await.map_err(failed("listening"))
+    }
+
+    fn news_subject(&self) -> String {
+        format!("{}-news", self.store.name)
+    }
+}
+
+/// Whether JetStream has answered, that there is no such bucket for example.
+fn is_refusal(error: &KeyValueError) -> bool {
+    cause(error).is_some_and(|cause| cause.kind() != GetStreamErrorKind::Request)
+}
+
+/// Whether JetStream has no such bucket.
+fn is_missing(error: &KeyValueError) -> bool {
+    let code = |cause: &GetStreamError| match cause.kind() {
+        GetStreamErrorKind::JetStream(error) => Some(error.error_code()),
+        _ => None,
+    };
+    cause(error).and_then(code) == Some(ErrorCode::STREAM_NOT_FOUND)
+}
+
+fn cause(error: &KeyValueError) -> Option<&GetStreamError> {
+    std::error::Error::source(error)?.downcast_ref()
+}
+
+fn header<'a>(message: &'a Message, name: &str) -> &'a str {
+    let headers = message.headers.as_ref();
+    headers.and_then(|headers| headers.get(name)).map_or("", |value| value.as_str())
+}
+
+fn revision(message: &Message) -> u64 {
+    header(message, "Nats-Sequence").parse().unwrap_or(0)
+}
+
+impl Contents {
+    /// Adds a message of the bucket. Later messages replace earlier ones with the same key.
+    fn add(&mut self, bucket: &str, message: &Message) {
+        let subject = header(message, "Nats-Subject");
+        let key = subject.strip_prefix("$KV.").and_then(|rest| rest.strip_prefix(bucket));
+        let Some(key) = key.and_then(|key| key.strip_prefix('.')) else { return };
+        // Only markers of deletions have an operation.
+        let is_there = header(message, "KV-Operation").is_empty();
+        if !is_there {
+            self.markers.push(revision(message));
+        }
+        if let Some(node) = key.strip_prefix(NODE) {
+            let member = is_there.then(|| serde_json::from_slice(&message.payload).ok()).flatten();
+            self.members.push((node.to_owned(), member));
+        } else if let Some(node) = key.strip_prefix(DRAIN) {
+            if is_there {
+                self.drained.insert(node.to_owned())
+            } else {
+                self.drained.remove(node)
+            };
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! Forwards requests to other nodes, and returns their responses.
+
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use http::header::{
+    CONNECTION, EXPECT, HOST, HeaderName, HeaderValue, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
+};
+use http::request::Parts;
+use http::{HeaderMap, Request, Uri};
+use http_body::{Body as _, Frame, SizeHint};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use parking_lot::{Mutex, RwLock};
+use streamkeeper_http::RequestContext;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+use crate::peers::arrival::{Arrival, ClusterKey};
+use crate::peers::trust::{self, TrustError};
+
+/// Maximum number of times that a request is forwarded.
+pub(crate) const MAX_HOPS: u8 = 4;
+
+/// A node of the same network accepts a connection immediately or not at all.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Shorter than the time for which a server keeps idle connections (`--keep-alive`, 75 s), so that
+/// no request is sent on a connection that is being closed.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Headers that belong to one connection and not to the request, whether or not `Connection` lists
+/// them.
+const HOP_BY_HOP: [HeaderName; 8] = [
+    CONNECTION,
+    EXPECT,
+    TE,
+    TRAILER,
+    TRANSFER_ENCODING,
+    UPGRADE,
+    HeaderName::from_static("keep-alive"),
+    HeaderName::from_static("proxy-connection"),
+];
+
+/// Forwards requests.
+pub(crate) struct Relay {
+    pub(crate) key: ClusterKey,
+    trust: Option<PathBuf>,
+    /// Replaced when the trusted certificates have changed.
+    client: RwLock<PeerClient>,
+}
+
+type PeerClient = Client<HttpsConnector<HttpConnector>, Body>;
+
+/// The reason why there is no response.
+pub(crate) enum ForwardError {
+    /// The node was not reached and has done nothing. Contains the body of the request, and the
+    /// reason.
+    NotSent(Body, String),
+    /// The node may have processed the request.
+    Unknown(String),
+}
+
+impl Relay {
+    /// Trusts nodes whose certificates are signed by those in the file `trust`. Without a file,
+    /// trusts those that the system trusts.
+    pub(crate) async fn new(key: ClusterKey, trust: Option<PathBuf>) -> Result<Self, TrustError> {
+        let client = RwLock::new(client(trust.clone()).await?);
+        Ok(Self { key, trust, client })
+    }
+
+    /// Reloads the trusted certificates. Running requests continue.
+    pub(crate) async fn read_trust(&self) -> Result<(), TrustError> {
+        let client = client(self.trust.clone()).await?;
+        *self.client.write() = client;
+        Ok(())
+    }
+
+    /// Sends a request to the node at `url`. `silent` is cancelled when that node is considered
+    /// dead.
+    pub(crate) async fn send(
+        &self,
+        url: &str,
+        request: &Parts,
+        body: Body,
+        arrival: &Arrival,
+        silent: CancellationToken,
+    ) -> Result<Response, ForwardError> {
+        let arrival = Arrival { hops: arrival.hops + 1, ..arrival.clone() };
+        let uri =
+            format!("{url}{}", request.uri.path_and_query().map_or("/", |path| path.as_str()));
+        let Ok(target) = uri.parse::<Uri>() else {
+            return Err(ForwardError::Unknown(format!("bad URL {uri}")));
+        };
+        // The extensions are only useful on this node.
+        let (mut relayed, ()) = Request::new(()).into_parts();
+        relayed.method.clone_from(&request.method);
+        relayed.uri.clone_from(&request.uri);
+        relayed.headers.clone_from(&request.headers);
+        // This comes first, so that a client cannot list the headers that are added below.
+        remove_hop_by_hop(&mut relayed.headers);
+        self.key.sign(&arrival, &mut relayed);
+        // The host that the client has used: URLs in the response depend on it.
+        if !relayed.headers.contains_key(HOST)
+            && let Some(authority) = relayed.uri.authority()
+            && let Ok(host) = HeaderValue::from_str(authority.as_str())
+        {
+            relayed.headers.insert(HOST, host);
+        }
+        if let Some(context) = RequestContext::current() {
+            context.pass_on(&mut relayed.headers);
+        }
+        relayed.uri = target;
+        let body = Arc::new(Mutex::new(body));
+        let relayed = Request::from_parts(relayed, Body::new(ReclaimableBody(body.clone())));
+        let client = self.client.read().clone();
+        let response = tokio::select! {
+            response = client.request(relayed) => response,
+            () = silent.cancelled() => return Err(ForwardError::Unknown("the node sends no heartbeats".to_owned())),
+        };
+        match response {
+            Ok(response) => {
+                let (mut head, body) = response.into_parts();
+                remove_hop_by_hop(&mut head.headers);
+                let body = if body.is_end_stream() {
+                    Body::empty()
+                } else {
+                    let silent = Box::pin(silent.cancelled_owned());
+                    Body::new(PeerBody { body: Body::new(body), silent })
+                };
+                Ok(Response::from_parts(head, body))
+            }
+            Err(error) if error.is_connect() => {
+                Err(ForwardError::NotSent(std::mem::take(&mut *body.lock()), cause(&error)))
+            }
+            Err(error) => Err(ForwardError::Unknown(error.to_string())),
+        }
+    }
+}
+
+/// Connections to trusted nodes. They use HTTP/1.1, because the number of streams of an HTTP/2
+/// connection is limited, and live reads occupy them for a long time.
+async fn client(trust: Option<PathBuf>) -> Result<PeerClient, TrustError> {
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    connector.enforce_http(false);
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(trust::read(trust).await?)
+        .https_or_http()
+        .enable_http1()
+        .wrap_connector(connector);
+    let client = Client::builder(TokioExecutor::new())
+        .pool_timer(TokioTimer::new())
+        .pool_idle_timeout(IDLE_TIMEOUT)
+        .build(connector);
+    Ok(client)
+}
+
+/// The cause of an error: the innermost one is the most specific.
+fn cause(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(error.source(), |error| error.source());
+    causes.last().map_or_else(|| error.to_string(), ToString::to_string)
+}
+
+/// Removes headers that belong to one connection, including those that `Connection` lists (RFC
+/// 9110, section 7.6.1).
+fn remove_hop_by_hop(headers: &mut HeaderMap) {
+    let connection = headers.get_all(CONNECTION).into_iter();
+    let options = connection.filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(','));
+    let named: Vec<HeaderName> = options.filter_map(|name| name.trim().parse().ok()).collect();
+    // Every request needs a host, so that header cannot belong to one connection.
+    let named = named.iter().filter(|name| **name != HOST);
+    named.chain(&HOP_BY_HOP).for_each(|name| drop(headers.remove(name)));
+}
+
+/// The body of a request, which is returned if no connection is made.
+struct ReclaimableBody(Arc<Mutex<Body>>);
+
+impl http_body::Body for ReclaimableBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut *self.0.lock()).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.lock().is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.lock().size_hint()
+    }
+}
+
+/// The body of a response. It fails when its node is considered dead. The client then reconnects
+/// and reaches the next owner.
+struct PeerBody {
+    body: Body,
+    silent: Pin<Box<WaitForCancellationFutureOwned>>,
+}
+
+impl http_body::Body for PeerBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) {
+            return Poll::Ready(frame);
+        }
+        self.silent.as_mut().poll(context).map(|()| {
+            Some(Err(axum::Error::new(std::io::Error::other(
+                "the responding node sends no heartbeats",
+            ))))
+        })
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use rcgen::{CertificateParams, KeyPair};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+    use tokio_rustls::rustls::ServerConfig;
+    use tokio_rustls::rustls::crypto::ring::default_provider;
+
+    use super::*;
+
+    #[test]
+    fn headers_of_one_connection_are_not_passed_on() {
+        let mut headers = HeaderMap::new();
+        for (name, value) in [
+            ("connection", "close, X-Hop"),
+            ("connection", " x-other ,, not a name, host"),
+            ("x-hop", "1"),
+            ("x-hop", "2"),
+            ("x-other", "3"),
+            ("x-kept", "4"),
+            ("host", "a"),
+            ("te", "trailers"),
+            ("keep-alive", "timeout=5"),
+            ("upgrade", "websocket"),
+        ] {
+            headers.append(name, HeaderValue::from_static(value));
+        }
+        remove_hop_by_hop(&mut headers);
+        let mut left: Vec<&str> = headers.keys().map(HeaderName::as_str).collect();
+        left.sort_unstable();
+        assert_eq!(left, ["host", "x-kept"]);
+    }
+
+    /// Starts a node with a self-signed certificate. Returns its URL and the certificate.
+    async fn node() -> (String, String) {
+        let key = KeyPair::generate().unwrap();
+        let certificate = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        let certificate = certificate.self_signed(&key).unwrap();
+        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+        let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let key = key.serialize_der().try_into().unwrap();
+        let config = config.with_single_cert(vec![certificate.der().clone()], key).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            let acceptor = TlsAcceptor::from(Arc::new(config));
+            loop {
+                let (socket, _) = listener.accept().await.unwrap();
+                let Ok(mut socket) = acceptor.accept(socket).await else { continue };
+                let _ = socket.read(&mut [0; 4096]).await;
+                let response = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
+                let _ = socket.write_all(response).await;
+                let _ = socket.shutdown().await;
+            }
+        });
+        (url, certificate.pem())
+    }
+
+    #[tokio::test]
+    async fn a_node_is_called_once_its_certificate_is_trusted() {
+        let ((url, certificate), (_, other)) = (node().await, node().await);
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("ca.pem");
+        fs::write(&file, other).unwrap();
+        let relay = Relay::new(ClusterKey::new(b"secret"), Some(file.clone())).await.unwrap();
+        let call = async || {
+            let (parts, ()) = Request::get("/a").body(()).unwrap().into_parts();
+            let silent = CancellationToken::new();
+            relay.send(&url, &parts, Body::from("kept"), &Arrival::default(), silent).await
+        };
+        let Err(ForwardError::NotSent(body, reason)) = call().await else {
+            panic!("it was called")
+        };
+        assert!(reason.contains("certificate"), "{reason}");
+        assert_eq!(axum::body::to_bytes(body, 9).await.unwrap(), "kept");
+
+        fs::write(&file, "nonsense").unwrap();
+        assert!(relay.read_trust().await.is_err());
+        fs::write(&file, certificate).unwrap();
+        relay.read_trust().await.unwrap();
+        assert!(call().await.is_ok_and(|response| response.status() == 204));
+    }
+}

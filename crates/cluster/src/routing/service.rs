@@ -1,0 +1,184 @@
+//! Processes requests: answers them on this node, forwards them to the owner of their stream, or
+//! refuses them.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use http::header::{
+    ACCESS_CONTROL_ALLOW_ORIGIN, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderValue,
+    LOCATION, ORIGIN,
+};
+use http::request::Parts;
+use http::{Method, Request, StatusCode};
+use streamkeeper::StreamName;
+use streamkeeper::protocol::header_name;
+use streamkeeper_http::{Located, Problem, StreamService};
+use tokio::time::{Instant, sleep};
+
+use crate::Cluster;
+use crate::membership::roster::Owner;
+use crate::membership::state::Route;
+use crate::peers::arrival::Arrival;
+use crate::peers::relay::{ForwardError, MAX_HOPS};
+use crate::routing::guarded_body::GuardedBody;
+use crate::routing::listing::Listing;
+
+/// Maximum time for which a request waits until a node takes over its shard.
+const OWNER_TIMEOUT: Duration = Duration::from_secs(15);
+/// Pause before an unreachable node is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+impl Cluster {
+    /// Determines whether a request comes from a client or was forwarded by another node. Removes
+    /// the header of that node.
+    pub fn arrival(&self, request: &mut Parts) -> Option<Arrival> {
+        self.node.relay.key.arrival(request)
+    }
+
+    /// Answers a request for the streams, either with `streams` on this node or through the owner
+    /// of the stream.
+    pub async fn serve(
+        &self,
+        streams: &StreamService,
+        request: Request<Body>,
+        arrival: Arrival,
+    ) -> Response {
+        let (parts, body) = request.into_parts();
+        let (parts, located) = streams.locate(parts).await;
+        let name = match located {
+            Located::Stream(name) => name,
+            Located::Subscription(id) => id.stream_name(),
+            Located::Listing { .. } if StreamService::follows_streams(&parts) => {
+                return self.follow_streams(streams, parts, arrival).await;
+            }
+            Located::Listing { limit } => {
+                return self.list(streams, parts, Listing::Streams, limit, arrival).await;
+            }
+            Located::Subscriptions { limit } => {
+                return self.list(streams, parts, Listing::Subscriptions, limit, arrival).await;
+            }
+            _ => {
+                let Ok(response) = streams.serve(Request::from_parts(parts, body)).await;
+                return response;
+            }
+        };
+        self.serve_stream(streams, &name, parts, body, arrival).await
+    }
+
+    async fn serve_stream(
+        &self,
+        streams: &StreamService,
+        name: &StreamName,
+        parts: Parts,
+        mut body: Body,
+        arrival: Arrival,
+    ) -> Response {
+        let shard = self.node.storage.shard_of(name);
+        let deadline = Instant::now() + OWNER_TIMEOUT;
+        let is_read = matches!(parts.method, Method::GET | Method::HEAD);
+        let is_live = is_read && parts.uri.query().is_some_and(|query| query.contains("live="));
+        loop {
+            let owner = match self.node.route(name, deadline).await {
+                None => return refuse(streams, parts, body, Problem::no_owner()).await,
+                Some(Route::There(owner)) => owner,
+                Some(Route::Here(guard)) if is_read => {
+                    // A live read would keep the shard from being handed over. It ends when that
+                    // happens.
+                    let guard = (!is_live).then_some(guard);
+                    let request = Request::from_parts(parts.clone(), Body::empty());
+                    let Ok(response) = streams.serve(request).await;
+                    let moved = response.status() == StatusCode::SERVICE_UNAVAILABLE
+                        && self.node.state(|state, _| !state.owned.contains_key(&shard));
+                    if moved && Instant::now() < deadline {
+                        continue;
+                    }
+                    return response.map(|body| GuardedBody::body(body, guard));
+                }
+                Some(Route::Here(guard)) => {
+                    // A live append lasts as long as its writer. It fails when the shard is handed
+                    // over, and continues on the next node.
+                    let is_live = parts.headers.contains_key(header_name::STREAM_APPEND);
+                    let guard = (!is_live).then_some(guard);
+                    let Ok(response) = streams.serve(Request::from_parts(parts, body)).await;
+                    drop(guard);
+                    return response;
+                }
+            };
+            if arrival.hops >= MAX_HOPS {
+                if Instant::now() >= deadline {
+                    return refuse(streams, parts, body, Problem::too_many_hops()).await;
+                }
+                // The nodes disagree on the owner. This happens briefly after one of them was
+                // paused, so it tries again.
+                sleep(RETRY_PAUSE).await;
+                continue;
+            }
+            if self.redirect && arrival.hops == 0 && may_follow(streams, &parts).await {
+                return redirect(streams, &owner, parts, body).await;
+            }
+            metrics::counter!("streamkeeper_cluster_relayed_total").increment(1);
+            let silence = self.node.silence(&owner.node);
+            match self.node.relay.send(&owner.url, &parts, body, &arrival, silence).await {
+                Ok(response) => return response,
+                Err(ForwardError::NotSent(unsent, _)) if Instant::now() < deadline => body = unsent,
+                Err(ForwardError::Unknown(_)) if is_read && Instant::now() < deadline => {
+                    body = Body::empty()
+                }
+                Err(ForwardError::NotSent(unsent, reason)) => {
+                    let Owner { node, url, .. } = &owner;
+                    tracing::warn!(shard, node, url, reason, "cannot connect to a node");
+                    return refuse(streams, parts, unsent, Problem::no_owner()).await;
+                }
+                Err(ForwardError::Unknown(reason)) => {
+                    tracing::warn!(
+                        shard,
+                        node = owner.node,
+                        reason,
+                        "node failed while processing a forwarded request"
+                    );
+                    return refuse(streams, parts, Body::empty(), Problem::node_lost()).await;
+                }
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+async fn refuse(streams: &StreamService, parts: Parts, body: Body, problem: Problem) -> Response {
+    let Ok(response) = streams.refuse(Request::from_parts(parts, body), problem).await;
+    response
+}
+
+/// Whether the client would get a response from another node.
+///
+/// Clients omit credentials when the origin changes, and browsers then send the origin of the page
+/// as `null`. Such requests are forwarded instead.
+async fn may_follow(streams: &StreamService, parts: &Parts) -> bool {
+    let has_credentials =
+        [AUTHORIZATION, COOKIE].iter().any(|name| parts.headers.contains_key(name));
+    if has_credentials || !parts.headers.contains_key(ORIGIN) {
+        return !has_credentials;
+    }
+    let response = refuse(streams, parts.clone(), Body::empty(), moved()).await;
+    response.headers().get(ACCESS_CONTROL_ALLOW_ORIGIN).is_some_and(|allowed| allowed == "*")
+}
+
+fn moved() -> Problem {
+    let detail = "another node serves this stream";
+    Problem::custom(StatusCode::TEMPORARY_REDIRECT, "redirected", detail)
+}
+
+/// Redirects the client to the owner, with the same method and body. The headers are those of a
+/// refusal: web pages may follow the redirect only if these allow it.
+async fn redirect(streams: &StreamService, owner: &Owner, parts: Parts, body: Body) -> Response {
+    let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
+    let location = HeaderValue::try_from(format!("{}{path}", owner.url));
+    let (mut head, _) = refuse(streams, parts, body, moved()).await.into_parts();
+    head.headers.remove(CONTENT_TYPE);
+    head.headers.remove(CONTENT_LENGTH);
+    if let Ok(location) = location {
+        head.headers.insert(LOCATION, location);
+    }
+    Response::from_parts(head, Body::empty())
+}

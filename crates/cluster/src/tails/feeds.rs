@@ -1,0 +1,106 @@
+//! Reports the tails of this node's streams to other nodes, whose subscriptions follow them.
+//!
+//! ```text
+//! Follow     changes the streams of a feed; the first one starts the feed
+//! News       what has changed since the last time; waits for it
+//! Page       where streams end now
+//! Wake       an event for a wake stream
+//! ```
+//!
+//! Each node has one feed here. If the feed or one of its responses is lost, that node starts
+//! another feed and looks up all its streams again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::response::Response;
+use streamkeeper::{StreamName, TailFeed, TailPage, WantedStreams};
+use tokio::time::timeout;
+
+use crate::node::Node;
+use crate::peers::wire::{FeedId, Follow, News, ShardReport, TailQuestion, answered, ask_again};
+
+/// Maximum time that a request for news waits for changes.
+const NEWS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of streams in one response.
+const MAX_CHANGES: usize = 4096;
+
+impl Node {
+    /// Answers a request of another node, or of this one.
+    pub(crate) async fn answer_tails(&self, question: TailQuestion) -> Response {
+        match question {
+            TailQuestion::Follow(_) | TailQuestion::News(_) if self.leaving.is_cancelled() => {
+                ask_again("the node is about to stop")
+            }
+            TailQuestion::Follow(follow) => answered(&self.follow(follow)),
+            TailQuestion::News(id) => tokio::select! {
+                news = self.news(&id) => answered(&news),
+                () = self.leaving.cancelled() => ask_again("the node is about to stop"),
+            },
+            TailQuestion::Page { wanted, after } => match self.tail_page(&wanted, after).await {
+                Ok(page) => answered(&page),
+                Err(why) => ask_again(why),
+            },
+            TailQuestion::Wake(event) => answered(&self.keeper.subscriptions().write(&event).await),
+        }
+    }
+
+    fn feed(&self, id: &FeedId) -> Option<Arc<TailFeed>> {
+        let feeds = self.feeds.lock();
+        let (feed, found) = feeds.get(&id.node)?;
+        (*feed == id.feed && found.is_whole()).then(|| found.clone())
+    }
+
+    /// Returns `false` if there is no such feed.
+    fn follow(&self, follow: Follow) -> bool {
+        let Follow { feed: id, begins, forgotten, follower } = follow;
+        if begins {
+            let feed = Arc::new(self.keeper.subscriptions().feed(id.feed));
+            self.feeds.lock().insert(id.node.clone(), (id.feed, feed));
+        }
+        let Some(feed) = self.feed(&id) else { return false };
+        for (follower, stream) in forgotten {
+            feed.forget(follower, stream.as_ref());
+        }
+        if let Some((follower, wanted)) = follower {
+            feed.follow(follower, &wanted);
+        }
+        true
+    }
+
+    /// Returns `None` if there is no such feed.
+    async fn news(&self, id: &FeedId) -> Option<ShardReport<News>> {
+        let feed = self.feed(id)?;
+        let news = timeout(NEWS_TIMEOUT, feed.next_traced(MAX_CHANGES)).await;
+        let (seen, trace) = news.unwrap_or_default();
+        let news = News::new(seen, trace.as_deref());
+        // The feed may have been replaced while this request waited, and changes with it.
+        self.feed(id)?;
+        // The changes are durable, even if the shard has another owner by now.
+        let terms = self.state(|state, _| state.terms().clone());
+        Some(ShardReport { terms, streams: news })
+    }
+
+    /// The tails of streams on the shards of this node.
+    pub(crate) async fn tail_page(
+        &self,
+        wanted: &WantedStreams,
+        after: Option<StreamName>,
+    ) -> Result<ShardReport<TailPage>, streamkeeper::Unavailable> {
+        let before = self.terms();
+        let is_here = |name: &&StreamName| before.contains_key(&self.storage.shard_of(name));
+        let streams = wanted.streams.iter().filter(is_here).cloned().collect();
+        let wanted = WantedStreams { pattern: wanted.pattern.clone(), streams };
+        let page = self.keeper.subscriptions().tail_page(&wanted, after.as_ref()).await?;
+        // The page is not valid for shards that moved in the meantime.
+        let terms = common(&before, &self.terms());
+        Ok(ShardReport { terms, streams: page })
+    }
+}
+
+/// The shards with the same term in both maps.
+pub(crate) fn common(a: &BTreeMap<u32, u64>, b: &BTreeMap<u32, u64>) -> BTreeMap<u32, u64> {
+    let same = a.iter().filter(|(shard, term)| b.get(shard) == Some(term));
+    same.map(|(shard, term)| (*shard, *term)).collect()
+}

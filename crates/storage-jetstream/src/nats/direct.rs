@@ -1,0 +1,174 @@
+//! Reads messages by JetStream's direct get.
+//!
+//! NATS closes a connection if more than `max_pending` (64 MiB by default) waits to be sent. So a
+//! node limits the bytes that all of its readers request at a time.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use async_nats::{Client, Message, Subscriber};
+use bytes::Bytes;
+use futures::StreamExt;
+use serde_json::{Value, json};
+use streamkeeper_storage::StorageError;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::nats::answer::{ANSWER, Page, PageReceiver, Received, sequence};
+use crate::nats::hedging::hedged_request;
+use crate::nats::link::NatsLink;
+
+/// Time after which an unanswered request is repeated.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Maximum number of repeated requests at a time, on one connection.
+pub(crate) const REPEATED: usize = 8;
+/// Maximum number of bytes in the answer to a repeated request. The answer to the first one may
+/// still arrive.
+const REPEATED_BYTES: u64 = 256 << 10;
+
+/// Maximum number of bytes that are requested on one connection and not received yet, in KiB.
+/// Repeated requests are not included.
+pub(crate) const ASKED_KIB: u32 = 12 << 10;
+/// A server ends an answer with the message that reaches the limit. That message may have up to 1
+/// MiB.
+const LARGEST_MESSAGE: u64 = 1 << 20;
+
+/// Maximum number of messages in one page of [`read_all`], and of bytes.
+const PAGE: u32 = 4096;
+const PAGE_BYTES: u64 = 4 << 20;
+/// Timeout for all pages together.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Returns the messages of a JetStream stream that a request selects. If some were lost in transit,
+/// returns those before the first gap.
+///
+/// Any server that has the stream may answer, and a follower may lag behind the leader: callers
+/// must know which messages they wait for.
+///
+/// # Errors
+///
+/// No server answers within 2 s, or none has the stream.
+pub async fn direct_get(
+    client: &Client,
+    stream: &str,
+    question: &Value,
+) -> Result<Vec<Message>, StorageError> {
+    static AGAIN: Semaphore = Semaphore::const_new(REPEATED);
+    page(client, &AGAIN, stream, question).await.map(|page| page.messages)
+}
+
+/// Like `direct_get`, on a shared connection: waits until the answer fits into its limit.
+pub(crate) async fn read(
+    link: &NatsLink,
+    stream: &str,
+    question: &Value,
+) -> Result<Page, StorageError> {
+    let asked = link.asked.acquire_many(kib(question)).await;
+    let _asked = asked.map_err(|_| failed("the connection was closed"))?;
+    page(&link.client, &link.repeated, stream, question).await
+}
+
+/// See [`NatsLink::read_all`].
+pub(crate) async fn read_all(
+    link: &NatsLink,
+    stream: &str,
+    filter: &str,
+) -> Result<Vec<Message>, StorageError> {
+    let deadline = Instant::now() + PATIENCE;
+    let (mut all, mut next) = (Vec::new(), 1);
+    loop {
+        let question = json!({
+            "seq": next, "next_by_subj": filter, "batch": PAGE, "max_bytes": PAGE_BYTES,
+        });
+        let page = timeout_at(deadline, read(link, stream, &question)).await;
+        let page = page.map_err(|_| failed("timed out"))??;
+        let last = page.messages.last().and_then(|message| message.headers.as_ref());
+        next = last.map_or(next, |headers| sequence(headers) + 1);
+        all.extend(page.messages);
+        if page.is_last {
+            return Ok(all);
+        }
+    }
+}
+
+async fn page(
+    client: &Client,
+    again: &Semaphore,
+    stream: &str,
+    question: &Value,
+) -> Result<Page, StorageError> {
+    let subject = format!("$JS.API.DIRECT.GET.{stream}");
+    let (first, smaller) =
+        (Bytes::from(question.to_string()), Bytes::from(repeated(question).to_string()));
+    let is_repeated = AtomicBool::new(false);
+    let answer = hedged_request(PAUSE, again, || {
+        let question = if is_repeated.swap(true, Ordering::Relaxed) { &smaller } else { &first };
+        ask(client, subject.clone(), question.clone())
+    });
+    let silent = |_| failed("no answer");
+    let (mut message, mut messages) = timeout(ANSWER, answer).await.map_err(silent)??;
+    let mut answer = PageReceiver::default();
+    loop {
+        match answer.receive(message) {
+            Received::More => {}
+            Received::Complete => return Ok(answer.into_page()),
+            Received::Refused(status) => return Err(failed(format!("status {status}"))),
+        }
+        message = match timeout(ANSWER, messages.next()).await {
+            Ok(Some(next)) => next,
+            // The rest was lost. The messages before the gap are valid.
+            _ if !answer.is_empty() => return Ok(answer.into_page()),
+            Ok(None) => return Err(failed("the connection was closed")),
+            Err(elapsed) => return Err(silent(elapsed)),
+        };
+    }
+}
+
+/// Maximum size of the answer, in KiB.
+fn kib(question: &Value) -> u32 {
+    let bytes = question["max_bytes"].as_u64().unwrap_or(0).saturating_add(LARGEST_MESSAGE);
+    u32::try_from(bytes >> 10).map_or(ASKED_KIB, |kib| kib.min(ASKED_KIB))
+}
+
+/// The repeated form of a request, with a lower limit.
+fn repeated(question: &Value) -> Value {
+    let mut question = question.clone();
+    if let Some(bytes) = question.get_mut("max_bytes") {
+        *bytes = bytes.as_u64().unwrap_or(0).min(REPEATED_BYTES).into();
+    }
+    question
+}
+
+/// Sends the request once. Returns the first message of the answer, and the subscription for the
+/// others.
+async fn ask(
+    client: &Client,
+    subject: String,
+    question: Bytes,
+) -> Result<(Message, Subscriber), StorageError> {
+    let inbox = client.new_inbox();
+    let mut answers = client.subscribe(inbox.clone()).await.map_err(failed)?;
+    client.publish_with_reply(subject, inbox, question).await.map_err(failed)?;
+    let first = answers.next().await.ok_or_else(|| failed("the connection was closed"))?;
+    Ok((first, answers))
+}
+
+fn failed(error: impl std::fmt::Display) -> StorageError {
+    StorageError::Unavailable(format!("reading from JetStream: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_asked_for_at_once_stays_below_the_limit_of_nats() {
+        let page = json!({ "max_bytes": 4 << 20 });
+        assert_eq!(kib(&page), 5 << 10);
+        assert_eq!(kib(&json!({})), 1 << 10);
+        assert_eq!(kib(&json!({ "max_bytes": u64::MAX })), ASKED_KIB);
+        let again = u64::from(kib(&repeated(&page))) << 10;
+        let most = (u64::from(ASKED_KIB) << 10) + again * REPEATED as u64;
+        assert!(most < 40 << 20, "{most}");
+    }
+}

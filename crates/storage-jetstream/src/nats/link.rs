@@ -1,0 +1,139 @@
+//! A connection to NATS: limits on the data in transit, and whether its server confirms writes.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use async_nats::connection::State;
+use async_nats::{Client, Message};
+use streamkeeper_storage::StorageError;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::nats::NatsOptions;
+use crate::nats::answer::ANSWER;
+use crate::nats::confirmations::{Confirmations, Target};
+use crate::nats::direct::{self, ASKED_KIB, REPEATED};
+use crate::nats::options::ConnectError;
+use crate::nats::version::Support;
+
+/// Interval at which the link checks for a new connection.
+const PAUSE: Duration = Duration::from_millis(10);
+/// Limit for the bytes of large batches in transit, in KiB. More would delay pings and
+/// acknowledgements on a slow network, and the connection would be considered dead.
+const SENT_KIB: usize = 16 << 10;
+
+/// A connection to NATS and its known properties.
+///
+/// If the server does not confirm writes, the link switches to another one. The NATS client itself
+/// only detects servers that are silent.
+#[derive(Debug)]
+pub struct NatsLink {
+    pub(crate) client: Client,
+    confirmations: Confirmations,
+    /// The client's connection count when the server's version was last checked.
+    checked: AtomicU64,
+    /// Limits the bytes that were requested and not received yet, in KiB.
+    pub(crate) asked: Semaphore,
+    /// Limits the requests that are repeated.
+    pub(crate) repeated: Semaphore,
+    /// Limits the bytes that were sent and not acknowledged yet, in KiB.
+    pub(crate) sent: Semaphore,
+}
+
+impl NatsLink {
+    /// Connects to NATS under the connection name `name`.
+    ///
+    /// # Errors
+    ///
+    /// As for [`NatsOptions::connect`], or the server's version cannot be used.
+    pub async fn connect(nats: &NatsOptions, name: &str) -> Result<Self, ConnectError> {
+        let client = nats.connect(name).await?;
+        let version = client.server_info().version;
+        if Support::of(&version) == Support::Refused {
+            return Err(ConnectError::Version(version));
+        }
+        let link = Self {
+            client,
+            confirmations: Confirmations::default(),
+            checked: AtomicU64::new(0),
+            asked: Semaphore::new(ASKED_KIB as usize),
+            repeated: Semaphore::new(REPEATED),
+            sent: Semaphore::new(SENT_KIB),
+        };
+        link.check_version();
+        Ok(link)
+    }
+
+    /// The client of the connection.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Records whether JetStream has confirmed a write that was sent at `sent`.
+    pub async fn sent(&self, sent: Instant, is_confirmed: bool) {
+        if is_confirmed { self.confirmed(None) } else { self.unconfirmed(None, sent).await }
+    }
+
+    /// All messages of a JetStream stream whose subjects match `filter`, oldest first. If a message
+    /// is replaced during the read, the result may contain both versions.
+    ///
+    /// # Errors
+    ///
+    /// No server answers within 2 s, or it takes longer than 10 s.
+    pub async fn read_all(&self, stream: &str, filter: &str) -> Result<Vec<Message>, StorageError> {
+        direct::read_all(self, stream, filter).await
+    }
+
+    /// Records a confirmed write.
+    pub(crate) fn confirmed(&self, target: Target) {
+        self.confirmations.confirmed(target, Instant::now());
+        self.check_version();
+    }
+
+    /// Records that a write sent at `sent` was not confirmed. Switches to another server if this
+    /// continues.
+    pub(crate) async fn unconfirmed(&self, target: Target, sent: Instant) {
+        // Without a connection, the client looks for a server by itself.
+        let is_connected = self.client.connection_state() == State::Connected;
+        if !is_connected || !self.confirmations.failed(target, sent, Instant::now()) {
+            return;
+        }
+        tracing::warn!("JetStream does not confirm writes: connecting to another NATS server");
+        let before = self.connects();
+        // Fails only if the connection is permanently closed.
+        let _ = self.client.force_reconnect().await;
+        // Data that is sent before that would be lost with the old connection.
+        let is_there = async {
+            while self.connects() == before {
+                sleep(PAUSE).await;
+            }
+        };
+        // If reconnecting takes longer, nothing is sent until then.
+        let _ = timeout(ANSWER, is_there).await;
+    }
+
+    fn connects(&self) -> u64 {
+        self.client.statistics().connects.load(Ordering::Relaxed)
+    }
+
+    /// Logs a warning or an error if the server has known faults. After a reconnect it may be
+    /// another server.
+    fn check_version(&self) {
+        let connects = self.connects();
+        if self.checked.swap(connects, Ordering::Relaxed) == connects {
+            return;
+        }
+        let version = self.client.server_info().version;
+        match Support::of(&version) {
+            Support::Good => {}
+            Support::Risky => tracing::warn!(
+                version,
+                "this version of nats-server can crash while it catches up; 2.12.12 and 2.14.3 have the fix"
+            ),
+            Support::Refused => tracing::error!(
+                version,
+                "this version of nats-server can stall under load: upgrade it to 2.12.2 or newer"
+            ),
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! Reads messages of one subject from JetStream, several with each request.
+//!
+//! Any server that has the stream may answer, and a follower may lag behind the leader. A caller
+//! knows the sequence number up to which messages exist, so it repeats the request if an answer
+//! ends too early.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_nats::Message;
+use async_nats::jetstream::Context;
+use async_nats::jetstream::context::ContextBuilder;
+use bytes::{Bytes, BytesMut};
+use serde_json::json;
+use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::StorageError;
+use tokio::time::{Instant, sleep};
+
+use crate::format::group::{self, Group};
+use crate::format::label::{self, Kind, Label};
+use crate::format::names::ClusterNames;
+use crate::nats::answer::{number, sequence};
+use crate::nats::direct;
+use crate::nats::link::NatsLink;
+use crate::streams::index::{Life, LifeState};
+
+/// Maximum time to retry a read.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Pause before a request is repeated when the first got no answer.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Maximum number of messages in the answer to one request, and the number of bytes after which the
+/// answer ends.
+const BATCH: u32 = 1024;
+const BATCH_BYTES: u64 = 4 << 20;
+
+/// A cluster's streams in JetStream, and the connection to them.
+#[derive(Debug, Clone)]
+pub(crate) struct Source {
+    pub(crate) link: Arc<NatsLink>,
+    pub(crate) names: ClusterNames,
+}
+
+/// A message of a stream.
+struct Stored {
+    sequence: u64,
+    label: Label,
+    payload: Bytes,
+}
+
+/// A group and its location.
+pub(crate) struct Located {
+    /// The sequence number of its last message.
+    pub(crate) sequence: u64,
+    pub(crate) label: Label,
+    pub(crate) group: Group,
+}
+
+impl Source {
+    /// The JetStream API with a timeout of `patience`. Requests get lost while the servers elect a
+    /// leader.
+    pub(crate) fn jetstream(&self, patience: Duration) -> Context {
+        ContextBuilder::new().timeout(patience).build(self.link.client.clone())
+    }
+
+    /// Reads complete groups of a stream, from one sequence number up to another one that is known
+    /// to exist. Stops after `max_bytes`.
+    ///
+    /// Fails with [`StorageError::NotFound`] if the stream ends during the read.
+    pub(crate) async fn groups(
+        &self,
+        life: &Life,
+        from: u64,
+        until: u64,
+        max_bytes: u64,
+    ) -> Result<Vec<Located>, StorageError> {
+        let mut deadline = Instant::now() + PATIENCE;
+        let (mut groups, mut bytes, mut next) = (Vec::new(), 0, from);
+        let mut parts: Vec<Bytes> = Vec::new();
+        while next <= until && (bytes < max_bytes || !parts.is_empty()) {
+            let count = if next == until { 1 } else { BATCH };
+            let answer = self.messages(life, next, count, max_bytes.clamp(1, BATCH_BYTES)).await;
+            if life.held().ended {
+                return Err(StorageError::NotFound);
+            }
+            match answer {
+                Ok(messages) if !messages.is_empty() => {
+                    // Many readers share a connection, so the timeout counts from the last answer.
+                    deadline = Instant::now() + PATIENCE;
+                    for Stored { sequence, label, payload } in messages {
+                        next = sequence + 1;
+                        bytes += payload.len() as u64;
+                        if label.part == 0 {
+                            // The previous group was never completed: its writer had no space for
+                            // the rest.
+                            parts.clear();
+                        }
+                        if label.part != parts.len() as u64 {
+                            return Err(damaged(life, sequence, "the part before it is missing"));
+                        }
+                        parts.push(payload);
+                        if label.kind != Kind::Part {
+                            let group = group::decode(&join(&mut parts));
+                            let group = group.map_err(|error| damaged(life, sequence, error))?;
+                            groups.push(Located { sequence, label, group });
+                        }
+                    }
+                }
+                Err(error @ StorageError::Corrupt(_)) => return Err(error),
+                Err(error) if Instant::now() > deadline => return Err(error),
+                Ok(_) if Instant::now() > deadline => return Err(lags(next)),
+                _ => sleep(PAUSE).await,
+            }
+        }
+        Ok(groups)
+    }
+
+    /// The sequence number at which the group with a position begins, or that of the first existing
+    /// group.
+    ///
+    /// This is a search by interpolation, because JetStream finds the next message of a subject
+    /// from any sequence number. Every other step halves the range, so that it also ends soon if
+    /// the stream was written irregularly.
+    pub(crate) async fn locate(&self, life: &Life, position: u64) -> Result<u64, StorageError> {
+        Ok(self.locate_with_base(life, position).await?.0)
+    }
+
+    /// Like [`locate`](Self::locate), but also returns the [base](Label::base) of the group.
+    pub(crate) async fn locate_with_base(
+        &self,
+        life: &Life,
+        position: u64,
+    ) -> Result<(u64, u64), StorageError> {
+        let last = life.held().last;
+        let first = self.next(life, 1).await?;
+        let begin = |stored: &Stored| (stored.sequence - stored.label.part, stored.label.base);
+        if position <= first.label.position {
+            return Ok(begin(&first));
+        }
+        let end = self.next(life, last).await?;
+        if position >= end.label.position {
+            return Ok(begin(&end));
+        }
+        let (mut low, mut high) = ((first.sequence, first.label.position), end.sequence);
+        let (mut found, mut high_position, mut halves) = (begin(&first), end.label.position, false);
+        while high - low.0 > 1 {
+            let range = u128::from(high - low.0);
+            let part = if halves {
+                range / 2
+            } else {
+                let bytes = u128::from((high_position - low.1).max(1));
+                range * u128::from(position - low.1) / bytes
+            };
+            halves = !halves;
+            // The part is smaller than the range, which is a `u64`.
+            let guess = low.0 + (part as u64).clamp(1, high - low.0 - 1);
+            let stored = self.next(life, guess).await?;
+            if stored.sequence < high && stored.label.position <= position {
+                low = (stored.sequence, stored.label.position);
+                found = begin(&stored);
+            } else {
+                high = guess;
+                high_position = high_position.min(stored.label.position);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The first message at or after a sequence number. The caller knows that it exists.
+    async fn next(&self, life: &Life, from: u64) -> Result<Stored, StorageError> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let answer = self.messages(life, from, 1, 1).await;
+            if life.held().ended {
+                return Err(StorageError::NotFound);
+            }
+            match answer.map(|messages| messages.into_iter().next()) {
+                Ok(Some(stored)) => return Ok(stored),
+                Err(error) if Instant::now() > deadline => return Err(error),
+                Ok(None) if Instant::now() > deadline => return Err(lags(from)),
+                _ => sleep(PAUSE).await,
+            }
+        }
+    }
+
+    /// Reads the state of a stream from its last message, if the shard has the stream. Does not
+    /// repeat the request.
+    pub(crate) async fn last(&self, shard: u32, id: StreamId) -> Option<Arc<Life>> {
+        let question = json!({ "multi_last": [self.names.subject(shard, id)] });
+        let found = direct::read(&self.link, &self.names.stream(shard), &question).await.ok()?;
+        let headers = found.messages.into_iter().next()?.headers?;
+        let Label { kind, base, name, .. } = Label::parse(headers.get(label::HEADER)?.as_str())?;
+        let held =
+            LifeState { last: number(&headers, "Nats-Sequence")?, base, ..LifeState::default() };
+        (kind != Kind::Ended).then(|| Life::new(id, name, shard, held))
+    }
+
+    /// The label of the last message of a stream before a sequence number; `None` if there is none.
+    pub(crate) async fn last_until(
+        &self,
+        shard: u32,
+        id: StreamId,
+        before: u64,
+    ) -> Result<Option<(Label, u64)>, StorageError> {
+        let question = json!({
+            "multi_last": [self.names.subject(shard, id)], "up_to_seq": before.saturating_sub(1).max(1),
+        });
+        let page = direct::read(&self.link, &self.names.stream(shard), &question).await?;
+        let found = page.messages.into_iter().next().and_then(|message| message.headers);
+        let found = found.and_then(|headers| {
+            let label = Label::parse(headers.get(label::HEADER)?.as_str())?;
+            Some((label, sequence(&headers)))
+        });
+        match found {
+            None if !page.is_last => Err(lags(before)),
+            found => Ok(found),
+        }
+    }
+
+    /// Requests messages of a stream once, in order.
+    ///
+    /// A request for a single message does not ask for a batch. For batches, a server counts the
+    /// remaining messages of the subject by scanning the messages of all streams of the shard.
+    async fn messages(
+        &self,
+        life: &Life,
+        from: u64,
+        count: u32,
+        max_bytes: u64,
+    ) -> Result<Vec<Stored>, StorageError> {
+        let subject = self.names.subject(life.shard, life.id);
+        let question = match count {
+            1 => json!({ "seq": from, "next_by_subj": subject }),
+            _ => json!({
+                "seq": from, "next_by_subj": subject, "batch": count, "max_bytes": max_bytes,
+            }),
+        };
+        let page = direct::read(&self.link, &self.names.stream(life.shard), &question).await?;
+        page.messages.into_iter().map(|message| stored(life, message)).collect()
+    }
+}
+
+fn lags(sequence: u64) -> StorageError {
+    let reason = format!("no server that answers has a message from {sequence} on yet");
+    StorageError::Unavailable(reason)
+}
+
+fn stored(life: &Life, message: Message) -> Result<Stored, StorageError> {
+    let headers = message.headers.unwrap_or_default();
+    let sequence = sequence(&headers);
+    let label = headers.get(label::HEADER).and_then(|label| Label::parse(label.as_str()));
+    let label = label.ok_or_else(|| damaged(life, sequence, "it has no label"))?;
+    Ok(Stored { sequence, label, payload: message.payload })
+}
+
+fn join(parts: &mut Vec<Bytes>) -> Bytes {
+    match parts.len() {
+        1 => parts.remove(0),
+        _ => {
+            let mut whole = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum());
+            parts.drain(..).for_each(|part| whole.extend_from_slice(&part));
+            whole.freeze()
+        }
+    }
+}
+
+fn damaged(life: &Life, sequence: u64, error: impl std::fmt::Display) -> StorageError {
+    let (shard, name) = (life.shard, &life.name);
+    StorageError::Corrupt(format!("message {sequence} of shard {shard} ({name}): {error}"))
+}

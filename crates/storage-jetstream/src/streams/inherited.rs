@@ -1,0 +1,97 @@
+//! Reads data that forks inherit from streams on shards of other nodes.
+//!
+//! Such data was durable before the fork was created, and does not change while the fork refers to
+//! it. So it is read from JetStream directly, without the owner of the shard, and stays readable
+//! while that node is down. Only the id of the stream is known: its shard is searched once.
+
+use std::collections::HashMap;
+use std::ops::Range as Shards;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use parking_lot::Mutex;
+use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::{Chunk, Range, StorageError};
+use tokio::time::{Instant, sleep};
+
+use crate::streams::Streams;
+use crate::streams::index::Life;
+
+/// Maximum number of cached streams. Beyond it, the cache is cleared.
+const MAX_KNOWN: usize = 65_536;
+/// Number of shards that are searched concurrently.
+const AT_ONCE: usize = 64;
+
+/// Maximum time for a search: the servers that respond may lag behind.
+const PATIENCE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Streams of other nodes, as of the last lookup.
+#[derive(Debug, Default)]
+pub(crate) struct Ancestors(Mutex<HashMap<StreamId, Arc<Life>>>);
+
+impl Ancestors {
+    fn get(&self, id: StreamId) -> Option<Arc<Life>> {
+        self.0.lock().get(&id).cloned()
+    }
+
+    fn insert(&self, life: &Arc<Life>) {
+        let mut known = self.0.lock();
+        if known.len() >= MAX_KNOWN {
+            known.clear();
+        }
+        known.insert(life.id, life.clone());
+    }
+}
+
+impl Streams {
+    /// Reads a page of inherited data. The range must not be empty.
+    pub(crate) async fn read_inherited(
+        &self,
+        range: &Range,
+        shards: u32,
+    ) -> Result<Vec<Chunk>, StorageError> {
+        let deadline = Instant::now() + PATIENCE;
+        let mut known = self.ancestors.get(range.id);
+        loop {
+            if let Some(life) = &known {
+                let block = self.block(life, range.from).await?;
+                if let Some(block) = block.filter(|block| block.end() > range.from) {
+                    return Ok(block.page(range.from, range.until, range.max_bytes));
+                }
+            }
+            if Instant::now() > deadline {
+                let reason = format!("no shard has what a fork inherits from {}", range.id);
+                return Err(StorageError::Unavailable(reason));
+            }
+            // The stream is not known yet, or has grown since the last lookup.
+            let candidates = known.as_ref().map_or(0..shards, |life| life.shard..life.shard + 1);
+            let found = self.find(range.id, candidates).await;
+            let last = |life: &Option<Arc<Life>>| life.as_ref().map(|life| life.held().last);
+            if last(&found) <= last(&known) {
+                sleep(PAUSE).await;
+                continue;
+            }
+            found.iter().for_each(|life| self.ancestors.insert(life));
+            known = found;
+        }
+    }
+
+    /// Finds a stream on a shard of another node, as of its last lookup.
+    pub(crate) async fn ancestor(&self, id: StreamId, shards: u32) -> Option<Arc<Life>> {
+        let known = self.ancestors.get(id);
+        if known.is_some() {
+            return known;
+        }
+        let found = self.find(id, 0..shards).await;
+        found.iter().for_each(|life| self.ancestors.insert(life));
+        found
+    }
+
+    async fn find(&self, id: StreamId, shards: Shards<u32>) -> Option<Arc<Life>> {
+        let lookups = stream::iter(shards.map(|shard| self.source.last(shard, id)));
+        let found = lookups.buffer_unordered(AT_ONCE).filter_map(std::future::ready);
+        std::pin::pin!(found).next().await
+    }
+}

@@ -1,0 +1,59 @@
+//! Message numbers: the states in JetStream count the messages before them.
+
+use streamkeeper_protocol::Batch;
+use streamkeeper_protocol::stream::{Numbered, Record, StreamId};
+use streamkeeper_storage::StorageError;
+
+use crate::streams::Streams;
+use crate::streams::index::Life;
+
+impl Streams {
+    /// Implements [`streamkeeper_storage::Storage::numbered_before`].
+    pub(crate) async fn numbered_before(
+        &self,
+        id: StreamId,
+        position: u64,
+        shards: u32,
+    ) -> Result<Option<Numbered>, StorageError> {
+        let Some(life) = self.index.by_id(id) else {
+            // A fork may inherit from a stream on a shard of another node.
+            let ancestor = self.ancestor(id, shards).await;
+            let ancestor = ancestor.ok_or(StorageError::NotFound)?;
+            return self.number_of_state(&ancestor, position).await;
+        };
+        let state = self.state(&life).await?.ok_or(StorageError::NotFound)?;
+        let near = state.numbered_before(position);
+        if position >= state.tail || position < state.kept() {
+            return Ok(near);
+        }
+        let found = self.number_of_state(&life, position).await?;
+        let found = found.filter(|found| found.position >= state.kept());
+        Ok(found.into_iter().chain(near).max_by_key(|found| found.position))
+    }
+
+    /// The last boundary before a position at which JetStream has the state of the stream, with its
+    /// number. `None` if the state was dropped. States are written so often that there are few
+    /// messages in between.
+    async fn number_of_state(
+        &self,
+        life: &Life,
+        position: u64,
+    ) -> Result<Option<Numbered>, StorageError> {
+        let (begin, base) = self.source.locate_with_base(life, position).await?;
+        let groups = self.source.groups(life, base, life.held().last, 1).await?;
+        let Some(found) = groups.into_iter().next().filter(|found| found.sequence >= base) else {
+            return Ok(None);
+        };
+        let Some(state) = found.group.state else { return Ok(None) };
+        let numbered = if base == begin {
+            // The state is the one after the group that contains the position.
+
+            let batches = found.group.records.iter().filter_map(Record::batch);
+            let count: u64 = batches.map(Batch::count).sum();
+            Numbered::new(found.label.position, state.messages.saturating_sub(count))
+        } else {
+            Numbered::new(state.tail, state.messages)
+        };
+        Ok(Some(numbered).filter(|numbered| numbered.position <= position))
+    }
+}

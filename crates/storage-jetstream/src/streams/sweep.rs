@@ -1,0 +1,93 @@
+//! Frees space in JetStream: purges ended streams, and the data before a stream's earliest message.
+//!
+//! A durable record precedes each purge, so the remains of a crash are found again: ended streams
+//! when their shard is taken over, truncated ones when they are next used.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_nats::jetstream;
+use futures::StreamExt;
+use futures::stream;
+use parking_lot::Mutex;
+use streamkeeper_storage::StorageError;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use crate::streams::Streams;
+use crate::streams::index::Life;
+
+/// Number of streams that are swept concurrently.
+const AT_ONCE: usize = 8;
+/// Pause after a failure.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The streams that may have data to drop in JetStream.
+#[derive(Debug, Default)]
+pub(crate) struct Sweeper {
+    due: Mutex<VecDeque<Arc<Life>>>,
+    added: Notify,
+}
+
+impl Sweeper {
+    pub(crate) fn add(&self, life: Arc<Life>) {
+        let mut due = self.due.lock();
+        // A stream that is truncated repeatedly is queued only once.
+        if !due.back().is_some_and(|last| Arc::ptr_eq(last, &life)) {
+            due.push_back(life);
+        }
+        drop(due);
+        self.added.notify_one();
+    }
+}
+
+/// Sweeps as long as it is polled.
+pub(crate) async fn run(streams: &Streams) {
+    loop {
+        let due = std::mem::take(&mut *streams.sweeper.due.lock());
+        if due.is_empty() {
+            streams.sweeper.added.notified().await;
+            continue;
+        }
+        let swept = stream::iter(due).map(async |life| (sweep(streams, &life).await, life));
+        let mut swept = swept.buffer_unordered(AT_ONCE);
+        let mut failed = VecDeque::new();
+        while let Some((outcome, life)) = swept.next().await {
+            if let Err(error) = outcome {
+                tracing::debug!(stream = %life.name, %error, "nothing was dropped yet");
+                failed.push_back(life);
+            }
+        }
+        if !failed.is_empty() {
+            streams.sweeper.due.lock().append(&mut failed);
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+async fn sweep(streams: &Streams, life: &Arc<Life>) -> Result<(), StorageError> {
+    let held = life.held();
+    let source = &streams.source;
+    let before = if held.ended {
+        None
+    } else {
+        // If the shard was taken over, its new owner sweeps it.
+        let ours = streams.index.by_id(life.id).is_some_and(|at| Arc::ptr_eq(&at, life));
+        let state = if ours { streams.state(life).await? } else { None };
+        let Some(state) = state else { return Ok(()) };
+        // The last state must stay, even if no message before it does.
+        Some(source.locate(life, state.kept()).await?.min(held.base))
+    };
+    let failed = |error: &dyn std::fmt::Display| StorageError::Unavailable(error.to_string());
+    let jetstream = jetstream::new(source.link.client.clone());
+    let stream = jetstream.get_stream_no_info(source.names.stream(life.shard)).await;
+    let stream = stream.map_err(|error| failed(&error))?;
+    let purge = stream.purge().filter(source.names.subject(life.shard, life.id));
+    match before {
+        Some(before) => purge.sequence(before).await,
+        None => purge.await,
+    }
+    .map(drop)
+    .map_err(|error| failed(&error))
+}

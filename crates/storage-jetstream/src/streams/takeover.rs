@@ -1,0 +1,158 @@
+//! Lists the streams of a shard for its new owner: reads the header of the last message of each
+//! stream.
+
+use std::collections::HashMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_nats::jetstream::Message;
+use async_nats::jetstream::consumer::{DeliverPolicy, pull};
+use futures::StreamExt;
+use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::stream::StreamId;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::format::label::{self, Kind, Label};
+use crate::format::names::parse_subject;
+use crate::nats::hedging::hedged_request;
+use crate::streams::fetch::Source;
+use crate::streams::index::{Life, LifeState};
+
+/// The reason why the streams of a shard cannot be listed.
+pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// Maximum time without a message from JetStream.
+const SILENCE: Duration = Duration::from_secs(5);
+/// Time after which an unanswered request is repeated.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Limits the shards that are scanned concurrently. More would only delay JetStream's answers,
+/// heartbeats included.
+static SCANS: Semaphore = Semaphore::const_new(4);
+/// Limits the shards whose requests are repeated concurrently. JetStream goes through all streams
+/// of the shard for each request.
+static REPEATED: Semaphore = Semaphore::const_new(1);
+const ENDED: &str = "the answer ended early";
+
+/// Lists the streams of a shard, ended ones included, as of the announcement `term`.
+pub(crate) async fn scan(
+    source: &Source,
+    shard: u32,
+    term: u64,
+) -> Result<Vec<Arc<Life>>, Failure> {
+    let _scan = SCANS.acquire().await;
+    // JetStream may have no leader to answer, or may choose a dead server for it. It reports
+    // neither.
+    let (mut next, mut messages) =
+        hedged_request(PAUSE, &REPEATED, || begin(source, shard)).await?;
+    let mut lives: HashMap<StreamId, Arc<Life>> = HashMap::new();
+    let mut parts: HashMap<StreamId, IncompleteGroup> = HashMap::new();
+    let mut seen = 0;
+    loop {
+        let info = next.info()?;
+        seen = seen.max(info.stream_sequence);
+        match read(shard, &next, info.stream_sequence) {
+            Some(Last::Group(life)) => {
+                parts.remove(&life.id);
+                lives.insert(life.id, life);
+            }
+            Some(Last::Part(incomplete)) => drop(parts.insert(incomplete.id, incomplete)),
+            None => {}
+        }
+        if info.pending == 0 {
+            break;
+        }
+        next = timeout(SILENCE, messages.next()).await?.ok_or(ENDED)??;
+    }
+    // Each server answers from its own data. One that lags behind does not have the announcement
+    // yet.
+    if seen < term {
+        return Err("the server that answered lags behind".into());
+    }
+    for incomplete in parts.into_values() {
+        let life = incomplete.repair(source, shard, term).await?;
+        lives.insert(life.id, life);
+    }
+    Ok(lives.into_values().collect())
+}
+
+/// Requests the last message of each stream. Returns the first one, and the subscription for the
+/// others.
+async fn begin(source: &Source, shard: u32) -> Result<(Message, pull::Ordered), Failure> {
+    let jetstream = source.jetstream(SILENCE);
+    let stream = jetstream.get_stream_no_info(source.names.stream(shard)).await?;
+    let config = pull::OrderedConfig {
+        deliver_policy: DeliverPolicy::LastPerSubject,
+        filter_subject: source.names.all(shard),
+        headers_only: true,
+        ..Default::default()
+    };
+    let mut messages = stream.create_consumer(config).await?.messages().await?;
+    // There is at least one message: the announcement.
+    let first = timeout(SILENCE, messages.next()).await?.ok_or(ENDED)??;
+    Ok((first, messages))
+}
+
+/// The last message of a stream.
+enum Last {
+    /// The last message completes a group.
+    Group(Arc<Life>),
+    Part(IncompleteGroup),
+}
+
+/// A stream whose last group is incomplete: a NATS server without a cluster had no space for the
+/// rest.
+struct IncompleteGroup {
+    id: StreamId,
+    name: StreamName,
+    /// The sequence numbers of the parts that were stored.
+    parts: RangeInclusive<u64>,
+}
+
+/// `None` for announcements, and for messages that are not ours.
+fn read(shard: u32, message: &Message, sequence: u64) -> Option<Last> {
+    let (_, id) = parse_subject(&message.subject)?;
+    let label = Label::parse(message.headers.as_ref()?.get(label::HEADER)?.as_str())?;
+    let id = id?;
+    Some(match label.kind {
+        Kind::Part => {
+            let parts = sequence.saturating_sub(label.part)..=sequence;
+            Last::Part(IncompleteGroup { id, name: label.name, parts })
+        }
+        _ => Last::Group(life(shard, id, label, sequence)),
+    })
+}
+
+/// A stream, built from the label of its last group.
+fn life(shard: u32, id: StreamId, label: Label, last: u64) -> Arc<Life> {
+    let Label { kind, base, name, .. } = label;
+    let (scheduled, ended) = (kind == Kind::Scheduled, kind == Kind::Ended);
+    Life::new(id, name, shard, LifeState { last, base, scheduled, ended, ..LifeState::default() })
+}
+
+impl IncompleteGroup {
+    /// Drops the incomplete group. Returns the stream as it was before. The announcement of the new
+    /// owner follows the group, so no writer can complete it any more.
+    async fn repair(self, source: &Source, shard: u32, term: u64) -> Result<Arc<Life>, Failure> {
+        let Self { id, name, mut parts } = self;
+        if !source.is_last(shard, id, *parts.end(), term).await {
+            return Err("the server that answered knows only a part of a group".into());
+        }
+        loop {
+            tracing::warn!(shard, %name, "dropping an incomplete group of records");
+            if !source.drop_messages(shard, parts.clone()).await {
+                return Err("the beginning of a group cannot be dropped".into());
+            }
+            let Some((label, last)) = source.last_until(shard, id, *parts.start()).await? else {
+                // The stream was never created. Ended streams are purged.
+                let held = LifeState { last: *parts.end(), ended: true, ..LifeState::default() };
+                return Ok(Life::new(id, name, shard, held));
+            };
+            if label.kind != Kind::Part {
+                return Ok(life(shard, id, label, last));
+            }
+            parts = last.saturating_sub(label.part)..=last;
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! The write path: commits wait in a queue, form a round, and are published as one batch.
+
+pub(crate) mod batch;
+pub(crate) mod batch_state;
+pub(crate) mod inspect;
+pub(crate) mod publish;
+pub(crate) mod queue;
+pub(crate) mod round;
+pub(crate) mod shard;

@@ -1,0 +1,153 @@
+//! Reads the content of a shard from its leader: the announcements of owners, and the outcome of a
+//! batch.
+
+use async_nats::jetstream::message::StreamMessage;
+use async_nats::jetstream::stream::{LastRawMessageErrorKind, Stream};
+use futures::StreamExt;
+use futures::stream;
+use streamkeeper_protocol::stream::StreamId;
+
+use crate::format::label::{self, Label};
+use crate::nats::answer::ANSWER;
+use crate::streams::fetch::Source;
+use crate::write::batch::{Outgoing, proof};
+use crate::write::batch_state::Found;
+use crate::write::publish::OWNER_HEADER;
+
+/// Number of messages that are dropped concurrently.
+const AT_ONCE: usize = 8;
+
+/// The last announcement on a shard.
+#[derive(Debug, Default)]
+pub(crate) struct Announcement {
+    /// Its sequence number, which is the term; 0 if there is none.
+    pub(crate) term: u64,
+    pub(crate) token: String,
+}
+
+/// A message at a sequence number.
+#[derive(Debug, PartialEq)]
+enum Message {
+    Missing,
+    /// An announcement, by its token.
+    Owner(String),
+    /// `None` for a message that is not ours.
+    Written(Option<Label>),
+}
+
+impl Source {
+    /// The last announcement of an owner; `None` if the leader does not answer.
+    pub(crate) async fn announcement(&self, shard: u32) -> Option<Announcement> {
+        let jetstream = self.jetstream(ANSWER);
+        let stream = jetstream.get_stream_no_info(self.names.stream(shard)).await.ok()?;
+        match stream.get_last_raw_message_by_subject(&self.names.owner(shard)).await {
+            Ok(message) => {
+                let token = message.headers.get(OWNER_HEADER).map(|token| token.as_str());
+                let token = token.unwrap_or_default().to_owned();
+                Some(Announcement { term: message.sequence, token })
+            }
+            Err(error) if error.kind() == LastRawMessageErrorKind::NoMessageFound => {
+                Some(Announcement::default())
+            }
+            Err(_) => None,
+        }
+    }
+
+    /// Reads what follows the message `follows`, where the owner with the announcement `token` has
+    /// sent a batch.
+    pub(crate) async fn inspect_batch(
+        &self,
+        shard: u32,
+        follows: u64,
+        batch: &[Outgoing],
+        token: &str,
+    ) -> Found {
+        self.find(shard, follows, batch, token).await.unwrap_or(Found::NoAnswer)
+    }
+
+    async fn find(
+        &self,
+        shard: u32,
+        follows: u64,
+        batch: &[Outgoing],
+        token: &str,
+    ) -> Option<Found> {
+        let first = batch.first()?;
+        // This is requested before the messages: a message that is stored in between must not look
+        // as if it had been dropped.
+        let stream = self.jetstream(ANSWER).get_stream(self.names.stream(shard)).await.ok()?;
+        let info = stream.cached_info();
+        let (last, replicas) = (info.state.last_sequence, info.config.num_replicas);
+        let label = match read(&stream, follows + 1).await? {
+            Message::Missing if last > follows => return Some(Found::Dropped),
+            Message::Missing => return Some(Found::Nothing),
+            Message::Owner(found) if found == token => return Some(Found::OwnAnnouncement),
+            Message::Owner(_) | Message::Written(None) => return Some(Found::Foreign),
+            Message::Written(Some(label)) => label,
+        };
+        if label != first.label {
+            let is_proof = label == proof(first.label.term, follows + 1).label;
+            return Some(if is_proof { Found::Proof } else { Found::Foreign });
+        }
+        // Servers that replicate a batch store all of it or nothing. A server without a cluster
+        // stops at the first message for which it has no space.
+        if batch.len() == 1 || replicas > 1 {
+            return Some(Found::Batch);
+        }
+        let count = (last - follows).min(batch.len() as u64);
+        let end = Message::Written(Some(batch[count as usize - 1].label.clone()));
+        Some(match read(&stream, follows + count).await? == end {
+            true if count == batch.len() as u64 => Found::Batch,
+            true => Found::Partial(count),
+            false => Found::Torn,
+        })
+    }
+
+    /// Whether a stream has no message after `sequence`, according to the leader, which must know
+    /// the announcement `term`.
+    pub(crate) async fn is_last(&self, shard: u32, id: StreamId, sequence: u64, term: u64) -> bool {
+        let stream = self.jetstream(ANSWER).get_stream(self.names.stream(shard)).await;
+        let Ok(stream) = stream else { return false };
+        let subject = self.names.subject(shard, id);
+        let last = stream.get_last_raw_message_by_subject(&subject).await;
+        stream.cached_info().state.last_sequence >= term
+            && last.is_ok_and(|last| last.sequence == sequence)
+    }
+
+    /// Drops messages of groups that will never be complete. The last one is dropped first, because
+    /// a restarted NATS server completes a batch from its last message on.
+    pub(crate) async fn drop_messages(
+        &self,
+        shard: u32,
+        messages: std::ops::RangeInclusive<u64>,
+    ) -> bool {
+        let stream = self.jetstream(ANSWER).get_stream_no_info(self.names.stream(shard)).await;
+        let Ok(stream) = stream else { return false };
+        let dropped = stream::iter(messages.rev()).map(|sequence| {
+            let stream = &stream;
+            async move { stream.delete_message(sequence).await.is_ok() }
+        });
+        dropped.buffered(AT_ONCE).all(std::future::ready).await
+    }
+}
+
+/// The message at a sequence number; `None` if the leader does not answer.
+async fn read<I>(stream: &Stream<I>, sequence: u64) -> Option<Message> {
+    match stream.get_raw_message(sequence).await {
+        Ok(message) => Some(Message::of(&message)),
+        Err(error) if error.kind() == LastRawMessageErrorKind::NoMessageFound => {
+            Some(Message::Missing)
+        }
+        Err(_) => None,
+    }
+}
+
+impl Message {
+    fn of(message: &StreamMessage) -> Self {
+        if let Some(token) = message.headers.get(OWNER_HEADER) {
+            return Self::Owner(token.as_str().to_owned());
+        }
+        let label = message.headers.get(label::HEADER);
+        Self::Written(label.and_then(|label| Label::parse(label.as_str())))
+    }
+}

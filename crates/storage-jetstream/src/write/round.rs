@@ -1,0 +1,258 @@
+//! A round: commits of many streams. Each is checked against the result of those before it. They
+//! are written together, in as few batches as JetStream allows.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
+use streamkeeper_storage::codec::encode_state;
+use streamkeeper_storage::{Completer, Entry, StorageError};
+
+use crate::format::group;
+use crate::format::label::{Kind, Label};
+use crate::format::limits::Limits;
+use crate::streams::index::{Index, Life, LifeState};
+use crate::write::batch::{Batch, Outgoing, proof};
+use crate::write::queue::Barrier;
+
+/// Commits that are written together, by stream.
+pub(crate) struct Round {
+    limits: Limits,
+    /// In the order of writing. If a name is used again, the new incarnation comes after the
+    /// previous one.
+    streams: Vec<Staged>,
+    /// The index of each stream in `streams`.
+    ids: HashMap<StreamId, usize>,
+    /// The latest incarnation of each name that is created in this round.
+    names: HashMap<StreamName, StreamId>,
+    /// Callers that wait until all earlier commits are durable.
+    barriers: Vec<Barrier>,
+    /// Callers that wait for proof that no other node owns the shard.
+    proofs: Vec<Barrier>,
+}
+
+/// The commits of one stream.
+struct Staged {
+    life: Arc<Life>,
+    /// The place of the stream in JetStream once the round is durable.
+    held: LifeState,
+    /// The state after all records; `None` if they end the stream.
+    state: Option<StreamState>,
+    position: u64,
+    records: Vec<Record>,
+    /// One for each record, in order.
+    completers: Vec<Completer>,
+    is_new: bool,
+}
+
+impl Round {
+    pub(crate) fn new(limits: Limits) -> Self {
+        let (streams, ids, names) = (Vec::new(), HashMap::new(), HashMap::new());
+        Self { limits, streams, ids, names, barriers: Vec::new(), proofs: Vec::new() }
+    }
+
+    /// Adds a stream that exists, with its state.
+    pub(crate) fn stage(&mut self, life: Arc<Life>, state: &StreamState) {
+        self.add(life, Some(state.clone()), state.tail, false);
+    }
+
+    fn add(&mut self, life: Arc<Life>, state: Option<StreamState>, position: u64, is_new: bool) {
+        self.ids.insert(life.id, self.streams.len());
+        let (held, records, completers) = (LifeState::default(), Vec::new(), Vec::new());
+        self.streams.push(Staged { life, held, state, position, records, completers, is_new });
+    }
+
+    /// Adds a caller that waits until all earlier commits are durable.
+    pub(crate) fn wait(&mut self, barrier: Barrier) {
+        self.barriers.push(barrier);
+    }
+
+    /// Adds a caller that waits for proof that no other node owns the shard: a message of this term
+    /// that is stored.
+    pub(crate) fn prove(&mut self, proof: Barrier) {
+        self.proofs.push(proof);
+    }
+
+    /// Adds a commit. If it is not valid after those before it, refuses it immediately. Its stream
+    /// must be staged if it exists.
+    pub(crate) fn commit(&mut self, shard: u32, index: &Index, entry: Entry, completer: Completer) {
+        match self.check(shard, index, &entry) {
+            Ok(at) => {
+                let staged = &mut self.streams[at];
+                StreamState::fold(&mut staged.state, &entry.record);
+                staged.records.push(entry.record);
+                staged.completers.push(completer);
+            }
+            Err(error) => completer.complete(Err(error)),
+        }
+    }
+
+    fn check(&mut self, shard: u32, index: &Index, entry: &Entry) -> Result<usize, StorageError> {
+        let size = entry.record.batch().map_or(0, |batch| batch.size());
+        let limit = self.limits.record_bytes();
+        if size > limit {
+            return Err(StorageError::TooLarge { size, limit });
+        }
+        if let Record::Created { origin, .. } = &entry.record {
+            let id = match self.names.get(&entry.name) {
+                Some(id) => Some(*id),
+                None => index.by_name(&entry.name).map(|life| life.id),
+            };
+            let ended = |id| self.ids.get(&id).is_some_and(|at| self.streams[*at].state.is_none());
+            if entry.follows != 0
+                || id.is_some_and(|id| !ended(id))
+                || self.ids.contains_key(&entry.id)
+            {
+                return Err(StorageError::Conflict);
+            }
+            let position = origin.as_ref().map_or(0, |origin| origin.point());
+            let life = Life::new(entry.id, entry.name.clone(), shard, LifeState::default());
+            self.names.insert(entry.name.clone(), entry.id);
+            self.add(life, None, position, true);
+            return Ok(self.streams.len() - 1);
+        }
+        let at = *self.ids.get(&entry.id).ok_or(StorageError::NotFound)?;
+        match &self.streams[at].state {
+            Some(state) if state.version == entry.follows => Ok(at),
+            Some(_) => Err(StorageError::Conflict),
+            None => Err(StorageError::NotFound),
+        }
+    }
+
+    /// The next messages to write, from as many streams as fit into one batch. The first message
+    /// gets the sequence number `first`. `None` if nothing is left. Call [`stored`](Self::stored)
+    /// or [`refuse`](Self::refuse) before the next call.
+    pub(crate) fn batch(&mut self, term: u64, first: u64, limits: Limits) -> Option<Batch> {
+        // A stream whose commits were all refused has no records.
+        self.streams.retain(|staged| !staged.records.is_empty());
+        while !self.streams.is_empty() {
+            let (mut messages, mut streams) = (Vec::new(), 0);
+            for staged in &mut self.streams {
+                let group = staged.messages(term, first + messages.len() as u64, limits);
+                if messages.len() + group.len() > limits.messages {
+                    break;
+                }
+                messages.extend(group);
+                streams += 1;
+            }
+            if streams > 0 {
+                return Some(Batch { messages, streams });
+            }
+            // The state may be too large, or the server accepts less than before.
+            let size = self.streams[0].records.iter().map(record_bytes).sum();
+            self.refuse(1, &StorageError::TooLarge { size, limit: limits.batch_bytes() });
+        }
+        let is_proof_needed = !self.proofs.is_empty();
+        is_proof_needed.then(|| Batch { messages: vec![proof(term, first)], streams: 0 })
+    }
+
+    /// The number of the next streams that end at or before a sequence number, and the end of the
+    /// last one.
+    pub(crate) fn ended_by(&self, streams: usize, sequence: u64) -> (usize, Option<u64>) {
+        let ends = self.streams[..streams].iter().map(|staged| staged.held.last);
+        let ended: Vec<u64> = ends.take_while(|end| *end <= sequence).collect();
+        (ended.len(), ended.last().copied())
+    }
+
+    /// Makes the commits of the next streams visible, which are now durable, and reports their
+    /// success. Returns the streams that have data to drop in JetStream.
+    pub(crate) fn stored(&mut self, streams: usize, index: &Index) -> Vec<Arc<Life>> {
+        let mut droppable = Vec::new();
+        for staged in self.streams.drain(..streams) {
+            let Staged { life, mut held, state, records, completers, is_new, .. } = staged;
+            let frees = |record: &Record| {
+                matches!(record, Record::Truncated { .. } | Record::ForkReleased { .. })
+            };
+            if held.ended || records.iter().any(frees) {
+                droppable.push(life.clone());
+            }
+            held.state = state.map(Arc::new);
+            let (ended, was_awake) = (held.ended, life.held().state.is_some());
+            life.set(held);
+            match (ended, is_new) {
+                (true, _) => index.remove(&life),
+                (false, true) => index.insert([life.clone()]),
+                (false, false) => {}
+            }
+            if !ended && !was_awake {
+                index.state_loaded(&life);
+            }
+            completers.into_iter().for_each(|completer| completer.complete(Ok(())));
+        }
+        // A message of this term was stored. Its content does not matter.
+        answer(&mut self.proofs, &Ok(()));
+        droppable
+    }
+
+    /// Refuses the commits of the next streams, of which nothing was written. Later commits to the
+    /// same names cannot be written either.
+    pub(crate) fn refuse(&mut self, streams: usize, why: &StorageError) {
+        if streams == 0 {
+            // The message was the proof.
+            return answer(&mut self.proofs, &Err(why.clone()));
+        }
+        let refused: Vec<Staged> = self.streams.drain(..streams).collect();
+        let names: HashSet<&StreamName> = refused.iter().map(|staged| &staged.life.name).collect();
+        let depends = |staged: &mut Staged| names.contains(&staged.life.name);
+        let dependent: Vec<Staged> = self.streams.extract_if(.., depends).collect();
+        let completers = refused.into_iter().chain(dependent).flat_map(|staged| staged.completers);
+        completers.for_each(|completer| completer.complete(Err(why.clone())));
+    }
+
+    /// Answers all remaining callers.
+    pub(crate) fn complete(&mut self, outcome: &Result<(), StorageError>) {
+        let completers =
+            self.streams.iter_mut().flat_map(|staged| std::mem::take(&mut staged.completers));
+        completers.for_each(|completer| completer.complete(outcome.clone()));
+        answer(&mut self.proofs, outcome);
+        answer(&mut self.barriers, outcome);
+    }
+}
+
+impl Staged {
+    /// The messages of the group. The first one gets the sequence number `begin`.
+    fn messages(&mut self, term: u64, begin: u64, limits: Limits) -> Vec<Outgoing> {
+        let written: u64 = self.records.iter().map(record_bytes).sum();
+        let held = &mut self.held;
+        *held = self.life.held();
+        // A state is written once it is no larger than the data written since the last one.
+        let state = self.state.as_ref().filter(|_| held.credit <= written).map(encode_state);
+        let payload = group::encode(state.as_deref(), &self.records);
+        let size = limits.message_bytes;
+        let parts = payload.len().div_ceil(size).max(1) as u64;
+        held.last = begin + parts - 1;
+        match &state {
+            Some(state) => (held.base, held.credit) = (begin, state.len() as u64),
+            None => held.credit = held.credit.saturating_sub(written),
+        }
+        held.scheduled = self.state.as_ref().is_some_and(StreamState::is_scheduled);
+        held.ended = self.state.is_none();
+        let kind = match (held.ended, held.scheduled) {
+            (true, _) => Kind::Ended,
+            (false, true) => Kind::Scheduled,
+            (false, false) => Kind::Group,
+        };
+        let (position, base, name) = (self.position, held.base, &self.life.name);
+        let message = |part| {
+            let kind = if part + 1 == parts { kind } else { Kind::Part };
+            let begin = part as usize * size;
+            Outgoing {
+                id: self.life.id,
+                label: Label { kind, term, position, base, part, name: name.clone() },
+                payload: payload.slice(begin..payload.len().min(begin + size)),
+            }
+        };
+        (0..parts).map(message).collect()
+    }
+}
+
+fn answer(waiting: &mut Vec<Barrier>, outcome: &Result<(), StorageError>) {
+    // A caller that has stopped waiting needs no answer.
+    waiting.drain(..).for_each(|barrier| drop(barrier.send(outcome.clone())));
+}
+
+/// The approximate size of a record, including the cost of reading it.
+fn record_bytes(record: &Record) -> u64 {
+    64 + record.batch().map_or(0, |batch| batch.size())
+}
