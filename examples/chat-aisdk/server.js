@@ -21,7 +21,10 @@ const page = `<!doctype html>
   body { max-width: 40rem; margin: 2rem auto; padding: 0 1rem; font: 1rem/1.5 system-ui }
   p { white-space: pre-wrap }
   .user { margin-left: 25%; padding: 0.5rem 1rem; border-radius: 1rem; background: #e8eef7 }
-  input { width: 60% }
+  [role="status"] { color: #52606d }
+  input, button { margin: 0 0.5rem 0.5rem 0; padding: 0.4rem 0.8rem; font: inherit }
+  input, button { border: 1px solid #8794a1; border-radius: 0.5rem; background: none }
+  input { box-sizing: border-box; width: 100% }
 </style>
 <main></main>
 <script type="module" src="/page.js"></script>`

@@ -14,9 +14,11 @@ const PAGES: &[(&str, &[&str])] = &[
     ("docs/cli.md", &[]),
     ("docs/clients.md", &[]),
     ("docs/coming-from.md", &[]),
+    ("docs/concepts.md", &[]),
     ("docs/configuration.md", &[]),
     ("docs/erasing.md", &[]),
     ("docs/many-streams.md", &[]),
+    ("docs/metrics.md", &[]),
     ("docs/object-storage.md", &[]),
     ("docs/operations.md", &[]),
     ("docs/pipes.md", &[]),
@@ -24,6 +26,7 @@ const PAGES: &[(&str, &[&str])] = &[
     ("docs/retention.md", &["--retention-interval", "100ms"]),
     ("docs/subscriptions.md", &["--webhook-allow-localhost"]),
     ("docs/tables.md", &[]),
+    ("docs/troubleshooting.md", &[]),
 ];
 
 /// Documents whose commands need more than this server.
@@ -31,7 +34,6 @@ const OTHERS: &[(&str, &str)] = &[
     ("docs/answers-python.md", "needs the application of the page; tests/python runs it"),
     ("docs/cluster.md", "needs a NATS server; tests/cluster covers it"),
     ("docs/embedding.md", "needs the program of the page, which is an example with a test"),
-    ("docs/performance.md", "prints figures of the machine"),
 ];
 
 #[test]

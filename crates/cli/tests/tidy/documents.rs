@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::tree::{code, read, report, root, sources};
 
 /// Documents that are read from start to end, and their maximum number of lines.
-const LONGEST: &[(&str, usize)] = &[("README.md", 250), ("ARCHITECTURE.md", 300)];
+const LONGEST: &[(&str, usize)] = &[("README.md", 150), ("ARCHITECTURE.md", 300)];
 
 #[test]
 fn the_http_page_lists_every_error_code_and_no_other() {
@@ -35,10 +35,24 @@ fn the_configuration_page_lists_every_flag_with_its_variable_and_default() {
     let flags: BTreeSet<String> = flags(&help).iter().map(|flag| flag.join(" ")).collect();
     assert!(flags.len() > 10, "only {} flags were found in:\n{help}", flags.len());
     let page = read("docs/configuration.md");
-    let rows = table(&page, "## Flags");
-    let listed =
-        rows.iter().map(|row| [&row[0], &row[1], &row[2]].map(|cell| unquoted(cell)).join(" "));
+    let listed = table(&page, "## Flags").into_iter().map(|row| {
+        let flag = unquoted(&row[0]);
+        // The page states this rule instead of listing the variables.
+        let variable = flag.trim_start_matches('-').replace('-', "_").to_uppercase();
+        format!("{flag} STREAMKEEPER_{variable} {}", unquoted(&row[1]))
+    });
     report(difference("docs/configuration.md", "flag", &flags, &listed.collect()));
+}
+
+#[test]
+fn the_metrics_page_lists_every_metric_and_no_other() {
+    let is_metric = |word: &String| word.starts_with("streamkeeper_") && !word.ends_with('_');
+    let described = literals(&code("crates/server/src/telemetry/descriptions.rs"));
+    let described = described.into_iter().filter(is_metric).collect();
+    let page = read("docs/metrics.md");
+    let rows = page.lines().filter(|line| line.starts_with('|'));
+    let listed = rows.flat_map(|row| row.split('`')).map(str::to_owned).filter(is_metric);
+    report(difference("docs/metrics.md", "metric", &described, &listed.collect()));
 }
 
 #[test]
@@ -188,11 +202,12 @@ fn flags(help: &str) -> Vec<[String; 3]> {
     flags
 }
 
-/// Returns the cells of the table below a heading, without its header row.
+/// Returns the cells of the tables in a section and its subsections, without their header rows.
 fn table(document: &str, heading: &str) -> Vec<Vec<String>> {
     let below = document.lines().skip_while(|line| *line != heading).skip(1);
-    let section = below.take_while(|line| !line.starts_with('#'));
-    let rows = section.filter(|line| line.starts_with('|')).skip(2);
+    let section: Vec<&str> = below.take_while(|line| !line.starts_with("## ")).collect();
+    let tables = section.split(|line| !line.starts_with('|'));
+    let rows = tables.flat_map(|table| table.iter().copied().skip(2));
     let cells = |row: &str| row.split('|').skip(1).map(|cell| cell.trim().to_owned()).collect();
     let rows: Vec<Vec<String>> = rows.map(cells).collect();
     assert!(!rows.is_empty(), "there is no table below `{heading}`");
