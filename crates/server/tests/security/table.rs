@@ -79,7 +79,7 @@ impl Row {
     fn documented(&self) -> String {
         let Self { method, path, note, grants, allowed, .. } = self;
         let note = if note.is_empty() { String::new() } else { format!(", {note}") };
-        format!("| `{method} {path}`{note} | `{grants}` | 401 | 401 | 401 | 403 | {allowed} |")
+        format!("| `{method} {path}`{note} | `{grants}` | {allowed} |")
     }
 }
 
@@ -206,7 +206,9 @@ fn the_table_is_the_one_of_the_document() {
     let missing: Vec<String> =
         ROWS.iter().map(Row::documented).filter(|row| !page.contains(row.as_str())).collect();
     assert!(missing.is_empty(), "docs/security.md lacks:\n{}", missing.join("\n"));
-    let rows = page.lines().filter(|line| line.contains("| 401 | 401 | 401 | 403 |")).count();
+    let below = page.lines().skip_while(|line| *line != "### Each route").skip(1);
+    let section = below.take_while(|line| !line.starts_with('#'));
+    let rows = section.filter(|line| line.starts_with("| `")).count();
     assert_eq!(rows, ROWS.len(), "docs/security.md has rows that are not tried");
 }
 
