@@ -24,7 +24,7 @@ use streamkeeper::protocol::stream::StreamId;
 use streamkeeper::{CreateError, ForkSources};
 
 use crate::node::Node;
-use crate::peers::wire::{ForkQuestion, Refusal, UnknownForks, answered, ask_again};
+use crate::peers::wire::{ForkQuestion, Refusal, ShardReport, UnknownForks, answered, ask_again};
 
 fn decided(outcome: Result<impl Serialize, CreateError>) -> Response {
     match outcome {
@@ -53,11 +53,7 @@ impl Node {
 
     /// Selects the forks that are neither on this node nor about to be.
     pub(crate) async fn unknown_forks(&self, forks: Vec<StreamId>) -> UnknownForks {
-        let before = self.terms();
-        let forks = self.keeper.lost(forks).await.unwrap_or_default();
-        let after = self.terms();
-        // The search is not valid for shards that moved in the meantime.
-        let stayed = before.into_iter().filter(|(shard, term)| after.get(shard) == Some(term));
-        UnknownForks { shards: stayed.collect(), forks: forks.into_iter().collect() }
+        let ShardReport { terms, streams } = self.with_terms(self.keeper.lost(forks)).await;
+        UnknownForks { shards: terms, forks: streams.into_iter().flatten().collect() }
     }
 }

@@ -3,14 +3,17 @@
 //!
 //! ```text
 //! ask_owner(shard, question)          the node that serves a shard, whichever it is; waits for one
-//! ask(node, url, None, question)      one node; its response may last as long as both nodes live
+//! ask(node, None, question)           one node; its response may last as long as both nodes live
+//! ask_all(ask)                        every live node, until the answers cover all shards
 //! ```
 //!
 //! A request whose response is lost is repeated, so every request must be idempotent.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::response::Response;
+use futures::future::try_join_all;
 use http::Request;
 use http::header::CONTENT_TYPE;
 use serde::de::DeserializeOwned;
@@ -20,12 +23,24 @@ use crate::membership::state::Location;
 use crate::node::Node;
 use crate::peers::arrival::Arrival;
 use crate::peers::relay::ForwardError;
-use crate::peers::wire::{Envelope, PATH, Question, SIGNATURE, Unanswered, read};
+use crate::peers::wire::{Envelope, PATH, Question, SIGNATURE, ShardReport, Unanswered, read};
 
-/// Maximum time that a request waits for its shard to get an owner.
-const OWNER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Delay before a request is repeated.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// Maximum time that a request waits for shards to get owners.
+pub(crate) const OWNER_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Repeats an attempt until it succeeds or `timeout` has passed, at most 300 times.
+pub(crate) async fn repeat<T, F: Future<Output = Result<T, Unanswered>>>(
+    timeout: Duration,
+    attempt: impl Fn() -> F,
+) -> Result<T, Unanswered> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        match attempt().await {
+            Err(_) if Instant::now() < deadline => sleep(timeout / 300).await,
+            outcome => return outcome,
+        }
+    }
+}
 
 impl Node {
     /// Sends a request to the owner of a shard, which may be this node. Repeats it for up to 15 s
@@ -35,46 +50,68 @@ impl Node {
         shard: u32,
         question: Question,
     ) -> Result<A, Unanswered> {
-        let deadline = Instant::now() + OWNER_TIMEOUT;
-        let mut last = Unanswered(format!("no node serves shard {shard}"));
-        loop {
-            let location = self.until(deadline, |state, now| state.location(shard, now)).await;
-            let Some(location) = location else { return Err(last) };
-            let response = match location {
-                Location::Here => Ok(self.answer(question.clone()).await),
-                Location::There(owner) => {
-                    self.ask(&owner.node, &owner.url, Some(shard), &question).await
-                }
-            };
-            last = match read(response).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) if Instant::now() >= deadline => return Err(error),
-                Err(error) => error,
-            };
-            sleep(RETRY_PAUSE).await;
+        let attempt = || async {
+            match self.state(|state, now| state.location(shard, now)) {
+                None => Err(Unanswered(format!("no node serves shard {shard}"))),
+                Some(Location::Here) => read(self.answer(question.clone()).await).await,
+                Some(Location::There(owner)) => self.ask(&owner.node, Some(shard), &question).await,
+            }
+        };
+        repeat(OWNER_TIMEOUT, attempt).await
+    }
+
+    /// Asks every live node once, this one first. Fails unless the reports cover all shards. A
+    /// shard stays only in the report of its latest owner: an earlier one may not know of its loss.
+    pub(crate) async fn ask_all<T, F: Future<Output = Result<ShardReport<T>, Unanswered>>>(
+        &self,
+        ask: impl Fn(String) -> F,
+    ) -> Result<Vec<ShardReport<T>>, Unanswered> {
+        let nodes: Vec<String> = self.state(|state, now| {
+            let others = state.roster.live(now).map(|(node, _)| node).filter(|n| *n != self.name);
+            std::iter::once(&*self.name).chain(others).map(str::to_owned).collect()
+        });
+        let mut reports = try_join_all(nodes.into_iter().map(ask)).await?;
+        let latest = keep_latest(&mut reports);
+        if latest.len() != self.storage.shard_count() as usize {
+            return Err(Unanswered("a shard has no owner".to_owned()));
         }
+        Ok(reports)
+    }
+
+    /// Reports the result of some work, for the shards that this node certainly owned all the time.
+    pub(crate) async fn with_terms<T>(&self, work: impl Future<Output = T>) -> ShardReport<T> {
+        let mut report = ShardReport { terms: self.terms(), streams: work.await };
+        report.restrict(&self.terms());
+        report
+    }
+
+    /// The URL of a live node.
+    pub(crate) fn url_of(&self, node: &str) -> Result<String, Unanswered> {
+        let url = self.state(|state, now| {
+            let mut live = state.roster.live(now);
+            live.find(|(name, _)| *name == node).map(|(_, member)| member.url.clone())
+        });
+        url.ok_or_else(|| Unanswered(format!("{node} has left")))
     }
 
     /// Sends one request to a node. The response is aborted when that node is considered dead.
-    pub(crate) async fn ask(
+    pub(crate) async fn ask<A: DeserializeOwned>(
         &self,
         node: &str,
-        url: &str,
         shard: Option<u32>,
         question: &Question,
-    ) -> Result<Response, Unanswered> {
+    ) -> Result<A, Unanswered> {
         let failed = |error: &dyn ToString| Unanswered(format!("{node}: {}", error.to_string()));
         let body = serde_json::to_vec(&Envelope { shard, question }).map_err(|e| failed(&e))?;
         let request = Request::post(PATH)
             .header(CONTENT_TYPE, "application/json")
             .header(SIGNATURE, self.relay.key.seal(&body));
         let (parts, ()) = request.body(()).map_err(|error| failed(&error))?.into_parts();
-        let silence = self.silence(node);
-        let sent = self.relay.send(url, &parts, body.into(), &Arrival::default(), silence).await;
-        sent.map_err(|why| match why {
-            ForwardError::NotSent(_, reason) => failed(&format!("it cannot be reached: {reason}")),
-            ForwardError::Unknown(reason) => failed(&reason),
-        })
+        let (url, silence) = (self.url_of(node)?, self.silence(node));
+        match self.relay.send(&url, &parts, body.into(), &Arrival::default(), silence).await {
+            Ok(response) => read(response).await,
+            Err(ForwardError::NotSent(_, why) | ForwardError::Unknown(why)) => Err(failed(&why)),
+        }
     }
 
     /// Answers a request of another node, or of this one.
@@ -83,5 +120,34 @@ impl Node {
             Question::Fork(question) => self.answer_forks(question).await,
             Question::Tails(question) => self.answer_tails(question).await,
         }
+    }
+}
+
+/// Leaves each shard only in the reports with its latest term. Returns these terms.
+fn keep_latest<T>(reports: &mut [ShardReport<T>]) -> BTreeMap<u32, u64> {
+    let mut latest = BTreeMap::new();
+    for (shard, term) in reports.iter().flat_map(|report| &report.terms) {
+        latest.insert(*shard, *term.max(latest.get(shard).unwrap_or(term)));
+    }
+    reports.iter_mut().for_each(|report| report.restrict(&latest));
+    latest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_counts_only_in_the_report_of_its_latest_owner() {
+        let report = |terms: &[(u32, u64)]| ShardReport {
+            terms: terms.iter().copied().collect(),
+            streams: (),
+        };
+        let mut reports = [report(&[(0, 7), (1, 8)]), report(&[(1, 9)]), report(&[(0, 6)])];
+        assert_eq!(keep_latest(&mut reports), [(0, 7), (1, 9)].into());
+        assert_eq!(
+            reports.map(|report| report.terms),
+            [[(0, 7)].into(), [(1, 9)].into(), [].into()]
+        );
     }
 }

@@ -58,8 +58,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use streamkeeper::{StreamName, Streamkeeper};
-use streamkeeper_storage_jetstream::JetStreamStorage;
+use streamkeeper::Streamkeeper;
 use streamkeeper_supervisor::{
     ChildFailure, ChildSpec, ChildStartError, Intensity, NoObserver, StandardPolicy, Strategy,
     Supervisor, SupervisorFlags, TaskContext,
@@ -70,11 +69,11 @@ pub use membership::assignment::assign;
 pub use membership::bucket::{Agreed, BucketError, ClusterBucket, Sighting};
 pub use membership::roster::Member;
 pub use peers::arrival::Arrival;
-pub use peers::trust::TrustError;
+pub use peers::relay::TrustError;
 pub use storage::{ClusterStorage, InCluster};
 pub use streamkeeper_storage_jetstream::{ConnectError, JetStreamOptions, NatsOptions};
 
-use node::{Node, ShardedStorage};
+use node::Node;
 use peers::arrival::ClusterKey;
 use peers::relay::Relay;
 
@@ -200,15 +199,14 @@ impl Cluster {
         if !(1..=64).contains(&name.len()) || !name.bytes().all(is_plain) {
             return Err(JoinError::Name(name));
         }
-        let bucket = ClusterBucket::of(storage.jetstream()).await?;
+        let bucket = ClusterBucket::of(&storage.shards.jetstream).await?;
         let url = url.trim_end_matches('/');
         if let Some(url) = bucket.namesake(&name, url, lease / 2).await? {
             return Err(JoinError::NameTaken { name, url });
         }
         let relay = Relay::new(ClusterKey::new(&bucket.secret().await?), ca).await?;
-        let node = Node::new(&name, url, lease, Arc::new(storage.clone()), keeper, bucket, relay);
-        storage.sources().join(&node);
-        storage.tails().join(&node);
+        let node = Node::new(&name, url, lease, storage.shards, keeper, bucket, relay);
+        storage.node.set(&node);
         let tree = start(&node).await?;
         Ok(Self { node, redirect, tree })
     }
@@ -275,24 +273,6 @@ impl Cluster {
                 without_owner: without_owner.map(|(shard, _)| shard).collect(),
             }
         })
-    }
-}
-
-impl ShardedStorage for ClusterStorage {
-    fn jetstream(&self) -> &JetStreamStorage {
-        self.jetstream()
-    }
-
-    fn shard_count(&self) -> u32 {
-        self.shard_count()
-    }
-
-    fn shard_of(&self, name: &StreamName) -> u32 {
-        self.shard_of(name)
-    }
-
-    fn set_open(&self, shard: u32, open: bool) {
-        self.set_open(shard, open);
     }
 }
 

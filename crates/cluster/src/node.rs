@@ -1,7 +1,8 @@
 //! A node of the cluster: takes shards over, hands them over, and keeps track of the other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -9,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use streamkeeper::{StreamName, Streamkeeper, TailFeed};
-use streamkeeper_storage_jetstream::JetStreamStorage;
+use streamkeeper_storage_jetstream::{JetStreamStorage, shard_of};
 use streamkeeper_supervisor::{ChildFailure, TaskContext, TaskScope};
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -21,6 +22,7 @@ use crate::membership::crashes::Crashes;
 use crate::membership::markers::Markers;
 use crate::membership::state::{OwnedShard, Route, State, Steps};
 use crate::peers::relay::Relay;
+use crate::peers::wire::Unanswered;
 
 /// Number of heartbeats per lease. A node that is silent for a whole lease is considered dead.
 const HEARTBEATS_PER_LEASE: u32 = 4;
@@ -35,24 +37,52 @@ const PROOF_PAUSE: Duration = Duration::from_millis(50);
 /// change it then.
 const TICK: Duration = Duration::from_millis(250);
 
-/// The shards of a node's storage. A trait, because the storage itself also refers to the node,
-/// through which its streams reach forks and subscriptions on other nodes.
-pub(crate) trait ShardedStorage: Send + Sync {
-    fn jetstream(&self) -> &JetStreamStorage;
+/// The shards of a node's storage.
+pub(crate) struct Shards {
+    pub(crate) jetstream: Arc<JetStreamStorage>,
+    /// Whether the streams of each shard may be loaded.
+    pub(crate) open: Vec<AtomicBool>,
+}
 
-    fn shard_count(&self) -> u32;
+impl Shards {
+    pub(crate) fn shard_count(&self) -> u32 {
+        self.open.len() as u32
+    }
 
-    fn shard_of(&self, name: &StreamName) -> u32;
+    pub(crate) fn shard_of(&self, name: &StreamName) -> u32 {
+        shard_of(name, self.shard_count())
+    }
 
-    /// Allows or refuses to load the streams of a shard.
-    fn set_open(&self, shard: u32, open: bool);
+    fn set_open(&self, shard: u32, open: bool) {
+        self.open[shard as usize].store(open, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_open(&self, name: &StreamName) -> bool {
+        self.open[self.shard_of(name) as usize].load(Ordering::SeqCst)
+    }
+}
+
+/// The node, for the parts of a stream system, which start before it joins its cluster.
+#[derive(Clone, Default)]
+pub(crate) struct JoinedNode(Arc<OnceLock<Weak<Node>>>);
+
+impl JoinedNode {
+    /// Sets the node, which joins only once.
+    pub(crate) fn set(&self, node: &Arc<Node>) {
+        self.0.get_or_init(|| Arc::downgrade(node));
+    }
+
+    pub(crate) fn get(&self) -> Result<Arc<Node>, Unanswered> {
+        let node = self.0.get().and_then(Weak::upgrade);
+        node.ok_or_else(|| Unanswered("this node is not in the cluster".to_owned()))
+    }
 }
 
 /// The state that the processes and the requests of a node share.
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) lease: Duration,
-    pub(crate) storage: Arc<dyn ShardedStorage>,
+    pub(crate) storage: Arc<Shards>,
     pub(crate) keeper: Streamkeeper,
     pub(crate) bucket: ClusterBucket,
     /// The feeds to other nodes, by the name of the node, each with its id.
@@ -75,7 +105,7 @@ impl Node {
         name: &str,
         url: &str,
         lease: Duration,
-        storage: Arc<dyn ShardedStorage>,
+        storage: Arc<Shards>,
         keeper: Streamkeeper,
         bucket: ClusterBucket,
         relay: Relay,
@@ -139,7 +169,7 @@ impl Node {
     /// Checks in the log of a shard that this node owns it now.
     async fn prove(&self, shard: u32) -> bool {
         let asked = self.clock.now();
-        let is_proved = self.storage.jetstream().prove(shard).await.is_ok();
+        let is_proved = self.storage.jetstream.prove(shard).await.is_ok();
         if is_proved && self.state(|state, now| state.proved(shard, asked, now)) {
             self.changed();
         }
@@ -272,7 +302,7 @@ impl Node {
     /// The process that moves shards according to the plan.
     pub(crate) async fn move_shards(self: Arc<Self>) -> Result<(), ChildFailure> {
         let mut changes = self.changes.subscribe();
-        let mut lost_shards = self.storage.jetstream().lost();
+        let mut lost_shards = self.storage.jetstream.lost();
         let mut running = FuturesUnordered::new();
         loop {
             changes.mark_unchanged();
@@ -298,7 +328,7 @@ impl Node {
     }
 
     async fn take_over(self: &Arc<Self>, shard: u32) {
-        let term = match self.storage.jetstream().acquire(shard, &self.name).await {
+        let term = match self.storage.jetstream.acquire(shard, &self.name).await {
             Ok(term) => term.0,
             Err(error) => return tracing::warn!(shard, %error, "cannot take over a shard"),
         };
@@ -317,14 +347,14 @@ impl Node {
             tracing::warn!(shard, "handing over a shard before all its requests have finished");
         }
         self.close_shard(shard).await;
-        self.storage.jetstream().release(shard).await;
+        self.storage.jetstream.release(shard).await;
         self.set_owned(shard, None);
         tracing::info!(shard, "handed over a shard");
     }
 
     fn check_lost(self: &Arc<Self>, shard: Result<u32, broadcast::error::RecvError>) {
         match shard {
-            Ok(shard) if !self.storage.jetstream().owns(shard) => self.lost(shard),
+            Ok(shard) if !self.storage.jetstream.owns(shard) => self.lost(shard),
             _ => {}
         }
     }
@@ -344,7 +374,7 @@ impl Node {
         let node = self.clone();
         self.tasks.spawn("shard_lost", async move {
             node.close_shard(shard).await;
-            node.storage.jetstream().release(shard).await;
+            node.storage.jetstream.release(shard).await;
             drop(busy);
             node.changed();
         });

@@ -2,5 +2,4 @@
 
 pub(crate) mod arrival;
 pub(crate) mod relay;
-pub(crate) mod trust;
 pub(crate) mod wire;

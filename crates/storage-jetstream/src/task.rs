@@ -1,11 +1,14 @@
 //! Starts the tasks of the storage. No other module spawns any. Each task ends with its owner.
 
 use std::any::Any;
-use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::time::Duration;
 
 use futures::FutureExt;
+use streamkeeper_supervisor::restart_after_panic;
 use tokio::task::JoinHandle;
+
+const RESTART_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs a task independently of the caller, and passes its result to `ended`. A panic is an error.
 pub(crate) fn run<T: Send + 'static>(
@@ -23,14 +26,9 @@ pub(crate) struct Background(JoinHandle<()>);
 impl Background {
     pub(crate) fn start<F>(what: &'static str, mut task: impl FnMut() -> F + Send + 'static) -> Self
     where
-        F: Future<Output = ()> + Send,
+        F: Future<Output = ()> + Send + 'static,
     {
-        Self(tokio::spawn(async move {
-            while AssertUnwindSafe(task()).catch_unwind().await.is_err() {
-                tracing::error!("{what} panicked, restarting it");
-                tokio::task::yield_now().await;
-            }
-        }))
+        Self(tokio::spawn(restart_after_panic(what, RESTART_PAUSE, move |_| task())))
     }
 }
 

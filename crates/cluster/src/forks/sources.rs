@@ -1,6 +1,5 @@
 //! Access to the sources of forks on all nodes, for the streams of this node.
 
-use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,38 +9,26 @@ use streamkeeper::{
     CreateError, ForkFrom, ForkPoint, ForkReference, ForkSources, StreamName, Unavailable,
 };
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
 
-use crate::node::Node;
+use crate::internal::repeat;
+use crate::node::JoinedNode;
 use crate::peers::wire::{ForkQuestion, Question, Refusal, Unanswered};
 
 /// Maximum time for a search for lost forks. After that, the search waits for the next start of
 /// their source.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
-const SEARCH_PAUSE: Duration = Duration::from_millis(500);
 /// Maximum number of concurrent searches for lost forks: a takeover of a shard starts many.
 const MAX_SEARCHES: usize = 4;
 
 /// Sends requests to the owners of the sources. Fails until this node has joined the cluster.
 pub(crate) struct ClusterSources {
-    node: OnceLock<Weak<Node>>,
+    node: JoinedNode,
     searches: Semaphore,
 }
 
-impl Default for ClusterSources {
-    fn default() -> Self {
-        Self { node: OnceLock::new(), searches: Semaphore::new(MAX_SEARCHES) }
-    }
-}
-
 impl ClusterSources {
-    pub(crate) fn join(&self, node: &Arc<Node>) {
-        // A node joins only once.
-        let _ = self.node.set(Arc::downgrade(node));
-    }
-
-    fn node(&self) -> Result<Arc<Node>, Unavailable> {
-        self.node.get().and_then(Weak::upgrade).ok_or(Unavailable::Restarting)
+    pub(crate) fn new(node: JoinedNode) -> Self {
+        Self { node, searches: Semaphore::new(MAX_SEARCHES) }
     }
 
     async fn ask<A: DeserializeOwned>(
@@ -49,7 +36,7 @@ impl ClusterSources {
         source: &StreamName,
         question: ForkQuestion,
     ) -> Result<A, Unavailable> {
-        let node = self.node()?;
+        let node = self.node.get().map_err(|_| Unavailable::Restarting)?;
         let shard = node.storage.shard_of(source);
         let answer = node.ask_owner(shard, Question::Fork(question)).await;
         answer.map_err(|Unanswered(reason)| {
@@ -81,16 +68,7 @@ impl ForkSources for ClusterSources {
 
     async fn lost(&self, forks: Vec<StreamId>) -> Result<Vec<StreamId>, Unavailable> {
         let _permit = self.searches.acquire().await.map_err(|_| Unavailable::Stopped)?;
-        let deadline = Instant::now() + SEARCH_TIMEOUT;
-        loop {
-            if let Some(lost) = self.node()?.lost_forks(&forks).await {
-                return Ok(lost);
-            }
-            if Instant::now() > deadline {
-                return Err(Unavailable::Restarting);
-            }
-            // A shard has no owner yet.
-            sleep(SEARCH_PAUSE).await;
-        }
+        let search = || async { self.node.get()?.lost_forks(&forks).await };
+        repeat(SEARCH_TIMEOUT, search).await.map_err(|_| Unavailable::Restarting)
     }
 }

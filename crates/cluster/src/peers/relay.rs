@@ -21,10 +21,11 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::{Mutex, RwLock};
 use streamkeeper_http::RequestContext;
+use streamkeeper_tls::{client_config, roots_in, system_roots};
+use tokio_rustls::rustls::ClientConfig;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::peers::arrival::{Arrival, ClusterKey};
-use crate::peers::trust::{self, TrustError};
 
 /// Maximum number of times that a request is forwarded.
 pub(crate) const MAX_HOPS: u8 = 4;
@@ -153,7 +154,7 @@ async fn client(trust: Option<PathBuf>) -> Result<PeerClient, TrustError> {
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
     connector.enforce_http(false);
     let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(trust::read(trust).await?)
+        .with_tls_config(trusted(trust).await?)
         .https_or_http()
         .enable_http1()
         .wrap_connector(connector);
@@ -236,6 +237,24 @@ impl http_body::Body for PeerBody {
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
     }
+}
+
+/// The certificates for other nodes cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("the certificates of other nodes (--cluster-ca): {0}")]
+pub struct TrustError(String);
+
+/// Trusts the certificates in a PEM file, or those of the system if there is no file.
+async fn trusted(path: Option<PathBuf>) -> Result<ClientConfig, TrustError> {
+    let read = tokio::task::spawn_blocking(move || {
+        let roots = match path {
+            Some(path) => roots_in(&path).map_err(|error| error.to_string())?,
+            // There may be none, which matters only if nodes use TLS.
+            None => system_roots(),
+        };
+        client_config(roots).map_err(|error| error.to_string())
+    });
+    read.await.unwrap_or_else(|error| Err(error.to_string())).map_err(TrustError)
 }
 
 #[cfg(test)]

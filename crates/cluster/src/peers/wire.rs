@@ -62,10 +62,8 @@ pub(crate) fn ask_again(reason: impl ToString) -> Response {
 }
 
 /// Reads a response that was sent as a whole.
-pub(crate) async fn read<A: DeserializeOwned>(
-    response: Result<Response, Unanswered>,
-) -> Result<A, Unanswered> {
-    let (head, body) = response?.into_parts();
+pub(crate) async fn read<A: DeserializeOwned>(response: Response) -> Result<A, Unanswered> {
+    let (head, body) = response.into_parts();
     let failed = |error: &dyn ToString| Unanswered(error.to_string());
     let body = to_bytes(body, MAX_BYTES).await.map_err(|error| failed(&error))?;
     match head.status {
@@ -166,12 +164,19 @@ pub(crate) struct Follow {
     pub(crate) follower: Option<(u64, WantedStreams)>,
 }
 
-/// Changes of streams, or their tails, on the shards of one node.
+/// The answer of one node about the streams on its shards.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ShardReport<T> {
     /// The shards that the report covers, each with the term in which the node owns it.
     pub(crate) terms: BTreeMap<u32, u64>,
     pub(crate) streams: T,
+}
+
+impl<T> ShardReport<T> {
+    /// Keeps only the shards that have the same term in `terms`.
+    pub(crate) fn restrict(&mut self, terms: &BTreeMap<u32, u64>) {
+        self.terms.retain(|shard, term| terms.get(shard) == Some(term));
+    }
 }
 
 /// Changes that streams have reported.

@@ -1,93 +1,120 @@
-//! Follows streams of all nodes on one connection: each node follows those on its shards, and the
-//! events are merged.
-
-use std::collections::BTreeSet;
-use std::time::Duration;
+//! Answers a client's request with the responses of all nodes: each node answers for its shards,
+//! and the responses are merged. A reader of many streams gets the events of all nodes in this way.
 
 use axum::body::Body;
 use axum::response::Response;
 use futures::StreamExt;
-use futures::future::join_all;
-use http::Request;
 use http::request::Parts;
+use http::{HeaderName, HeaderValue, Request};
 use streamkeeper_http::{Problem, StreamService};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::Cluster;
+use crate::internal::{OWNER_TIMEOUT, repeat};
+use crate::membership::state::State;
 use crate::peers::arrival::Arrival;
-use crate::routing::listing::{SHARDS, shards_of};
+use crate::peers::wire::{ShardReport, Unanswered};
 
-const TIMEOUT: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(50);
-
-/// Interval at which an idle connection checks again whether a shard has moved.
-const CHECK: Duration = Duration::from_secs(10);
+/// Response header with the shards that the response of one node covers.
+const SHARDS: HeaderName = HeaderName::from_static("streamkeeper-shards");
 
 impl Cluster {
-    /// Answers for all nodes, or only for this node if the request comes from another one.
+    /// Follows streams on all nodes.
     pub(crate) async fn follow_streams(
         &self,
         streams: &StreamService,
         parts: Parts,
         arrival: Arrival,
     ) -> Response {
-        if arrival.hops > 0 {
-            return self.follow_here(streams, parts).await;
-        }
-        let deadline = Instant::now() + TIMEOUT;
-        let problem = loop {
-            match self.follow_everywhere(streams, &parts, &arrival).await {
-                Some(Ok(response)) => return response,
-                Some(Err(problem)) if problem.status().is_client_error() => break problem,
-                // A shard has no owner yet.
-                _ if Instant::now() < deadline => sleep(PAUSE).await,
-                _ => break Problem::no_owner(),
-            }
-        };
-        let refused = Request::from_parts(parts, Body::empty());
-        let Ok(response) = streams.refuse(refused, problem).await;
-        response
+        let here = || self.follow_here(streams, &parts);
+        let merge = |responses| async { StreamService::merge_followed(responses).await };
+        self.gather(streams, &parts, &arrival, here, merge).await
     }
 
     /// Follows the streams of this node until a shard moves. The reader then continues with the
     /// next owner.
-    async fn follow_here(&self, streams: &StreamService, parts: Parts) -> Response {
+    async fn follow_here(&self, streams: &StreamService, parts: &Parts) -> Response {
         let owned = self.node.state(|state, _| state.terms().clone());
-        let response = self.list_here(streams, parts).await;
+        let response = self.answer_here(streams, parts).await;
         let node = self.node.clone();
         let moved = async move {
-            let has_moved = |state: &mut crate::membership::state::State, _| {
-                (*state.terms() != owned).then_some(())
-            };
-            while node.until(Instant::now() + CHECK, has_moved).await.is_none() {}
+            let has_moved = |state: &mut State, _| (*state.terms() != owned).then_some(());
+            while node.until(Instant::now() + OWNER_TIMEOUT, has_moved).await.is_none() {}
         };
         response.map(|body| Body::from_stream(body.into_data_stream().take_until(Box::pin(moved))))
     }
 
-    /// Makes one attempt. Returns `None` if the responses do not cover all shards.
-    async fn follow_everywhere(
+    /// Answers for the shards of this node, and names them in the response.
+    pub(crate) async fn answer_here(&self, streams: &StreamService, parts: &Parts) -> Response {
+        let answer =
+            async { streams.serve(Request::from_parts(parts.clone(), Body::empty())).await };
+        let ShardReport { terms, streams: Ok(mut response) } = self.node.with_terms(answer).await;
+        let shards: Vec<String> = terms.keys().map(u32::to_string).collect();
+        if let Ok(shards) = HeaderValue::try_from(shards.join(",")) {
+            response.headers_mut().insert(SHARDS, shards);
+        }
+        response
+    }
+
+    /// Answers for all nodes, or only with `here` if the request comes from another node. Tries
+    /// again while a shard has no owner, or `merge` fails with a server error.
+    pub(crate) async fn gather<H, M>(
         &self,
         streams: &StreamService,
         parts: &Parts,
         arrival: &Arrival,
-    ) -> Option<Result<Response, Problem>> {
-        let others = self.other_nodes().into_iter();
-        let others = others.map(|(node, url)| self.ask_node(node, url, parts, arrival));
-        let here = self.follow_here(streams, parts.clone());
-        let (here, there) = futures::join!(here, join_all(others));
-        let (mut responses, mut covered) = (Vec::new(), BTreeSet::new());
-        // A node without shards may have stopped.
-        for mut response in std::iter::once(here).chain(there.into_iter().flatten()) {
-            if response.status().is_server_error() {
-                return None;
+        here: impl Fn() -> H,
+        merge: impl Fn(Vec<Response>) -> M,
+    ) -> Response
+    where
+        H: Future<Output = Response>,
+        M: Future<Output = Result<Response, Problem>>,
+    {
+        if arrival.hops > 0 {
+            return here().await;
+        }
+        let (node, here) = (&self.node, &here);
+        let ask = |name: String| async move {
+            if name == node.name {
+                return Ok(self.report(Some(here().await)));
             }
-            covered.extend(shards_of(&response)?);
-            response.headers_mut().remove(SHARDS);
-            responses.push(response);
+            let (url, silence) = (node.url_of(&name)?, node.silence(&name));
+            Ok(self
+                .report(node.relay.send(&url, parts, Body::empty(), arrival, silence).await.ok()))
+        };
+        let attempt = || async {
+            let reports = node.ask_all(ask).await?;
+            match merge(reports.into_iter().filter_map(|report| report.streams).collect()).await {
+                Err(problem) if problem.status().is_server_error() => {
+                    Err(Unanswered("a node has failed".to_owned()))
+                }
+                merged => Ok(merged),
+            }
+        };
+        match repeat(OWNER_TIMEOUT, attempt).await.unwrap_or_else(|_| Err(Problem::no_owner())) {
+            Ok(response) => response,
+            Err(problem) => {
+                let refused = Request::from_parts(parts.clone(), Body::empty());
+                let Ok(response) = streams.refuse(refused, problem).await;
+                response
+            }
         }
-        if covered.len() != self.node.storage.shard_count() as usize {
-            return None;
-        }
-        Some(StreamService::merge_followed(responses).await)
+    }
+
+    /// Finds the shards that a response covers. A node that has failed covers none, which does no
+    /// harm if it has none. The refusal of a request that reached no stream counts for all shards.
+    fn report(&self, response: Option<Response>) -> ShardReport<Option<Response>> {
+        let Some(mut response) = response.filter(|it| !it.status().is_server_error()) else {
+            return ShardReport::default();
+        };
+        let named = response.headers_mut().remove(SHARDS);
+        let shards: Vec<u32> = match named.as_ref().and_then(|named| named.to_str().ok()) {
+            Some(named) => named.split(',').filter_map(|shard| shard.parse().ok()).collect(),
+            None if response.status().is_success() => Vec::new(),
+            None => (0..self.node.storage.shard_count()).collect(),
+        };
+        // The header has no terms.
+        let terms = shards.into_iter().map(|shard| (shard, 0)).collect();
+        ShardReport { terms, streams: Some(response) }
     }
 }

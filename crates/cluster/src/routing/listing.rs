@@ -1,29 +1,19 @@
 //! Lists the streams or subscriptions of all nodes: each node lists its own shards, and the pages
 //! are merged.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use axum::body::Body;
 use axum::response::Response;
-use futures::future::join_all;
-use http::header::{CONTENT_LENGTH, HeaderName, HeaderValue};
+use http::StatusCode;
+use http::header::CONTENT_LENGTH;
 use http::request::Parts;
-use http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use serde::Serializer;
 use serde_json::Value;
 use streamkeeper_http::{Problem, StreamService};
-use tokio::time::{Instant, sleep};
 
 use crate::Cluster;
 use crate::peers::arrival::Arrival;
-
-/// Response header with the shards that a page covers.
-pub(crate) const SHARDS: HeaderName = HeaderName::from_static("streamkeeper-shards");
-
-const TIMEOUT: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(50);
 
 /// A listing of the HTTP API.
 #[derive(Debug, Clone, Copy)]
@@ -65,11 +55,27 @@ impl Listing {
         serde_json::Serializer::new(&mut body).collect_map(members).ok()?;
         Some(body)
     }
+
+    /// Merges the responses of all nodes; `None` if one is incomplete.
+    async fn merge(self, responses: Vec<Response>, limit: usize) -> Option<Response> {
+        let (mut pages, mut first) = (Vec::new(), None);
+        for response in responses {
+            if response.status() != StatusCode::OK {
+                // The other nodes would refuse the request, too.
+                return Some(response);
+            }
+            let (head, body) = response.into_parts();
+            pages.push(self.parse(&body.collect().await.ok()?.to_bytes())?);
+            first.get_or_insert(head);
+        }
+        let mut head = first?;
+        head.headers.remove(CONTENT_LENGTH);
+        Some(Response::from_parts(head, self.write(merge(pages, limit))?.into()))
+    }
 }
 
 impl Cluster {
-    /// Answers a listing for all nodes, or only for this node if the request comes from another
-    /// one.
+    /// Answers a listing for all nodes.
     pub(crate) async fn list(
         &self,
         streams: &StreamService,
@@ -78,98 +84,11 @@ impl Cluster {
         limit: usize,
         arrival: Arrival,
     ) -> Response {
-        if arrival.hops > 0 {
-            return self.list_here(streams, parts).await;
-        }
-        let deadline = Instant::now() + TIMEOUT;
-        while Instant::now() < deadline {
-            let listed = self.list_everywhere(streams, &parts, listing, limit, &arrival).await;
-            if let Some(response) = listed {
-                return response;
-            }
-            // A shard has no owner yet.
-            sleep(PAUSE).await;
-        }
-        let refused = Request::from_parts(parts, Body::empty());
-        let Ok(response) = streams.refuse(refused, Problem::no_owner()).await;
-        response
+        let here = || self.answer_here(streams, &parts);
+        let merge =
+            |all| async move { listing.merge(all, limit).await.ok_or_else(Problem::no_owner) };
+        self.gather(streams, &parts, &arrival, here, merge).await
     }
-
-    pub(crate) async fn list_here(&self, streams: &StreamService, parts: Parts) -> Response {
-        let before = self.node.terms();
-        let Ok(mut response) = streams.serve(Request::from_parts(parts, Body::empty())).await;
-        let after = self.node.terms();
-        let stayed = before.iter().filter(|(shard, term)| after.get(shard) == Some(term));
-        let shards: Vec<String> = stayed.map(|(shard, _)| shard.to_string()).collect();
-        if let Ok(shards) = HeaderValue::try_from(shards.join(",")) {
-            response.headers_mut().insert(SHARDS, shards);
-        }
-        response
-    }
-
-    /// The other live nodes, with their URLs.
-    pub(crate) fn other_nodes(&self) -> Vec<(String, String)> {
-        self.node.state(|state, now| {
-            let others = state.roster.live(now).filter(|(node, _)| *node != self.node.name);
-            others.map(|(node, member)| (node.to_owned(), member.url.clone())).collect()
-        })
-    }
-
-    /// Sends a request without a body to another node. Returns `None` if it cannot be reached.
-    pub(crate) async fn ask_node(
-        &self,
-        node: String,
-        url: String,
-        parts: &Parts,
-        arrival: &Arrival,
-    ) -> Option<Response> {
-        let silence = self.node.silence(&node);
-        self.node.relay.send(&url, parts, Body::empty(), arrival, silence).await.ok()
-    }
-
-    /// Makes one attempt. Returns `None` if the pages do not cover all shards.
-    async fn list_everywhere(
-        &self,
-        streams: &StreamService,
-        parts: &Parts,
-        listing: Listing,
-        limit: usize,
-        arrival: &Arrival,
-    ) -> Option<Response> {
-        let others = self.other_nodes().into_iter();
-        let others = others.map(|(node, url)| self.ask_node(node, url, parts, arrival));
-        let here = self.list_here(streams, parts.clone());
-        let (here, there) = futures::join!(here, join_all(others));
-        let (mut pages, mut covered, mut head) = (Vec::new(), BTreeSet::new(), None);
-        // A node without shards may have stopped, which leaves the list complete.
-        for answer in std::iter::once(here).chain(there.into_iter().flatten()) {
-            match answer.status() {
-                StatusCode::OK => {}
-                status if status.is_server_error() => return None,
-                // The other nodes would refuse the request, too.
-                _ => return Some(answer),
-            }
-            covered.extend(shards_of(&answer)?);
-            let (answered, body) = answer.into_parts();
-            let body = body.collect().await.ok()?.to_bytes();
-            pages.push(listing.parse(&body)?);
-            head.get_or_insert(answered);
-        }
-        if covered.len() != self.node.storage.shard_count() as usize {
-            return None;
-        }
-        let mut head = head?;
-        head.headers.remove(SHARDS);
-        head.headers.remove(CONTENT_LENGTH);
-        let merged = listing.write(merge(pages, limit))?;
-        Some(Response::from_parts(head, merged.into()))
-    }
-}
-
-/// The shards that a response covers.
-pub(crate) fn shards_of(response: &Response) -> Option<Vec<u32>> {
-    let shards = response.headers().get(SHARDS)?.to_str().ok()?;
-    Some(shards.split(',').filter_map(|shard| shard.parse().ok()).collect())
 }
 
 /// Merges pages up to the point that all of them cover, and keeps the first `limit` entries.

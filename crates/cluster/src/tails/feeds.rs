@@ -10,7 +10,6 @@
 //! Each node has one feed here. If the feed or one of its responses is lost, that node starts
 //! another feed and looks up all its streams again.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -88,19 +87,14 @@ impl Node {
         wanted: &WantedStreams,
         after: Option<StreamName>,
     ) -> Result<ShardReport<TailPage>, streamkeeper::Unavailable> {
-        let before = self.terms();
-        let is_here = |name: &&StreamName| before.contains_key(&self.storage.shard_of(name));
-        let streams = wanted.streams.iter().filter(is_here).cloned().collect();
-        let wanted = WantedStreams { pattern: wanted.pattern.clone(), streams };
-        let page = self.keeper.subscriptions().tail_page(&wanted, after.as_ref()).await?;
-        // The page is not valid for shards that moved in the meantime.
-        let terms = common(&before, &self.terms());
-        Ok(ShardReport { terms, streams: page })
+        let page = self.with_terms(async {
+            let here = self.terms();
+            let is_here = |name: &&StreamName| here.contains_key(&self.storage.shard_of(name));
+            let streams = wanted.streams.iter().filter(is_here).cloned().collect();
+            let wanted = WantedStreams { pattern: wanted.pattern.clone(), streams };
+            self.keeper.subscriptions().tail_page(&wanted, after.as_ref()).await
+        });
+        let ShardReport { terms, streams } = page.await;
+        Ok(ShardReport { terms, streams: streams? })
     }
-}
-
-/// The shards with the same term in both maps.
-pub(crate) fn common(a: &BTreeMap<u32, u64>, b: &BTreeMap<u32, u64>) -> BTreeMap<u32, u64> {
-    let same = a.iter().filter(|(shard, term)| b.get(shard) == Some(term));
-    same.map(|(shard, term)| (*shard, *term)).collect()
 }

@@ -14,9 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::node::Node;
-use crate::peers::wire::{
-    FeedId, Follow, News, Question, ShardReport, TailQuestion, Unanswered, read,
-};
+use crate::peers::wire::{FeedId, Follow, News, Question, ShardReport, TailQuestion, Unanswered};
 
 /// Delay before a lost feed is restarted.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -92,7 +90,7 @@ impl Following {
 /// Requests changes from a node as long as it is live.
 async fn listen(here: Weak<Node>, node: String, peer: Arc<Peer>) {
     let mut last = None;
-    while let Some(here) = here.upgrade().filter(|here| here.url_of(&node).is_some()) {
+    while let Some(here) = here.upgrade().filter(|here| here.url_of(&node).is_ok()) {
         let feed = match peer.change(&here, &node, None).await {
             Ok(feed) => feed,
             Err(_) => {
@@ -186,16 +184,7 @@ impl Node {
         node: &str,
         question: TailQuestion,
     ) -> Result<A, Unanswered> {
-        let url = self.url_of(node).ok_or_else(|| Unanswered(format!("{node} has left")))?;
-        read(self.ask(node, &url, None, &Question::Tails(question)).await).await
-    }
-
-    /// The URL of another node; `None` if it does not live.
-    fn url_of(&self, node: &str) -> Option<String> {
-        self.state(|state, now| {
-            let mut live = state.roster.live(now);
-            live.find(|(name, _)| *name == node).map(|(_, member)| member.url.clone())
-        })
+        self.ask(node, None, &Question::Tails(question)).await
     }
 
     /// Passes a report of another node to the subscriptions of this one.

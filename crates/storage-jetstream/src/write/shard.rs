@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use streamkeeper_storage::StorageError;
+use streamkeeper_supervisor::Backoff;
 use tokio::time::{Instant, sleep};
 
 use crate::streams::Streams;
@@ -19,7 +20,7 @@ use crate::write::round::Round;
 /// Time after which a round whose outcome is still unknown is reported as such.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// First and maximum pause between two attempts.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(200));
+const PAUSE: Backoff = Backoff::doubling(Duration::from_millis(20), Duration::from_millis(200));
 
 /// The writer of one shard in one term.
 pub(crate) struct Writer {
@@ -175,7 +176,7 @@ impl Writer {
         let proof = [proof(self.term, self.last + 1)];
         // The expected content in the place of a batch without messages.
         let expected = if batch.is_empty() { &proof[..] } else { batch };
-        let mut pause = PAUSE.0;
+        let mut retries = 0;
         let mut next = progress.retry();
         loop {
             let source = &self.streams.source;
@@ -195,8 +196,8 @@ impl Writer {
                 if Instant::now() > writing.deadline && !writing.timed_out {
                     next = self.handle_timeout(&mut progress, writing);
                 }
-                sleep(pause).await;
-                pause = (pause * 2).min(PAUSE.1);
+                sleep(PAUSE.full(retries)).await;
+                retries += 1;
             }
         }
     }
