@@ -1,14 +1,15 @@
 //! The key file: JSON, replaced atomically. Only its owner can read it, unless its mode is changed.
 //! It contains no secrets.
 
-use std::fs::{self, File, Metadata, OpenOptions, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use streamkeeper_protocol::Timestamp;
+use streamkeeper_storage::durable::{Draft, PRIVATE, folder_of};
 
 use crate::{Grants, InvalidGrant, NoRandomness, SecretParts};
 
@@ -260,29 +261,17 @@ impl LockedKeyFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.path.clone(),
             Err(error) => return Err(error),
         };
-        let mut written = target.clone().into_os_string();
-        written.push(".partial");
-        // A file that a crash has left behind, or a link from elsewhere, is removed instead of
-        // written to.
-        match fs::remove_file(&written) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut options = OpenOptions::new();
-        let mut file = options.create_new(true).write(true).mode(0o600).open(&written)?;
-        let folder = folder_of(&target);
+        let (draft, mut file) = Draft::file(&target, PRIVATE)?;
         let (owned_alike, permissions) = match fs::metadata(&target) {
             Ok(replaced) => (replaced.clone(), replaced.permissions()),
-            Err(_) => (fs::metadata(folder)?, Permissions::from_mode(0o600)),
+            Err(_) => (fs::metadata(folder_of(&target))?, Permissions::from_mode(PRIVATE)),
         };
         file.set_permissions(permissions)?;
         give_to_owner_of(&owned_alike, &file)?;
         let mut text = serde_json::to_vec_pretty(&self.content)?;
         text.push(b'\n');
         file.write_all(&text)?;
-        file.sync_all()?;
-        fs::rename(&written, &target)?;
-        File::open(folder)?.sync_all()
+        draft.finish()
     }
 }
 
@@ -293,11 +282,6 @@ fn give_to_owner_of(other: &Metadata, file: &File) -> io::Result<()> {
         0 => fchown(file, Some(other.uid()), Some(other.gid())),
         _ => Ok(()),
     }
-}
-
-fn folder_of(path: &Path) -> &Path {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    folder.unwrap_or(Path::new("."))
 }
 
 #[cfg(test)]

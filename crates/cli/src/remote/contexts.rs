@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use streamkeeper_server::config::path::written;
 use streamkeeper_server::config::text::decode;
+use streamkeeper_storage::durable;
 
 use super::address::with_scheme;
 use crate::terminal::exit::{Code, Failure};
@@ -77,8 +78,7 @@ impl Contexts {
         }
         let json = serde_json::to_vec_pretty(self).map_err(Failure::general)?;
         // Replaced atomically, because another command may read the file at the same time.
-        let new = path.with_extension("json.new");
-        fs::write(&new, json).and_then(|()| crate::durable::rename(&new, &path)).map_err(on)
+        durable::replace(&path, &json, durable::SHARED).map_err(on)
     }
 }
 

@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use self::challenges::{Challenges, Resolver};
 use self::files::Files;
-use self::schedule::Delays;
+use self::schedule::RETRIES;
 use crate::config::AcmeConfig;
 use crate::outgoing::{self, NoClient};
 use crate::tls::TlsError;
@@ -103,10 +103,10 @@ impl Acme {
 
     /// Renews the certificate when it is due. Never returns.
     pub(crate) async fn run(&self) {
-        let mut delays = Delays::default();
+        let mut failures = 0;
         loop {
             if let Some(left) = self.time_left() {
-                delays = Delays::default();
+                failures = 0;
                 sleep(left.min(CHECK_INTERVAL)).await;
                 continue;
             }
@@ -118,7 +118,8 @@ impl Acme {
                     tracing::info!(names, "new certificate issued (--acme-domain)");
                 }
                 Err(error) => {
-                    let (directory, delay) = (&self.config.acme_directory, delays.after_failure());
+                    let (directory, delay) = (&self.config.acme_directory, RETRIES.full(failures));
+                    failures += 1;
                     tracing::error!(%error, directory, again_in = ?delay, "cannot get a certificate by ACME (--acme-domain)");
                     metrics::counter!("streamkeeper_acme_failures_total").increment(1);
                     // A timeout is the usual case.

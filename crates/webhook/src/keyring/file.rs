@@ -2,9 +2,9 @@
 //!
 //! It is replaced as a whole, by a rename, so a crash leaves the old keys or the new ones.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use streamkeeper::Timestamp;
+use streamkeeper::storage::durable;
 
 use super::KeyringError;
 use super::key::{SEED_BYTES, SigningKey};
@@ -131,22 +132,8 @@ impl KeyFile {
     pub(super) fn write(&self, keys: &Keys) -> Result<(), KeyringError> {
         let path = self.path();
         let content = Content { version: Some(VERSION), ..Content::of(keys) };
-        self.replace(&path, &content.to_json()).map_err(|error| KeyringError::io(&path, error))
-    }
-
-    fn replace(&self, path: &Path, text: &[u8]) -> io::Result<()> {
-        let draft = path.with_extension("tmp");
-        // A file left behind by a crash may have another mode.
-        match fs::remove_file(&draft) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(&draft)?;
-        file.write_all(text)?;
-        file.sync_all()?;
-        fs::rename(&draft, path)?;
-        File::open(&self.dir)?.sync_all()
+        durable::replace(&path, &content.to_json(), FILE_MODE)
+            .map_err(|error| KeyringError::io(&path, error))
     }
 
     fn path(&self) -> PathBuf {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use streamkeeper::supervisor::Backoff;
+
 /// The delay after a first failure.
 const MIN_DELAY: Duration = Duration::from_secs(60);
 
@@ -13,24 +15,8 @@ const MAX_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// thirds.
 const SHORT_LIFE: i64 = 10 * 24 * 60 * 60;
 
-/// The delays after consecutive failures: each is twice the previous one.
-#[derive(Debug)]
-pub(super) struct Delays(Duration);
-
-impl Default for Delays {
-    fn default() -> Self {
-        Self(MIN_DELAY)
-    }
-}
-
-impl Delays {
-    /// The delay until the next order.
-    pub(super) fn after_failure(&mut self) -> Duration {
-        let delay = self.0;
-        self.0 = (delay * 2).min(MAX_DELAY);
-        delay
-    }
-}
+/// The delays after consecutive failures.
+pub(super) const RETRIES: Backoff = Backoff::doubling(MIN_DELAY, MAX_DELAY);
 
 /// The time at which a certificate is renewed, in seconds since 1970.
 pub(super) fn renewal(begins: i64, ends: i64) -> i64 {
@@ -47,11 +33,10 @@ mod tests {
 
     #[test]
     fn an_authority_is_soon_asked_once_a_day() {
-        let mut delays = Delays::default();
-        assert_eq!(delays.after_failure(), Duration::from_secs(60));
+        assert_eq!(RETRIES.full(0), Duration::from_secs(60));
         let mut times = vec![0];
         while times.last().is_some_and(|last| *last < 365 * DAY) {
-            times.push(times.last().unwrap_or(&0) + delays.after_failure().as_secs());
+            times.push(times.last().unwrap_or(&0) + RETRIES.full(times.len() as u32).as_secs());
         }
         let on = |day: u64| times.iter().filter(|time| *time / DAY == day).count();
         assert!(on(0) <= 12 && (2..365).all(|day| on(day) <= 1), "{times:?}");
