@@ -120,56 +120,45 @@ impl ServerConfig {
     ///
     /// Two values contradict each other; the message names both flags.
     pub fn check(&self) -> Result<(), ContradictoryConfig> {
-        if let Some(message) = self.tls.contradiction(self.auth.keys.is_some()) {
-            return Err(ContradictoryConfig { message: message.to_owned() });
-        }
-        if self.tls.has_acme() && self.storage.storage != StorageKind::Log {
-            let message =
-                "--acme-domain keeps its certificate in --data-dir, so it needs --storage log";
-            return Err(ContradictoryConfig { message: message.to_owned() });
-        }
-        if let Some(message) = self.auth.jwt.contradiction() {
-            return Err(ContradictoryConfig { message: message.to_owned() });
-        }
-        if !self.routes.jwt_grant.is_empty() && self.auth.jwt.jwks.is_none() {
-            let message = "--jwt-grant applies to tokens, so it needs --jwt-issuer, --jwt-audience and --jwks";
-            return Err(ContradictoryConfig { message: message.to_owned() });
-        }
-        if self.connections.redirect_listen.is_some() && !self.tls.is_on() {
-            let message = "--redirect-listen needs TLS, where it sends clients to: give --tls-cert and --tls-key";
-            return Err(ContradictoryConfig { message: message.to_owned() });
-        }
-        if let Some(message) = self.archive.contradiction(&self.storage) {
-            return Err(ContradictoryConfig { message: message.to_owned() });
-        }
+        self.contradiction().map_or(Ok(()), |message| Err(ContradictoryConfig { message }))
+    }
+
+    fn contradiction(&self) -> Option<String> {
         let is_clustered = self.storage.storage == StorageKind::JetStream;
-        if let Some(message) = self.cluster.contradiction(is_clustered, &self.tls) {
-            return Err(ContradictoryConfig { message: message.to_owned() });
-        }
+        let found = [
+            self.tls.contradiction(self.auth.keys.is_some()),
+            (self.tls.has_acme() && self.storage.directory().is_none())
+                .then_some("--acme-domain keeps its certificate in --data-dir, so it needs --storage log"),
+            self.auth.jwt.contradiction(),
+            (!self.routes.jwt_grant.is_empty() && self.auth.jwt.jwks.is_none())
+                .then_some("--jwt-grant applies to tokens, so it needs --jwt-issuer, --jwt-audience and --jwks"),
+            (self.connections.redirect_listen.is_some() && !self.tls.is_on())
+                .then_some("--redirect-listen needs TLS, where it sends clients to: give --tls-cert and --tls-key"),
+            self.archive.contradiction(&self.storage),
+            self.cluster.contradiction(is_clustered, &self.tls),
+        ];
+        found
+            .into_iter()
+            .flatten()
+            .next()
+            .map(str::to_owned)
+            .or_else(|| self.too_small_for_a_body())
+    }
+
+    /// Checks that the limits of memory have room for the largest body.
+    fn too_small_for_a_body(&self) -> Option<String> {
         let LimitConfig { max_body, max_pending, max_pending_per_stream, memory, .. } = self.limits;
-        let least = max_body.saturating_add(REQUEST_OVERHEAD);
-        let needed = (least as u64).saturating_mul(4);
-        if let Some(memory) = memory.filter(|memory| *memory < needed) {
-            return Err(ContradictoryConfig {
-                message: format!(
-                    "--max-body is {max_body} bytes, so --memory must be at least {needed} bytes, and it is {memory}: \
-                     lower --max-body or raise --memory"
-                ),
-            });
-        }
-        for (flag, value) in
-            [("--max-pending-per-stream", max_pending_per_stream), ("--max-pending", max_pending)]
-        {
-            if value < least {
-                return Err(ContradictoryConfig {
-                    message: format!(
-                        "--max-body is {max_body} bytes, so {flag} must be at least {least} bytes, and it is {value}: \
-                         lower --max-body or raise {flag}"
-                    ),
-                });
-            }
-        }
-        Ok(())
+        let least = max_body.saturating_add(REQUEST_OVERHEAD) as u64;
+        let limits = [
+            ("--memory", memory.unwrap_or(u64::MAX), least.saturating_mul(4)),
+            ("--max-pending-per-stream", max_pending_per_stream as u64, least),
+            ("--max-pending", max_pending as u64, least),
+        ];
+        let (flag, value, least) = limits.into_iter().find(|(_, value, least)| value < least)?;
+        Some(format!(
+            "--max-body is {max_body} bytes, so {flag} must be at least {least} bytes, and it is {value}: \
+             lower --max-body or raise {flag}"
+        ))
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use self::admin::Names;
 use self::api::{AdminApi, Backups};
 use crate::auth::Gatekeeper;
-use crate::config::{ServerConfig, StorageKind};
+use crate::config::ServerConfig;
 use crate::connection::ConnectionLimits;
 use crate::reload::Reloader;
 use crate::telemetry::health::Health;
@@ -58,7 +58,6 @@ impl Operators {
         // A gatekeeper that only limits rates knows no credentials.
         let gatekeeper = gatekeeper.clone().filter(|_| config.auth.has_credentials());
         let gate = OperatorGate::new(gatekeeper, config.reads.sse_lifetime);
-        let is_on_disk = config.storage.storage == StorageKind::Log;
         Self {
             observer: observed::observer(config, gate.clone(), health.clone(), traffic, addresses),
             gate,
@@ -69,7 +68,7 @@ impl Operators {
                 public_url: http.public_url.clone(),
             },
             keys: config.auth.keys.clone(),
-            data_dir: is_on_disk.then(|| config.storage.data_dir.clone()),
+            data_dir: config.storage.directory().map(Into::into),
             acts: config.connections.admin_actions,
         }
     }

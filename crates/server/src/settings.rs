@@ -91,6 +91,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_flags_have_the_defaults_of_the_libraries() {
+        let config = ServerConfig::default();
+        assert_eq!(system_config(&config), SystemConfig::default());
+        // Only a server knows the names and origins under which it is reached.
+        let http = http_options(&config, false);
+        let http = http.allowed_hosts(AllowedHosts::Any).allowed_origins(AllowedOrigins::Any);
+        assert_eq!(http, HttpConfig::default());
+    }
+
+    #[test]
     fn a_node_takes_requests_for_the_name_that_others_redirect_to() {
         let mut config = ServerConfig::default();
         config.cluster.advertise = Some("http://node1.example:4437".to_owned());

@@ -87,12 +87,3 @@ fn open_log<T>(
     tracing::info!(%dir, streams, replayed, is_torn, damage = damage.len(), "opened the log");
     Ok(log)
 }
-
-/// A description of a storage for humans.
-pub(crate) fn describe(config: &StorageConfig) -> String {
-    match config.storage {
-        StorageKind::Memory => "memory".to_owned(),
-        StorageKind::Log => format!("log in {}", config.data_dir.display()),
-        StorageKind::JetStream => "jetstream".to_owned(),
-    }
-}

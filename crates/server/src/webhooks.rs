@@ -11,7 +11,7 @@ use streamkeeper_webhook::{KeyOptions, Keyring, KeyringError, SignedWebhooks, Ur
 pub(crate) use self::shared_keys::{SharedKeys, keep_shared};
 use crate::ServerStartError;
 use crate::cluster::SharedStorage;
-use crate::config::{ServerConfig, StorageKind};
+use crate::config::ServerConfig;
 
 /// The folder of the keys in the data directory. The lock of the log protects it from other
 /// processes.
@@ -48,19 +48,17 @@ pub(crate) async fn open(
         |error: &dyn std::fmt::Display| ServerStartError::Webhooks { reason: error.to_string() };
     let options = KeyOptions { lifetime: config.webhook_key_lifetime };
     let now = SystemClock.now();
-    let keyring = match (storage.storage, &shared) {
-        (StorageKind::Memory, _) | (StorageKind::JetStream, None) => {
-            Keyring::ephemeral(options, now).map_err(|error| failed(&error))?
-        }
-        (StorageKind::JetStream, Some(shared)) => {
+    let keyring = match (storage.directory(), &shared) {
+        (None, None) => Keyring::ephemeral(options, now).map_err(|error| failed(&error))?,
+        (None, Some(shared)) => {
             let stored = shared_keys::load(&**shared).await.map_err(|error| failed(&error))?;
             Keyring::shared(&stored.value, options).map_err(|error| failed(&error))?
         }
-        (StorageKind::Log, _) => {
-            let dir = storage.data_dir.join(KEYS_DIR);
+        (Some(data_dir), _) => {
+            let dir = data_dir.join(KEYS_DIR);
             Keyring::open(&dir, options, now).map_err(|error| match error {
                 KeyringError::Damaged(_) => {
-                    let data_dir = storage.data_dir.to_string_lossy();
+                    let data_dir = data_dir.to_string_lossy();
                     let data_dir = shlex::try_quote(&data_dir).unwrap_or_default();
                     let remedy =
                         format!("`streamkeeper log check --repair {data_dir}` moves it away");

@@ -1,6 +1,6 @@
 //! Storage options.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 
@@ -73,6 +73,23 @@ pub struct StorageConfig {
         value_parser = value::nearest_bytes(1024, value::LARGEST, ..=0)
     )]
     pub memory_limit: u64,
+}
+
+impl StorageConfig {
+    /// The data directory, if the backend keeps its data on this machine's disk.
+    pub(crate) fn directory(&self) -> Option<&Path> {
+        match self.storage {
+            StorageKind::Log => Some(&self.data_dir),
+            StorageKind::Memory | StorageKind::JetStream => None,
+        }
+    }
+
+    /// A description for humans, such as `log in ./data`.
+    pub(crate) fn describe(&self) -> String {
+        let name = self.storage.to_possible_value().map(|value| value.get_name().to_owned());
+        let place = self.directory().map(|dir| format!(" in {}", dir.display()));
+        name.into_iter().chain(place).collect()
+    }
 }
 
 /// Storage backend.

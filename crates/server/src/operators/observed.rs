@@ -11,11 +11,11 @@ use streamkeeper_observer::{
 
 use super::OperatorGate;
 use crate::cluster::{ClusterReport, NodeReport};
-use crate::config::{LogFilter, ServerConfig, StorageKind};
+use crate::config::{LogFilter, ServerConfig};
 use crate::telemetry::health::{Health, Reason};
 use crate::telemetry::logging;
 use crate::telemetry::traffic::Traffic;
-use crate::{descriptors, memory, storage};
+use crate::{descriptors, memory};
 
 /// Creates the observer pages. `gate` decides who may see them.
 /// `addresses` are those of `--listen`.
@@ -26,11 +26,10 @@ pub(super) fn observer(
     traffic: &Arc<Traffic>,
     addresses: &[SocketAddr],
 ) -> ObserverPages {
-    let is_on_disk = config.storage.storage == StorageKind::Log;
     let source = ServerSource {
         traffic: traffic.clone(),
-        storage: storage::describe(&config.storage),
-        data_dir: is_on_disk.then(|| config.storage.data_dir.clone()),
+        storage: config.storage.describe(),
+        data_dir: config.storage.directory().map(Into::into),
         memory: config.limits.memory,
         // Without a cluster, the pages show all streams.
         pages: (!config.web.no_pages && health.backend.node.is_none())

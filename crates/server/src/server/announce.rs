@@ -4,14 +4,13 @@ use std::io::{self, Write};
 
 use super::Server;
 use crate::config::ServerConfig;
-use crate::storage;
 
 impl Server {
     /// Logs the addresses, and warns if other machines can use the server without credentials.
     pub(super) fn log_start(&self, config: &ServerConfig) {
         let sockets = &self.listeners.sockets;
         for address in &self.addresses {
-            let storage = storage::describe(&config.storage);
+            let storage = config.storage.describe();
             tracing::info!(%address, storage, version = env!("CARGO_PKG_VERSION"), "started");
         }
         if cfg!(debug_assertions) {
@@ -39,7 +38,7 @@ impl Server {
 
     /// Prints the addresses to standard output for scripts: the port may be random.
     pub(super) fn announce(&self, config: &ServerConfig) {
-        let storage = storage::describe(&config.storage);
+        let storage = config.storage.describe();
         let streams = self.addresses.first().map(|address| {
             let scheme = if config.tls.is_on() { "https" } else { "http" };
             format!("streamkeeper listening on {scheme}://{address} (storage: {storage})")

@@ -15,7 +15,7 @@ use tokio::time::MissedTickBehavior;
 use super::descriptions::describe;
 use super::otlp::Otlp;
 use crate::backend::Backend;
-use crate::config::{ServerConfig, StorageKind};
+use crate::config::ServerConfig;
 use crate::memory;
 
 /// Interval at which samples are moved into the histograms, even if nothing scrapes them.
@@ -68,8 +68,7 @@ impl Exposition {
 
     /// Creates the source of the metrics that are only measured on request.
     pub(crate) fn of(&self, config: &ServerConfig, backend: Backend) -> Arc<Scraped> {
-        let is_on_disk = config.storage.storage == StorageKind::Log;
-        let data_dir = is_on_disk.then(|| config.storage.data_dir.clone());
+        let data_dir = config.storage.directory().map(Into::into);
         Arc::new(Scraped { handle: self.handle.clone(), backend, data_dir })
     }
 
@@ -129,6 +128,9 @@ impl Scraped {
         metrics::gauge!("streamkeeper_pending_bytes_limit").set(max_pending as f64);
         if let Some(resident) = memory::resident() {
             metrics::gauge!("streamkeeper_memory_bytes").set(resident as f64);
+        }
+        if let Some(stats) = storage.stats() {
+            metrics::gauge!("streamkeeper_streams_stored").set(stats.streams as f64);
         }
         let health = storage.health();
         metrics::gauge!("streamkeeper_storage_problems").set(health.problems().len() as f64);
