@@ -1,6 +1,7 @@
 //! The error of opening a log.
 
 use std::io;
+use std::path::PathBuf;
 
 use streamkeeper_storage::StorageError;
 
@@ -24,4 +25,38 @@ pub enum OpenError {
     /// The file system failed.
     #[error("cannot open the data directory: {0}")]
     Io(#[from] io::Error),
+}
+
+/// The reason why nothing was imported.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    /// The directory holds a log already.
+    #[error("{0} holds a log already; --replace moves it out of the way")]
+    Occupied(PathBuf),
+    /// The directory holds something else.
+    #[error("{0} is neither empty nor a log")]
+    NotALog(PathBuf),
+    /// The staging path holds something that is not left over from an earlier import.
+    #[error("{0} is in the way")]
+    InTheWay(PathBuf),
+    /// The input is not a complete export of a known version.
+    #[error("line {line}: {what}")]
+    Line {
+        /// Its number, starting at 1.
+        line: u64,
+        /// The reason.
+        what: String,
+    },
+    /// The streams of the export do not fit together.
+    #[error("the export does not make a sound log: {0}")]
+    Unsound(String),
+    /// The input cannot be read.
+    #[error("cannot read: {0}")]
+    Read(#[source] io::Error),
+    /// The log cannot be written.
+    #[error("cannot write: {0}")]
+    Write(#[source] io::Error),
+    /// The directory is in use, or the written log does not open.
+    #[error(transparent)]
+    Open(#[from] OpenError),
 }

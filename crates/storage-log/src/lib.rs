@@ -14,7 +14,7 @@ use streamkeeper_storage::codec;
 pub use engine::storage::LogStorage;
 pub use engine::storage::follow::{FiledFile, JournalFollower};
 pub use engine::{LogOptions, OpenReport};
-pub use error::OpenError;
+pub use error::{ImportError, OpenError};
 pub use files::format::check_format;
 pub use files::history::History;
 pub use files::journal::{JournalPosition, JournalRange};
@@ -23,7 +23,9 @@ pub use tools::backup::{
 };
 pub use tools::check::{CheckReport, Finding, Repair, Repaired, check, check_in};
 pub use tools::export::{ExportError, ExportReport, ExportTarget, export, export_for, export_in};
-pub use tools::import::{ImportError, ImportReport, import};
+pub use tools::import::{ImportReport, import};
+#[doc(hidden)]
+pub use tools::lines;
 
 /// The simulated disks are large. The system's allocator returns their memory each time, which
 /// takes half of the tests' time.

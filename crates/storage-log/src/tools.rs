@@ -4,3 +4,4 @@ pub(crate) mod backup;
 pub(crate) mod check;
 pub(crate) mod export;
 pub(crate) mod import;
+pub mod lines;

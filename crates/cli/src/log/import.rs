@@ -8,9 +8,9 @@ use std::process::ExitCode;
 
 use bytesize::ByteSize;
 use clap::Args;
+use streamkeeper_storage_log::lines::OF_SERVER;
 use streamkeeper_storage_log::{ImportError, ImportReport};
 
-use super::lines::OF_SERVER;
 use super::text::Text;
 use super::{Location, ended, refused, remote_import};
 use crate::progress;

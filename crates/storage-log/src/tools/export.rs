@@ -54,34 +54,19 @@
 //!
 //! The same streams always produce the same bytes, regardless of how they are stored.
 
-pub(crate) mod line;
-#[cfg(test)]
-mod tests;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::BytesMut;
-use streamkeeper_protocol::Batch;
 use streamkeeper_protocol::stream::{RestoreId, StreamId, StreamState};
-use streamkeeper_storage::{Chunk, StorageError};
+use streamkeeper_storage::StorageError;
 
-use self::line::{End, Exported, Header};
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
-use crate::files::crc32c;
 use crate::files::history::History;
 use crate::tools::check::{Catalog, CheckReport, Coverage, Depth, check_loaded, holes, start};
-
-/// The name of the format in the first line.
-pub(crate) const FORMAT: &str = "streamkeeper-export";
-/// The latest version of the format.
-pub(crate) const VERSION: u64 = 2;
-
-/// Maximum size in bytes of the messages in a line, unless a single message is larger.
-const LINE_BYTES: u64 = 1 << 20;
+use crate::tools::lines::{ExportWriter, Exported};
 
 /// The oldest release that must be able to import an export.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -186,21 +171,35 @@ fn write(
     // An import has no history, so streams without an append since the last restore note it here.
     let history = History::read(&*catalog.env, &catalog.dir).map_err(OpenError::from)?;
     let restore = history.and_then(|history| history.restore).map(RestoreId::new);
-    let mut lines =
-        Lines { output, release, restore, crc: 0, line: Vec::new(), done: 0, bytes, progress };
     let mut states = chosen.iter().filter_map(|id| catalog.stream(*id)?.state.as_ref());
     let is_newer = restore.is_some()
         || states.any(|state| state.config.folded || state.restore_points().next().is_some());
     let version = if is_newer && release == ExportTarget::Current { 2 } else { 1 };
-    let header = Header { format: FORMAT.into(), version, streams: chosen.len() as u64, bytes };
-    lines.write(|line| serde_json::to_writer(line, &header))?;
-    for id in &chosen {
-        lines.stream(&catalog, &coverage, *id)?;
+    let (mut writer, mut done) =
+        (ExportWriter::new(output, version, chosen.len() as u64, bytes)?, 0);
+    for stream in chosen.iter().filter_map(|id| catalog.stream(*id)) {
+        let (Some(name), Some(stored)) = (&stream.name, &stream.state) else { continue };
+        let (mut state, gaps) = (stored.clone(), gaps(&coverage, stored));
+        state.config.folded &= release != ExportTarget::V0_1_0;
+        if release != ExportTarget::Current {
+            state.forget_restores();
+        } else if let Some(restore) = restore {
+            state.note_restore(restore);
+        }
+        let damaged = stream.marked.clone();
+        writer.stream(&Exported { name: name.clone(), state, damaged, gaps })?;
+        let span = (start(stored), stored.tail);
+        let read = catalog.read(stream.ranges.iter().copied(), span, |chunk| {
+            done += chunk.batch.size();
+            progress(done, bytes);
+            writer.messages(&chunk).map_err(Stopped::Write)
+        });
+        read.map_err(|stopped| match stopped {
+            Stopped::Read(error) => ExportError::Read { stream: name.to_string(), error },
+            Stopped::Write(error) => ExportError::Write(error),
+        })?;
     }
-    let crc32c = format!("{:08x}", lines.crc);
-    let end = End { end: true, streams: chosen.len() as u64, crc32c };
-    lines.write(|line| serde_json::to_writer(line, &end))?;
-    lines.output.flush()?;
+    writer.finish()?;
     Ok(ExportReport { streams: chosen.len() as u64, bytes, ancestors })
 }
 
@@ -246,72 +245,6 @@ fn choose(catalog: &Catalog, prefix: &str) -> (BTreeSet<StreamId>, Vec<String>) 
     (chosen, ancestors)
 }
 
-struct Lines<'a, W> {
-    restore: Option<RestoreId>,
-    output: &'a mut W,
-    release: ExportTarget,
-    crc: u32,
-    line: Vec<u8>,
-    done: u64,
-    bytes: u64,
-    progress: &'a mut dyn FnMut(u64, u64),
-}
-
-impl<W: Write> Lines<'_, W> {
-    fn write(
-        &mut self,
-        write: impl FnOnce(&mut Vec<u8>) -> serde_json::Result<()>,
-    ) -> io::Result<()> {
-        self.line.clear();
-        write(&mut self.line)?;
-        self.line.push(b'\n');
-        self.crc = crc32c::append(self.crc, &self.line);
-        self.output.write_all(&self.line)
-    }
-
-    fn stream(
-        &mut self,
-        catalog: &Catalog,
-        coverage: &AllCoverage,
-        id: StreamId,
-    ) -> Result<(), ExportError> {
-        let Some(stream) = catalog.stream(id) else { return Ok(()) };
-        let (Some(name), Some(state)) = (&stream.name, &stream.state) else { return Ok(()) };
-        let mut exported = Exported {
-            name: name.clone(),
-            state: state.clone(),
-            damaged: stream.marked.clone(),
-            gaps: gaps(coverage, state),
-        };
-        exported.state.config.folded &= self.release != ExportTarget::V0_1_0;
-        if let Some(restore) = self.restore {
-            exported.state.note_restore(restore);
-        }
-        if self.release != ExportTarget::Current {
-            exported.state.forget_restores();
-        }
-        self.write(|line| line::write_stream(line, &exported))?;
-        let mut pending = Pending::default();
-        let span = (start(state), state.tail);
-        let read = catalog.read(stream.ranges.iter().copied(), span, |chunk| {
-            pending.take(&chunk, &mut |full| self.data(&full)).map_err(Stopped::Write)
-        });
-        let read =
-            read.and_then(|()| pending.end(&mut |full| self.data(&full)).map_err(Stopped::Write));
-        read.map_err(|stopped| match stopped {
-            Stopped::Read(error) => ExportError::Read { stream: name.to_string(), error },
-            Stopped::Write(error) => ExportError::Write(error),
-        })
-    }
-
-    fn data(&mut self, chunk: &Chunk) -> io::Result<()> {
-        self.write(|line| line::write_messages(line, chunk))?;
-        self.done += chunk.batch.size();
-        (self.progress)(self.done, self.bytes);
-        Ok(())
-    }
-}
-
 enum Stopped {
     Read(StorageError),
     Write(io::Error),
@@ -320,45 +253,5 @@ enum Stopped {
 impl From<StorageError> for Stopped {
     fn from(error: StorageError) -> Self {
         Self::Read(error)
-    }
-}
-
-/// The messages of one line, collected from any number of stored chunks.
-#[derive(Default)]
-struct Pending {
-    position: u64,
-    lengths: Vec<u32>,
-    bytes: BytesMut,
-}
-
-impl Pending {
-    fn take(
-        &mut self,
-        chunk: &Chunk,
-        full: &mut dyn FnMut(Chunk) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let payload = chunk.batch.payload();
-        for (begin, end) in chunk.messages() {
-            let message =
-                &payload[(begin - chunk.position) as usize..(end - chunk.position) as usize];
-            let follows = self.position + self.bytes.len() as u64 == begin;
-            if self.bytes.len() as u64 + message.len() as u64 > LINE_BYTES || !follows {
-                self.end(full)?;
-            }
-            if self.lengths.is_empty() {
-                self.position = begin;
-            }
-            self.lengths.push(message.len() as u32);
-            self.bytes.extend_from_slice(message);
-        }
-        Ok(())
-    }
-
-    fn end(&mut self, full: &mut dyn FnMut(Chunk) -> io::Result<()>) -> io::Result<()> {
-        let lengths = std::mem::take(&mut self.lengths);
-        match Batch::many(self.bytes.split().freeze(), lengths) {
-            Some(batch) => full(Chunk { position: self.position, batch }),
-            None => Ok(()),
-        }
     }
 }

@@ -14,13 +14,13 @@ use std::io::{self, BufRead, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::OpenError;
 use crate::engine::{LOCK, RESERVE};
 use crate::env::{Env, LockGuard, RealEnv};
 use crate::files::format::{FORMAT, Format};
 use crate::files::history::{HISTORY, NEW_HISTORY};
 use crate::files::manifest::MANIFEST;
 use crate::tools::check::QUARANTINE;
+use crate::{ImportError, OpenError};
 
 /// The names in the directory of a log. The last one marks the directory as a log.
 const OURS: [&str; 9] =
@@ -39,40 +39,6 @@ pub struct ImportReport {
     pub bytes: u64,
     /// The new path of the log that was in the directory before.
     pub replaced: Option<PathBuf>,
-}
-
-/// The reason why nothing was imported.
-#[derive(Debug, thiserror::Error)]
-pub enum ImportError {
-    /// The directory holds a log already.
-    #[error("{0} holds a log already; --replace moves it out of the way")]
-    Occupied(PathBuf),
-    /// The directory holds something else.
-    #[error("{0} is neither empty nor a log")]
-    NotALog(PathBuf),
-    /// The staging path holds something that is not left over from an earlier import.
-    #[error("{0} is in the way")]
-    InTheWay(PathBuf),
-    /// The input is not a complete export of a known version.
-    #[error("line {line}: {what}")]
-    Line {
-        /// Its number, starting at 1.
-        line: u64,
-        /// The reason.
-        what: String,
-    },
-    /// The streams of the export do not fit together.
-    #[error("the export does not make a sound log: {0}")]
-    Unsound(String),
-    /// The input cannot be read.
-    #[error("cannot read: {0}")]
-    Read(#[source] io::Error),
-    /// The log cannot be written.
-    #[error("cannot write: {0}")]
-    Write(#[source] io::Error),
-    /// The directory is in use, or the written log does not open.
-    #[error(transparent)]
-    Open(#[from] OpenError),
 }
 
 /// Imports an export into a directory. The directory is created if it does not exist, and must be

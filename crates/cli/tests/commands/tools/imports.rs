@@ -68,7 +68,7 @@ fn cut_or_damaged_input_replaces_nothing() {
     assert_refused(&server, &export[..export.len() - 100], "was cut");
     assert_refused(&server, &export[..export.rfind("{\"end\"").expect("an end")], "was cut");
     assert_refused(&server, &export.replace("\"b\"", "\"c\""), "checksum mismatch");
-    assert_refused(&server, &export.repeat(2), "behind the end");
+    assert_refused(&server, &export.repeat(2), "follows the last line");
 }
 
 #[test]

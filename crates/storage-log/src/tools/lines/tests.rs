@@ -11,7 +11,24 @@ use streamkeeper_protocol::{
 use streamkeeper_storage::Chunk;
 use uuid::Uuid;
 
-use super::line::{End, Exported, Header, Line, parse, write_messages, write_stream};
+use super::stream::StreamLine;
+use super::{
+    DataLine, ExportReader, ExportWriter, Exported, Header, Line, LineReader, LineWriter, OF_SERVER,
+};
+
+fn written(stream: &Exported) -> String {
+    serde_json::to_string(&StreamLine::from(stream)).unwrap()
+}
+
+fn parsed(line: &str) -> Result<Exported, String> {
+    serde_json::from_str::<StreamLine>(line).map_err(|error| error.to_string())?.try_into()
+}
+
+/// Reads all lines of an export of either kind.
+fn lines(text: &[u8]) -> Result<Vec<Line<serde_json::Value>>, String> {
+    let mut reader = LineReader::new(text).map_err(|error| error.to_string())?;
+    std::iter::from_fn(|| reader.read().map_err(|error| error.to_string()).transpose()).collect()
+}
 
 fn id() -> impl Strategy<Value = StreamId> {
     any::<u128>().prop_map(|bits| StreamId::new(Uuid::from_u128(bits)))
@@ -118,11 +135,9 @@ proptest! {
         gaps: Vec<(u64, u64)>,
     ) {
         let exported = Exported { name, state, damaged, gaps };
-        let mut line = Vec::new();
-        write_stream(&mut line, &exported).unwrap();
-        prop_assert!(!line.contains(&b'\n'));
-        let Ok(Line::Stream(read)) = parse(&line) else { panic!("{:?}", parse(&line)) };
-        prop_assert_eq!(*read, exported);
+        let line = written(&exported);
+        prop_assert!(!line.contains('\n'));
+        prop_assert_eq!(parsed(&line), Ok(exported));
     }
 
     #[test]
@@ -131,27 +146,28 @@ proptest! {
         messages in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..50), 1..20),
     ) {
         let lengths: Vec<u32> = messages.iter().map(|message| message.len() as u32).collect();
-        let batch = Batch::many(messages.concat().into(), lengths).unwrap();
-        let chunk = Chunk { position, batch };
-        let mut line = Vec::new();
-        write_messages(&mut line, &chunk).unwrap();
-        let Ok(Line::Messages(read)) = parse(&line) else { panic!("{:?}", parse(&line)) };
-        prop_assert_eq!(read, chunk);
+        let batch = Batch::many(messages.concat().into(), lengths.clone()).unwrap();
+        let mut text = Vec::new();
+        let mut writer = ExportWriter::new(&mut text, 1, 0, 0).unwrap();
+        writer.messages(&Chunk { position, batch }).unwrap();
+        writer.finish().unwrap();
+        let data = DataLine { position: Some(position), lengths, bytes: messages.concat() };
+        prop_assert_eq!(lines(&text), Ok(vec![Line::Data(data)]));
     }
 
     #[test]
     fn no_line_makes_it_panic(line: Vec<u8>, text in "\\{\"(format|stream|position|end)\":.*") {
-        let _ = parse(&line);
-        let _ = parse(text.as_bytes());
+        for line in [&line[..], text.as_bytes()] {
+            let file = [br#"{"format":"streamkeeper-export"}"#, &b"\n"[..], line, b"\n"].concat();
+            prop_assert!(ExportReader::new(&file[..]).unwrap().next_stream().map_or(true, |next| next.is_some()));
+            prop_assert!(lines(line).is_err());
+        }
     }
 }
 
 /// Lines written by the code of the first version.
 #[test]
 fn lines_of_older_versions_are_read() {
-    let header = br#"{"format":"streamkeeper-export","version":1,"streams":2,"bytes":11}"#;
-    let Ok(Line::Header(read)) = parse(header) else { panic!("no header") };
-    assert_eq!((read.version, read.streams, read.bytes), (1, 2, 11));
     let stream = concat!(
         r#"{"stream":"a/json \"é\"","id":"00000000000000000000000000000009","#,
         r#""content_type":"application/json","ttl_seconds":3600,"max_age_seconds":9,"#,
@@ -164,25 +180,38 @@ fn lines_of_older_versions_are_read() {
         r#""lineage":[{"id":"0000000000000000000000000000001e","until":4}]},"#,
         r#""forks":[{"id":"00000000000000000000000000000028","keeps":0}]}"#
     );
-    let Ok(Line::Stream(read)) = parse(stream.as_bytes()) else {
-        panic!("{:?}", parse(stream.as_bytes()))
-    };
+    let read = parsed(stream).unwrap();
     assert_eq!((read.state.tail, read.state.producers.len()), (14, 1));
     assert_eq!((read.damaged.as_ref(), read.gaps.len()), (None, 0));
-    let mut again = Vec::new();
-    write_stream(&mut again, &read).unwrap();
     let expected = stream.replace("\"seq\":0}", "\"seq\":0,\"last_seen\":2000}");
-    assert_eq!(String::from_utf8(again).unwrap(), expected, "and written as it was");
-    let messages = br#"{"position":0,"lengths":[5,6],"bytes":"aGVsbG8gd29ybGQ="}"#;
-    let Ok(Line::Messages(read)) = parse(messages) else { panic!("no messages") };
-    assert_eq!(&read.batch.payload()[..], b"hello world");
-    let end = br#"{"end":true,"streams":2,"crc32c":"8a9136aa"}"#;
-    let Ok(Line::End(End { streams: 2, crc32c, .. })) = parse(end) else { panic!("no end") };
-    assert_eq!(crc32c, "8a9136aa");
-    // The rest of a newer file is not checked. An unknown key is an error, because its data would
-    // be lost.
-    let newer = br#"{"format":"streamkeeper-export","version":3,"other":[]}"#;
-    assert!(matches!(parse(newer), Ok(Line::Header(Header { version: 3, .. }))));
+    assert_eq!(written(&read), expected, "and written as it was");
+    // An unknown key is an error, because its data would be lost.
     let unknown = stream.replace("\"closed\":true", "\"closed\":true,\"x\":1");
-    assert!(parse(unknown.as_bytes()).is_err_and(|error| error.contains("`x`")));
+    assert!(parsed(&unknown).is_err_and(|error| error.contains("`x`")));
+    assert!(LineReader::new(&b"{\"format\":\"streamkeeper-export\",\"streams\":0}\n"[..]).is_ok());
+}
+
+#[test]
+fn the_export_of_a_server_is_refused_if_it_is_changed_or_newer() {
+    let header = Header { format: OF_SERVER.into(), version: 1, streams: 2, bytes: None };
+    let (mut text, stream) = (Vec::new(), serde_json::json!({"stream": "chat"}));
+    let data = DataLine { bytes: b"hello".into(), ..DataLine::default() };
+    let mut writer = LineWriter::new(&mut text, &header).unwrap();
+    writer.stream(&stream).and_then(|()| writer.data(&mut data.clone())).unwrap();
+    writer.finish().unwrap();
+    assert_eq!(lines(&text), Ok(vec![Line::Stream(stream), Line::Data(data)]));
+    let text = String::from_utf8(text).unwrap();
+    let first = r#"{"format":"durable-streams-export","version":1,"streams":2}"#;
+    assert_eq!(text.lines().next(), Some(first));
+    for (changed, reason) in [
+        (text.replace("chat", "chap"), "line 4: checksum mismatch"),
+        (text.replace("{\"bytes\":\"aGVsbG8=\"}\n", ""), "line 3: checksum mismatch"),
+        (text.repeat(2), "something follows the last line"),
+        (text.replace("\"version\":1", "\"version\":2,\"new\":[]"), "reads version 1 at most"),
+        (text.replace("durable", "other"), "does not begin as an export"),
+    ] {
+        let error = lines(changed.as_bytes()).unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
+    assert!(ExportReader::new(text.as_bytes()).is_err());
 }

@@ -1,150 +1,54 @@
-//! The lines of an export: their syntax and their meaning.
+//! The line of a stream in the export of a log.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::num::NonZeroU64;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use serde::de::{DeserializeOwned, Error as _};
+use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use streamkeeper_protocol::stream::{
     Ancestor, Expiry, Mark, Marks, Origin, ProducerState, Producers, Retention, StreamConfig,
     StreamId, StreamState,
 };
 use streamkeeper_protocol::{
-    Batch, ContentType, MaxAge, Offset, ProducerId, StreamName, StreamSeq, Timestamp, Ttl,
+    ContentType, MaxAge, Offset, ProducerId, StreamName, StreamSeq, Timestamp, Ttl,
 };
-use streamkeeper_storage::Chunk;
 use uuid::Uuid;
-
-use super::VERSION;
-
-/// The first line.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Header {
-    pub(crate) format: String,
-    #[serde(default)]
-    pub(crate) version: u64,
-    pub(crate) streams: u64,
-    pub(crate) bytes: u64,
-}
-
-/// The last line. The checksum is that of all lines before it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct End {
-    pub(crate) end: bool,
-    pub(crate) streams: u64,
-    pub(crate) crc32c: String,
-}
 
 /// A stream as stored in a log.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Exported {
-    pub(crate) name: StreamName,
-    pub(crate) state: StreamState,
+pub struct Exported {
+    /// Its name.
+    pub name: StreamName,
+    /// Its state.
+    pub state: StreamState,
     /// The reason why it is not served, if a repair has marked it.
-    pub(crate) damaged: Option<String>,
+    pub damaged: Option<String>,
     /// Ranges of missing messages that are no longer needed.
-    pub(crate) gaps: Vec<(u64, u64)>,
-}
-
-/// One line that was read.
-#[derive(Debug)]
-pub(crate) enum Line {
-    Header(Header),
-    Stream(Box<Exported>),
-    Messages(Chunk),
-    End(End),
-}
-
-/// Appends the line of a stream, without its line feed.
-pub(super) fn write_stream(line: &mut Vec<u8>, stream: &Exported) -> serde_json::Result<()> {
-    serde_json::to_writer(line, &StreamLine::from(stream))
-}
-
-/// Appends a line of messages, without its line feed.
-pub(super) fn write_messages(line: &mut Vec<u8>, chunk: &Chunk) -> serde_json::Result<()> {
-    let lengths = chunk.messages().map(|(begin, end)| (end - begin) as u32).collect();
-    let bytes = BASE64.encode(chunk.batch.payload()).into();
-    serde_json::to_writer(line, &MessagesLine { position: chunk.position, lengths, bytes })
-}
-
-/// Parses a line, whose first key identifies its type. The error describes the problem.
-pub(crate) fn parse(line: &[u8]) -> Result<Line, String> {
-    let text = std::str::from_utf8(line).map_err(|_| "the line is not UTF-8".to_owned())?;
-    match first_key(text) {
-        Some("format") => {
-            let Version { format, version } = from_json(text)?;
-            // A newer version may have other keys.
-            if version > VERSION {
-                return Ok(Line::Header(Header { format, version, streams: 0, bytes: 0 }));
-            }
-            from_json(text).map(Line::Header)
-        }
-        Some("stream") => {
-            let stream: StreamLine = from_json(text)?;
-            Ok(Line::Stream(Box::new(stream.try_into()?)))
-        }
-        Some("position") => {
-            let messages: MessagesLine<'_> =
-                serde_json::from_str(text).map_err(|error| json_error(&error))?;
-            messages.chunk().map(Line::Messages)
-        }
-        Some("end") => {
-            let end: End = from_json(text)?;
-            if end.end { Ok(Line::End(end)) } else { Err("`end` is not true".into()) }
-        }
-        _ => Err("this is not a line of an export".into()),
-    }
-}
-
-fn from_json<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    serde_json::from_str(text).map_err(|error| json_error(&error))
-}
-
-/// Removes the line number from an error: each line is parsed alone, so the number is always 1.
-fn json_error(error: &serde_json::Error) -> String {
-    let text = error.to_string();
-    let what = text.split(" at line ").next().unwrap_or(&text);
-    format!("column {}: {what}", error.column())
-}
-
-fn first_key(text: &str) -> Option<&str> {
-    let rest = text.trim_start().strip_prefix('{')?.trim_start().strip_prefix('"')?;
-    rest.split('"').next()
-}
-
-/// The fields of the first line that all versions have. Without a number it is the first version.
-#[derive(Deserialize)]
-struct Version {
-    format: String,
-    #[serde(default)]
-    version: u64,
+    pub gaps: Vec<(u64, u64)>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct StreamLine {
+pub(super) struct StreamLine {
     stream: String,
     id: Id,
     content_type: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     ttl_seconds: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<i64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     max_age_seconds: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     max_age_millis: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     max_messages: Option<NonZeroU64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     max_bytes: Option<NonZeroU64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     size_limit: Option<NonZeroU64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     folded: bool,
@@ -157,32 +61,23 @@ struct StreamLine {
     messages: u64,
     dropped: u64,
     appended_at: i64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     marks: Option<Vec<MarkLine>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     unmarked_since: Option<i64>,
     version: u64,
     producers: Vec<ProducerLine>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     last_seq: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     origin: Option<OriginLine>,
     forks: Vec<ForkLine>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     restore_points: Vec<Id>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     damaged: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     gaps: Vec<GapLine>,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct MessagesLine<'a> {
-    position: u64,
-    lengths: Vec<u32>,
-    #[serde(borrow)]
-    bytes: Cow<'a, str>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -200,7 +95,7 @@ struct ProducerLine {
     epoch: u64,
     seq: u64,
     /// Absent in older versions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     last_seen: Option<i64>,
 }
 
@@ -431,16 +326,6 @@ impl OriginLine {
             earliest: self.earliest,
             lineage: lineage.collect::<Vec<_>>().into(),
         })
-    }
-}
-
-impl MessagesLine<'_> {
-    fn chunk(self) -> Result<Chunk, String> {
-        let bytes = wrong("bytes", BASE64.decode(&*self.bytes))?;
-        let batch = Batch::many(bytes.into(), self.lengths);
-        let batch = batch.ok_or("`lengths` do not add up to the bytes, or one of them is zero")?;
-        self.position.checked_add(batch.size()).ok_or("`position` is too large")?;
-        Ok(Chunk { position: self.position, batch })
     }
 }
 

@@ -1,0 +1,140 @@
+//! Reads the export of a log, and checks that each stream has its messages.
+
+use std::collections::HashSet;
+use std::io::BufRead;
+use std::sync::Arc;
+
+use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_protocol::{Batch, StreamName};
+use streamkeeper_storage::Chunk;
+
+use super::stream::StreamLine;
+use super::{DataLine, Exported, Line, LineReader, OF_LOG};
+use crate::ImportError;
+use crate::tools::check::start;
+
+/// Reads the export of a log. The export is known to be intact only after
+/// [`next_stream`](Self::next_stream) has returned `None`. Do not use the reader after an error.
+pub struct ExportReader<R> {
+    lines: LineReader<R>,
+    current: Option<Current>,
+    /// The line that has ended the messages of the current stream.
+    ahead: Option<StreamLine>,
+    last: Option<StreamId>,
+    names: HashSet<StreamName>,
+    bytes: u64,
+}
+
+/// A stream whose messages are being read.
+struct Current {
+    stream: Arc<Exported>,
+    /// The position after the last message that was read.
+    at: u64,
+    count: u64,
+}
+
+impl<R: BufRead> ExportReader<R> {
+    /// Reads the first line.
+    pub fn new(input: R) -> Result<Self, ImportError> {
+        let lines = LineReader::new(input)?;
+        if lines.header.format != OF_LOG {
+            return Err(lines.wrong(format!("`{}` is not {OF_LOG}", lines.header.format)));
+        }
+        Ok(Self { lines, current: None, ahead: None, last: None, names: HashSet::new(), bytes: 0 })
+    }
+
+    /// The size of all messages in bytes, as the first line announces it.
+    pub fn total_bytes(&self) -> u64 {
+        self.lines.header.bytes.unwrap_or(0)
+    }
+
+    /// Skips the rest of the current stream, and returns the next one.
+    pub fn next_stream(&mut self) -> Result<Option<Arc<Exported>>, ImportError> {
+        while self.next_messages()?.is_some() {}
+        let (header, found) = (&self.lines.header, (self.names.len() as u64, Some(self.bytes)));
+        match self.ahead.take() {
+            Some(line) => self.begin(line).map(Some),
+            None if (header.streams, header.bytes) == found => Ok(None),
+            None => Err("the numbers of streams or bytes differ from the first line".into()),
+        }
+        .map_err(|what| self.lines.wrong(what))
+    }
+
+    /// Returns the next messages of the current stream, or `None` after its last ones.
+    pub fn next_messages(&mut self) -> Result<Option<Chunk>, ImportError> {
+        if self.ahead.is_some() {
+            return Ok(None);
+        }
+        match self.lines.read()? {
+            Some(Line::Data(line)) => {
+                let current = self.current.as_mut().ok_or("messages without a stream".into());
+                let chunk = current.and_then(|current| current.add(line));
+                let chunk = chunk.map_err(|what| self.lines.wrong(what))?;
+                self.bytes += chunk.batch.size();
+                return Ok(Some(chunk));
+            }
+            Some(Line::Stream(line)) => self.ahead = Some(line),
+            None => {}
+        }
+        self.current.take().map_or(Ok(None), Current::end).map_err(|what| self.lines.wrong(what))
+    }
+
+    fn begin(&mut self, line: StreamLine) -> Result<Arc<Exported>, String> {
+        let stream = Arc::new(Exported::try_from(line)?);
+        let Exported { name, state, damaged, gaps } = &*stream;
+        if self.last.replace(state.id) >= Some(state.id) {
+            return Err("the ids of streams do not ascend".into());
+        }
+        if !self.names.insert(name.clone()) {
+            return Err(format!("a second stream `{name}`"));
+        }
+        let at = start(state);
+        if at > state.tail {
+            return Err("the stream begins behind its tail".into());
+        }
+        // Data that only forks need may be missing: then the forks are marked.
+        let has_gaps = gaps.iter().any(|(_, until)| *until > state.earliest.max(at));
+        if damaged.is_none() && !state.soft_deleted && has_gaps {
+            return Err("the stream has gaps, but it is not marked as damaged".into());
+        }
+        self.current.insert(Current { stream: stream.clone(), at, count: 0 }).advance(at);
+        Ok(stream)
+    }
+}
+
+impl Current {
+    /// Moves to a position, or to the end of the gap that contains it.
+    fn advance(&mut self, to: u64) {
+        let gap = self.stream.gaps.iter().rfind(|(from, until)| (*from..*until).contains(&to));
+        self.at = gap.map_or(to, |(_, until)| *until);
+    }
+
+    fn add(&mut self, line: DataLine) -> Result<Chunk, String> {
+        let position = line.position.ok_or("`position` is missing")?;
+        let batch = Batch::many(line.bytes.into(), line.lengths);
+        let batch = batch.ok_or("`lengths` do not add up to the bytes, or one of them is zero")?;
+        position.checked_add(batch.size()).ok_or("`position` is too large")?;
+        let (chunk, at, tail) = (Chunk { position, batch }, self.at, self.stream.state.tail);
+        let first = chunk.messages().next().map_or(position, |(_, end)| end);
+        // The first message may hold the earliest position inside it.
+        let follows = if self.count == 0 { position <= at && first > at } else { position == at };
+        if !follows || chunk.end() > tail {
+            return Err(format!("the messages do not follow from {at} towards {tail}"));
+        }
+        self.count += chunk.batch.count();
+        self.advance(chunk.end());
+        Ok(chunk)
+    }
+
+    fn end(self) -> Result<Option<Chunk>, String> {
+        let (Exported { name, state, damaged, .. }, at) = (&*self.stream, self.at);
+        let tail = state.tail;
+        if at != tail {
+            return Err(format!("the messages of `{name}` end at {at}, and its tail is {tail}"));
+        }
+        if self.count > state.messages && damaged.is_none() && !state.soft_deleted {
+            return Err(format!("`{name}` has more messages than its line says"));
+        }
+        Ok(None)
+    }
+}
