@@ -4,22 +4,25 @@
 //! the files are held at one moment, the journal is uploaded up to its end, and the cut is written
 //! last. An interrupted backup leaves objects that the next one uses.
 
-mod journal;
-
-use std::collections::HashMap;
-use std::io;
+use std::collections::{HashMap, HashSet};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::Timestamp;
-use streamkeeper_storage_log::{HeldFile, HeldFiled, HeldLog, History};
+use streamkeeper_storage_log::{HeldFiled, HeldJournal, HeldLog, History};
 
-use crate::bucket::{Bucket, Creation, PART_BYTES, UploadSource};
+use crate::bucket::{Bucket, Creation, PART_BYTES, SENDING, UploadSource, checksum_of, read_part};
 use crate::format::{
-    FiledName, FiledObject, Identity, Keys, LogCut, Name, Step, StoredKey, WriterKind,
+    FiledName, FiledObject, Identity, JournalEnd, Keys, LogCut, Name, Part, Step, WriterKind,
 };
 use crate::survey::{End, Survey};
 use crate::{ArchiveError, Restore};
+
+/// Maximum number of bytes in a step itself. More are sent as objects of their own, several at a
+/// time.
+const INLINE_BYTES: u64 = 8 << 20;
 
 /// The size of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -65,7 +68,7 @@ pub async fn back_up(
     };
 
     let journal =
-        journal::upload(bucket, log.journal, previous.filter(|_| is_intact), &mut note).await?;
+        upload_journal(bucket, log.journal, previous.filter(|_| is_intact), &mut note).await?;
     let (number, nonce) =
         (survey.next_step, log.history.as_ref().map_or_else(rand::random, History::run));
     let mut step = Step::new(survey.term() + 1, nonce, WriterKind::Backup, time);
@@ -73,7 +76,7 @@ pub async fn back_up(
     create_own(bucket, Name::Step(number), step.encode()).await?;
 
     let filed = upload_filed(bucket, log.filed, previous, &mut note).await?;
-    let keys = upload_keys(bucket, log.keys).await?;
+    let keys = bucket.upload_keys(Keys::object(log.keys)).await?;
     let cut = LogCut {
         term: step.term,
         nonce,
@@ -117,53 +120,81 @@ async fn upload_filed(
     previous: Option<&LogCut>,
     note: &mut (dyn FnMut(u64, u64) + Send),
 ) -> Result<Vec<FiledObject>, ArchiveError> {
-    let known = previous.into_iter().flat_map(|cut| &cut.filed);
-    let known: HashMap<FiledName, FiledObject> = known.map(|filed| (filed.name, *filed)).collect();
-    // Interrupted backups have left objects that no cut names.
     let stored = bucket.list(Name::Filed(FiledName::FIRST)).await?;
-    let stored: HashMap<Name, u64> = stored.into_iter().collect();
+    let stored: HashSet<(Name, u64)> = stored.into_iter().collect();
+    let known = previous.into_iter().flat_map(|cut| &cut.filed);
+    let known = known.filter(|filed| stored.contains(&(Name::Filed(filed.name), filed.size)));
+    let known: HashMap<FiledName, FiledObject> = known.map(|filed| (filed.name, *filed)).collect();
     let mut all = Vec::new();
     for HeldFiled { first, last, generation, salt, file, .. } in segments {
-        let (filed, size) = (FiledName { first, last, generation, salt }, file.length());
-        let name = Name::Filed(filed);
-        let is_stored = stored.get(&name) == Some(&size);
-        let checksum = match known.get(&filed) {
-            Some(known) if is_stored && known.size == size => {
-                note(0, size);
-                known.checksum
-            }
-            _ if is_stored => {
-                let checksum = journal::checksum_of(&file, size).await;
-                note(0, size);
-                checksum.map_err(ArchiveError::disk(filed.file().as_ref()))?
-            }
-            _ => bucket.upload(name, Arc::new(file), |sent| note(sent, 0)).await?,
-        };
-        all.push(FiledObject { name: filed, size, checksum });
+        let name = FiledName { first, last, generation, salt };
+        let known = known.get(&name).filter(|known| known.size == file.length());
+        all.push(match known.inspect(|known| note(0, known.size)) {
+            Some(known) => *known,
+            None => bucket.upload_filed(name, Arc::new(file), &mut *note).await?,
+        });
     }
     Ok(all)
 }
 
-/// Uploads the webhook keys.
-async fn upload_keys(
-    bucket: &Bucket,
-    files: Vec<(String, Vec<u8>)>,
-) -> Result<Option<u128>, ArchiveError> {
-    if files.is_empty() {
-        return Ok(None);
-    }
-    let files = files.into_iter().map(|(name, content)| StoredKey { name, content });
-    let (hash, object) = Keys::new(files.collect()).encode();
-    bucket.put(Name::Keys(hash), object).await?;
-    Ok(Some(hash))
+/// The journal in the archive, after the next step.
+struct Journal {
+    /// The new bytes, for the next step.
+    parts: Vec<Part>,
+    /// The ends of all segments.
+    ends: Vec<JournalEnd>,
+    /// The first earlier step with needed bytes.
+    first_step: Option<u64>,
 }
 
-impl UploadSource for HeldFile {
-    fn length(&self) -> u64 {
-        self.length()
+/// Finds the bytes of the journal that the archive lacks, and uploads them unless they fit into a
+/// step.
+async fn upload_journal(
+    bucket: &Bucket,
+    segments: Vec<HeldJournal>,
+    previous: Option<&LogCut>,
+    note: &mut (dyn FnMut(u64, u64) + Send),
+) -> Result<Journal, ArchiveError> {
+    let mut journal = Journal { parts: Vec::new(), ends: Vec::new(), first_step: None };
+    // Descriptions of the new parts; the bytes are read when they are sent.
+    let (mut new, mut new_bytes) = (Vec::new(), 0);
+    for HeldJournal { number, salt, file, .. } in segments {
+        let file: Arc<dyn UploadSource> = Arc::new(file);
+        let path = format!("journal/{number:016x}.journal");
+        let failed = ArchiveError::disk(Path::new(&path));
+        let archived = previous.into_iter().flat_map(|cut| &cut.journal);
+        let archived = archived.filter(|end| end.segment == number && end.end <= file.length());
+        let mut from = 0;
+        for known in archived {
+            // After a full disk, the log can have written other bytes there.
+            if checksum_of(&file, known.end).await.map_err(&failed)? == known.checksum {
+                from = known.end;
+                journal.first_step = previous.map(|cut| cut.first_step);
+                note(0, from);
+            }
+        }
+        let end = file.length();
+        let checksum = checksum_of(&file, end).await.map_err(&failed)?;
+        journal.ends.push(JournalEnd { segment: number, salt, end, checksum });
+        new_bytes += end - from;
+        let starts = (from..end).step_by(PART_BYTES as usize);
+        new.extend(starts.map(|from| (number, salt, from, file.clone())));
     }
-
-    fn read(&self, offset: u64, length: usize) -> io::Result<Bytes> {
-        self.read(offset, length).map(Bytes::from)
+    let send = |(segment, salt, from, file): (u64, u64, u64, Arc<dyn UploadSource>)| async move {
+        let bytes = read_part(&file, from, file.length()).await;
+        let bytes = bytes.map_err(ArchiveError::disk(Path::new("journal")))?;
+        if new_bytes <= INLINE_BYTES {
+            return Ok(Part::inline(segment, salt, from, bytes));
+        }
+        let part = Part::object(segment, salt, from, &bytes);
+        bucket.put(part.name(), bytes).await?;
+        Ok::<_, ArchiveError>(part)
+    };
+    // Without the box, the compiler cannot prove that this future is `Send`.
+    let mut sending = stream::iter(new).map(send).buffered(SENDING).boxed();
+    while let Some(part) = sending.try_next().await? {
+        note(part.length, 0);
+        journal.parts.push(part);
     }
+    Ok(journal)
 }

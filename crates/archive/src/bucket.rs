@@ -27,6 +27,7 @@ use crate::format::Name;
 pub use error::{Cause, StoreError};
 pub use refusal::Refusal;
 pub use upload::UploadSource;
+pub(crate) use upload::{checksum_of, read_part};
 
 /// Maximum number of bytes in one request. Larger objects are sent and read in parts.
 pub const PART_BYTES: u64 = 16 << 20;
@@ -149,6 +150,12 @@ impl Bucket {
     ///
     /// After an error it is unknown whether the object is stored.
     pub async fn create(&self, name: Name, object: Bytes) -> Result<Creation, StoreError> {
+        let created = self.try_to_create(name, &object).await;
+        count(name, matches!(created, Ok(Creation::Stored)), object.len());
+        created
+    }
+
+    async fn try_to_create(&self, name: Name, object: &Bytes) -> Result<Creation, StoreError> {
         let mut attempt = 1;
         loop {
             let options = PutOptions::from(PutMode::Create);
@@ -159,7 +166,7 @@ impl Bucket {
                 return Err(error);
             }
             match self.get(name).await? {
-                Some(found) if found == object => return Ok(Creation::Stored),
+                Some(found) if found == *object => return Ok(Creation::Stored),
                 Some(found) => return Ok(Creation::Taken(found)),
                 None if attempt == MAX_CREATIONS => return Err(error),
                 None => tokio::time::sleep(PAUSE * attempt).await,
@@ -180,7 +187,8 @@ impl Bucket {
 
     /// Writes an object whose name follows from its content, so that it may exist already.
     pub async fn put(&self, name: Name, object: Bytes) -> Result<(), StoreError> {
-        let put = self.store.put(&self.path(name), object.into()).await;
+        let put = self.store.put(&self.path(name), object.clone().into()).await;
+        count(name, put.is_ok(), object.len());
         put.map(drop).map_err(|error| self.failed(name, error))
     }
 
@@ -195,6 +203,17 @@ impl Bucket {
 
     fn failed(&self, name: Name, error: Error) -> StoreError {
         StoreError::of(&self.url, self.locate(name), error)
+    }
+}
+
+/// Counts an upload, and the bytes that it has sent.
+fn count(name: Name, is_stored: bool, bytes: usize) {
+    let outcome = if is_stored { "ok" } else { "failed" };
+    let (requests, kind) = ("streamkeeper_archive_requests_total", name.kind());
+    metrics::counter!(requests, "operation" => kind, "outcome" => outcome).increment(1);
+    if is_stored {
+        let sent = "streamkeeper_archive_sent_bytes_total";
+        metrics::counter!(sent, "kind" => kind).increment(bytes as u64);
     }
 }
 

@@ -24,16 +24,15 @@ mod trouble;
 mod upkeep;
 mod writer;
 
-use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use streamkeeper_storage_log::{JournalFollower, LogStorage};
+use streamkeeper_supervisor::restart_after_panic;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 pub use self::machine::ArchivePhase;
 pub use self::restore::{exists, has_log, prepare, restore};
@@ -138,7 +137,7 @@ impl Archiver {
         let restorable = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
         let (progress, _) = watch::channel(Progress::new(options.takes_over, restorable));
         let writer = Writer { bucket, storage, log, dir, options, clock, nonce, progress };
-        let had_archive = writer.dir.owner()?.is_some();
+        let had_archive = writer.dir.owner().map_err(Trouble::disk(writer.dir.file()))?.is_some();
         let claim = async {
             loop {
                 match writer.claim().await {
@@ -200,20 +199,17 @@ impl Drop for Archiver {
 
 /// Runs both loops, and restarts them after a panic.
 async fn supervise(writer: Arc<Writer>, stopping: watch::Receiver<bool>) {
-    loop {
-        let run = async {
-            tokio::select! {
-                () = writer.send_steps(stopping.clone()) => {}
-                () = writer.keep_up() => {}
-            }
-        };
-        if AssertUnwindSafe(run).catch_unwind().await.is_ok() {
-            break;
+    let (writer, stopping) = (&writer, &stopping);
+    let run = |is_restart| async move {
+        if is_restart {
+            writer.apply(Ok(machine::Event::Lost));
         }
-        tracing::error!("the archiver has panicked; it starts again");
-        sleep(RESTART_PAUSE).await;
-        writer.apply(Ok(machine::Event::Lost));
-    }
+        tokio::select! {
+            () = writer.send_steps(stopping.clone()) => {}
+            () = writer.keep_up() => {}
+        }
+    };
+    restart_after_panic("the archiver", RESTART_PAUSE, run).await;
     if writer.progress.borrow().is_finished {
         writer.mark_stop().await;
     }

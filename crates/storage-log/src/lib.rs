@@ -25,7 +25,7 @@ pub use tools::check::{CheckReport, Finding, Repair, Repaired, check, check_in};
 pub use tools::export::{ExportError, ExportReport, ExportTarget, export, export_for, export_in};
 pub use tools::import::{ImportReport, import};
 #[doc(hidden)]
-pub use tools::lines;
+pub use tools::{backup::read_keys, lines};
 
 /// The simulated disks are large. The system's allocator returns their memory each time, which
 /// takes half of the tests' time.

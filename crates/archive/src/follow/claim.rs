@@ -21,7 +21,7 @@ impl Writer {
     pub(super) async fn claim(&self) -> Result<Event, Trouble> {
         let survey = Survey::take(&self.bucket).await?;
         let dir = self.dir.clone();
-        let owner = blocking("ARCHIVE", move || dir.owner()).await?;
+        let owner = blocking(dir.file(), move || dir.owner()).await?;
         let claimed = owner.filter(|owner| survey.id.map_or(survey.has_data, |id| id == owner.id));
         let last_term = claimed.map_or(0, |owner| owner.term);
         if claimed.is_none() || last_term != survey.term() {
@@ -132,7 +132,7 @@ impl Writer {
     ) -> Result<bool, Trouble> {
         let set_owner = |owner| {
             let dir = self.dir.clone();
-            blocking("ARCHIVE", move || dir.set_owner(owner))
+            blocking(dir.file(), move || dir.set_owner(owner))
         };
         // This comes first: a claim that the directory does not know would lock this server out.
         set_owner(Some(owner)).await?;
@@ -153,8 +153,7 @@ impl Writer {
     /// Makes the offsets of data that this log lacks stale.
     pub(super) async fn note_restore(&self) -> Result<(), Trouble> {
         let (storage, now) = (self.storage.clone(), (self.clock)().as_millis().unsigned_abs());
-        let note = move || storage.note_restore(now + 1).map_err(Trouble::disk("HISTORY"));
-        blocking("HISTORY", note).await
+        blocking("HISTORY", move || storage.note_restore(now + 1)).await
     }
 
     /// Writes the first cut of a term at once, if the archive has all objects for it. Otherwise a
@@ -185,7 +184,7 @@ impl Writer {
         let Some(cut) = cut.or_else(|| is_empty.then(LogCut::default)) else {
             return Ok(Event::Claimed { is_new_term: true });
         };
-        let keys = self.send_keys(self.keys().await?).await?;
+        let keys = self.bucket.upload_keys(self.keys().await?).await?;
         let has_copy = self.write_cut(cut.first_segment(), cut.filed, keys).await?;
         self.progress.send_modify(|progress| progress.is_inherited = !is_empty);
         Ok(Event::Claimed { is_new_term: !has_copy })
@@ -221,7 +220,7 @@ impl Writer {
                     && end.salt.is_some() == (journal.bytes > 0)
             }))
         };
-        blocking("the journal", move || describe().map_err(Trouble::disk("the journal"))).await
+        blocking("the journal", describe).await
     }
 
     /// Sets the state at the beginning of the next step. `cut` is the one that is continued.

@@ -4,36 +4,22 @@
 //! that the log had after the filed segments were chosen, because their states can know it.
 
 use std::collections::HashMap;
-use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use crc_fast::{CrcAlgorithm, Digest};
-use streamkeeper_storage_log::FiledFile;
+use streamkeeper_storage_log::{FiledFile, JournalFollower, read_keys};
 use tokio::time::Instant;
 
 use super::settled::{self, Candidate};
-use super::status::{count, set_time};
+use super::status::set_time;
 use super::trouble::Trouble;
 use super::upkeep::Wait;
 use super::writer::{Progress, Writer, blocking, cover};
-use crate::bucket::{Creation, UploadSource};
-use crate::format::{FiledName, FiledObject, Identity, LogCut, Name, Step};
+use crate::bucket::Creation;
+use crate::format::{FiledName, FiledObject, Identity, Keys, LogCut, Name, Step};
 
 /// Number of steps after which a cut is due, because a restore has to read each of them.
 const MAX_STEPS: u64 = 1000;
-/// Number of bytes that are read at a time for a checksum.
-const CHUNK: usize = 1 << 20;
-
-impl UploadSource for FiledFile {
-    fn length(&self) -> u64 {
-        self.size
-    }
-
-    fn read(&self, offset: u64, length: usize) -> io::Result<Bytes> {
-        self.file.read(offset, length).map(Bytes::from)
-    }
-}
 
 impl Writer {
     /// Sends the filed segments that the archive lacks and a cut, if one is due.
@@ -61,7 +47,7 @@ impl Writer {
                 None => self.send_filed(name, file).await?,
             });
         }
-        let keys = self.send_keys(keys).await?;
+        let keys = self.bucket.upload_keys(keys).await?;
         let has_ended = |now: &Progress| now.machine.needs_claim() || now.term != before.term;
         let mut progress = self.progress.subscribe();
         // The sender lives as long as the writer.
@@ -102,8 +88,7 @@ impl Writer {
     ) -> Result<bool, Trouble> {
         let now = self.progress.borrow().clone();
         let (first_step, journal) = now.journal.since(next_segment, now.next_step);
-        let (dir, nonce, time) = (self.dir.clone(), self.nonce, (self.clock)());
-        let log_format = blocking("FORMAT", move || dir.format()).await?;
+        let (log_format, nonce, time) = (JournalFollower::FORMAT, self.nonce, (self.clock)());
         let (term, next_step) = (now.term, now.next_step);
         let identity = Some(Identity::from(&self.storage.history()));
         let cut = LogCut {
@@ -118,10 +103,7 @@ impl Writer {
             keys,
             identity,
         };
-        let object = cut.encode();
-        let created = self.bucket.create(Name::Cut(now.next_cut), object.clone()).await;
-        count("cut", matches!(created, Ok(Creation::Stored)), object.len());
-        let is_stored = match created? {
+        let is_stored = match self.bucket.create(Name::Cut(now.next_cut), cut.encode()).await? {
             Creation::Stored => true,
             // An earlier attempt was stored after all, or the previous writer was faster. Another
             // cut follows.
@@ -173,18 +155,10 @@ impl Writer {
 
     /// Sends a filed segment, unless the archive has it.
     async fn send_filed(&self, name: FiledName, file: FiledFile) -> Result<FiledObject, Trouble> {
-        let size = file.size;
-        let checksum = if let Some(offloaded) = file.file.offloaded() {
-            offloaded.checksum
-        } else if self.bucket.size(Name::Filed(name)).await? == Some(size) {
-            // A copy that was interrupted has left it.
-            blocking("filed", move || checksum(&file)).await?
-        } else {
-            let sent = self.bucket.upload(Name::Filed(name), Arc::new(file), drop).await;
-            count("filed", sent.is_ok(), size as usize);
-            sent?
+        let object = match file.file.offloaded() {
+            Some(stub) => FiledObject { name, size: file.size, checksum: stub.checksum },
+            None => self.bucket.upload_filed(name, Arc::new(file), |_, _| {}).await?,
         };
-        let object = FiledObject { name, size, checksum };
         // So that nothing is sent twice if another request fails.
         self.progress.send_modify(|progress| progress.filed.push(object));
         Ok(object)
@@ -196,40 +170,16 @@ impl Writer {
         if !self.options.keys {
             return Ok(None);
         }
-        let dir = self.dir.clone();
-        Ok(blocking("keys", move || dir.keys()).await?.map(|keys| keys.encode()))
+        let dir = self.dir.0.clone();
+        blocking(dir.join("keys"), move || read_keys(&dir).map(Keys::object)).await
     }
-
-    /// Sends the object with the keys, if there is one. Returns their hash.
-    pub(super) async fn send_keys(
-        &self,
-        keys: Option<(u128, Bytes)>,
-    ) -> Result<Option<u128>, Trouble> {
-        let Some((hash, object)) = keys else { return Ok(None) };
-        let size = object.len();
-        let put = self.bucket.put(Name::Keys(hash), object).await;
-        count("keys", put.is_ok(), size);
-        put?;
-        Ok(Some(hash))
-    }
-}
-
-/// Computes the checksum of a file.
-pub(super) fn checksum(file: &FiledFile) -> Result<u64, Trouble> {
-    let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
-    for offset in (0..file.size).step_by(CHUNK) {
-        let bytes = file.file.read(offset, CHUNK).map_err(Trouble::disk(&file.name))?;
-        digest.update(&bytes);
-    }
-    Ok(digest.finalize())
 }
 
 /// Adds the names that files have in the archive.
 pub(super) async fn named(files: Vec<FiledFile>) -> Result<Vec<(FiledName, FiledFile)>, Trouble> {
     let name = |file: FiledFile| {
-        let salt = file.salt().map_err(Trouble::disk(&file.name))?;
         let (first, last, generation) = cover(&file);
-        Ok((FiledName { first, last, generation, salt }, file))
+        Ok((FiledName { first, last, generation, salt: file.salt()? }, file))
     };
     blocking("filed", move || files.into_iter().map(name).collect()).await
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use streamkeeper_supervisor::Backoff;
+
 /// Maximum pause after the first failure. It doubles with each further one.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 /// Maximum pause after a failure, and the pause after a refusal, which only an operator can end.
@@ -96,9 +98,7 @@ impl Machine {
     pub(super) fn pause(&self, interval: Duration) -> Duration {
         match self.failures.checked_sub(1) {
             Some(_) if self.is_refused => LAST_RETRY,
-            Some(doublings) => {
-                LAST_RETRY.min(interval.min(FIRST_RETRY) * 2u32.pow(doublings.min(16)))
-            }
+            Some(n) => Backoff::doubling(interval.min(FIRST_RETRY), LAST_RETRY).full(n),
             None if self.has_more => Duration::ZERO,
             None => interval,
         }

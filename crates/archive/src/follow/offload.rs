@@ -8,11 +8,12 @@ use std::sync::Arc;
 use streamkeeper_storage_log::FiledFile;
 use tokio::time::Instant;
 
-use super::cuts::{checksum, named};
+use super::cuts::named;
 use super::start::ArchiveRefusal;
 use super::trouble::Trouble;
 use super::writer::{Writer, blocking, cover};
 use crate::ArchiveError;
+use crate::bucket::{UploadSource, checksum_of};
 use crate::format::{FiledName, FiledObject, Name, Unreadable};
 use crate::tier::transfer::{is_intact, write_stub};
 
@@ -65,8 +66,7 @@ impl Writer {
         }
         let (log, stub) = (self.log.clone(), self.dir.0.join(TEMPORARY));
         write_stub(&self.bucket, object, &stub).await?;
-        let replace = move || log.replace_by_stub(&file, &stub).map_err(Trouble::disk(&file.name));
-        blocking("filed", replace).await
+        blocking(stub.clone(), move || log.replace_by_stub(&file, &stub)).await
     }
 
     /// Replaces a damaged object by its file. Returns `false` if the disk has no intact one.
@@ -75,11 +75,12 @@ impl Writer {
         file: FiledFile,
         object: FiledObject,
     ) -> Result<bool, Trouble> {
-        let local = file.clone();
+        let local: Arc<dyn UploadSource> = Arc::new(file.clone());
         let is_intact = file.file.offloaded().is_none()
-            && blocking("filed", move || checksum(&local)).await? == object.checksum;
+            && checksum_of(&local, file.size).await.map_err(Trouble::disk(&file.name))?
+                == object.checksum;
         if is_intact {
-            self.bucket.upload(Name::Filed(object.name), Arc::new(file), drop).await?;
+            self.bucket.upload(Name::Filed(object.name), local, drop).await?;
         }
         Ok(is_intact)
     }

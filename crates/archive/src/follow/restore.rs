@@ -129,7 +129,7 @@ pub async fn restore(bucket: &Bucket, dir: &Path, local_bytes: Option<u64>) -> R
     };
     // The directory has no log until the last move, so that the claim is never that of another one.
     remove(&dir.join(FORMAT)).map_err(Trouble::disk(dir))?;
-    Directory(dir.to_owned()).set_owner(Some(owner))?;
+    Directory(dir.to_owned()).set_owner(Some(owner)).map_err(Trouble::disk(dir))?;
     move_log(&stage, dir).map_err(Trouble::disk(dir))
 }
 

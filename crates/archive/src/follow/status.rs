@@ -103,14 +103,3 @@ pub(super) fn log_change(
 pub(super) fn set_time(gauge: &'static str, time: Timestamp) {
     metrics::gauge!(gauge).set(time.as_millis() as f64 / 1000.0);
 }
-
-/// Counts a request, and the bytes that it has sent.
-pub(super) fn count(operation: &'static str, is_stored: bool, bytes: usize) {
-    let outcome = if is_stored { "ok" } else { "failed" };
-    let requests = "streamkeeper_archive_requests_total";
-    metrics::counter!(requests, "operation" => operation, "outcome" => outcome).increment(1);
-    if is_stored {
-        let sent = "streamkeeper_archive_sent_bytes_total";
-        metrics::counter!(sent, "kind" => operation).increment(bytes as u64);
-    }
-}

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::journal;
 use super::machine::{ArchivePhase, Event, Machine};
-use super::status::count;
 use super::trouble::Trouble;
 use super::writer::{MAX_SILENCE, Writer, blocking};
 use crate::bucket::Creation;
@@ -122,7 +121,7 @@ impl Writer {
         let millis = i64::try_from(age.as_millis()).unwrap_or(i64::MAX).saturating_add(2);
         let time = Timestamp::from_millis((self.clock)().as_millis().saturating_sub(millis));
         let dir = self.dir.clone();
-        let recorded = blocking("ARCHIVE", move || dir.set_complete_until(time)).await;
+        let recorded = blocking(dir.file(), move || dir.set_complete_until(time)).await;
         if let Err(trouble) = recorded {
             tracing::debug!(%trouble, "the next process may report a longer delay");
         }
@@ -155,7 +154,6 @@ impl Writer {
         }
         let Some(sent) = ready.as_ref() else { return Ok(Event::Lost) };
         let created = self.bucket.create(Name::Step(sent.number), sent.object.clone()).await;
-        count("step", matches!(created, Ok(Creation::Stored)), sent.object.len());
         if let Creation::Taken(_) = created? {
             // The step of another server, or one that the last process had on its way.
             return Ok(Event::Lost);
@@ -204,18 +202,14 @@ impl Writer {
     ) -> Result<Option<Part>, Trouble> {
         let JournalRange { segment, salt, from, .. } = range;
         let log = self.log.clone();
-        let read = move || log.read(range).map_err(Trouble::disk("the journal"));
-        let Some(bytes) = blocking("the journal", read).await? else {
+        let Some(bytes) = blocking("the journal", move || log.read(range)).await? else {
             return Ok(None);
         };
         if !is_object {
             return Ok(Some(Part::inline(segment, salt, from, bytes.into())));
         }
         let part = Part::object(segment, salt, from, &bytes);
-        let size = bytes.len();
-        let put = self.bucket.put(part.name(), bytes.into()).await;
-        count("journal", put.is_ok(), size);
-        put?;
+        self.bucket.put(part.name(), bytes.into()).await?;
         Ok(Some(part))
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::audit::Audited;
 use super::machine::ArchivePhase;
 use super::trouble::Trouble;
-use super::writer::{Writer, blocking};
+use super::writer::Writer;
 
 /// The period is this part of the history.
 const PERIODS: u32 = 8;
@@ -104,12 +104,8 @@ impl Writer {
     async fn seal(&self) {
         if self.log.has_unsealed_records() || self.blocks_cuts() {
             let storage = self.storage.clone();
-            let seal = move || {
-                storage.seal_for_follower();
-                Ok(())
-            };
             // The log reports its own failures.
-            drop(blocking("the journal", seal).await);
+            drop(tokio::task::spawn_blocking(move || storage.seal_for_follower()).await);
         }
     }
 

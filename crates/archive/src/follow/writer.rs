@@ -1,6 +1,8 @@
 //! The state that the two loops of the archiver share: one sends steps, the other one cuts.
 
 use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -173,13 +175,13 @@ impl Writer {
     }
 }
 
-/// Runs a function that blocks on the disk.
+/// Runs a function that blocks on the disk. Its errors get the path.
 pub(super) async fn blocking<T: Send + 'static>(
-    path: &str,
-    work: impl FnOnce() -> Result<T, Trouble> + Send + 'static,
+    path: impl Into<PathBuf>,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Trouble> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|panic| Err(Trouble::disk(path)(std::io::Error::other(panic))))
+    done.unwrap_or_else(|panic| Err(panic.into())).map_err(Trouble::disk(path.into()))
 }
 
 /// The longest time without contact after which a writer trusts what it knows. Later, it reads

@@ -34,6 +34,14 @@ impl Keys {
         Self { files }
     }
 
+    /// The [encoded](Self::encode) object for the key files of a log; `None` if there are none.
+    pub(crate) fn object(files: Vec<(String, Vec<u8>)>) -> Option<(u128, Bytes)> {
+        let files = files.into_iter().map(|(name, content)| StoredKey { name, content });
+        Some(Self::new(files.collect()))
+            .filter(|keys| !keys.files.is_empty())
+            .map(|keys| keys.encode())
+    }
+
     /// Encodes the object. Also returns the hash in its name.
     pub fn encode(&self) -> (u128, Bytes) {
         let mut body = Vec::new();

@@ -60,7 +60,7 @@ pub struct LogStorage {
     queue: Arc<Queue>,
     in_flight: Arc<InFlight>,
     /// The jobs of the compaction thread.
-    jobs: Option<Sender<Job>>,
+    jobs: Sender<Job>,
     threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
     /// The reason why compaction is stalled.
     compaction_problem: CompactionProblem,
@@ -138,7 +138,7 @@ impl LogStorage {
             engine,
             queue,
             in_flight,
-            jobs: Some(jobs),
+            jobs,
             threads: Arc::new(Mutex::new(vec![committer, compactor])),
             compaction_problem,
             fence: OnceLock::new(),
@@ -172,12 +172,9 @@ impl LogStorage {
     /// tools and tests.
     pub fn settle(&self) {
         let (settled, done) = mpsc::channel();
-        let is_sent =
-            self.jobs.as_ref().is_some_and(|jobs| jobs.send(Job::Settle(settled)).is_ok());
-        if is_sent {
-            // An error means that the thread has ended and nothing more will be done.
-            let _ = done.recv();
-        }
+        // Errors mean that the thread has ended and nothing more will be done.
+        drop(self.jobs.send(Job::Settle(settled)));
+        let _ = done.recv();
     }
 
     /// Asks the threads to end. Returns the rest of closing, which blocks on the disk.
@@ -185,7 +182,7 @@ impl LogStorage {
         self.queue.close();
         self.engine.close();
         // Wakes the compaction thread, unless it has ended.
-        let _ = self.jobs.as_ref().map(|jobs| jobs.send(Job::Sealed));
+        let _ = self.jobs.send(Job::Sealed);
         let (engine, threads) = (self.engine.clone(), self.threads.clone());
         move || {
             // Locked until the end, so that a second caller waits as well.

@@ -5,20 +5,23 @@
 //! was acknowledged before it began.
 
 mod held;
-mod snapshot;
 
 use std::fs;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-pub use self::held::{HeldFile, HeldFiled, HeldJournal, HeldLog, hold};
-use self::snapshot::MAX_TRIES;
+use streamkeeper_storage::durable::{self, Draft, PRIVATE};
+
+pub use self::held::{HeldFile, HeldFiled, HeldJournal, HeldLog, hold, read_keys};
 use crate::OpenError;
-use crate::env::{Env, File, RealEnv};
+use crate::env::{Env, RealEnv};
+use crate::files::filed::Cover;
 use crate::files::format::{FORMAT, Format};
-use crate::files::history::History;
 use crate::files::journal;
 
+/// Maximum number of attempts. Compaction can interrupt each one, but files segments only about
+/// once a second.
+const MAX_TRIES: usize = 100;
 /// Number of bytes that are copied at a time.
 const CHUNK: u64 = 1 << 20;
 
@@ -85,132 +88,57 @@ impl BackupError {
 ///
 /// See [`BackupError`]. A partial copy is removed.
 pub fn backup(log: &Path, target: &Path) -> Result<BackupReport, BackupError> {
-    fs::metadata(log).map_err(BackupError::on(log))?;
-    format_of(log)?;
+    let held = hold(log)?;
     if fs::symlink_metadata(target).is_ok() {
         return Err(BackupError::Exists(target.to_owned()));
     }
-    let mut partial = target.as_os_str().to_owned();
-    partial.push(".partial");
-    let partial = PathBuf::from(partial);
-    // Only an interrupted backup leaves such a directory.
-    remove(&partial)?;
-    let done = copy(log, &partial).and_then(|report| {
-        fs::rename(&partial, target).map_err(BackupError::on(target))?;
-        let parent = target.parent().filter(|parent| !parent.as_os_str().is_empty());
-        sync_dir(parent.unwrap_or(Path::new(".")))?;
-        Ok(report)
+    let written = Draft::directory(target).and_then(|draft| {
+        let report = copy(held, log, draft.path())?;
+        draft.finish().map(|()| report)
     });
-    if done.is_err() {
-        // The first error is the one to report.
-        let _ = remove(&partial);
-    }
-    done
+    written.map_err(BackupError::on(target))
 }
 
-/// The format of a log that can be copied.
-fn format_of(log: &Path) -> Result<Format, BackupError> {
-    match Format::read(&RealEnv, log).and_then(Format::intact) {
-        Ok(Format::Missing) => Err(BackupError::NoLog(log.to_owned())),
-        Ok(format) => Ok(format),
-        Err(OpenError::Io(error)) => Err(BackupError::on(log)(error)),
-        Err(source) => Err(BackupError::Unreadable { path: log.to_owned(), source }),
-    }
-}
-
-fn copy(log: &Path, target: &Path) -> Result<BackupReport, BackupError> {
-    let (journal, filed) = (target.join(JOURNAL), target.join(FILED));
-    for dir in [&journal, &filed] {
-        RealEnv.create_dir_all(dir).map_err(BackupError::on(dir))?;
-    }
+fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
+    let (journal, filed, keys) = (target.join(JOURNAL), target.join(FILED), target.join(KEYS));
+    RealEnv.create_dir_all(&journal)?;
+    RealEnv.create_dir_all(&filed)?;
     let mut report = BackupReport::default();
-    let snapshot = snapshot::take(log, Some(&filed))?;
-    for (name, file) in &snapshot.filed {
-        let path = filed.join(name);
-        match file {
-            None => report.linked_bytes += length(&path)?,
-            Some(file) => report.copied_bytes += write(&**file, u64::MAX, &path)?,
+    for HeldFiled { first, last, generation, salt, file } in held.filed {
+        let cover = Cover { first, last, generation };
+        let path = cover.path(&filed);
+        // The target may be on another file system, and the log may have merged the segment, or
+        // replaced it by a stub.
+        let link = fs::hard_link(cover.path(&log.join(FILED)), &path);
+        let link = link.and_then(|()| held::open_filed(&filed, cover));
+        if link.is_ok_and(|link| (link.salt, link.file.length()) == (salt, file.length())) {
+            report.linked_bytes += file.length();
+        } else {
+            // If a wrong link stays, creating the file fails.
+            drop(fs::remove_file(&path));
+            report.copied_bytes += write(&file, &path)?;
         }
     }
-    for (number, file) in &snapshot.journal {
-        let path = journal::path(&journal, *number);
-        let end = snapshot.end(*number, file).map_err(BackupError::on(&path))?;
-        let Some(end) = end else { continue };
-        report.copied_bytes += write(&**file, end, &path)?;
+    for HeldJournal { number, file, .. } in held.journal {
+        report.copied_bytes += write(&file, &journal::path(&journal, number))?;
     }
-    report.copied_bytes += copy_keys(&log.join(KEYS), &target.join(KEYS))?;
-    if let Some(history) = History::read(&RealEnv, log).map_err(BackupError::on(log))? {
-        history.write(&RealEnv, target).map_err(BackupError::on(target))?;
+    for (name, key) in held.keys {
+        RealEnv.create_dir_all(&keys)?;
+        durable::replace(&keys.join(name), &key, PRIVATE)?;
+        report.copied_bytes += key.len() as u64;
     }
-    // This is read last, because a server that has started since may have written a newer version.
-    let format = format_of(log)?;
-    let path = target.join(FORMAT);
-    let mut file = fs::File::create_new(&path).map_err(BackupError::on(&path))?;
-    file.write_all(format.text().as_bytes())
-        .and_then(|()| file.sync_all())
-        .map_err(BackupError::on(&path))?;
-    for dir in [&journal, &filed, &target.to_owned()] {
-        sync_dir(dir)?;
-    }
+    held.history.map_or(Ok(()), |history| history.write(&RealEnv, target))?;
+    fs::write(target.join(FORMAT), Format::Known(held.format).text())?;
     Ok(report)
 }
 
-/// Writes the beginning of a file to a new one, durably.
-fn write(file: &dyn File, end: u64, path: &Path) -> Result<u64, BackupError> {
-    let copied = || {
-        let end = end.min(file.len()?);
-        let mut copy = fs::File::create_new(path)?;
-        let mut at = 0;
-        while at < end {
-            let chunk =
-                file.read(at, usize::try_from(CHUNK.min(end - at)).unwrap_or(usize::MAX))?;
-            if chunk.is_empty() {
-                return Err(ErrorKind::UnexpectedEof.into());
-            }
-            copy.write_all(&chunk)?;
-            at += chunk.len() as u64;
-        }
-        copy.sync_all()?;
-        Ok(end)
-    };
-    copied().map_err(BackupError::on(path))
-}
-
-/// Copies the keys of webhooks, if there are any.
-fn copy_keys(keys: &Path, target: &Path) -> Result<u64, BackupError> {
-    let names = match RealEnv.list(keys) {
-        Ok(names) => names,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
-        Err(error) => return Err(BackupError::on(keys)(error)),
-    };
-    RealEnv.create_dir_all(target).map_err(BackupError::on(target))?;
-    let mut bytes = 0;
-    for name in names {
-        let path = keys.join(&name);
-        let file = RealEnv.open_to_read(&path).map_err(BackupError::on(&path))?;
-        let copy = target.join(&name);
-        bytes += write(&*file, u64::MAX, &copy)?;
-        // Only the owner may read them.
-        let mode = fs::metadata(&path).map(|found| found.permissions());
-        mode.and_then(|mode| fs::set_permissions(&copy, mode)).map_err(BackupError::on(&copy))?;
+/// Copies a file. Returns its length.
+fn write(file: &HeldFile, path: &Path) -> io::Result<u64> {
+    let mut copy = fs::File::create_new(path)?;
+    for at in (0..file.length()).step_by(CHUNK as usize) {
+        copy.write_all(&file.read(at, CHUNK.min(file.length() - at) as usize)?)?;
     }
-    sync_dir(target)?;
-    Ok(bytes)
-}
-
-fn length(path: &Path) -> Result<u64, BackupError> {
-    fs::metadata(path).map(|found| found.len()).map_err(BackupError::on(path))
-}
-
-fn sync_dir(path: &Path) -> Result<(), BackupError> {
-    RealEnv.sync_dir(path).map_err(BackupError::on(path))
-}
-
-fn remove(dir: &Path) -> Result<(), BackupError> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(BackupError::on(dir)(error)),
-        _ => Ok(()),
-    }
+    Ok(file.length())
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ impl LogStorage {
         let _permit = self.erase_permits.clone().acquire_owned().await.map_err(|_| ended())?;
         let (reply, outcome) = oneshot::channel();
         let job = Job::Erase(EraseRequest { data, reply, _permit });
-        self.jobs.as_ref().and_then(|jobs| jobs.send(job).ok()).ok_or_else(ended)?;
+        self.jobs.send(job).map_err(|_| ended())?;
         outcome.await.map_err(|_| ended())?
     }
 }

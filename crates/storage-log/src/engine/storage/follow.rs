@@ -3,9 +3,8 @@
 //! The follower reads from the files, mostly from the page cache. The log never waits for it: it
 //! keeps segments that were not copied yet up to a limit, and releases them beyond it.
 
-mod stub;
-
-use std::io;
+use std::io::{self, ErrorKind};
+use std::mem;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,8 +16,8 @@ use crate::OpenError;
 use crate::engine::{CurrentSegment, Engine, LogOptions, OpenReport};
 use crate::env::{Env, File, LockGuard, RealEnv};
 use crate::files::filed::Cover;
-use crate::files::format::filed_salt;
-use crate::files::journal::{JournalPosition, JournalRange, SEGMENT_HEADER_BYTES};
+use crate::files::format::{CURRENT, filed_salt};
+use crate::files::journal::{JournalPosition, JournalRange};
 
 /// The part of the log's files that may stay open only for the follower.
 const FILES_PART: usize = 4;
@@ -93,14 +92,15 @@ impl LogStorage {
         let current = self.engine.journal.lock().number();
         // The log reports the failure in its health, and tries again.
         drop(self.engine.end_journal(Some(current)));
-        if let Some(jobs) = &self.jobs {
-            // The thread has ended only if the log is closing.
-            let _ = jobs.send(Job::Sealed);
-        }
+        // The thread has ended only if the log is closing.
+        let _ = self.jobs.send(Job::Sealed);
     }
 }
 
 impl JournalFollower {
+    /// The version of the format of an open log.
+    pub const FORMAT: u64 = CURRENT;
+
     fn start(engine: &Arc<Engine>, max_backlog: u64) -> Option<Self> {
         let _lock = engine.lock.read().clone()?;
         let end = engine.follow(max_backlog)?;
@@ -116,7 +116,7 @@ impl JournalFollower {
     /// Whether the current journal segment contains records.
     #[must_use]
     pub fn has_unsealed_records(&self) -> bool {
-        self.end().offset > SEGMENT_HEADER_BYTES
+        self.end().follows_records()
     }
 
     /// Number of erasures that have changed the filed segments. Erasing writes nothing to the
@@ -200,6 +200,43 @@ impl JournalFollower {
     #[must_use]
     pub fn filed(&self) -> Vec<FiledFile> {
         self.engine.filed_files()
+    }
+
+    /// Renames a durable [stub](crate::env::STUB_MAGIC) over a filed segment, and makes reads use
+    /// it. Reads that have begun keep the previous file. If the log no longer has the segment, the
+    /// stub is removed. Blocks on the disk.
+    ///
+    /// The rename need not be durable: the log is complete with either file.
+    ///
+    /// # Errors
+    ///
+    /// The disk fails, or the [`Env`](crate::env::Env) of the log does not open stubs. Reads still
+    /// use the previous file then.
+    pub fn replace_by_stub(&self, filed: &FiledFile, stub: &Path) -> io::Result<()> {
+        let engine = &self.engine;
+        let cover = Cover { first: filed.first, last: filed.last, generation: filed.generation };
+        let path = cover.path(&engine.filed_dir);
+        engine.env.rename(stub, &path)?;
+        let replace = || {
+            let file = engine.env.open(&path)?;
+            if file.offloaded().is_none() {
+                return Err(io::Error::other("the log was opened without access to its archive"));
+            }
+            let mut all = engine.filed.write();
+            let previous = all.get_mut(&cover).map(|of| mem::replace(&mut of.reader.file, file));
+            // Closing the previous file frees its blocks, which takes time.
+            drop(all);
+            match previous {
+                Some(_) => Ok(()),
+                // After a crash, the next opening removes it.
+                None => engine.env.remove(&path),
+            }
+        };
+        match replace() {
+            // A merge has removed it.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            replaced => replaced,
+        }
     }
 }
 

@@ -29,6 +29,12 @@ impl JournalPosition {
     pub fn new(segment: u64, offset: u64) -> Self {
         Self { segment, offset }
     }
+
+    /// Whether its segment has records before it.
+    #[must_use]
+    pub fn follows_records(self) -> bool {
+        self.offset > SEGMENT_HEADER_BYTES
+    }
 }
 
 /// Consecutive bytes of one journal segment.

@@ -1,15 +1,23 @@
-//! A log whose files are held open, so that they can be copied to another place than a directory.
+//! The files of a log at one moment, while a server may write to it. Every backup copies these.
+//!
+//! The states in a filed segment may include records from any journal segment of that time. So the
+//! filed segments are opened first and then the journal, and both are opened again if compaction
+//! has changed the filed segments in between.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{BackupError, FILED, JOURNAL, KEYS, format_of, snapshot};
+use super::{BackupError, FILED, JOURNAL, KEYS, MAX_TRIES};
+use crate::OpenError;
 use crate::env::{Env, File, RealEnv};
 use crate::files::filed::Cover;
-use crate::files::format::{Format, filed_salt};
+use crate::files::format::{Format, expect_whole, filed_salt};
 use crate::files::history::History;
-use crate::files::journal;
+use crate::files::journal::{self, Opened};
+
+/// Maximum number of scans. A frame that is written during a scan can look damaged.
+const MAX_SCANS: usize = 5;
 
 /// The files of a log at one moment. Together they contain everything that was acknowledged before
 /// that, and they stay readable while a server writes to the log. As long as they are held, the
@@ -94,48 +102,103 @@ impl std::fmt::Debug for HeldFile {
 /// See [`BackupError`].
 pub fn hold(log: &Path) -> Result<HeldLog, BackupError> {
     format_of(log)?;
-    let snapshot = snapshot::take(log, None)?;
-    let mut filed = Vec::new();
-    for (name, file) in &snapshot.filed {
-        let path = log.join(FILED).join(name);
-        let (Some(cover), Some(file)) = (Cover::parse(name), file) else { continue };
-        filed.push(held_filed(cover, file).map_err(BackupError::on(&path))?);
+    let failed = BackupError::on(log);
+    for _ in 0..MAX_TRIES {
+        let covers = covers(log).map_err(&failed)?;
+        let (filed, journal) = match open_segments(log, &covers) {
+            Ok(Some(segments)) => segments,
+            Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::WouldBlock) => {
+                return Err(failed(error));
+            }
+            // Compaction has changed the files.
+            _ => continue,
+        };
+        let keys = read_keys(log).map_err(BackupError::on(&log.join(KEYS)))?;
+        let history = History::read(&RealEnv, log).map_err(&failed)?;
+        // This is read last, because a server that has started since may have written a newer
+        // version.
+        return Ok(HeldLog { format: format_of(log)?, filed, journal, keys, history });
+    }
+    Err(BackupError::Restless(log.to_owned()))
+}
+
+/// The version of a log that can be copied.
+fn format_of(log: &Path) -> Result<u64, BackupError> {
+    match Format::read(&RealEnv, log).and_then(Format::intact) {
+        Ok(Format::Known(version)) => Ok(version),
+        Ok(_) => Err(BackupError::NoLog(log.to_owned())),
+        Err(OpenError::Io(error)) => Err(BackupError::on(log)(error)),
+        Err(source) => Err(BackupError::Unreadable { path: log.to_owned(), source }),
+    }
+}
+
+fn covers(log: &Path) -> io::Result<Vec<Cover>> {
+    Ok(RealEnv.list(&log.join(FILED))?.iter().filter_map(|name| Cover::parse(name)).collect())
+}
+
+/// Opens the filed segments, and the journal so that no segment is overwritten. Returns `None` if
+/// the log has other filed segments afterwards.
+fn open_segments(
+    log: &Path,
+    listed: &[Cover],
+) -> io::Result<Option<(Vec<HeldFiled>, Vec<HeldJournal>)>> {
+    let filed = listed.iter().map(|cover| open_filed(&log.join(FILED), *cover));
+    let filed = filed.collect::<io::Result<_>>()?;
+    let (dir, mut files) = (log.join(JOURNAL), Vec::new());
+    let numbers = journal::list(&RealEnv, &dir)?;
+    for number in &numbers {
+        let file = RealEnv.open_to_read(&journal::path(&dir, *number))?;
+        file.hold()?;
+        files.push((*number, file));
+    }
+    if covers(log)? != listed {
+        return Ok(None);
     }
     let mut journal = Vec::new();
-    for (number, file) in &snapshot.journal {
-        let path = journal::path(&log.join(JOURNAL), *number);
-        let end = snapshot.end(*number, file).map_err(BackupError::on(&path))?;
+    for (number, file) in files {
+        let is_last = numbers.last() == Some(&number);
+        let end = if is_last { written_end(number, &file)? } else { Some(file.len()?) };
         let Some(length) = end else { continue };
-        let header = journal::read_header(&**file).map_err(BackupError::on(&path))?;
-        let salt = header.map_or(0, |(_, salt)| salt.0);
-        let file = HeldFile { file: file.clone(), length };
-        journal.push(HeldJournal { number: *number, salt, file });
+        let salt = journal::read_header(&*file)?.map_or(0, |(_, salt)| salt.0);
+        journal.push(HeldJournal { number, salt, file: HeldFile { file, length } });
     }
-    let keys = read_keys(&log.join(KEYS))?;
-    let history = History::read(&RealEnv, log).map_err(BackupError::on(log))?;
-    // This is read last, because a server that has started since may have written a newer version.
-    let Format::Known(format) = format_of(log)? else {
-        return Err(BackupError::NoLog(log.to_owned()));
+    Ok(Some((filed, journal)))
+}
+
+/// Opens a filed segment. Fails if the server has replaced it by a stub.
+pub(super) fn open_filed(dir: &Path, cover: Cover) -> io::Result<HeldFiled> {
+    let (Cover { first, last, generation }, path) = (cover, cover.path(dir));
+    let file = RealEnv.open_to_read(&path)?;
+    expect_whole(&*file, &path).map_err(io::Error::other)?;
+    let (length, salt) = (file.len()?, filed_salt(&*file)?);
+    Ok(HeldFiled { first, last, generation, salt, file: HeldFile { file, length } })
+}
+
+/// The end of a journal segment that may be written at the same time; `None` if it has not begun.
+fn written_end(number: u64, file: &Arc<dyn File>) -> io::Result<Option<u64>> {
+    let segment = match journal::recognize(file.clone(), number)? {
+        Opened::Segment(segment) => segment,
+        Opened::Unfinished => return Ok(None),
+        // Copied unchanged: a check of the backup reports the damage.
+        Opened::Damaged => return file.len().map(Some),
     };
-    Ok(HeldLog { format, filed, journal, keys, history })
+    let mut scan = journal::scan(&segment, false)?;
+    for _ in 1..MAX_SCANS {
+        // A frame may have been read before it was written, and a later mark after that.
+        if scan.corrupt.is_empty() {
+            break;
+        }
+        scan = journal::scan(&segment, false)?;
+    }
+    Ok(Some(scan.end))
 }
 
-fn held_filed(cover: Cover, file: &Arc<dyn File>) -> io::Result<HeldFiled> {
-    let (length, salt) = (file.len()?, filed_salt(&**file)?);
-    let Cover { first, last, generation } = cover;
-    let file = HeldFile { file: file.clone(), length };
-    Ok(HeldFiled { first, last, generation, salt, file })
-}
-
-fn read_keys(dir: &Path) -> Result<Vec<(String, Vec<u8>)>, BackupError> {
-    let names = match RealEnv.list(dir) {
+/// Reads the names and contents of the files with webhook keys in the directory of a log.
+pub fn read_keys(log: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
+    let dir = log.join(KEYS);
+    let names = match RealEnv.list(&dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        names => names.map_err(BackupError::on(dir))?,
+        names => names?,
     };
-    let read = |name: String| {
-        let path = dir.join(&name);
-        let content = std::fs::read(&path).map_err(BackupError::on(&path))?;
-        Ok((name, content))
-    };
-    names.into_iter().map(read).collect()
+    names.into_iter().map(|name| std::fs::read(dir.join(&name)).map(|key| (name, key))).collect()
 }

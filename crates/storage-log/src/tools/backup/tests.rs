@@ -8,7 +8,6 @@ use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{Entry, Storage};
 
 use super::*;
-use crate::files::filed::Cover;
 use crate::files::format::CURRENT;
 use crate::testing::fixture::{id, wait};
 use crate::{LogOptions, LogStorage, Repair, check};
@@ -117,4 +116,20 @@ fn held_files_are_those_of_a_backup() {
         assert!(copied == read(file) && copied[16..24] == salt.to_le_bytes(), "{number}");
     }
     assert!(!held.journal.is_empty() && held.format == CURRENT);
+}
+
+#[test]
+fn a_segment_that_is_replaced_before_it_is_linked_is_copied() {
+    let mut log = crate::testing::fixture::Fixture::new();
+    log.create("a", 1, &["message"]).file();
+    let (source, target) = (log.path(), log.sibling("copy"));
+    let held = hold(&source).unwrap();
+    assert!(!held.filed.is_empty());
+    for file in fs::read_dir(source.join(FILED)).unwrap().map(|file| file.unwrap().path()) {
+        fs::remove_file(&file).unwrap();
+        fs::write(file, "another file").unwrap();
+    }
+    assert_eq!(copy(held, &source, &target).unwrap().linked_bytes, 0);
+    let report = check(&target, Repair::Nothing, &mut |_, _| ()).unwrap();
+    assert!(report.is_clean() && report.messages == 1, "{report:#?}");
 }
