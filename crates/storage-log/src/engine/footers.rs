@@ -12,7 +12,6 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::StorageError;
 
-use super::large_state::LARGE_STATE_BYTES;
 use super::slot::Slot;
 use super::stream::Stream;
 use super::{Filed, Runs};
@@ -34,11 +33,12 @@ type Decoded = (Vec<Result<StreamEntry, OpenError>>, Runs);
 
 /// Reads the footers, oldest first, and passes their entries to `take`. Returns descriptions of the
 /// damage. The entries of a damaged footer are read from their copies. Fails if a newer build wrote
-/// one of the states.
+/// one of the states. The producers of states from `large_bytes` on stay on the disk.
 ///
 /// Only this thread reads the disk, sequentially. Several threads decode.
 pub(super) fn read(
     filed: &mut BTreeMap<Cover, Filed>,
+    large_bytes: usize,
     mut take: impl FnMut(Vec<StreamEntry>),
 ) -> Result<Vec<String>, OpenError> {
     let mut damage = Vec::new();
@@ -49,7 +49,9 @@ pub(super) fn read(
         let decoded: Vec<_> = thread::scope(|scope| {
             let decode = |(filed, body): (&&mut Filed, Result<(u64, Bytes), StorageError>)| {
                 let cover = filed.reader.cover;
-                scope.spawn(move || body.map(|(offset, body)| decode(cover, offset, &body)))
+                scope.spawn(move || {
+                    body.map(|(offset, body)| decode(cover, offset, &body, large_bytes))
+                })
             };
             let threads: Vec<_> = group.iter().zip(bodies).map(decode).collect();
             threads.into_iter().map(|thread| thread.join()).collect()
@@ -96,24 +98,30 @@ fn salvage(filed: &mut Filed, damage: &mut Vec<String>) -> Result<Decoded, Stora
 }
 
 /// Decodes a footer that begins at `offset` of its file.
-fn decode(cover: Cover, offset: u64, body: &[u8]) -> Result<Decoded, Malformed> {
+fn decode(
+    cover: Cover,
+    offset: u64,
+    body: &[u8],
+    large_bytes: usize,
+) -> Result<Decoded, Malformed> {
     let mut all = Runs::default();
-    let footer = Some((offset, body));
-    let entries = entries(body, |id, live| decode_entry(cover, footer, &mut all, id, live))?;
+    let entries = entries(body, |id, live| {
+        let is_large = live.as_ref().is_some_and(|(_, state, _)| state.len() >= large_bytes);
+        decode_entry(cover, is_large.then_some((offset, body)), &mut all, id, live)
+    })?;
     Ok((entries, all))
 }
 
-/// Decodes an entry. `footer` is the footer that contains it, with its offset, if it is intact.
+/// Decodes an entry. If its state is large, `large` is its intact footer, with the offset.
 fn decode_entry(
     cover: Cover,
-    footer: Option<(u64, &[u8])>,
+    large: Option<(u64, &[u8])>,
     all: &mut Runs,
     id: StreamId,
     live: Option<(StreamName, &[u8], Vec<Run>)>,
 ) -> Result<StreamEntry, OpenError> {
     let Some((name, state, runs)) = live else { return Ok(StreamEntry::Ended(id)) };
     format::expect_known_state(&name, state)?;
-    let large = footer.filter(|_| state.len() >= LARGE_STATE_BYTES);
     let rest = large.and_then(|_| codec::without_producers(state).ok());
     let mut slot = match large.zip(rest.filter(|rest| rest.len() < state.len())) {
         Some(((offset, body), rest)) => {

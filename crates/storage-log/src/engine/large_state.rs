@@ -11,9 +11,6 @@ use super::stream::Stream;
 use crate::codec;
 use crate::files::filed::{Cover, FiledReader, FiledState};
 
-/// Minimum size in bytes of an encoded state whose producers are not held in memory.
-pub(super) const LARGE_STATE_BYTES: usize = if cfg!(test) { 200 } else { 64 << 10 };
-
 /// A state from memory, and the location of the producers that it lacks.
 pub(crate) struct FoundState {
     state: StreamState,
@@ -69,7 +66,7 @@ impl Engine {
     /// removes filed segments may call it.
     pub(super) fn state_to_file(&self, stream: &Stream) -> Result<StateToFile, StorageError> {
         let found = stream.peek(|slot| match slot.producers {
-            None => Err(small_state(slot)),
+            None => Err(small_state(slot, self.options.large_state_bytes())),
             Some(filed) => Ok((slot.without_messages(), filed)),
         });
         let (mut slot, filed) = match found {
@@ -93,9 +90,9 @@ impl Engine {
 }
 
 /// The state of a stream whose producers are all in memory. If it is large, they need not stay.
-fn small_state(slot: &mut Slot) -> StateToFile {
+fn small_state(slot: &mut Slot, large_bytes: usize) -> StateToFile {
     let (encoded, kept) = (slot.filed_state(), slot.kept());
-    let is_large = encoded.len() >= LARGE_STATE_BYTES;
+    let is_large = encoded.len() >= large_bytes;
     let producers = is_large.then(|| slot.state().ok().map(|state| state.producers.clone()));
     let producers = producers.flatten().filter(|producers| !producers.is_empty());
     StateToFile { encoded, kept, producers }

@@ -65,7 +65,8 @@ impl Engine {
         env.sync_dir(&journal_dir)?;
 
         let mut recovery = Recovery::new(Index::new(options.max_awake_streams));
-        let (filed, is_unproven) = recovery.read_filed(&*env, &filed_dir)?;
+        let (filed, is_unproven) =
+            recovery.read_filed(&*env, &filed_dir, options.large_state_bytes())?;
         let listed = listing::read(&*env, dir)?;
         if listed == StoredManifest::Damaged {
             recovery.damage(format!("{MANIFEST} is damaged: a missing file is not noticed"));

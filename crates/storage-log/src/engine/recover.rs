@@ -65,12 +65,13 @@ impl Recovery {
         &mut self,
         env: &dyn Env,
         dir: &Path,
+        large_bytes: usize,
     ) -> Result<(BTreeMap<Cover, Filed>, bool), OpenError> {
         let mut damage = Vec::new();
         let mut filed = open_filed(env, dir, &mut damage)?;
         let is_unproven = !damage.is_empty();
         damage.into_iter().for_each(|what| self.damage(what));
-        let damage = footers::read(&mut filed, |entries| self.add_footer(entries))?;
+        let damage = footers::read(&mut filed, large_bytes, |entries| self.add_footer(entries))?;
         damage.into_iter().for_each(|what| self.damage(what));
         Ok((filed, is_unproven))
     }

@@ -7,9 +7,9 @@ use super::locate::LARGE_BYTES;
 use crate::codec::{self, Malformed, Reader, Writer};
 use crate::files::filed::{Cover, FiledState, Run};
 
-/// Minimum distance in bytes between the numbers that a replay notes for a filed state. Each record
-/// changes all of them.
-const REPLAYED_STEP_BYTES: u64 = if cfg!(test) { LARGE_BYTES } else { 16 * LARGE_BYTES };
+/// The distance between the numbers that a replay notes for a filed state grows up to this many
+/// times [`LARGE_BYTES`], because each record changes all of them.
+const REPLAYED_STEPS: u64 = 16;
 
 /// The location of a record with messages that is still in the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,7 +110,7 @@ impl Slot {
     pub(crate) fn note_replayed(&mut self, first: u64, messages: u64) {
         let (State::Hot(state), Some(begin)) = (&self.state, self.journal.first()) else { return };
         let last = self.numbers.last().map_or(begin.first, |last| last.position);
-        if first - last >= REPLAYED_STEP_BYTES {
+        if first - last >= LARGE_BYTES * REPLAYED_STEPS.min(self.numbers.len() as u64 + 1) {
             self.numbers.push(Numbered::new(first, state.messages));
         }
         for number in &mut self.numbers {

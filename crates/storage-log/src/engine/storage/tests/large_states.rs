@@ -43,6 +43,11 @@ impl Busy {
     }
 }
 
+/// Options with which a few producers make a state large.
+fn small() -> LogOptions {
+    LogOptions { segment_bytes: 200 << 10, ..LogOptions::default() }
+}
+
 fn in_memory(log: &LogStorage, name: &StreamName) -> usize {
     let stream = log.engine.index.find(name).unwrap();
     stream.peek(|slot| slot.state().unwrap().producers.len())
@@ -56,7 +61,7 @@ fn compact(log: &LogStorage) {
 #[tokio::test]
 async fn producers_leave_memory_when_they_are_filed_and_none_is_lost() {
     let dir = tempfile::tempdir().unwrap();
-    let options = LogOptions { merge_width: 2, has_reserve: false, ..LogOptions::default() };
+    let options = LogOptions { merge_width: 2, has_reserve: false, ..small() };
     let (mut log, _) = LogStorage::open(dir.path(), options).unwrap();
     let mut busy = Busy::create(&log).await;
     for round in 0..4 {
@@ -85,7 +90,7 @@ async fn producers_leave_memory_when_they_are_filed_and_none_is_lost() {
 #[tokio::test]
 async fn a_damaged_state_is_read_from_its_other_copy() {
     let dir = tempfile::tempdir().unwrap();
-    let (log, _) = LogStorage::open(dir.path(), LogOptions::default()).unwrap();
+    let (log, _) = LogStorage::open(dir.path(), small()).unwrap();
     let mut busy = Busy::create(&log).await;
     busy.append(&log, 0..40, 0).await;
     compact(&log);
