@@ -250,3 +250,25 @@ async fn an_export_keeps_the_restore_of_a_stream_without_new_appends() {
     append(&imported, "a", "new1;new2;").await;
     assert_eq!(read(&imported, "a", &lost).await.0, 410);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_take_over_warns_only_if_it_gives_up_an_append() {
+    for has_append in [false, true] {
+        let (store, place) = (S3Server::start(), Place::new());
+        let first = place.start("first", &store, &[]).expect("a server");
+        append(&first, "a", "one;").await;
+        first.terminate().expect("a clean end");
+        for name in ["second", "third"] {
+            let server = place.start(name, &store, &RESTORE).expect("a restored server");
+            if has_append && name == "second" {
+                append(&server, "a", "two;").await;
+            }
+            server.terminate().expect("a clean end");
+        }
+        let first = place.start("first", &store, &["--archive-take-over"]).expect("a server");
+        place.caught_up("first").await;
+        first.terminate().expect("a clean end");
+        let log = std::fs::read_to_string(place.log("first")).unwrap();
+        assert_eq!(log.contains("gives up the archived data"), has_append, "{log}");
+    }
+}

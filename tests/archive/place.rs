@@ -120,7 +120,7 @@ impl Place {
         until("the archive", async || self.metric(name, lag).await == 0.0).await;
     }
 
-    fn log(&self, name: &str) -> PathBuf {
+    pub(crate) fn log(&self, name: &str) -> PathBuf {
         self.path(&format!("{name}.log"))
     }
 }

@@ -5,7 +5,7 @@ use streamkeeper_storage_log::{History, JournalPosition};
 
 use crate::ArchiveError;
 use crate::bucket::{Bucket, Creation};
-use crate::format::{ArchiveId, FiledName, LogCut, LogObject, Name, Step};
+use crate::format::{ArchiveId, FiledName, LogCut, LogObject, Name, Part, Step};
 use crate::head::{read_cut, read_id, read_step};
 
 /// The newest intact objects of an archive, and its next free names.
@@ -126,16 +126,35 @@ impl End {
                 && let Ok(step) = ArchiveError::or_damage(read_step(bucket, *number).await)?
                 && let Some(last) = step.parts.last()
             {
-                let position = JournalPosition::new(last.segment, last.end());
-                return Ok(Some(Self {
-                    run: step.nonce,
-                    position,
-                    salt: Some(last.salt),
-                    time: step.time,
-                }));
+                return Ok(Some(Self::of_part(&step, last)));
             }
         }
         Ok(cut.map(Self::of))
+    }
+
+    /// Finds the end of the last record. Each start of a server adds a segment without any. `None`
+    /// unless the steps have all later segments.
+    pub(crate) async fn of_records(bucket: &Bucket) -> Result<Option<Self>, ArchiveError> {
+        let (steps, mut later) = (bucket.numbers(Name::Step(0)).await?, None);
+        for (number, _) in steps.iter().rev().filter(|(_, size)| *size > Step::MAX_CLAIM_BYTES) {
+            let Ok(step) = ArchiveError::or_damage(read_step(bucket, *number).await)? else {
+                break;
+            };
+            for end in step.parts.iter().rev().map(|part| Self::of_part(&step, part)) {
+                let segment = end.position.segment;
+                if later.replace(segment).is_some_and(|later| later > segment + 1) {
+                    return Ok(None);
+                } else if end.position.follows_records() {
+                    return Ok(Some(end));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn of_part(step: &Step, part: &Part) -> Self {
+        let position = JournalPosition::new(part.segment, part.end());
+        Self { run: step.nonce, position, salt: Some(part.salt), time: step.time }
     }
 
     /// The end of a cut.

@@ -10,6 +10,7 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use tokio::time::{Instant, sleep};
 
 use super::refusal::Refusal;
 
@@ -25,6 +26,10 @@ const STALLING: Duration = Duration::from_secs(120);
 const SLOWEST: u32 = 128 << 10;
 /// Number of uploads that can share the link: parts of a file, and parts of the journal.
 const SHARES: u32 = 2 * super::SENDING as u32;
+/// Number of times that a part of a file is sent again. Each pause is a second longer.
+const PART_RETRIES: u64 = 9;
+/// Time after which a part is not sent again. Stores accept a signature for 15 minutes.
+const SIGNED: Duration = Duration::from_secs(600);
 
 /// The clients of a store.
 #[derive(Debug, Clone)]
@@ -48,6 +53,27 @@ impl Connector {
             uploads: client(CONNECTING).build()?,
             credentials: client(ASKING).timeout(ANSWERING).build()?,
         })
+    }
+
+    /// Sends a request to the store, once.
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let size = u32::try_from(request.body().content_length()).unwrap_or(u32::MAX);
+        let client = if size == 0 { &self.downloads } else { &self.uploads };
+        let answer = async {
+            let answer = client.call(request).await?;
+            if size == 0 && !may_have_reason(answer.status()) {
+                return Ok(answer);
+            }
+            let (parts, body) = answer.into_parts();
+            let body = body.bytes().await?;
+            match Refusal::of(&parts, &String::from_utf8_lossy(&body)) {
+                Some(refusal) if may_have_reason(parts.status) => Err(refused(refusal)),
+                _ => Ok(HttpResponse::from_parts(parts, body.into())),
+            }
+        };
+        let allowed = ANSWERING + Duration::from_secs(1) * size * SHARES / SLOWEST;
+        let answer = tokio::time::timeout(allowed, answer).await;
+        answer.map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))?
     }
 
     /// Asks the own machine for credentials. Stores do so only if no others are configured.
@@ -81,24 +107,29 @@ impl HttpService for Connector {
         if asks_for_credentials(request.uri()) {
             return self.ask(request).await;
         }
-        let size = u32::try_from(request.body().content_length()).unwrap_or(u32::MAX);
-        let client = if size == 0 { &self.downloads } else { &self.uploads };
-        let answer = async {
-            let answer = client.call(request).await?;
-            if size == 0 && !may_have_reason(answer.status()) {
-                return Ok(answer);
+        // The library repeats a request only briefly, and after that it cannot send a single part
+        // again, so all finished parts of the file would be lost.
+        let (begun, retries) =
+            (Instant::now(), if is_part(request.uri()) { PART_RETRIES } else { 0 });
+        for pause in 1..=retries {
+            let answer = self.send(request.clone()).await;
+            let may_pass = match &answer {
+                Ok(answer) => matches!(answer.status().as_u16(), 408 | 429 | 500..),
+                Err(error) => !error.source().is_some_and(<dyn Error>::is::<Refusal>),
+            };
+            if !may_pass || begun.elapsed() > SIGNED {
+                return answer;
             }
-            let (parts, body) = answer.into_parts();
-            let body = body.bytes().await?;
-            match Refusal::of(&parts, &String::from_utf8_lossy(&body)) {
-                Some(refusal) if may_have_reason(parts.status) => Err(refused(refusal)),
-                _ => Ok(HttpResponse::from_parts(parts, body.into())),
-            }
-        };
-        let allowed = ANSWERING + Duration::from_secs(1) * size * SHARES / SLOWEST;
-        let answer = tokio::time::timeout(allowed, answer).await;
-        answer.map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))?
+            sleep(Duration::from_secs(pause)).await;
+        }
+        self.send(request).await
     }
+}
+
+/// Whether a request uploads a part of a file: to S3 or Google, or to Azure.
+fn is_part(uri: &Uri) -> bool {
+    let mut parameters = uri.query().unwrap_or_default().split('&');
+    parameters.any(|parameter| parameter.starts_with("partNumber=") || parameter == "comp=block")
 }
 
 /// Whether a request is for credentials that the own machine has: by an instance role, or a managed

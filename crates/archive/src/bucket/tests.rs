@@ -134,6 +134,31 @@ async fn large_files_are_uploaded_in_parts() {
     }
 }
 
+#[tokio::test]
+async fn a_failed_part_is_sent_again_alone_unless_it_is_refused() {
+    let server = S3Server::start();
+    let store = AmazonS3Builder::new().with_bucket_name("bucket");
+    let settings = server.environment().into_iter();
+    let settings =
+        settings.filter_map(|(name, value)| Some((name.to_lowercase().parse().ok()?, value)));
+    let store = settings.fold(store, |store, (key, value)| store.with_config(key, value));
+    let store = store.with_metadata_endpoint("http://127.0.0.1:1");
+    let once = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+    let bucket = Bucket::s3(store, Path::default(), once).unwrap();
+    let content = Bytes::from(vec![7; PART_BYTES as usize + 1]);
+    let upload = || bucket.upload(Name::Keys(1), Arc::new(File(content.clone())), drop);
+    server.inject(Fault::new("PUT", 1, Effect::Refuse(503, "SlowDown")));
+    server.inject(Fault::new("PUT", 1, Effect::Cut));
+    upload().await.unwrap();
+    assert_eq!(
+        server.take_requests().iter().filter(|request| request.starts_with("PUT")).count(),
+        4
+    );
+    assert!(bucket.get(Name::Keys(1)).await.unwrap() == Some(content.clone()));
+    server.inject(Fault::new("PUT", 1, Effect::Refuse(403, "AccessDenied")));
+    assert!(matches!(upload().await.unwrap_err().cause, Cause::Refused(_)));
+}
+
 #[test]
 fn only_plain_urls_are_opened() {
     for url in ["s3://", "s3:///a", "s3://a/b?c=d", "http://a/b", "file://host/a", "s3://u:p@a/b"] {

@@ -63,18 +63,21 @@ impl Writer {
                 Some(&state.cut),
                 ArchivedJournal::new(end.position),
             );
-            // A restore must not take the archive for complete once clients can append.
-            if state.is_stopped && self.step(&mut None).await? == Event::Lost {
+            // A restore must not take the archive for complete once clients can append. And a
+            // server on a copy of this directory must stop deleting before this one uploads.
+            let is_last = survey.step.as_ref().is_some_and(|(_, step)| step.nonce == self.nonce);
+            if !is_last && self.step(&mut None).await? == Event::Lost {
                 return Ok(Event::Lost);
             }
             return Ok(Event::Claimed { is_new_term: false });
         }
+        let is_loss = start == Start::GiveUp && !self.has_all_records(&survey, local).await?;
         // Damaged objects may have had later terms.
         let term = survey.term().max(last_term) + 1 + survey.damage.len() as u64;
         if !self.begin_term(&survey, owner, Owner { id, term }, remote).await? {
             return Ok(Event::Lost);
         }
-        if start == Start::GiveUp {
+        if is_loss {
             report_loss(local, end);
         }
         if may_lose {
@@ -119,6 +122,12 @@ impl Writer {
         } else {
             Local::Other
         })
+    }
+
+    /// Whether the log lacks only the starts of servers that have archived no append.
+    async fn has_all_records(&self, survey: &Survey, local: Local) -> Result<bool, Trouble> {
+        let end = if local == Local::Older { End::of_records(&self.bucket).await? } else { None };
+        Ok(self.compare(survey.cut(), end, false)? == Local::Complete)
     }
 
     /// Begins a term, by an empty step. Returns `false` if the archive has changed since the

@@ -102,3 +102,19 @@ async fn a_start_that_ends_before_its_journal_is_sent_leaves_the_newest_state() 
     kit.abort();
     assert_eq!(restored(&store.bucket("a")).await, contents);
 }
+
+/// Until that step, a server on a copy of the directory takes new objects for its own garbage.
+#[tokio::test]
+async fn a_server_that_continues_a_term_writes_a_step_before_it_uploads() {
+    let store = S3Server::start();
+    let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();
+    kit.append(5).await;
+    kit.caught_up().await;
+    kit.abort();
+    kit.restart(store.bucket("a"), quick()).await.unwrap();
+    // The loops of the archiver have not run yet.
+    let last = store.names().into_iter().rfind(|name| name.contains("/steps/")).unwrap();
+    let name = crate::format::Name::parse(last.strip_prefix("a/").unwrap()).unwrap();
+    let step = crate::head::read_step(&store.bucket("a"), name.number().unwrap()).await.unwrap();
+    assert_eq!(step.nonce, kit.storage().history().run());
+}

@@ -60,13 +60,15 @@ fn a_late_answer_may_report_what_a_take_over_has_given_up() {
 fn no_history_loses_what_was_reported_as_archived() {
     let first = variable("STREAMKEEPER_ARCHIVE_SEED", 0);
     let histories = variable("STREAMKEEPER_ARCHIVE_HISTORIES", 4);
-    let mut outcomes = BTreeMap::new();
+    let (mut outcomes, mut failed) = (BTreeMap::new(), Vec::new());
     for seed in first..first + histories {
-        for outcome in run(seed) {
+        let history = std::panic::catch_unwind(|| run(seed)).inspect_err(|_| failed.push(seed));
+        for outcome in history.unwrap_or_default() {
             *outcomes.entry(outcome).or_insert(0) += 1;
         }
     }
     eprintln!("{histories} histories: {outcomes:?}");
+    assert!(failed.is_empty(), "these seeds fail: {failed:?}");
     for outcome in ["started", "Older", "Taken", "given up", "repaired", "stopped"] {
         assert!(histories < 25 || outcomes.contains_key(outcome), "no history had: {outcome}");
     }
