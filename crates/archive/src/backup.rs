@@ -1,8 +1,9 @@
-//! Backup of a log to an archive: uploads what the archive lacks, and lists all of it in a cut.
+//! Backup of a log to an archive: uploads what the archive lacks, and lists all of it in a
+//! manifest.
 //!
 //! The order matters, because states in filed segments can include later records of the journal:
-//! the files are held at one moment, the journal is uploaded up to its end, and the cut is written
-//! last. An interrupted backup leaves objects that the next one uses.
+//! the files are held at one moment, the journal is uploaded up to its end, and the manifest is
+//! written last. An interrupted backup leaves objects that the next one uses.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -15,7 +16,7 @@ use streamkeeper_storage_log::{HeldFiled, HeldJournal, HeldLog, History};
 
 use crate::bucket::{Bucket, Creation, PART_BYTES, SENDING, UploadSource, checksum_of, read_part};
 use crate::format::{
-    FiledName, FiledObject, Identity, JournalEnd, Keys, LogCut, Name, Part, Step, WriterKind,
+    FiledName, FiledObject, Identity, JournalEnd, Keys, Manifest, Name, Part, Step, WriterKind,
 };
 use crate::survey::{End, Survey};
 use crate::{ArchiveError, Restore};
@@ -50,8 +51,8 @@ pub async fn back_up(
     if survey.step.as_ref().is_some_and(|(_, step)| step.writer == WriterKind::Server) {
         return Err(ArchiveError::Followed(bucket.url().to_owned()));
     }
-    let previous = survey.cut();
-    if previous.is_some_and(|cut| !continues(&log, cut)) {
+    let previous = survey.manifest();
+    if previous.is_some_and(|manifest| !continues(&log, manifest)) {
         return Err(ArchiveError::OtherLog(bucket.url().to_owned()));
     }
     survey.open(bucket, None).await?.ok_or_else(|| ArchiveError::Busy(bucket.url().to_owned()))?;
@@ -77,7 +78,7 @@ pub async fn back_up(
 
     let filed = upload_filed(bucket, log.filed, previous, &mut note).await?;
     let keys = bucket.upload_keys(Keys::object(log.keys)).await?;
-    let cut = LogCut {
+    let manifest = Manifest {
         term: step.term,
         nonce,
         time,
@@ -89,7 +90,7 @@ pub async fn back_up(
         keys,
         identity: log.history.as_ref().map(Identity::from),
     };
-    create_own(bucket, Name::Cut(survey.next_cut), cut.encode()).await?;
+    create_own(bucket, Name::Cut(survey.next_manifest), manifest.encode()).await?;
     Ok(uploaded)
 }
 
@@ -101,28 +102,28 @@ async fn create_own(bucket: &Bucket, name: Name, object: Bytes) -> Result<(), Ar
     }
 }
 
-/// Whether a log is a later state of the one in a cut.
-fn continues(log: &HeldLog, cut: &LogCut) -> bool {
-    let end = End::of(cut);
+/// Whether a log is a later state of the one in a manifest.
+fn continues(log: &HeldLog, manifest: &Manifest) -> bool {
+    let end = End::of(manifest);
     let segment = log.journal.iter().find(|segment| segment.number == end.position.segment);
     let segment = segment.map(|segment| (segment.salt, segment.file.length()));
     let last_filed = log.filed.iter().map(|filed| filed.last).max();
     let last = log.journal.last().map(|segment| segment.number).max(last_filed);
     let without = History::new(0, None, History::EARLIER_RUNS, None);
     last >= Some(end.position.segment)
-        && end.is_in(segment, log.history.as_ref().unwrap_or(&without), cut.identity.is_none())
+        && end.is_in(segment, log.history.as_ref().unwrap_or(&without), manifest.identity.is_none())
 }
 
 /// Uploads the filed segments that the archive lacks.
 async fn upload_filed(
     bucket: &Bucket,
     segments: Vec<HeldFiled>,
-    previous: Option<&LogCut>,
+    previous: Option<&Manifest>,
     note: &mut (dyn FnMut(u64, u64) + Send),
 ) -> Result<Vec<FiledObject>, ArchiveError> {
     let stored = bucket.list(Name::Filed(FiledName::FIRST)).await?;
     let stored: HashSet<(Name, u64)> = stored.into_iter().collect();
-    let known = previous.into_iter().flat_map(|cut| &cut.filed);
+    let known = previous.into_iter().flat_map(|manifest| &manifest.filed);
     let known = known.filter(|filed| stored.contains(&(Name::Filed(filed.name), filed.size)));
     let known: HashMap<FiledName, FiledObject> = known.map(|filed| (filed.name, *filed)).collect();
     let mut all = Vec::new();
@@ -152,7 +153,7 @@ struct Journal {
 async fn upload_journal(
     bucket: &Bucket,
     segments: Vec<HeldJournal>,
-    previous: Option<&LogCut>,
+    previous: Option<&Manifest>,
     note: &mut (dyn FnMut(u64, u64) + Send),
 ) -> Result<Journal, ArchiveError> {
     let mut journal = Journal { parts: Vec::new(), ends: Vec::new(), first_step: None };
@@ -162,14 +163,14 @@ async fn upload_journal(
         let file: Arc<dyn UploadSource> = Arc::new(file);
         let path = format!("journal/{number:016x}.journal");
         let failed = ArchiveError::disk(Path::new(&path));
-        let archived = previous.into_iter().flat_map(|cut| &cut.journal);
+        let archived = previous.into_iter().flat_map(|manifest| &manifest.journal);
         let archived = archived.filter(|end| end.segment == number && end.end <= file.length());
         let mut from = 0;
         for known in archived {
             // After a full disk, the log can have written other bytes there.
             if checksum_of(&file, known.end).await.map_err(&failed)? == known.checksum {
                 from = known.end;
-                journal.first_step = previous.map(|cut| cut.first_step);
+                journal.first_step = previous.map(|manifest| manifest.first_step);
                 note(0, from);
             }
         }

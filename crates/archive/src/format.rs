@@ -1,18 +1,22 @@
 //! Objects of an archive: their names and their content, as pure functions.
 
-mod cut;
 mod envelope;
 mod keys;
 mod log;
+mod manifest;
 mod name;
 mod step;
 mod stub;
 
-pub(crate) use cut::Identity;
-pub use cut::{FiledObject, JournalEnd, LogCut};
 pub use envelope::{Unreadable, checksum};
 pub use keys::{Keys, StoredKey};
 pub use log::{ArchiveId, LogObject};
+pub(crate) use manifest::Identity;
+pub use manifest::{FiledObject, JournalEnd, Manifest};
 pub use name::{FiledName, JournalName, Name};
 pub use step::{Content, Part, Step, WriterKind};
 pub(crate) use stub::Stub;
+
+/// The former name of [`Manifest`].
+#[deprecated(since = "0.1.2", note = "use `Manifest`")]
+pub type LogCut = Manifest;

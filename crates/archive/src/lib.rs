@@ -3,9 +3,9 @@
 mod backup;
 pub mod bucket;
 mod error;
-pub mod follow;
 pub mod format;
 mod head;
+pub mod replicate;
 mod restore;
 mod survey;
 #[cfg(any(test, feature = "testing"))]
@@ -20,3 +20,9 @@ pub use error::ArchiveError;
 pub use head::Head;
 pub use restore::{Restore, Restored};
 pub use verify::{Verified, verify};
+
+/// The former name of [`replicate`].
+#[deprecated(since = "0.1.2", note = "use `replicate`, whose `ArchiverError` is `Trouble`")]
+pub mod follow {
+    pub use crate::replicate::{ArchiverError as Trouble, *};
+}

@@ -1,4 +1,4 @@
-//! Restoring a log from an archive: the newest cut, and the steps that continue it.
+//! Restoring a log from an archive: the newest manifest, and the steps that continue it.
 //!
 //! Files are written to a directory that becomes the data directory only when it is complete. What
 //! an interrupted attempt has left there is kept if its checksum matches.
@@ -19,8 +19,8 @@ use self::files::{Files, PARALLEL};
 use self::journal::Journal;
 use crate::ArchiveError;
 use crate::bucket::{Bucket, PART_BYTES};
-use crate::format::{FiledObject, Identity, Keys, LogCut, Name, Step};
-use crate::head::{read_cut, read_id, read_step};
+use crate::format::{FiledObject, Identity, Keys, Manifest, Name, Step};
+use crate::head::{read_id, read_manifest, read_step};
 use crate::survey::End;
 use crate::tier::transfer::write_stub;
 
@@ -32,7 +32,7 @@ pub(crate) const STEPS: usize = 16;
 #[non_exhaustive]
 pub struct Restore {
     /// The objects of the state.
-    pub cut: LogCut,
+    pub cut: Manifest,
     /// The steps to read, with their sizes.
     steps: Vec<(u64, u64)>,
     /// The time of the newest data.
@@ -87,16 +87,17 @@ impl Restore {
     async fn search(bucket: &Bucket, at: Option<Timestamp>) -> Result<Self, ArchiveError> {
         // No state needs the id, but the version of the format is beside it.
         let has_id = ArchiveError::or_damage(read_id(bucket).await)?.is_ok();
-        let (cut, damaged_cut) = match newest_cut(bucket, at).await {
+        let (manifest, damaged_manifest) = match newest_manifest(bucket, at).await {
             Err(ArchiveError::Incomplete(url)) if !has_id => return Err(ArchiveError::None(url)),
             found => found?,
         };
-        let mut steps = bucket.numbers(Name::Step(cut.first_step)).await?;
+        let mut steps = bucket.numbers(Name::Step(manifest.first_step)).await?;
         let last = steps.last().copied();
-        let consecutive = (cut.first_step..).zip(&steps).take_while(|(next, step)| *next == step.0);
-        let gap = cut.first_step + consecutive.count() as u64;
+        let consecutive =
+            (manifest.first_step..).zip(&steps).take_while(|(next, step)| *next == step.0);
+        let gap = manifest.first_step + consecutive.count() as u64;
         let missing = || bucket.missing(Name::Step(gap)).into();
-        if gap < cut.next_step {
+        if gap < manifest.next_step {
             return Err(missing());
         }
         let next = if last.is_some_and(|(number, _)| number > gap) {
@@ -105,11 +106,12 @@ impl Restore {
             NextStep::Unrelated
         };
         steps.retain(|(number, _)| *number < gap);
-        let mut found = Self { time: cut.time, cut, steps, stubs: 0, is_stopped: false };
+        let mut found =
+            Self { time: manifest.time, cut: manifest, steps, stubs: 0, is_stopped: false };
         let damage = match found.drop_other_steps(bucket, at, next).await? {
             NextStep::Later => None,
             NextStep::Unreadable(damage) => Some(damage),
-            NextStep::Unrelated => damaged_cut,
+            NextStep::Unrelated => damaged_manifest,
         };
         if let Some(damage) = damage.filter(|_| at.is_none_or(|at| at > found.time)) {
             return Err(ArchiveError::Blocked { source: Box::new(damage), last: found.time });
@@ -158,7 +160,7 @@ impl Restore {
         self.steps.last().map_or(self.cut.next_step, |(number, _)| number + 1)
     }
 
-    /// The history of the restored log. Cuts of version 1 do not show whether data is lost.
+    /// The history of the restored log. Manifests of version 1 do not show whether data is lost.
     async fn history(&self, bucket: &Bucket) -> Result<History, ArchiveError> {
         let End { run, position, .. } = self.end(bucket).await?;
         let first = || Identity {
@@ -283,16 +285,18 @@ impl Restore {
     }
 }
 
-/// Finds the newest intact cut, or the newest one at a time. Also returns the failure of the cut
-/// after it, if that is damaged.
-async fn newest_cut(
+/// Finds the newest intact manifest, or the newest one at a time. Also returns the failure of the
+/// manifest after it, if that is damaged.
+async fn newest_manifest(
     bucket: &Bucket,
     at: Option<Timestamp>,
-) -> Result<(LogCut, Option<ArchiveError>), ArchiveError> {
+) -> Result<(Manifest, Option<ArchiveError>), ArchiveError> {
     let (mut oldest, mut damage) = (None, None);
     for (number, _) in bucket.numbers(Name::Cut(0)).await?.into_iter().rev() {
-        match ArchiveError::or_damage(read_cut(bucket, number).await)? {
-            Ok(cut) if at.is_none_or(|at| cut.time <= at) => return Ok((cut, damage)),
+        match ArchiveError::or_damage(read_manifest(bucket, number).await)? {
+            Ok(manifest) if at.is_none_or(|at| manifest.time <= at) => {
+                return Ok((manifest, damage));
+            }
             Ok(later) => (oldest, damage) = (Some(later.time), None),
             Err(error) => damage = Some(error),
         }

@@ -5,23 +5,23 @@ use streamkeeper_storage_log::{History, JournalPosition};
 
 use crate::ArchiveError;
 use crate::bucket::{Bucket, Creation};
-use crate::format::{ArchiveId, FiledName, LogCut, LogObject, Name, Part, Step};
-use crate::head::{read_cut, read_id, read_step};
+use crate::format::{ArchiveId, FiledName, LogObject, Manifest, Name, Part, Step};
+use crate::head::{read_id, read_manifest, read_step};
 
 /// The newest intact objects of an archive, and its next free names.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     /// `None` without an intact object `log`.
     pub(crate) id: Option<ArchiveId>,
-    pub(crate) cut: Option<(u64, LogCut)>,
+    pub(crate) manifest: Option<(u64, Manifest)>,
     pub(crate) step: Option<(u64, Step)>,
-    /// The steps from the last one of the cut on, with their sizes.
+    /// The steps from the last one of the manifest on, with their sizes.
     pub(crate) steps: Vec<(u64, u64)>,
-    pub(crate) next_cut: u64,
+    pub(crate) next_manifest: u64,
     pub(crate) next_step: u64,
     /// Whether a log was ever written to the archive.
     pub(crate) has_data: bool,
-    /// The failures of `log`, and of the cuts and steps after the intact ones.
+    /// The failures of `log`, and of the manifests and steps after the intact ones.
     pub(crate) damage: Vec<ArchiveError>,
 }
 
@@ -29,16 +29,16 @@ impl Survey {
     pub(crate) async fn take(bucket: &Bucket) -> Result<Self, ArchiveError> {
         let id = ArchiveError::or_damage(read_id(bucket).await)?;
         let mut found = Self::default();
-        let cuts = bucket.numbers(Name::Cut(0)).await?;
-        for (number, _) in cuts.iter().rev() {
-            if let Some(cut) = found.intact(read_cut(bucket, *number).await)? {
-                found.cut = Some((*number, cut));
+        let manifests = bucket.numbers(Name::Cut(0)).await?;
+        for (number, _) in manifests.iter().rev() {
+            if let Some(manifest) = found.intact(read_manifest(bucket, *number).await)? {
+                found.manifest = Some((*number, manifest));
                 break;
             }
         }
-        // The last step that belongs to the cut is kept with it.
-        let after_cut = found.cut.as_ref().map_or(0, |(_, cut)| cut.next_step);
-        let steps = bucket.numbers(Name::Step(after_cut.saturating_sub(1))).await?;
+        // The last step that belongs to the manifest is kept with it.
+        let after_manifest = found.manifest.as_ref().map_or(0, |(_, manifest)| manifest.next_step);
+        let steps = bucket.numbers(Name::Step(after_manifest.saturating_sub(1))).await?;
         for (number, _) in steps.iter().rev() {
             if let Some(step) = found.intact(read_step(bucket, *number).await)? {
                 found.step = Some((*number, step));
@@ -46,8 +46,9 @@ impl Survey {
             }
         }
         let next = |listed: &[(u64, u64)]| listed.last().map_or(0, |(number, _)| number + 1);
-        (found.next_cut, found.next_step) = (next(&cuts), next(&steps).max(after_cut));
-        found.has_data = !cuts.is_empty()
+        (found.next_manifest, found.next_step) =
+            (next(&manifests), next(&steps).max(after_manifest));
+        found.has_data = !manifests.is_empty()
             || steps.iter().any(|(_, size)| *size > Step::MAX_CLAIM_BYTES)
             || !bucket.list(Name::Filed(FiledName::FIRST)).await?.is_empty();
         found.steps = steps;
@@ -66,12 +67,12 @@ impl Survey {
     /// The highest term of the intact objects; 0 if there is none.
     pub(crate) fn term(&self) -> u64 {
         let step = self.step.as_ref().map_or(0, |(_, step)| step.term);
-        self.cut.as_ref().map_or(0, |(_, cut)| cut.term).max(step)
+        self.manifest.as_ref().map_or(0, |(_, manifest)| manifest.term).max(step)
     }
 
-    /// The newest intact cut.
-    pub(crate) fn cut(&self) -> Option<&LogCut> {
-        self.cut.as_ref().map(|(_, cut)| cut)
+    /// The newest intact manifest.
+    pub(crate) fn manifest(&self) -> Option<&Manifest> {
+        self.manifest.as_ref().map(|(_, manifest)| manifest)
     }
 
     /// Creates `log` if it is missing, with a known id or a new one, and tests the store with it.
@@ -113,15 +114,16 @@ pub(crate) struct End {
 }
 
 impl End {
-    /// Finds the end of the last intact step with data after a cut, or else that of the cut.
+    /// Finds the end of the last intact step with data after a manifest, or else that of the
+    /// manifest.
     pub(crate) async fn find(
         bucket: &Bucket,
-        cut: Option<&LogCut>,
+        manifest: Option<&Manifest>,
         steps: &[(u64, u64)],
     ) -> Result<Option<Self>, ArchiveError> {
-        let after_cut = cut.map_or(0, |cut| cut.next_step);
+        let after_manifest = manifest.map_or(0, |manifest| manifest.next_step);
         for (number, size) in steps.iter().rev() {
-            if *number >= after_cut
+            if *number >= after_manifest
                 && *size > Step::MAX_CLAIM_BYTES
                 && let Ok(step) = ArchiveError::or_damage(read_step(bucket, *number).await)?
                 && let Some(last) = step.parts.last()
@@ -129,7 +131,7 @@ impl End {
                 return Ok(Some(Self::of_part(&step, last)));
             }
         }
-        Ok(cut.map(Self::of))
+        Ok(manifest.map(Self::of))
     }
 
     /// Finds the end of the last record. Each start of a server adds a segment without any. `None`
@@ -157,13 +159,18 @@ impl End {
         Self { run: step.nonce, position, salt: Some(part.salt), time: step.time }
     }
 
-    /// The end of a cut.
-    pub(crate) fn of(cut: &LogCut) -> Self {
-        let last = cut.journal.last();
+    /// The end of a manifest.
+    pub(crate) fn of(manifest: &Manifest) -> Self {
+        let last = manifest.journal.last();
         let (segment, offset) =
-            last.map_or((cut.first_segment(), 0), |last| (last.segment, last.end));
+            last.map_or((manifest.first_segment(), 0), |last| (last.segment, last.end));
         let position = JournalPosition::new(segment, offset);
-        Self { run: cut.nonce, position, salt: last.map(|last| last.salt), time: cut.time }
+        Self {
+            run: manifest.nonce,
+            position,
+            salt: last.map(|last| last.salt),
+            time: manifest.time,
+        }
     }
 
     /// Whether a log has everything up to here. `segment` is the salt and the length of its journal

@@ -171,7 +171,7 @@ async fn serve(listener: TcpListener, state: Arc<Mutex<State>>) {
         connections.spawn(async move {
             let service = service_fn(move |request| answer(request, state.clone()));
             let served = http1::Builder::new().serve_connection(TokioIo::new(connection), service);
-            // The client may have left, or a fault has cut the connection.
+            // The client may have left, or a fault has manifest the connection.
             drop(served.await);
         });
         while connections.try_join_next().is_some() {}

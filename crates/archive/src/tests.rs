@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use self::writer::Writer;
 use crate::bucket::Bucket;
-use crate::format::{LogCut, Name, Part, Step, WriterKind};
+use crate::format::{Manifest, Name, Part, Step, WriterKind};
 use crate::testing::{Effect, Fault, S3Server};
 use crate::{ArchiveError, Head, Restore, Restored, Uploaded, back_up};
 
@@ -162,9 +162,9 @@ async fn an_interrupted_restore_is_continued() {
     assert!(!copy.join("filed/left-from-another-attempt").exists());
 }
 
-/// A server that follows its log writes steps after the cut, with the term of the cut.
+/// A server that follows its log writes steps after the manifest, with the term of the manifest.
 #[tokio::test]
-async fn later_steps_of_the_same_term_continue_the_cut() {
+async fn later_steps_of_the_same_term_continue_the_manifest() {
     let (dir, server) = new();
     let bucket = server.bucket("a");
     let log = dir.path().join("log");
@@ -172,7 +172,7 @@ async fn later_steps_of_the_same_term_continue_the_cut() {
     writer.append(10).await;
     save(&log, &bucket, TIME).await.unwrap();
     let head = Head::read(&bucket).await.unwrap().unwrap();
-    let (_, LogCut { journal, term, .. }) = head.cut.clone().unwrap();
+    let (_, Manifest { journal, term, .. }) = head.cut.clone().unwrap();
     writer.append(5).await;
     let mut from = journal[0].end;
     for (number, more, term) in [(1, 5, term), (2, 7, term), (3, 9, term + 1)] {

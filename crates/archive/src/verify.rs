@@ -8,8 +8,8 @@ use streamkeeper_protocol::Timestamp;
 
 use crate::ArchiveError;
 use crate::bucket::Bucket;
-use crate::format::{Content, FiledObject, Keys, LogCut, Name, Step, Unreadable};
-use crate::head::{read_cut, read_id, read_step};
+use crate::format::{Content, FiledObject, Keys, Manifest, Name, Step, Unreadable};
+use crate::head::{read_id, read_manifest, read_step};
 use crate::restore::STEPS;
 use crate::survey::Survey;
 use crate::tier::transfer::is_intact;
@@ -39,18 +39,18 @@ pub async fn verify(bucket: &Bucket) -> Result<Verified, ArchiveError> {
     };
     let mut checker = Checker::new(bucket);
     checker.note(Name::Log, read_id(bucket).await)?;
-    let mut cuts = Vec::new();
-    for number in *first..survey.next_cut {
-        cuts.push(checker.note(Name::Cut(number), read_cut(bucket, number).await)?);
+    let mut manifests = Vec::new();
+    for number in *first..survey.next_manifest {
+        manifests.push(checker.note(Name::Cut(number), read_manifest(bucket, number).await)?);
     }
     let (mut times, mut is_joined) = (Vec::<RangeInclusive<Timestamp>>::new(), false);
-    for (at, cut) in cuts.iter().enumerate() {
+    for (at, manifest) in manifests.iter().enumerate() {
         let was_joined = std::mem::take(&mut is_joined);
-        let Some(cut) = cut else { continue };
-        let later = cuts[at + 1..].iter().flatten().next();
+        let Some(manifest) = manifest else { continue };
+        let later = manifests[at + 1..].iter().flatten().next();
         let end = later.map_or(survey.next_step, |later| later.next_step);
         let known = checker.damage.len();
-        let state = checker.state(cut, end, &cut.filed).await?;
+        let state = checker.state(manifest, end, &manifest.filed).await?;
         if checker.damage.len() > known
             && bucket.size(Name::Cut(first + at as u64)).await?.is_none()
         {
@@ -58,7 +58,7 @@ pub async fn verify(bucket: &Bucket) -> Result<Verified, ArchiveError> {
             checker.forget(known);
         }
         let Some((last, is_whole)) = state else { continue };
-        let from = times.pop_if(|_| was_joined).map_or(cut.time, |joined| *joined.start());
+        let from = times.pop_if(|_| was_joined).map_or(manifest.time, |joined| *joined.start());
         times.push(from..=last);
         is_joined = is_whole;
     }
@@ -97,44 +97,44 @@ impl<'a> Checker<'a> {
         self.checked.retain(|name, _| !forgotten.contains(name));
     }
 
-    /// Checks a cut with some of its filed segments, and the steps before `end`. Returns the last
-    /// time that can be restored from it, if any, and whether all steps are intact.
+    /// Checks a manifest with some of its filed segments, and the steps before `end`. Returns the
+    /// last time that can be restored from it, if any, and whether all steps are intact.
     pub(crate) async fn state(
         &mut self,
-        cut: &LogCut,
+        manifest: &Manifest,
         end: u64,
         filed: &[FiledObject],
     ) -> Result<Option<(Timestamp, bool)>, ArchiveError> {
-        let (bucket, mut has_cut) = (self.bucket, true);
+        let (bucket, mut has_manifest) = (self.bucket, true);
         for FiledObject { name, size, checksum } in filed {
-            has_cut &= self.object(Name::Filed(*name), *size, *checksum).await?;
+            has_manifest &= self.object(Name::Filed(*name), *size, *checksum).await?;
         }
-        if let Some(name) = cut.keys.map(Name::Keys) {
+        if let Some(name) = manifest.keys.map(Name::Keys) {
             if !self.checked.contains_key(&name) {
                 let object = bucket.expect(name).await.map_err(ArchiveError::from);
                 let damaged = ArchiveError::object(bucket, name);
                 self.note(name, object.and_then(|keys| Keys::decode(&keys).map_err(damaged)))?;
             }
-            has_cut &= self.checked[&name];
+            has_manifest &= self.checked[&name];
         }
-        self.read_steps(cut.first_step..end).await?;
-        let (mut last, mut is_whole) = (cut.time, true);
-        for number in cut.first_step..end {
+        self.read_steps(manifest.first_step..end).await?;
+        let (mut last, mut is_whole) = (manifest.time, true);
+        for number in manifest.first_step..end {
             let step = self.steps.get(&number).cloned();
-            let is_later = number >= cut.next_step;
-            if is_later && step.as_ref().is_some_and(|step| step.term != cut.term) {
+            let is_later = number >= manifest.next_step;
+            if is_later && step.as_ref().is_some_and(|step| step.term != manifest.term) {
                 break;
             }
             is_whole &= step.is_some();
             for part in step.iter().flat_map(|step| &step.parts) {
-                if cut.uses(number, part) {
+                if manifest.uses(number, part) {
                     is_whole &= self.object(part.name(), part.length, part.checksum).await?;
                 }
             }
-            has_cut &= is_later || is_whole;
+            has_manifest &= is_later || is_whole;
             last = step.filter(|_| is_whole).map_or(last, |step| last.max(step.time));
         }
-        Ok(has_cut.then_some((last, is_whole)))
+        Ok(has_manifest.then_some((last, is_whole)))
     }
 
     /// Reads steps, and keeps the parts that are in objects of their own.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use streamkeeper::{Clock, SystemClock};
 use streamkeeper_archive::bucket::{Bucket, RetryConfig};
-use streamkeeper_archive::follow::{
+use streamkeeper_archive::replicate::{
     self, ArchiveOptions, ArchivePhase, ArchiveStatus, Archiver, FollowedLog,
 };
 use streamkeeper_archive::tier::{Tier, TierOptions};
@@ -56,7 +56,7 @@ pub(crate) async fn prepare(config: &ServerConfig) -> Result<Option<Bucket>, Ser
         ..RetryConfig::default()
     };
     let bucket = Bucket::open(url, retry).map_err(failed)?;
-    follow::prepare(&bucket, &config.storage.data_dir, &options(&config.archive))
+    replicate::prepare(&bucket, &config.storage.data_dir, &options(&config.archive))
         .await
         .map_err(failed)?;
     Ok(Some(bucket))

@@ -16,7 +16,7 @@ impl Bucket {
         self.list_until(first, None).await
     }
 
-    /// Like [`list`](Self::list), for steps and cuts: their numbers and sizes.
+    /// Like [`list`](Self::list), for steps and manifests: their numbers and sizes.
     pub(crate) async fn numbers(&self, first: Name) -> Result<Vec<(u64, u64)>, StoreError> {
         let listed = self.list(first).await?.into_iter();
         Ok(listed.filter_map(|(name, size)| Some((name.number()?, size))).collect())

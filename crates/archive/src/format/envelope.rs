@@ -25,7 +25,7 @@ impl From<Malformed> for Unreadable {
     }
 }
 
-/// The version of all objects but cuts, which have a second one.
+/// The version of all objects but manifests, which have a second one.
 pub(super) const VERSION: u64 = 1;
 
 /// The kind of an object: its first 7 bytes.

@@ -71,7 +71,7 @@ impl FiledName {
 }
 
 impl Name {
-    /// The number of a step or a cut.
+    /// The number of a step or a manifest.
     pub(crate) fn number(&self) -> Option<u64> {
         match self {
             Self::Step(number) | Self::Cut(number) => Some(*number),

@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::ArchiveError;
 use crate::bucket::{Bucket, PART_BYTES};
-use crate::format::{FiledObject, Keys, LogCut, Name, Unreadable};
+use crate::format::{FiledObject, Keys, Manifest, Name, Unreadable};
 
 /// Number of parts that are read at a time.
 pub(super) const PARALLEL: usize = 8;
@@ -28,15 +28,15 @@ pub(super) struct Files {
 
 impl Files {
     /// Creates the directory, or uses that of an interrupted attempt. Keeps only the filed segments
-    /// of the cut.
-    pub(super) fn create(dir: &Path, cut: &LogCut) -> Result<Self, ArchiveError> {
+    /// of the manifest.
+    pub(super) fn create(dir: &Path, manifest: &Manifest) -> Result<Self, ArchiveError> {
         let filed = dir.join("filed");
         // As in a log that a server has created, only the owner may read the streams.
         let mut private = fs::DirBuilder::new();
         private.recursive(true).mode(OWNER_DIR);
         private.create(&filed).map_err(ArchiveError::disk(&filed))?;
         let names: HashSet<OsString> =
-            cut.filed.iter().map(|filed| filed.name.file().into()).collect();
+            manifest.filed.iter().map(|filed| filed.name.file().into()).collect();
         remove_except(dir, &["filed".into()].into()).map_err(ArchiveError::disk(dir))?;
         remove_except(&filed, &names).map_err(ArchiveError::disk(&filed))?;
         let journal = dir.join("journal");

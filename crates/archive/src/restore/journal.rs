@@ -10,19 +10,19 @@ use bytes::Bytes;
 use super::files::{Files, checksum_of};
 use crate::ArchiveError;
 use crate::bucket::Bucket;
-use crate::format::{Content, LogCut, Name, Part, Unreadable, checksum};
+use crate::format::{Content, Manifest, Name, Part, Unreadable, checksum};
 
 /// The journal files while they are written.
 pub(super) struct Journal<'a> {
-    cut: &'a LogCut,
+    manifest: &'a Manifest,
     files: &'a Files,
     /// The open segments, each with the position up to which it is written.
     written: BTreeMap<u64, (File, u64)>,
 }
 
 impl<'a> Journal<'a> {
-    pub(super) fn new(cut: &'a LogCut, files: &'a Files) -> Self {
-        Self { cut, files, written: BTreeMap::new() }
+    pub(super) fn new(manifest: &'a Manifest, files: &'a Files) -> Self {
+        Self { manifest, files, written: BTreeMap::new() }
     }
 
     /// Writes a part to its position.
@@ -46,9 +46,9 @@ impl<'a> Journal<'a> {
         Ok(())
     }
 
-    /// Truncates the segments to the ends in the cut, and verifies their checksums.
+    /// Truncates the segments to the ends in the manifest, and verifies their checksums.
     pub(super) fn verify(&mut self, bucket: &Bucket) -> Result<(), ArchiveError> {
-        for end in &self.cut.journal {
+        for end in &self.manifest.journal {
             let path = self.files.journal(end.segment);
             let failed = ArchiveError::disk(&path);
             let file = File::options().write(true).create(true).truncate(false).open(&path);
@@ -60,8 +60,9 @@ impl<'a> Journal<'a> {
             }
             let file = File::open(&path).map_err(&failed)?;
             if !has_all || checksum_of(file).map_err(&failed)? != end.checksum {
-                let name = Name::Step(self.cut.next_step.saturating_sub(1));
-                let reason = "the steps up to this one do not give the journal that the cut lists";
+                let name = Name::Step(self.manifest.next_step.saturating_sub(1));
+                let reason =
+                    "the steps up to this one do not give the journal that the manifest lists";
                 return Err(ArchiveError::object(bucket, name)(Unreadable::Damaged(reason)));
             }
         }

@@ -29,7 +29,7 @@ async fn an_archive_has_one_writer() {
     let log = dir.path().join("log");
     Writer::new(&log).append(10).await;
     save(&log, &bucket, TIME).await.unwrap();
-    // Another backup has created the next cut meanwhile.
+    // Another backup has created the next manifest meanwhile.
     server.replace("a/cuts/0000000000000001", Some(Bytes::from_static(b"other")));
     let head = Head::read(&bucket).await;
     assert!(message(head).contains("damaged"));

@@ -1,4 +1,4 @@
-//! The state that the two loops of the archiver share: one sends steps, the other one cuts.
+//! The state that the two loops of the archiver share: one sends steps, the other one manifests.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -13,13 +13,13 @@ use tokio::time::Instant;
 
 use super::ArchiveOptions;
 use super::directory::Directory;
+use super::error::ArchiverError;
 use super::journal::ArchivedJournal;
 use super::machine::{Event, Machine};
 use super::status::log_change;
-use super::trouble::Trouble;
 use super::upkeep::Job;
 use crate::bucket::Bucket;
-use crate::format::{FiledName, FiledObject, LogCut};
+use crate::format::{FiledName, FiledObject, Manifest};
 
 /// A clock for the times in the archive, which are for people.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
@@ -43,13 +43,13 @@ pub(super) struct Progress {
     pub(super) machine: Machine,
     pub(super) term: u64,
     pub(super) next_step: u64,
-    pub(super) next_cut: u64,
+    pub(super) next_manifest: u64,
     pub(super) journal: ArchivedJournal,
     /// Filed segments that are known to be stored.
     pub(super) filed: Vec<FiledObject>,
-    /// The last cut; an empty one if there is none.
-    pub(super) cut: Arc<LogCut>,
-    /// Number of the log's erasures that the last cut contains completely.
+    /// The last manifest; an empty one if there is none.
+    pub(super) manifest: Arc<Manifest>,
+    /// Number of the log's erasures that the last manifest contains completely.
     pub(super) erasures: u64,
     /// Everything that was durable at this time was sent.
     pub(super) sent: Instant,
@@ -62,7 +62,7 @@ pub(super) struct Progress {
     pub(super) stalled: BTreeMap<Job, String>,
     /// The server may take the archive from another one, once.
     pub(super) takes_over: bool,
-    /// The last cut names the files of an earlier term, so they are older than it is.
+    /// The last manifest names the files of an earlier term, so they are older than it is.
     pub(super) is_inherited: bool,
     /// The newest state is damaged, so the next claim begins a complete copy.
     pub(super) needs_copy: bool,
@@ -80,10 +80,10 @@ impl Progress {
             machine: Machine::default(),
             term: 0,
             next_step: 0,
-            next_cut: 0,
+            next_manifest: 0,
             journal: ArchivedJournal::default(),
             filed: Vec::new(),
-            cut: Arc::default(),
+            manifest: Arc::default(),
             erasures: 0,
             sent: restorable,
             restorable,
@@ -98,13 +98,13 @@ impl Progress {
         }
     }
 
-    /// The filed segments of the last cut, by their [`cover`].
-    pub(super) fn in_cut(&self) -> HashMap<(u64, u64, u64), FiledObject> {
+    /// The filed segments of the last manifest, by their [`cover`].
+    pub(super) fn in_manifest(&self) -> HashMap<(u64, u64, u64), FiledObject> {
         let entry = |filed: &FiledObject| {
             let FiledName { first, last, generation, .. } = filed.name;
             ((first, last, generation), *filed)
         };
-        self.cut.filed.iter().map(entry).collect()
+        self.manifest.filed.iter().map(entry).collect()
     }
 }
 
@@ -114,7 +114,7 @@ pub(super) fn cover(file: &FiledFile) -> (u64, u64, u64) {
 }
 
 impl Writer {
-    /// Whether the archive lacks an erasure. Only a cut can add it.
+    /// Whether the archive lacks an erasure. Only a manifest can add it.
     pub(super) fn lacks_erasure(&self, progress: &Progress) -> bool {
         self.log.erasures() > progress.erasures
     }
@@ -127,9 +127,9 @@ impl Writer {
         }
     }
 
-    /// Notes that a cut of a term is stored. It is no copy of a term that has begun since. `whole`
-    /// is given if it names all filed segments: the time before they were chosen, and the number of
-    /// erasures that had finished.
+    /// Notes that a manifest of a term is stored. It is no copy of a term that has begun since.
+    /// `whole` is given if it names all filed segments: the time before they were chosen, and the
+    /// number of erasures that had finished.
     pub(super) fn note_copy(&self, term: u64, whole: Option<(Instant, u64)>) {
         let is_current = self.progress.send_if_modified(|progress| {
             let is_current = progress.term == term && !progress.machine.needs_claim();
@@ -145,7 +145,7 @@ impl Writer {
     }
 
     /// Applies the outcome of a request to the state.
-    pub(super) fn apply(&self, outcome: Result<Event, Trouble>) {
+    pub(super) fn apply(&self, outcome: Result<Event, ArchiverError>) {
         self.progress.send_modify(|progress| {
             let (before, restorable) = (progress.machine.phase(), progress.restorable);
             let event = match outcome {
@@ -153,13 +153,13 @@ impl Writer {
                     progress.contact = Instant::now();
                     event
                 }
-                Err(trouble @ Trouble::Refused { .. }) => {
-                    progress.problem = Some(trouble.to_string());
+                Err(error @ ArchiverError::Refused { .. }) => {
+                    progress.problem = Some(error.to_string());
                     Event::Fenced
                 }
-                Err(trouble) => {
-                    progress.problem = Some(trouble.to_string());
-                    Event::Failed { is_refused: trouble.is_lasting() }
+                Err(error) => {
+                    progress.problem = Some(error.to_string());
+                    Event::Failed { is_refused: error.is_lasting() }
                 }
             };
             progress.machine = progress.machine.on(event);
@@ -179,9 +179,9 @@ impl Writer {
 pub(super) async fn blocking<T: Send + 'static>(
     path: impl Into<PathBuf>,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, Trouble> {
+) -> Result<T, ArchiverError> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|panic| Err(panic.into())).map_err(Trouble::disk(path.into()))
+    done.unwrap_or_else(|panic| Err(panic.into())).map_err(ArchiverError::disk(path.into()))
 }
 
 /// The longest time without contact after which a writer trusts what it knows. Later, it reads

@@ -18,13 +18,13 @@ fn newest(store: &S3Server, folder: &str) -> String {
     store.names().into_iter().rfind(|name| name.contains(folder)).unwrap()
 }
 
-/// A server whose newest state has filed segments, and steps after its cut.
+/// A server whose newest state has filed segments, and steps after its manifest.
 async fn archived(store: &S3Server, options: ArchiveOptions) -> Kit {
     let mut kit = Kit::start(store.bucket("a"), options).await.unwrap();
     kit.append(200).await;
     kit.storage().settle();
     let writer = kit.archiver().writer.clone();
-    wait_for("a filed segment", async || !writer.progress.borrow().cut.filed.is_empty()).await;
+    wait_for("a filed segment", async || !writer.progress.borrow().manifest.filed.is_empty()).await;
     for _ in 0..3 {
         kit.append(1).await;
         kit.caught_up().await;
@@ -45,13 +45,14 @@ async fn a_lost_or_damaged_object_is_reported_and_repaired() {
     ] {
         let store = S3Server::start();
         let kit = archived(&store, quick()).await;
-        let cut = kit.archiver().writer.progress.borrow().cut.clone();
+        let manifest = kit.archiver().writer.progress.borrow().manifest.clone();
         let name = match folder {
-            "/filed/" => format!("a/{}", crate::format::Name::Filed(cut.filed[0].name)),
+            "/filed/" => format!("a/{}", crate::format::Name::Filed(manifest.filed[0].name)),
             _ => newest(&store, folder),
         };
         store.replace(&name, if is_lost { None } else { flipped(&store, &name) });
-        // The audit is run here, because a cut of the next period could replace the object first.
+        // The audit is run here, because a manifest of the next period could replace the object
+        // first.
         assert!(kit.archiver().writer.audit(&mut Default::default()).await.unwrap(), "{name}");
         let damage = kit.archiver().status().damage.concat();
         assert!(damage.contains(&name), "{name}: {damage}");
@@ -78,7 +79,7 @@ async fn a_lost_object_of_a_stub_stays_reported() {
     let kit = archived(&store, ArchiveOptions { local_bytes: Some(0), ..quick() }).await;
     let writer = kit.archiver().writer.clone();
     wait_for("the stubs", async || writer.excess(&writer.log.filed()).is_none()).await;
-    let name = crate::format::Name::Filed(writer.progress.borrow().cut.filed[0].name);
+    let name = crate::format::Name::Filed(writer.progress.borrow().manifest.filed[0].name);
     store.replace(&format!("a/{name}"), None);
     for _ in 0..2 {
         assert!(!writer.audit(&mut Default::default()).await.unwrap());
@@ -97,8 +98,10 @@ async fn damage_blocks_only_the_states_that_need_the_object() {
         let (contents, at) = (kit.contents().await, kit.pass(minute));
         kit.append(if folder == "/cuts/" { 200 } else { 1 }).await;
         kit.caught_up().await;
-        wait_for("a cut", async || folder != "/cuts/" || !newest(&store, folder).ends_with("00"))
-            .await;
+        wait_for("a manifest", async || {
+            folder != "/cuts/" || !newest(&store, folder).ends_with("00")
+        })
+        .await;
         let all = verify(&bucket).await.unwrap();
         assert!(all.damage.is_empty() && all.times == [at..=at.plus(minute)], "{all:?}");
         store.inject(Fault::new("PUT", u32::MAX, Effect::Cut));

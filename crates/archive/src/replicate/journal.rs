@@ -19,9 +19,9 @@ pub(super) const STEP_BYTES: u64 = 128 << 20;
 pub(super) struct ArchivedJournal {
     /// The archive has everything before it.
     pub(super) end: JournalPosition,
-    /// Number of steps since the last cut.
+    /// Number of steps since the last manifest.
     pub(super) steps: u64,
-    /// Number of bytes since the last cut.
+    /// Number of bytes since the last manifest.
     pub(super) bytes: u64,
     /// The segments that this writer has sent from their first byte on.
     segments: BTreeMap<u64, ArchivedSegment>,
@@ -77,8 +77,8 @@ impl ArchivedJournal {
         (first_step.unwrap_or(next_step), needed.map(|segment| segment.end).collect())
     }
 
-    /// Begins to count for the next cut, and forgets the segments before a number.
-    pub(super) fn cut(&mut self, segment: u64) {
+    /// Begins to count for the next manifest, and forgets the segments before a number.
+    pub(super) fn manifest(&mut self, segment: u64) {
         (self.steps, self.bytes) = (0, 0);
         self.segments = self.segments.split_off(&segment);
     }
@@ -139,7 +139,7 @@ mod tests {
         let (four, five) = (end(4, b"one two"), end(5, b"x"));
         assert_eq!(journal.since(4, 11), (9, vec![four, five]));
         assert_eq!(journal.since(5, 11), (10, vec![five]));
-        journal.cut(5);
+        journal.manifest(5);
         assert_eq!((journal.complete_from(), journal.steps, journal.bytes), (5, 0, 0));
     }
 }

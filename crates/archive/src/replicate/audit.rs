@@ -4,14 +4,14 @@ use std::collections::HashMap;
 
 use streamkeeper_protocol::Timestamp;
 
-use super::cuts::named;
+use super::error::ArchiverError;
 use super::machine::Event;
-use super::trouble::Trouble;
+use super::manifests::named;
 use super::upkeep::Wait;
 use super::writer::Writer;
 use crate::ArchiveError;
 use crate::format::{FiledName, FiledObject, Name};
-use crate::head::{read_cut, read_id};
+use crate::head::{read_id, read_manifest};
 use crate::verify::Checker;
 
 /// Size of the filed segments after which an audit reads no further one.
@@ -22,13 +22,13 @@ pub(super) type Audited = HashMap<FiledName, Timestamp>;
 
 impl Writer {
     /// Checks the objects of the newest state. Returns whether a repair has begun.
-    pub(super) async fn audit(&self, audited: &mut Audited) -> Result<bool, Trouble> {
+    pub(super) async fn audit(&self, audited: &mut Audited) -> Result<bool, ArchiverError> {
         let (bucket, before) = (&self.bucket, self.progress.borrow().clone());
-        let filed = self.due(&before.cut.filed, audited).await?;
-        let (mut checker, number) = (Checker::new(bucket), before.next_cut.saturating_sub(1));
+        let filed = self.due(&before.manifest.filed, audited).await?;
+        let (mut checker, number) = (Checker::new(bucket), before.next_manifest.saturating_sub(1));
         checker.note(Name::Log, read_id(bucket).await)?;
-        checker.note(Name::Cut(number), read_cut(bucket, number).await)?;
-        checker.state(&before.cut, before.next_step, &filed).await?;
+        checker.note(Name::Cut(number), read_manifest(bucket, number).await)?;
+        checker.state(&before.manifest, before.next_step, &filed).await?;
         audited.extend(filed.iter().map(|filed| (filed.name, (self.clock)())));
 
         let damage: Vec<String> =
@@ -61,7 +61,7 @@ impl Writer {
         &self,
         filed: &[FiledObject],
         audited: &mut Audited,
-    ) -> Result<Vec<FiledObject>, Trouble> {
+    ) -> Result<Vec<FiledObject>, ArchiverError> {
         let listed = self.bucket.list(Name::Filed(FiledName::FIRST)).await?;
         let listed: HashMap<Name, u64> = listed.into_iter().collect();
         let is_listed =

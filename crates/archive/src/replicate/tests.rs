@@ -26,8 +26,8 @@ async fn a_restore_has_everything_that_was_acknowledged() {
         kit.caught_up().await;
         assert_eq!(restored(&store.bucket("a")).await, kit.contents().await, "round {round}");
     }
-    let cuts = store.names().iter().filter(|name| name.contains("/cuts/")).count();
-    assert!(cuts > 2, "{cuts} cuts");
+    let manifests = store.names().iter().filter(|name| name.contains("/cuts/")).count();
+    assert!(manifests > 2, "{manifests} manifests");
 }
 
 #[tokio::test]

@@ -55,9 +55,9 @@ async fn the_history_stays_readable_after_it_has_left_the_disk() {
     // Stubs replace segments while others are filed and merged.
     kit.append(100).await;
     all_offloaded(&kit).await;
-    // The objects outlast the history, and the cuts that named them first.
-    let cuts = || store.names().iter().filter(|name| name.contains("/cuts/")).count();
-    kit.pass_until("the deletion", || cuts() == 1).await;
+    // The objects outlast the history, and the manifests that named them first.
+    let manifests = || store.names().iter().filter(|name| name.contains("/cuts/")).count();
+    kit.pass_until("the deletion", || manifests() == 1).await;
     let contents = kit.contents().await;
     assert_eq!(contents.values().map(|(version, _)| version).sum::<u64>(), 200);
     kit.stop().await;
@@ -131,8 +131,8 @@ async fn a_file_stays_until_its_object_is_intact() {
     kit.append(200).await;
     settle(&kit).await;
     let (contents, writer) = (kit.contents().await, kit.archiver().writer.clone());
-    let has_all = || writer.progress.borrow().cut.filed.len() == writer.log.filed().len();
-    kit.pass_until("the cut", has_all).await;
+    let has_all = || writer.progress.borrow().manifest.filed.len() == writer.log.filed().len();
+    kit.pass_until("the manifest", has_all).await;
     drop(writer);
     kit.stop().await;
     for name in store.names().iter().filter(|name| name.contains("/filed/")) {
@@ -153,7 +153,10 @@ async fn a_log_with_stubs_is_refused_without_its_archive() {
     kit.stop().await;
     let taking_over = ArchiveOptions { takes_over: true, ..tiered() };
     let refused = kit.restart(store.bucket("other"), taking_over).await;
-    assert!(matches!(refused, Err(Trouble::Refused { reason: ArchiveRefusal::Elsewhere, .. })));
+    assert!(matches!(
+        refused,
+        Err(ArchiverError::Refused { reason: ArchiveRefusal::Elsewhere, .. })
+    ));
     assert!(!store.names().iter().any(|name| name.starts_with("other/")));
 
     let dir = kit.dir.path();

@@ -15,8 +15,8 @@ use tokio::time::sleep;
 use super::ArchiveOptions;
 use super::claim::fence;
 use super::directory::{Directory, Owner};
+use super::error::ArchiverError;
 use super::start::{Local, Permits, Remote, Start, decide};
-use super::trouble::Trouble;
 use crate::bucket::Bucket;
 use crate::format::ArchiveId;
 use crate::survey::Survey;
@@ -37,8 +37,12 @@ const UNUSED_BYTES: u64 = 1 << 20;
 /// # Errors
 ///
 /// A restore is needed, and [`ArchiveOptions::restores`] is not set or the restore fails.
-pub async fn prepare(bucket: &Bucket, dir: &Path, options: &ArchiveOptions) -> Result<(), Trouble> {
-    let local = match has_log(dir).map_err(Trouble::disk(dir))? {
+pub async fn prepare(
+    bucket: &Bucket,
+    dir: &Path,
+    options: &ArchiveOptions,
+) -> Result<(), ArchiverError> {
+    let local = match has_log(dir).map_err(ArchiverError::disk(dir))? {
         false => Local::Empty,
         true if is_unused(dir) => Local::Unused,
         // The claim decides, so that such a server starts while the store is down.
@@ -46,7 +50,7 @@ pub async fn prepare(bucket: &Bucket, dir: &Path, options: &ArchiveOptions) -> R
     };
     let remote = if exists(bucket).await? { Remote::Foreign } else { Remote::Empty };
     let permits = Permits { restores: options.restores, takes_over: options.takes_over };
-    if decide(local, remote, permits).map_err(Trouble::refused(bucket))? == Start::Restore {
+    if decide(local, remote, permits).map_err(ArchiverError::refused(bucket))? == Start::Restore {
         tracing::info!(url = bucket.url(), dir = %dir.display(), "restoring the log from its archive");
         restore(bucket, dir, options.local_bytes).await?;
     }
@@ -59,19 +63,19 @@ pub async fn prepare(bucket: &Bucket, dir: &Path, options: &ArchiveOptions) -> R
 /// # Errors
 ///
 /// The store refuses the request.
-pub async fn exists(bucket: &Bucket) -> Result<bool, Trouble> {
+pub async fn exists(bucket: &Bucket) -> Result<bool, ArchiverError> {
     patiently(|| async { Ok(Survey::take(bucket).await?.has_data) }).await
 }
 
 /// Repeats an attempt for as long as the store does not answer properly.
-async fn patiently<T, F>(attempt: impl Fn() -> F) -> Result<T, Trouble>
+async fn patiently<T, F>(attempt: impl Fn() -> F) -> Result<T, ArchiverError>
 where
-    F: Future<Output = Result<T, Trouble>>,
+    F: Future<Output = Result<T, ArchiverError>>,
 {
     let mut is_reported = false;
     loop {
         match attempt().await {
-            Err(Trouble::Archive(ArchiveError::Store(error))) if error.is_passing() => {
+            Err(ArchiverError::Archive(ArchiveError::Store(error))) if error.is_passing() => {
                 if !std::mem::replace(&mut is_reported, true) {
                     tracing::warn!(%error, "waiting for the archive, which may have the data");
                 }
@@ -118,19 +122,23 @@ pub fn has_log(dir: &Path) -> io::Result<bool> {
 /// # Errors
 ///
 /// The archive is incomplete or damaged, or the disk fails.
-pub async fn restore(bucket: &Bucket, dir: &Path, local_bytes: Option<u64>) -> Result<(), Trouble> {
+pub async fn restore(
+    bucket: &Bucket,
+    dir: &Path,
+    local_bytes: Option<u64>,
+) -> Result<(), ArchiverError> {
     let (stage, lock) = (dir.join(STAGE), dir.join("LOCK"));
-    RealEnv.create_dir_all(dir).map_err(Trouble::disk(dir))?;
-    let _lock = RealEnv.lock(&lock).map_err(Trouble::disk(&lock))?;
+    RealEnv.create_dir_all(dir).map_err(ArchiverError::disk(dir))?;
+    let _lock = RealEnv.lock(&lock).map_err(ArchiverError::disk(&lock))?;
     let owner = loop {
         if let Some(owner) = patiently(|| attempt(bucket, &stage, local_bytes)).await? {
             break owner;
         }
     };
     // The directory has no log until the last move, so that the claim is never that of another one.
-    remove(&dir.join(FORMAT)).map_err(Trouble::disk(dir))?;
-    Directory(dir.to_owned()).set_owner(Some(owner)).map_err(Trouble::disk(dir))?;
-    move_log(&stage, dir).map_err(Trouble::disk(dir))
+    remove(&dir.join(FORMAT)).map_err(ArchiverError::disk(dir))?;
+    Directory(dir.to_owned()).set_owner(Some(owner)).map_err(ArchiverError::disk(dir))?;
+    move_log(&stage, dir).map_err(ArchiverError::disk(dir))
 }
 
 /// Writes the newest state to a directory, and only then fences its writer, so that a failure
@@ -139,18 +147,18 @@ async fn attempt(
     bucket: &Bucket,
     stage: &Path,
     local_bytes: Option<u64>,
-) -> Result<Option<Owner>, Trouble> {
+) -> Result<Option<Owner>, ArchiverError> {
     let state = Restore::find(bucket, None).await?.with_local_bytes(local_bytes);
     let is_newest = async || {
         let newest = Restore::find(bucket, None).await?;
-        Ok::<_, Trouble>(newest.cut == state.cut && newest.next_step() == state.next_step())
+        Ok::<_, ArchiverError>(newest.cut == state.cut && newest.next_step() == state.next_step())
     };
     match state.write(bucket, stage, &mut |_, _| {}).await {
         // The writer may have deleted the objects of this state.
         Err(error) if error.is_damage() && !is_newest().await? => return Ok(None),
         written => written?,
     };
-    check_format(stage).map_err(io::Error::other).map_err(Trouble::disk(stage))?;
+    check_format(stage).map_err(io::Error::other).map_err(ArchiverError::disk(stage))?;
     let survey = Survey::take(bucket).await?;
     let term = fence(bucket, &survey).await?;
     // Without the object `log`, the server's claim writes it.

@@ -1,7 +1,7 @@
-//! Sends filed segments, and cuts that name them.
+//! Sends filed segments, and manifests that name them.
 //!
-//! Steps are sent in the meantime. A cut follows when the archive has the journal up to the end
-//! that the log had after the filed segments were chosen, because their states can know it.
+//! Steps are sent in the meantime. A manifest follows when the archive has the journal up to the
+//! end that the log had after the filed segments were chosen, because their states can know it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,20 +10,20 @@ use bytes::Bytes;
 use streamkeeper_storage_log::{FiledFile, JournalFollower, read_keys};
 use tokio::time::Instant;
 
+use super::error::ArchiverError;
 use super::settled::{self, Candidate};
 use super::status::set_time;
-use super::trouble::Trouble;
 use super::upkeep::Wait;
 use super::writer::{Progress, Writer, blocking, cover};
 use crate::bucket::Creation;
-use crate::format::{FiledName, FiledObject, Identity, Keys, LogCut, Name, Step};
+use crate::format::{FiledName, FiledObject, Identity, Keys, Manifest, Name, Step};
 
-/// Number of steps after which a cut is due, because a restore has to read each of them.
+/// Number of steps after which a manifest is due, because a restore has to read each of them.
 const MAX_STEPS: u64 = 1000;
 
 impl Writer {
-    /// Sends the filed segments that the archive lacks and a cut, if one is due.
-    pub(super) async fn cut(&self) -> Result<(), Trouble> {
+    /// Sends the filed segments that the archive lacks and a manifest, if one is due.
+    pub(super) async fn manifest(&self) -> Result<(), ArchiverError> {
         let before = self.progress.borrow().clone();
         if before.machine.needs_claim() {
             return Ok(());
@@ -56,14 +56,14 @@ impl Writer {
         if has_ended(&self.progress.borrow()) {
             return Ok(());
         }
-        if self.write_cut(next_segment, filed, keys).await? && !self.is_deposed().await? {
+        if self.write_manifest(next_segment, filed, keys).await? && !self.is_deposed().await? {
             self.note_copy(before.term, whole);
         }
         Ok(())
     }
 
-    /// Whether another writer has claimed the archive. It may not know the last cut then.
-    async fn is_deposed(&self) -> Result<bool, Trouble> {
+    /// Whether another writer has claimed the archive. It may not know the last manifest then.
+    async fn is_deposed(&self) -> Result<bool, ArchiverError> {
         let (term, next_step) = {
             let progress = self.progress.borrow();
             (progress.term, progress.next_step)
@@ -78,20 +78,20 @@ impl Writer {
         Ok(false)
     }
 
-    /// Writes a cut with filed segments, and the journal from a segment on. Returns `false` if
-    /// another cut has the name.
-    pub(super) async fn write_cut(
+    /// Writes a manifest with filed segments, and the journal from a segment on. Returns `false` if
+    /// another manifest has the name.
+    pub(super) async fn write_manifest(
         &self,
         next_segment: u64,
         filed: Vec<FiledObject>,
         keys: Option<u128>,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, ArchiverError> {
         let now = self.progress.borrow().clone();
         let (first_step, journal) = now.journal.since(next_segment, now.next_step);
         let (log_format, nonce, time) = (JournalFollower::FORMAT, self.nonce, (self.clock)());
         let (term, next_step) = (now.term, now.next_step);
         let identity = Some(Identity::from(&self.storage.history()));
-        let cut = LogCut {
+        let manifest = Manifest {
             term,
             nonce,
             time,
@@ -103,22 +103,23 @@ impl Writer {
             keys,
             identity,
         };
-        let is_stored = match self.bucket.create(Name::Cut(now.next_cut), cut.encode()).await? {
-            Creation::Stored => true,
-            // An earlier attempt was stored after all, or the previous writer was faster. Another
-            // cut follows.
-            Creation::Taken(found) => match LogCut::decode(&found) {
-                Ok(found) if found.term <= term => false,
-                // The loop of the steps notices the new writer.
-                _ => return Ok(false),
-            },
-        };
+        let is_stored =
+            match self.bucket.create(Name::Cut(now.next_manifest), manifest.encode()).await? {
+                Creation::Stored => true,
+                // An earlier attempt was stored after all, or the previous writer was faster. Another
+                // manifest follows.
+                Creation::Taken(found) => match Manifest::decode(&found) {
+                    Ok(found) if found.term <= term => false,
+                    // The loop of the steps notices the new writer.
+                    _ => return Ok(false),
+                },
+            };
         self.progress.send_modify(|progress| {
-            progress.next_cut = now.next_cut + 1;
+            progress.next_manifest = now.next_manifest + 1;
             if is_stored && progress.term == term {
-                progress.journal.cut(next_segment);
-                progress.filed.clone_from(&cut.filed);
-                (progress.cut, progress.is_inherited) = (Arc::new(cut), false);
+                progress.journal.manifest(next_segment);
+                progress.filed.clone_from(&manifest.filed);
+                (progress.manifest, progress.is_inherited) = (Arc::new(manifest), false);
             }
         });
         if is_stored {
@@ -127,34 +128,41 @@ impl Writer {
         Ok(is_stored)
     }
 
-    /// The number of filed segments in the next cut, if one is due.
+    /// The number of filed segments in the next manifest, if one is due.
     fn choose(
         &self,
         progress: &Progress,
         files: &[FiledFile],
         keys: Option<u128>,
     ) -> Option<usize> {
-        let Progress { journal, cut, machine, .. } = progress;
-        let in_cut = progress.in_cut();
+        let Progress { journal, manifest, machine, .. } = progress;
+        let in_manifest = progress.in_manifest();
         let candidate = |file: &FiledFile| {
-            let is_in_cut = in_cut.contains_key(&cover(file));
-            Candidate { last: file.last, size: file.size, is_in_cut }
+            let is_in_manifest = in_manifest.contains_key(&cover(file));
+            Candidate { last: file.last, size: file.size, is_in_manifest }
         };
         let candidates: Vec<Candidate> = files.iter().map(candidate).collect();
         let is_long = journal.steps >= MAX_STEPS || journal.bytes >= self.options.max_replay;
-        // The last cut keeps replaced files in the archive, and the journal that is filed by now.
+        // The last manifest keeps replaced files in the archive, and the journal that is filed by
+        // now.
         let is_old = progress.is_inherited
-            || Wait { since: cut.time, length: self.period() }.has_ended((self.clock)());
-        let is_stale = is_old && candidates.iter().any(|candidate| !candidate.is_in_cut);
-        let frees_disk = self.excess(files).is_some_and(|file| !in_cut.contains_key(&cover(file)));
-        let lacks_data = !machine.has_copy() || self.lacks_erasure(progress) || keys != cut.keys;
-        let needs_cut = lacks_data || is_long || is_stale || frees_disk;
+            || Wait { since: manifest.time, length: self.period() }.has_ended((self.clock)());
+        let is_stale = is_old && candidates.iter().any(|candidate| !candidate.is_in_manifest);
+        let frees_disk =
+            self.excess(files).is_some_and(|file| !in_manifest.contains_key(&cover(file)));
+        let lacks_data =
+            !machine.has_copy() || self.lacks_erasure(progress) || keys != manifest.keys;
+        let needs_manifest = lacks_data || is_long || is_stale || frees_disk;
         let settled_bytes = self.options.settled_bytes.min(self.log.max_filed_bytes() / 3);
-        settled::choose(&candidates, journal.complete_from(), settled_bytes, needs_cut)
+        settled::choose(&candidates, journal.complete_from(), settled_bytes, needs_manifest)
     }
 
     /// Sends a filed segment, unless the archive has it.
-    async fn send_filed(&self, name: FiledName, file: FiledFile) -> Result<FiledObject, Trouble> {
+    async fn send_filed(
+        &self,
+        name: FiledName,
+        file: FiledFile,
+    ) -> Result<FiledObject, ArchiverError> {
         let object = match file.file.offloaded() {
             Some(stub) => FiledObject { name, size: file.size, checksum: stub.checksum },
             None => self.bucket.upload_filed(name, Arc::new(file), |_, _| {}).await?,
@@ -166,7 +174,7 @@ impl Writer {
 
     /// Reads the private keys of webhooks, if the archive gets any. Returns their hash and their
     /// object.
-    pub(super) async fn keys(&self) -> Result<Option<(u128, Bytes)>, Trouble> {
+    pub(super) async fn keys(&self) -> Result<Option<(u128, Bytes)>, ArchiverError> {
         if !self.options.keys {
             return Ok(None);
         }
@@ -176,7 +184,9 @@ impl Writer {
 }
 
 /// Adds the names that files have in the archive.
-pub(super) async fn named(files: Vec<FiledFile>) -> Result<Vec<(FiledName, FiledFile)>, Trouble> {
+pub(super) async fn named(
+    files: Vec<FiledFile>,
+) -> Result<Vec<(FiledName, FiledFile)>, ArchiverError> {
     let name = |file: FiledFile| {
         let (first, last, generation) = cover(&file);
         Ok((FiledName { first, last, generation, salt: file.salt()? }, file))

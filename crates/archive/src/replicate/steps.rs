@@ -9,9 +9,9 @@ use streamkeeper_storage_log::JournalRange;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::error::ArchiverError;
 use super::journal;
 use super::machine::{ArchivePhase, Event, Machine};
-use super::trouble::Trouble;
 use super::writer::{MAX_SILENCE, Writer, blocking};
 use crate::bucket::Creation;
 use crate::format::{Name, Part, Step, WriterKind};
@@ -122,20 +122,20 @@ impl Writer {
         let time = Timestamp::from_millis((self.clock)().as_millis().saturating_sub(millis));
         let dir = self.dir.clone();
         let recorded = blocking(dir.file(), move || dir.set_complete_until(time)).await;
-        if let Err(trouble) = recorded {
-            tracing::debug!(%trouble, "the next process may report a longer delay");
+        if let Err(error) = recorded {
+            tracing::debug!(%error, "the next process may report a longer delay");
         }
     }
 
     /// Sends everything that is durable, as far as a step can contain it.
-    pub(super) async fn step(&self, ready: &mut Option<Ready>) -> Result<Event, Trouble> {
+    pub(super) async fn step(&self, ready: &mut Option<Ready>) -> Result<Event, ArchiverError> {
         if ready.is_none() {
             let (end, number) = {
                 let progress = self.progress.borrow();
                 (progress.journal.end, progress.next_step)
             };
             let at = Instant::now();
-            let durable = self.log.ranges_after(end).map_err(Trouble::disk("the journal"))?;
+            let durable = self.log.ranges_after(end).map_err(ArchiverError::disk("the journal"))?;
             let Some(durable) = durable else { return Ok(Event::Lost) };
             if durable.is_empty() {
                 return self.look(number).await;
@@ -171,7 +171,7 @@ impl Writer {
     }
 
     /// Looks whether another server has taken over, because there is nothing to send.
-    async fn look(&self, next_step: u64) -> Result<Event, Trouble> {
+    async fn look(&self, next_step: u64) -> Result<Event, ArchiverError> {
         match self.bucket.size(Name::Step(next_step)).await? {
             Some(_) => Ok(Event::Lost),
             None => Ok(Event::Stepped { is_complete: true }),
@@ -184,7 +184,7 @@ impl Writer {
         &self,
         ranges: Vec<JournalRange>,
         has_objects: bool,
-    ) -> Result<Option<Vec<Part>>, Trouble> {
+    ) -> Result<Option<Vec<Part>>, ArchiverError> {
         // A step is kept as long as its last segment is needed. The bytes of earlier segments must
         // not stay with it, because they may be those of deleted streams.
         let last = ranges.last().map(|range| range.segment);
@@ -199,7 +199,7 @@ impl Writer {
         &self,
         range: JournalRange,
         is_object: bool,
-    ) -> Result<Option<Part>, Trouble> {
+    ) -> Result<Option<Part>, ArchiverError> {
         let JournalRange { segment, salt, from, .. } = range;
         let log = self.log.clone();
         let Some(bytes) = blocking("the journal", move || log.read(range)).await? else {

@@ -1,6 +1,6 @@
 //! Frees the disk: replaces the oldest filed segments by stubs, until the others fit the limit.
 //!
-//! A segment is replaced only if the last cut names it, and its object was read and compared.
+//! A segment is replaced only if the last manifest names it, and its object was read and compared.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use std::sync::Arc;
 use streamkeeper_storage_log::FiledFile;
 use tokio::time::Instant;
 
-use super::cuts::named;
+use super::error::ArchiverError;
+use super::manifests::named;
 use super::start::ArchiveRefusal;
-use super::trouble::Trouble;
 use super::writer::{Writer, blocking, cover};
 use crate::ArchiveError;
 use crate::bucket::{UploadSource, checksum_of};
@@ -19,7 +19,7 @@ use crate::tier::transfer::{is_intact, write_stub};
 
 /// A stub while it is written. Opening the log removes it.
 const TEMPORARY: &str = "filed/stub.tmp";
-/// Number of intervals after which cuts and garbage collection get their turn.
+/// Number of intervals after which manifests and garbage collection get their turn.
 const TURN: u32 = 10;
 
 /// The space that filed segments and stubs take on the disk, in bytes.
@@ -34,16 +34,16 @@ impl Writer {
         files.iter().find(|file| file.file.offloaded().is_none())
     }
 
-    /// Replaces segments by stubs, as far as the last cut names them.
-    pub(super) async fn offload(&self) -> Result<(), Trouble> {
+    /// Replaces segments by stubs, as far as the last manifest names them.
+    pub(super) async fn offload(&self) -> Result<(), ArchiverError> {
         let begun = Instant::now();
         while begun.elapsed() < self.options.interval * TURN {
             let Some(file) = self.excess(&self.log.filed()).cloned() else { break };
             let object = {
                 let progress = self.progress.borrow();
-                // Otherwise the cut may be of another log.
-                let in_cut = progress.machine.has_copy().then(|| progress.in_cut());
-                in_cut.and_then(|in_cut| in_cut.get(&cover(&file)).copied())
+                // Otherwise the manifest may be of another log.
+                let in_manifest = progress.machine.has_copy().then(|| progress.in_manifest());
+                in_manifest.and_then(|in_manifest| in_manifest.get(&cover(&file)).copied())
             };
             let Some(object) = object else { break };
             self.replace(file, object).await?;
@@ -51,7 +51,7 @@ impl Writer {
         Ok(())
     }
 
-    async fn replace(&self, file: FiledFile, object: FiledObject) -> Result<(), Trouble> {
+    async fn replace(&self, file: FiledFile, object: FiledObject) -> Result<(), ArchiverError> {
         let name = Name::Filed(object.name);
         let damaged = |what| ArchiveError::object(&self.bucket, name)(Unreadable::Damaged(what));
         if named(vec![file.clone()]).await?.iter().any(|(name, _)| *name != object.name) {
@@ -74,10 +74,10 @@ impl Writer {
         &self,
         file: FiledFile,
         object: FiledObject,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, ArchiverError> {
         let local: Arc<dyn UploadSource> = Arc::new(file.clone());
         let is_intact = file.file.offloaded().is_none()
-            && checksum_of(&local, file.size).await.map_err(Trouble::disk(&file.name))?
+            && checksum_of(&local, file.size).await.map_err(ArchiverError::disk(&file.name))?
                 == object.checksum;
         if is_intact {
             self.bucket.upload(Name::Filed(object.name), local, drop).await?;
@@ -86,7 +86,7 @@ impl Writer {
     }
 
     /// Fails if the archive lacks a segment of which the log has only a stub.
-    pub(super) async fn expect_offloaded(&self) -> Result<(), Trouble> {
+    pub(super) async fn expect_offloaded(&self) -> Result<(), ArchiverError> {
         let mut files = self.log.filed();
         files.retain(|file| file.file.offloaded().is_some());
         if files.is_empty() {
@@ -98,6 +98,6 @@ impl Writer {
         if files.iter().all(|(name, file)| stored.get(&Name::Filed(*name)) == Some(&file.size)) {
             return Ok(());
         }
-        Err(Trouble::refused(&self.bucket)(ArchiveRefusal::Elsewhere))
+        Err(ArchiverError::refused(&self.bucket)(ArchiveRefusal::Elsewhere))
     }
 }

@@ -1,4 +1,4 @@
-//! The choice of filed segments for a cut.
+//! The choice of filed segments for a manifest.
 //!
 //! Merging replaces small segments soon, so they are uploaded only if the journal in their place
 //! would be too long for a restore.
@@ -9,32 +9,32 @@ pub(super) struct Candidate {
     /// The last journal segment that it covers.
     pub(super) last: u64,
     pub(super) size: u64,
-    /// The last cut names it.
-    pub(super) is_in_cut: bool,
+    /// The last manifest names it.
+    pub(super) is_in_manifest: bool,
 }
 
-/// Returns how many of the filed segments, from the oldest on, the next cut names. `None` if no cut
-/// is due, or possible.
+/// Returns how many of the filed segments, from the oldest on, the next manifest names. `None` if
+/// no manifest is due, or possible.
 ///
 /// The archive has the complete journal from the segment `complete_from` on. A segment of at least
-/// `settled_bytes` is settled. `needs_cut` means that the journal since the last cut is too long,
-/// or that there is no cut.
+/// `settled_bytes` is settled. `needs_manifest` means that the journal since the last manifest is
+/// too long, or that there is no manifest.
 pub(super) fn choose(
     filed: &[Candidate],
     complete_from: u64,
     settled_bytes: u64,
-    needs_cut: bool,
+    needs_manifest: bool,
 ) -> Option<usize> {
     let is_possible = |count: &usize| {
         let next = count.checked_sub(1).map_or(0, |last| filed[last].last + 1);
         next >= complete_from
     };
-    if needs_cut {
+    if needs_manifest {
         return Some(filed.len()).filter(is_possible);
     }
     let is_settled = |candidate: &Candidate| candidate.size >= settled_bytes;
     let count = filed.iter().rposition(is_settled)? + 1;
-    let has_new = filed[..count].iter().any(|filed| is_settled(filed) && !filed.is_in_cut);
+    let has_new = filed[..count].iter().any(|filed| is_settled(filed) && !filed.is_in_manifest);
     Some(count).filter(|count| has_new && is_possible(count))
 }
 
@@ -44,9 +44,10 @@ mod tests {
 
     #[test]
     fn small_segments_wait_until_they_are_merged_or_needed() {
-        let filed = |last, size, is_in_cut| Candidate { last, size, is_in_cut };
+        let filed = |last, size, is_in_manifest| Candidate { last, size, is_in_manifest };
         let all = [filed(4, 500, true), filed(9, 90, false), filed(12, 10, false)];
-        let choose = |filed: &[Candidate], from, needs_cut| choose(filed, from, 100, needs_cut);
+        let choose =
+            |filed: &[Candidate], from, needs_manifest| choose(filed, from, 100, needs_manifest);
         assert_eq!(choose(&all, 5, false), None);
         assert_eq!(choose(&all, 5, true), Some(3));
         assert_eq!(choose(&all, 14, true), None, "the archive lacks journal segment 13");

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use streamkeeper_storage_log::{JournalPosition, JournalRange};
 
 use super::directory::Owner;
+use super::error::ArchiverError;
 use super::journal::ArchivedJournal;
 use super::machine::Event;
 use super::start::{Local, Permits, Remote, Start, decide};
-use super::trouble::Trouble;
 use super::writer::{Writer, blocking};
 use crate::bucket::{Bucket, Creation, PART_BYTES};
-use crate::format::{LogCut, Name, Part, Step, WriterKind};
+use crate::format::{Manifest, Name, Part, Step, WriterKind};
 use crate::survey::{End, Survey};
 use crate::{ArchiveError, Restore};
 
 impl Writer {
     /// Finds out whether this server may write, and where it continues.
-    pub(super) async fn claim(&self) -> Result<Event, Trouble> {
+    pub(super) async fn claim(&self) -> Result<Event, ArchiverError> {
         let survey = Survey::take(&self.bucket).await?;
         let dir = self.dir.clone();
         let owner = blocking(dir.file(), move || dir.owner()).await?;
@@ -34,9 +34,9 @@ impl Writer {
             Some((_, step)) if step.writer == WriterKind::Backup => Remote::Backups,
             _ => Remote::Foreign,
         };
-        let local = self.compare(survey.cut(), end, claimed.is_some())?;
+        let local = self.compare(survey.manifest(), end, claimed.is_some())?;
         let permits = Permits { restores: false, takes_over: self.progress.borrow().takes_over };
-        let start = decide(local, remote, permits).map_err(Trouble::refused(&self.bucket))?;
+        let start = decide(local, remote, permits).map_err(ArchiverError::refused(&self.bucket))?;
 
         let Some(id) = survey.open(&self.bucket, claimed.map(|owner| owner.id)).await? else {
             return Ok(Event::Lost);
@@ -83,12 +83,15 @@ impl Writer {
         if may_lose {
             self.note_restore().await?;
         }
-        self.first_cut(&survey, term, base).await
+        self.first_manifest(&survey, term, base).await
     }
 
     /// The newest state unless it is damaged, and the newest data that is intact.
-    async fn newest(&self, survey: &Survey) -> Result<(Option<Restore>, Option<End>), Trouble> {
-        if survey.cut.is_some() {
+    async fn newest(
+        &self,
+        survey: &Survey,
+    ) -> Result<(Option<Restore>, Option<End>), ArchiverError> {
+        if survey.manifest.is_some() {
             match ArchiveError::or_damage(Restore::find(&self.bucket, None).await)? {
                 Ok(state) => {
                     let end = state.end(&self.bucket).await?;
@@ -97,25 +100,26 @@ impl Writer {
                 Err(damage) => self.report_damage(&damage),
             }
         }
-        Ok((None, End::find(&self.bucket, survey.cut(), &survey.steps).await?))
+        Ok((None, End::find(&self.bucket, survey.manifest(), &survey.steps).await?))
     }
 
-    /// Compares the log with the newest cut and the newest data of the archive.
+    /// Compares the log with the newest manifest and the newest data of the archive.
     fn compare(
         &self,
-        cut: Option<&LogCut>,
+        manifest: Option<&Manifest>,
         end: Option<End>,
         has_claim: bool,
-    ) -> Result<Local, Trouble> {
+    ) -> Result<Local, ArchiverError> {
         let Some(end) = end else {
             return Ok(if has_claim { Local::Complete } else { Local::Other });
         };
-        let (history, identity) = (self.storage.history(), cut.and_then(|cut| cut.identity));
+        let (history, identity) =
+            (self.storage.history(), manifest.and_then(|manifest| manifest.identity));
         let held = self.log.ranges_after(JournalPosition::new(end.position.segment, 0));
-        let held = held.map_err(Trouble::disk("the journal"))?.unwrap_or_default();
+        let held = held.map_err(ArchiverError::disk("the journal"))?.unwrap_or_default();
         let segment = held.first().map(|segment| (segment.salt, segment.to));
         let has_journal = end.is_in(segment, &history, has_claim && identity.is_none());
-        Ok(if has_journal && self.log.erasures() >= cut.map_or(0, LogCut::erasures) {
+        Ok(if has_journal && self.log.erasures() >= manifest.map_or(0, Manifest::erasures) {
             Local::Complete
         } else if identity.map_or(has_claim, |identity| identity.log == history.log) {
             Local::Older
@@ -125,9 +129,9 @@ impl Writer {
     }
 
     /// Whether the log lacks only the starts of servers that have archived no append.
-    async fn has_all_records(&self, survey: &Survey, local: Local) -> Result<bool, Trouble> {
+    async fn has_all_records(&self, survey: &Survey, local: Local) -> Result<bool, ArchiverError> {
         let end = if local == Local::Older { End::of_records(&self.bucket).await? } else { None };
-        Ok(self.compare(survey.cut(), end, false)? == Local::Complete)
+        Ok(self.compare(survey.manifest(), end, false)? == Local::Complete)
     }
 
     /// Begins a term, by an empty step. Returns `false` if the archive has changed since the
@@ -138,7 +142,7 @@ impl Writer {
         previous: Option<Owner>,
         owner: Owner,
         remote: Remote,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, ArchiverError> {
         let set_owner = |owner| {
             let dir = self.dir.clone();
             blocking(dir.file(), move || dir.set_owner(owner))
@@ -155,32 +159,33 @@ impl Writer {
             }
             return Ok(false);
         }
-        // The previous writer reports a cut as archived only if it finds no claim afterwards.
-        Ok(self.bucket.numbers(Name::Cut(survey.next_cut)).await?.is_empty())
+        // The previous writer reports a manifest as archived only if it finds no claim afterwards.
+        Ok(self.bucket.numbers(Name::Cut(survey.next_manifest)).await?.is_empty())
     }
 
     /// Makes the offsets of data that this log lacks stale.
-    pub(super) async fn note_restore(&self) -> Result<(), Trouble> {
+    pub(super) async fn note_restore(&self) -> Result<(), ArchiverError> {
         let (storage, now) = (self.storage.clone(), (self.clock)().as_millis().unsigned_abs());
         blocking("HISTORY", move || storage.note_restore(now + 1)).await
     }
 
-    /// Writes the first cut of a term at once, if the archive has all objects for it. Otherwise a
-    /// copy begins: a cut replaces the newest state, so it must not precede its journal.
-    async fn first_cut(
+    /// Writes the first manifest of a term at once, if the archive has all objects for it.
+    /// Otherwise a copy begins: a manifest replaces the newest state, so it must not precede its
+    /// journal.
+    async fn first_manifest(
         &self,
         survey: &Survey,
         term: u64,
         base: Option<(Restore, End)>,
-    ) -> Result<Event, Trouble> {
-        // A restore reads all steps from the first one of the cut on, so only claims may be
+    ) -> Result<Event, ArchiverError> {
+        // A restore reads all steps from the first one of the manifest on, so only claims may be
         // between.
         let base = base.filter(|(state, _)| {
             let between = survey.steps.iter().filter(|(number, _)| *number >= state.next_step());
             let claims = between.filter(|(_, size)| *size <= Step::MAX_CLAIM_BYTES).count();
             survey.damage.is_empty() && state.next_step() + claims as u64 == survey.next_step
         });
-        let (cut, journal) = match base {
+        let (manifest, journal) = match base {
             Some((state, end)) => {
                 let journal = self.archived_journal(&state.cut, end).await?;
                 (journal.is_some().then_some(state.cut), journal)
@@ -189,25 +194,25 @@ impl Writer {
         };
         let journal = journal.unwrap_or_else(|| ArchivedJournal::new(self.log.first()));
         let is_empty = self.log.end().segment == 0 && !self.log.has_unsealed_records();
-        self.go_on(term, survey, survey.next_step + 1, cut.as_ref(), journal);
-        let Some(cut) = cut.or_else(|| is_empty.then(LogCut::default)) else {
+        self.go_on(term, survey, survey.next_step + 1, manifest.as_ref(), journal);
+        let Some(manifest) = manifest.or_else(|| is_empty.then(Manifest::default)) else {
             return Ok(Event::Claimed { is_new_term: true });
         };
         let keys = self.bucket.upload_keys(self.keys().await?).await?;
-        let has_copy = self.write_cut(cut.first_segment(), cut.filed, keys).await?;
+        let has_copy = self.write_manifest(manifest.first_segment(), manifest.filed, keys).await?;
         self.progress.send_modify(|progress| progress.is_inherited = !is_empty);
         Ok(Event::Claimed { is_new_term: !has_copy })
     }
 
-    /// Describes the journal of a cut and its later steps by the log's own files. `None` if the log
-    /// no longer has them.
+    /// Describes the journal of a manifest and its later steps by the log's own files. `None` if
+    /// the log no longer has them.
     async fn archived_journal(
         &self,
-        cut: &LogCut,
+        manifest: &Manifest,
         end: End,
-    ) -> Result<Option<ArchivedJournal>, Trouble> {
-        let (log, first_step) = (self.log.clone(), cut.first_step);
-        let first = JournalPosition::new(cut.first_segment(), 0);
+    ) -> Result<Option<ArchivedJournal>, ArchiverError> {
+        let (log, first_step) = (self.log.clone(), manifest.first_step);
+        let first = JournalPosition::new(manifest.first_segment(), 0);
         let describe = move || {
             let Some(ranges) = log.ranges_after(first)? else { return Ok(None) };
             let mut journal = ArchivedJournal::new(first);
@@ -232,22 +237,22 @@ impl Writer {
         blocking("the journal", describe).await
     }
 
-    /// Sets the state at the beginning of the next step. `cut` is the one that is continued.
+    /// Sets the state at the beginning of the next step. `manifest` is the one that is continued.
     fn go_on(
         &self,
         term: u64,
         survey: &Survey,
         next_step: u64,
-        cut: Option<&LogCut>,
+        manifest: Option<&Manifest>,
         journal: ArchivedJournal,
     ) {
-        let cut = cut.cloned().unwrap_or_default();
+        let manifest = manifest.cloned().unwrap_or_default();
         self.progress.send_modify(|progress| {
             (progress.term, progress.next_step) = (term, next_step);
-            progress.next_cut = survey.next_cut;
-            progress.filed.clone_from(&cut.filed);
-            progress.erasures = cut.erasures();
-            progress.cut = Arc::new(cut);
+            progress.next_manifest = survey.next_manifest;
+            progress.filed.clone_from(&manifest.filed);
+            progress.erasures = manifest.erasures();
+            progress.manifest = Arc::new(manifest);
             progress.journal = journal;
             (progress.takes_over, progress.needs_copy) = (false, false);
         });

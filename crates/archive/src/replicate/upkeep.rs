@@ -1,8 +1,9 @@
-//! The loop beside the steps: sends cuts, frees the disk, seals the journal, audits the
+//! The loop beside the steps: sends manifests, frees the disk, seals the journal, audits the
 //! archive, and collects garbage.
 //!
 //! Deleted data leaves the archive in three stages, each within one period: the journal is sealed
-//! and filed, a cut names the new files, and the older cuts are deleted after the history.
+//! and filed, a manifest names the new files, and the older manifests are deleted after the
+//! history.
 
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use streamkeeper_protocol::Timestamp;
 use tokio::time::sleep;
 
 use super::audit::Audited;
+use super::error::ArchiverError;
 use super::machine::ArchivePhase;
-use super::trouble::Trouble;
 use super::writer::Writer;
 
 /// The period is this part of the history.
@@ -24,7 +25,7 @@ const SOON: Duration = Duration::from_secs(60);
 /// A job of the loop. Each can fail while the others succeed, for example for lack of a permission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Job {
-    Cut,
+    Manifest,
     Offload,
     Audit,
     Garbage,
@@ -34,7 +35,7 @@ impl Job {
     /// The consequence of a failure.
     fn failure(self) -> &'static str {
         match self {
-            Self::Cut => "compacted files are not uploaded",
+            Self::Manifest => "compacted files are not uploaded",
             Self::Offload => "old files stay on the disk",
             Self::Audit => "the archive is not audited",
             Self::Garbage => "old objects are not deleted",
@@ -70,11 +71,11 @@ impl Writer {
         let (mut audit, mut audited) = (wait(soon), Audited::new());
         let mut failures = 0;
         loop {
-            let is_done = self.report(Job::Cut, self.cut().await);
+            let is_done = self.report(Job::Manifest, self.manifest().await);
             let is_free = self.report(Job::Offload, self.offload().await);
             failures = if is_done && is_free { 0 } else { failures + 1 };
             let is_following = || self.progress.borrow().machine.phase() == ArchivePhase::Following;
-            let is_urgent = self.blocks_cuts() && self.lacks_erasure(&self.progress.borrow());
+            let is_urgent = self.blocks_manifests() && self.lacks_erasure(&self.progress.borrow());
             if is_following() && (is_urgent || seal.has_ended((self.clock)())) {
                 self.seal().await;
                 seal = wait(period);
@@ -94,15 +95,15 @@ impl Writer {
         }
     }
 
-    /// Whether no cut can list the current segment, because its beginning was sent before the last
-    /// claim.
-    fn blocks_cuts(&self) -> bool {
+    /// Whether no manifest can list the current segment, because its beginning was sent before the
+    /// last claim.
+    fn blocks_manifests(&self) -> bool {
         self.progress.borrow().journal.complete_from() > self.log.end().segment
     }
 
     /// Seals the journal, unless it is empty. The steps of a quiet log would be needed for ever.
     async fn seal(&self) {
-        if self.log.has_unsealed_records() || self.blocks_cuts() {
+        if self.log.has_unsealed_records() || self.blocks_manifests() {
             let storage = self.storage.clone();
             // The log reports its own failures.
             drop(tokio::task::spawn_blocking(move || storage.seal_for_follower()).await);
@@ -111,8 +112,8 @@ impl Writer {
 
     /// Records the outcome of a job, and logs the first of consecutive failures. Returns whether it
     /// has succeeded.
-    fn report(&self, job: Job, outcome: Result<(), Trouble>) -> bool {
-        let problem = outcome.err().map(|trouble| format!("{}: {trouble}", job.failure()));
+    fn report(&self, job: Job, outcome: Result<(), ArchiverError>) -> bool {
+        let problem = outcome.err().map(|error| format!("{}: {error}", job.failure()));
         self.progress.send_modify(|progress| match &problem {
             None => drop(progress.stalled.remove(&job)),
             Some(problem) => {

@@ -35,8 +35,9 @@ pub(super) struct Link {
     /// The number of gates that requests still pass, and the mode after them.
     plan: Arc<watch::Sender<(u32, Mode)>>,
     random: Arc<Mutex<SmallRng>>,
-    /// Whether the next cut is the first one of a process, and the bucket right after that cut.
-    pub(super) first_cut: Arc<Mutex<(bool, Option<InMemory>)>>,
+    /// Whether the next manifest is the first one of a process, and the bucket right after that
+    /// manifest.
+    pub(super) first_manifest: Arc<Mutex<(bool, Option<InMemory>)>>,
 }
 
 impl Link {
@@ -46,7 +47,7 @@ impl Link {
             objects,
             plan: Arc::new(watch::Sender::new((0, Mode::Up))),
             random,
-            first_cut: Arc::default(),
+            first_manifest: Arc::default(),
         }
     }
 
@@ -95,9 +96,9 @@ impl ObjectStore for Link {
     ) -> Result<PutResult> {
         self.request(async {
             let stored = self.objects.put_opts(path, body, options).await?;
-            let mut first_cut = self.first_cut.lock();
-            if first_cut.0 && path.as_ref().contains("/cuts/") {
-                *first_cut = (false, Some(self.objects.fork()));
+            let mut first_manifest = self.first_manifest.lock();
+            if first_manifest.0 && path.as_ref().contains("/cuts/") {
+                *first_manifest = (false, Some(self.objects.fork()));
             }
             Ok(stored)
         })

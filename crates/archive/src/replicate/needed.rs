@@ -2,17 +2,17 @@
 
 use std::collections::HashSet;
 
-use crate::format::{FiledName, LogCut, Name, Step};
+use crate::format::{FiledName, Manifest, Name, Step};
 
-/// The objects that the kept cuts and the log need.
+/// The objects that the kept manifests and the log need.
 #[derive(Debug)]
 pub(super) struct Needed {
     /// The term of the owner.
     term: u64,
-    first_cut: u64,
+    first_manifest: u64,
     first_step: u64,
     first_segment: u64,
-    /// Whether a kept cut is of an earlier term, whose journal can have any segments.
+    /// Whether a kept manifest is of an earlier term, whose journal can have any segments.
     has_other_term: bool,
     /// The segment that the log is writing.
     last_segment: u64,
@@ -21,11 +21,11 @@ pub(super) struct Needed {
 }
 
 impl Needed {
-    /// Begins with the newest cut, which is always kept.
-    pub(super) fn new(number: u64, newest: &LogCut) -> Self {
+    /// Begins with the newest manifest, which is always kept.
+    pub(super) fn new(number: u64, newest: &Manifest) -> Self {
         let mut needed = Self {
             term: newest.term,
-            first_cut: number,
+            first_manifest: number,
             // The next writer finds the end of the archive by this step.
             first_step: newest.next_step.saturating_sub(1),
             first_segment: u64::MAX,
@@ -34,22 +34,22 @@ impl Needed {
             filed: HashSet::new(),
             keys: HashSet::new(),
         };
-        needed.keep_cut(number, newest);
+        needed.keep_manifest(number, newest);
         needed
     }
 
-    /// Keeps a cut, and the steps that continue it.
-    pub(super) fn keep_cut(&mut self, number: u64, cut: &LogCut) {
-        self.first_cut = self.first_cut.min(number);
-        self.first_step = self.first_step.min(cut.first_step);
-        self.first_segment = self.first_segment.min(cut.first_segment());
-        self.has_other_term |= cut.term != self.term;
-        self.filed.extend(cut.filed.iter().map(|filed| filed.name));
-        self.keys.extend(cut.keys);
+    /// Keeps a manifest, and the steps that continue it.
+    pub(super) fn keep_manifest(&mut self, number: u64, manifest: &Manifest) {
+        self.first_manifest = self.first_manifest.min(number);
+        self.first_step = self.first_step.min(manifest.first_step);
+        self.first_segment = self.first_segment.min(manifest.first_segment());
+        self.has_other_term |= manifest.term != self.term;
+        self.filed.extend(manifest.filed.iter().map(|filed| filed.name));
+        self.keys.extend(manifest.keys);
     }
 
-    /// Keeps the filed segments of the log, and its journal up to a segment. A cut or a step that
-    /// names them may be on its way.
+    /// Keeps the filed segments of the log, and its journal up to a segment. A manifest or a step
+    /// that names them may be on its way.
     pub(super) fn keep_log(&mut self, filed: impl Iterator<Item = FiledName>, last_segment: u64) {
         self.filed.extend(filed);
         self.last_segment = last_segment;
@@ -59,7 +59,7 @@ impl Needed {
     pub(super) fn is_garbage(&self, name: Name, size: u64) -> bool {
         match name {
             Name::Log => false,
-            Name::Cut(number) => number < self.first_cut,
+            Name::Cut(number) => number < self.first_manifest,
             // A claim has the name of the previous writer's next step, so it fences that writer for
             // as long as it exists.
             Name::Step(number) => number < self.first_step && size > Step::MAX_CLAIM_BYTES,
@@ -83,10 +83,10 @@ mod tests {
         FiledName { first: 0, last, generation, salt: 7 }
     }
 
-    fn cut(term: u64, first_step: u64, name: FiledName, keys: u128) -> LogCut {
+    fn manifest(term: u64, first_step: u64, name: FiledName, keys: u128) -> Manifest {
         let filed = vec![FiledObject { name, size: 100, checksum: 0 }];
         let (next_step, keys) = (first_step + 5, Some(keys));
-        LogCut { term, first_step, next_step, filed, keys, ..LogCut::default() }
+        Manifest { term, first_step, next_step, filed, keys, ..Manifest::default() }
     }
 
     fn journal(segment: u64) -> Name {
@@ -95,8 +95,8 @@ mod tests {
 
     #[test]
     fn only_objects_that_nothing_needs_are_garbage() {
-        let mut needed = Needed::new(9, &cut(2, 50, filed(6, 2), 22));
-        needed.keep_cut(8, &cut(2, 40, filed(4, 1), 21));
+        let mut needed = Needed::new(9, &manifest(2, 50, filed(6, 2), 22));
+        needed.keep_manifest(8, &manifest(2, 40, filed(4, 1), 21));
         needed.keep_log([filed(6, 3)].into_iter(), 10);
         for (kept, garbage) in [
             (Name::Cut(8), Name::Cut(7)),
@@ -115,7 +115,7 @@ mod tests {
         assert!(!needed.is_garbage(Name::Step(0), Step::MAX_CLAIM_BYTES));
 
         // The log of an earlier term may have been longer.
-        needed.keep_cut(7, &cut(1, 30, filed(20, 1), 20));
+        needed.keep_manifest(7, &manifest(1, 30, filed(20, 1), 20));
         assert!(!needed.is_garbage(journal(21), 100));
     }
 }

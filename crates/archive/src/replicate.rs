@@ -1,18 +1,19 @@
 //! Continuous archive: sends the journal of a running server to object storage.
 //!
 //! Two loops share the state of a `Writer`: one sends a step for each interval in which something
-//! became durable, the other one (`upkeep`) sends filed segments and cuts, audits the archive
+//! became durable, the other one (`upkeep`) sends filed segments and manifests, audits the archive
 //! and deletes garbage. The decisions are pure functions: `start` (whether the server may write),
 //! `machine` (what follows from success and failure), `journal` (what a step contains), `settled`
-//! (which filed segments a cut names) and `needed` (which objects are garbage).
+//! (which filed segments a manifest names) and `needed` (which objects are garbage).
 
 mod audit;
 mod claim;
-mod cuts;
 mod directory;
+mod error;
 mod garbage;
 mod journal;
 mod machine;
+mod manifests;
 mod needed;
 mod offload;
 mod restore;
@@ -20,7 +21,6 @@ mod settled;
 mod start;
 mod status;
 mod steps;
-mod trouble;
 mod upkeep;
 mod writer;
 
@@ -34,11 +34,11 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
+pub use self::error::ArchiverError;
 pub use self::machine::ArchivePhase;
 pub use self::restore::{exists, has_log, prepare, restore};
 pub use self::start::ArchiveRefusal;
 pub use self::status::ArchiveStatus;
-pub use self::trouble::Trouble;
 pub use self::writer::Clock;
 
 use self::directory::Directory;
@@ -61,7 +61,8 @@ pub struct ArchiveOptions {
     pub takes_over: bool,
     /// Whether [`prepare`] restores a directory without streams. Default: `false`.
     pub restores: bool,
-    /// Number of journal bytes that a restore may have to read before a cut is due. Default: 1 GiB.
+    /// Number of journal bytes that a restore may have to read before a manifest is due. Default: 1
+    /// GiB.
     pub max_replay: u64,
     /// Size from which on filed segments are sent at once, because they are rarely merged.
     /// Default: a third of the size up to which the log merges.
@@ -129,7 +130,7 @@ impl Archiver {
         bucket: Bucket,
         options: ArchiveOptions,
         clock: Clock,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, ArchiverError> {
         let FollowedLog { dir, storage, follower } = log;
         let (log, dir, nonce) = (Arc::new(follower), Directory(dir), storage.history().run());
         // What the last process has not sent is missing since then.
@@ -137,7 +138,8 @@ impl Archiver {
         let restorable = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
         let (progress, _) = watch::channel(Progress::new(options.takes_over, restorable));
         let writer = Writer { bucket, storage, log, dir, options, clock, nonce, progress };
-        let had_archive = writer.dir.owner().map_err(Trouble::disk(writer.dir.file()))?.is_some();
+        let had_archive =
+            writer.dir.owner().map_err(ArchiverError::disk(writer.dir.file()))?.is_some();
         let claim = async {
             loop {
                 match writer.claim().await {
@@ -147,11 +149,11 @@ impl Archiver {
             }
         };
         match timeout(START_TIMEOUT, claim).await {
-            Ok(Err(trouble)) if trouble.is_lasting() && !had_archive => return Err(trouble),
+            Ok(Err(error)) if error.is_lasting() && !had_archive => return Err(error),
             Ok(Err(
-                trouble @ (Trouble::Refused { .. }
-                | Trouble::Archive(ArchiveError::Unconditional(_))),
-            )) => return Err(trouble),
+                error @ (ArchiverError::Refused { .. }
+                | ArchiverError::Archive(ArchiveError::Unconditional(_))),
+            )) => return Err(error),
             Ok(claimed) => writer.apply(claimed),
             // The loop of the steps begins with another attempt.
             Err(_) => {}

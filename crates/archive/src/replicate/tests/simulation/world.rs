@@ -20,13 +20,13 @@ use super::super::kit::copy_dir;
 use super::server::{self, Messages, PERIOD, Server};
 use super::store::{Link, Mode};
 use crate::bucket::Bucket;
-use crate::follow::{ArchivePhase, ArchiveRefusal, Trouble, has_log};
 use crate::format::Step;
+use crate::replicate::{ArchivePhase, ArchiveRefusal, ArchiverError, has_log};
 use crate::{ArchiveError, Restore};
 
 enum Process {
     Off,
-    Starting(JoinHandle<Result<Server, Trouble>>),
+    Starting(JoinHandle<Result<Server, ArchiverError>>),
     Running(Server),
 }
 
@@ -170,7 +170,7 @@ impl World {
             self.trap(at, within);
         }
         let (machine, begun) = (&mut self.machines[at], self.begun);
-        machine.link.first_cut.lock().0 = true;
+        machine.link.first_manifest.lock().0 = true;
         let bucket = Bucket::of(Arc::new(machine.link.clone()), "a".into());
         let clock = Arc::new(move || Timestamp::from_millis(begun.elapsed().as_millis() as i64));
         let start = Server::start(
@@ -287,9 +287,9 @@ impl World {
 
     /// Notes the starts that have ended, and what the servers report as archived.
     async fn observe(&mut self) {
-        // Each start could have been killed right after its first cut.
+        // Each start could have been killed right after its first manifest.
         for at in 0..self.machines.len() {
-            let objects = self.machines[at].link.first_cut.lock().1.take();
+            let objects = self.machines[at].link.first_manifest.lock().1.take();
             if let Some(objects) = objects {
                 self.compare(objects).await;
             }
@@ -309,9 +309,9 @@ impl World {
                         machine.process = Process::Running(server);
                         "started"
                     }
-                    Err(Trouble::Refused { reason: ArchiveRefusal::Older, .. }) => "Older",
-                    Err(Trouble::Refused { reason: ArchiveRefusal::Taken, .. }) => "Taken",
-                    Err(Trouble::Archive(ArchiveError::Incomplete(_))) => "incomplete",
+                    Err(ArchiverError::Refused { reason: ArchiveRefusal::Older, .. }) => "Older",
+                    Err(ArchiverError::Refused { reason: ArchiveRefusal::Taken, .. }) => "Taken",
+                    Err(ArchiverError::Archive(ArchiveError::Incomplete(_))) => "incomplete",
                     Err(other) => panic!("machine {at}: {other}"),
                 };
                 self.note(at, outcome);

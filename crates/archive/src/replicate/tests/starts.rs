@@ -43,7 +43,7 @@ async fn a_snapshot_that_has_filed_its_journal_is_still_older() {
     kit.replace_directory(&old.path().join("log"));
     let names = store.names();
     let refused = kit.restart(store.bucket("a"), restoring()).await;
-    assert!(matches!(refused, Err(Trouble::Refused { reason: ArchiveRefusal::Older, .. })));
+    assert!(matches!(refused, Err(ArchiverError::Refused { reason: ArchiveRefusal::Older, .. })));
     assert_eq!(store.names(), names);
 }
 
@@ -55,8 +55,10 @@ async fn a_slow_restore_gets_what_a_faster_server_has_archived() {
     let (mut first, bucket) = (first, store.bucket("a"));
     fs::write(first.dir.path().join("keys/one"), "read last").unwrap();
     first.restart(store.bucket("a"), quick()).await.unwrap();
-    wait_for("the keys", async || Restore::find(&bucket, None).await.unwrap().cut.keys.is_some())
-        .await;
+    wait_for("the keys", async || {
+        Restore::find(&bucket, None).await.unwrap().cut.keys.is_some()
+    })
+    .await;
     first.stop().await;
 
     let dir = tempfile::tempdir().unwrap();
@@ -121,7 +123,7 @@ async fn an_archive_without_its_oldest_object_is_not_empty() {
     let (_, contents) = stopped(&store, 5).await;
     store.replace("a/log", None);
     let other = Kit::start(store.bucket("a"), quick()).await;
-    assert!(matches!(other, Err(Trouble::Refused { .. })));
+    assert!(matches!(other, Err(ArchiverError::Refused { .. })));
     assert_eq!(successor(&store).await.contents().await, contents);
     assert!(store.object("a/log").is_some());
 }

@@ -15,7 +15,7 @@ use streamkeeper_storage_log::{LogOptions, LogStorage};
 use tokio::task::spawn_blocking;
 
 use crate::bucket::Bucket;
-use crate::follow::{ArchiveOptions, Archiver, Clock, FollowedLog, Trouble, prepare};
+use crate::replicate::{ArchiveOptions, Archiver, ArchiverError, Clock, FollowedLog, prepare};
 
 const MESSAGE_BYTES: usize = 200;
 /// The time between two audits.
@@ -59,7 +59,7 @@ impl Server {
         options: ArchiveOptions,
         clock: Clock,
         compacts_late: bool,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, ArchiverError> {
         prepare(&bucket, &dir, &options).await?;
         let (starting, started) = mpsc::channel();
         let disk = Arc::new(LateCompaction(Mutex::new(started)));

@@ -1,7 +1,7 @@
 //! Garbage collection: deletes the objects that only states before the history need.
 //!
-//! It runs in the loop that uploads filed segments, so none of them is on its way. Cuts are deleted
-//! first: every cut that exists can be restored, also after an interruption.
+//! It runs in the loop that uploads filed segments, so none of them is on its way. Manifests are
+//! deleted first: every manifest that exists can be restored, also after an interruption.
 
 use std::future::ready;
 use std::pin::pin;
@@ -9,31 +9,31 @@ use std::pin::pin;
 use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::Timestamp;
 
-use super::cuts::named;
+use super::error::ArchiverError;
+use super::manifests::named;
 use super::needed::Needed;
 use super::status::set_time;
-use super::trouble::Trouble;
 use super::writer::Writer;
 use crate::format::{FiledName, JournalName, Name};
-use crate::head::read_cut;
+use crate::head::read_manifest;
 use crate::{ArchiveError, Head};
 
-/// Number of cuts that are read at a time.
-const CUTS: usize = 4;
+/// Number of manifests that are read at a time.
+const MANIFESTS: usize = 4;
 
 impl Writer {
     /// Deletes what neither the history nor the log needs.
-    pub(super) async fn collect_garbage(&self) -> Result<(), Trouble> {
-        let cuts = self.bucket.list(Name::Cut(0)).await?;
-        let Some((mut needed, oldest)) = self.history(&cuts).await? else { return Ok(()) };
+    pub(super) async fn collect_garbage(&self) -> Result<(), ArchiverError> {
+        let manifests = self.bucket.list(Name::Cut(0)).await?;
+        let Some((mut needed, oldest)) = self.history(&manifests).await? else { return Ok(()) };
         let others = self.candidates().await?;
         // After the listing: the objects of a later writer, and of later segments, are not in it.
         let files = named(self.log.filed()).await?;
         needed.keep_log(files.into_iter().map(|(name, _)| name), self.log.end().segment);
-        if !self.is_owner_of(cuts.last().map(|(name, _)| *name)).await? {
+        if !self.is_owner_of(manifests.last().map(|(name, _)| *name)).await? {
             return Ok(());
         }
-        for objects in [cuts, others] {
+        for objects in [manifests, others] {
             let garbage =
                 objects.into_iter().filter(|(name, size)| needed.is_garbage(*name, *size));
             let garbage: Vec<Name> = garbage.map(|(name, _)| name).collect();
@@ -48,34 +48,35 @@ impl Writer {
         Ok(())
     }
 
-    /// Reads the cuts of the history, and the one from which its first moment is restored. Returns
-    /// their objects and the time of the oldest one; `None` if there is no cut.
+    /// Reads the manifests of the history, and the one from which its first moment is restored.
+    /// Returns their objects and the time of the oldest one; `None` if there is no manifest.
     async fn history(
         &self,
-        cuts: &[(Name, u64)],
+        manifests: &[(Name, u64)],
     ) -> Result<Option<(Needed, Timestamp)>, ArchiveError> {
         let now = (self.clock)();
-        let numbers: Vec<u64> = cuts.iter().rev().filter_map(|(name, _)| name.number()).collect();
-        // A damaged cut keeps nothing: its state cannot be restored.
+        let numbers: Vec<u64> =
+            manifests.iter().rev().filter_map(|(name, _)| name.number()).collect();
+        // A damaged manifest keeps nothing: its state cannot be restored.
         let read = |number| async move {
-            let cut = ArchiveError::or_damage(read_cut(&self.bucket, number).await)?;
-            Ok::<_, ArchiveError>(cut.ok().map(|cut| (number, cut)))
+            let manifest = ArchiveError::or_damage(read_manifest(&self.bucket, number).await)?;
+            Ok::<_, ArchiveError>(manifest.ok().map(|manifest| (number, manifest)))
         };
-        let cuts = stream::iter(numbers).map(read).buffered(CUTS);
-        let mut cuts = pin!(cuts.try_filter_map(|cut| ready(Ok(cut))));
-        let Some((number, newest)) = cuts.try_next().await? else { return Ok(None) };
+        let manifests = stream::iter(numbers).map(read).buffered(MANIFESTS);
+        let mut manifests = pin!(manifests.try_filter_map(|manifest| ready(Ok(manifest))));
+        let Some((number, newest)) = manifests.try_next().await? else { return Ok(None) };
         let (mut needed, mut oldest) = (Needed::new(number, &newest), newest.time);
         while now.since(oldest) < self.options.history
-            && let Some((number, cut)) = cuts.try_next().await?
+            && let Some((number, manifest)) = manifests.try_next().await?
         {
-            needed.keep_cut(number, &cut);
-            oldest = cut.time;
+            needed.keep_manifest(number, &manifest);
+            oldest = manifest.time;
         }
         Ok(Some((needed, oldest)))
     }
 
-    /// Lists the objects other than cuts.
-    async fn candidates(&self) -> Result<Vec<(Name, u64)>, Trouble> {
+    /// Lists the objects other than manifests.
+    async fn candidates(&self) -> Result<Vec<(Name, u64)>, ArchiverError> {
         let journal = Name::Journal(JournalName::first_of(0));
         let mut found = Vec::new();
         for first in [Name::Step(0), journal, Name::Filed(FiledName::FIRST), Name::Keys(0)] {
@@ -84,13 +85,14 @@ impl Writer {
         Ok(found)
     }
 
-    /// Whether this writer still owns the archive, and a cut of its term is the newest one.
-    async fn is_owner_of(&self, newest: Option<Name>) -> Result<bool, Trouble> {
+    /// Whether this writer still owns the archive, and a manifest of its term is the newest one.
+    async fn is_owner_of(&self, newest: Option<Name>) -> Result<bool, ArchiverError> {
         let Some(head) = Head::read(&self.bucket).await? else { return Ok(false) };
         let term = self.progress.borrow().term;
-        let cut = head.cut.as_ref().map(|(number, cut)| (Name::Cut(*number), cut.term));
+        let manifest =
+            head.cut.as_ref().map(|(number, manifest)| (Name::Cut(*number), manifest.term));
         // A server on a copy of the directory continues the same term, in another run.
         let is_last = head.step.as_ref().is_some_and(|(_, step)| step.nonce == self.nonce);
-        Ok(is_last && head.next_term() == term + 1 && cut == newest.map(|name| (name, term)))
+        Ok(is_last && head.next_term() == term + 1 && manifest == newest.map(|name| (name, term)))
     }
 }

@@ -85,7 +85,10 @@ impl Kit {
         self.panics.load(Ordering::Relaxed)
     }
 
-    pub(super) async fn start(bucket: Bucket, options: ArchiveOptions) -> Result<Self, Trouble> {
+    pub(super) async fn start(
+        bucket: Bucket,
+        options: ArchiveOptions,
+    ) -> Result<Self, ArchiverError> {
         Self::start_in(tempfile::tempdir().unwrap(), bucket, options).await
     }
 
@@ -93,7 +96,7 @@ impl Kit {
         dir: tempfile::TempDir,
         bucket: Bucket,
         options: ArchiveOptions,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, ArchiverError> {
         let (versions, panics) = (BTreeMap::new(), Arc::default());
         let mut kit =
             Self { dir, running: None, versions, appended: 0, panics, now: Arc::default() };
@@ -109,7 +112,7 @@ impl Kit {
         &mut self,
         bucket: Bucket,
         options: ArchiveOptions,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ArchiverError> {
         self.running = None;
         let dir = self.dir.path();
         // Without a cache, each read of a stub is a request.

@@ -11,7 +11,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// A part of the first message of stream 0, and of no other.
 const SECRET: &str = "0/0 0/0 ";
 
-/// Options with which no size makes a cut due.
+/// Options with which no size makes a manifest due.
 fn quiet() -> ArchiveOptions {
     ArchiveOptions { max_replay: 1 << 30, settled_bytes: 1 << 30, ..quick() }
 }
@@ -27,7 +27,7 @@ async fn every_moment_of_the_history_is_restored_and_no_earlier_one() {
     let bucket = store.bucket("a");
     let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();
     let mut moments = Vec::new();
-    // Some moments are those of a cut, and the others lie between cuts.
+    // Some moments are those of a manifest, and the others lie between manifests.
     for pause in [PERIOD / 10, PERIOD / 10, DAY / 3].repeat(5) {
         kit.append(15).await;
         kit.storage().settle();
@@ -114,7 +114,7 @@ async fn a_deposed_server_deletes_nothing_and_stays_fenced() {
     second.pass_until("the deletion", || !store.contains(SECRET)).await;
     second.stop().await;
     let unnamed = format!("a/keys/{:032x}", 1);
-    store.replace(&unnamed, Some("on its way into a cut".into()));
+    store.replace(&unnamed, Some("on its way into a manifest".into()));
     collect(&first).await;
     assert!(store.object(&unnamed).is_some());
     // It may have noticed the second server already.

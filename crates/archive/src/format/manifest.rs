@@ -1,4 +1,4 @@
-//! A cut: the objects that make up one state of the log.
+//! A manifest: the objects that make up one state of the log.
 
 use bytes::Bytes;
 use streamkeeper_protocol::Timestamp;
@@ -9,15 +9,15 @@ use super::envelope::{self, Kind};
 use super::{FiledName, Part, Unreadable};
 
 const KIND: Kind = *b"SKCUT\0\0";
-/// The version of cuts with an [`Identity`].
+/// The version of manifests with an [`Identity`].
 const WITH_IDENTITY: u64 = 2;
 
 /// The objects that make up one state of the log. The steps after it with the same term continue
 /// it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct LogCut {
-    /// Number of the claim under which the cut was written.
+pub struct Manifest {
+    /// Number of the claim under which the manifest was written.
     pub term: u64,
     /// Random number of the writer, see [`Step::nonce`](super::Step::nonce).
     pub nonce: u64,
@@ -27,8 +27,8 @@ pub struct LogCut {
     pub log_format: u64,
     /// The first step with bytes that are needed.
     pub first_step: u64,
-    /// The number after the last step that belongs to the cut. All of them are needed, because the
-    /// filed segments can contain states of that moment.
+    /// The number after the last step that belongs to the manifest. All of them are needed, because
+    /// the filed segments can contain states of that moment.
     pub next_step: u64,
     /// The journal segments that no filed segment covers, ascending, as far as the steps before
     /// [`next_step`](Self::next_step) contain them.
@@ -41,7 +41,7 @@ pub struct LogCut {
     pub(crate) identity: Option<Identity>,
 }
 
-/// The part of a log's [`History`] that a cut contains.
+/// The part of a log's [`History`] that a manifest contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) log: u64,
@@ -59,7 +59,7 @@ impl From<&History> for Identity {
     }
 }
 
-/// The part of a journal segment that belongs to a cut.
+/// The part of a journal segment that belongs to a manifest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JournalEnd {
@@ -85,7 +85,7 @@ pub struct FiledObject {
     pub checksum: u64,
 }
 
-impl LogCut {
+impl Manifest {
     /// The first journal segment that no filed segment covers.
     pub(crate) fn first_segment(&self) -> u64 {
         self.filed.iter().map(|filed| filed.name.last + 1).max().unwrap_or(0)
@@ -145,7 +145,7 @@ impl LogCut {
     pub fn decode(object: &Bytes) -> Result<Self, Unreadable> {
         let (version, body) = envelope::open_version(KIND, WITH_IDENTITY, object)?;
         let mut r = Reader(&body);
-        let cut = Self {
+        let manifest = Self {
             term: r.varint()?,
             nonce: r.varint()?,
             time: r.time()?,
@@ -158,7 +158,7 @@ impl LogCut {
             identity: (version == WITH_IDENTITY).then(|| identity(&mut r)).transpose()?,
         };
         r.finish()?;
-        Ok(cut)
+        Ok(manifest)
     }
 }
 
@@ -184,7 +184,7 @@ mod tests {
 
     use super::*;
 
-    fn cut() -> impl Strategy<Value = LogCut> {
+    fn manifest() -> impl Strategy<Value = Manifest> {
         let journal = any::<[u64; 4]>().prop_map(|[segment, salt, end, checksum]| JournalEnd {
             segment,
             salt,
@@ -206,21 +206,21 @@ mod tests {
             });
             let (term, nonce, time, log_format, first_step, next_step, keys) = numbers;
             let time = Timestamp::from_millis(time);
-            let steps = LogCut { first_step, next_step, ..LogCut::default() };
-            LogCut { term, nonce, time, log_format, journal, filed, keys, identity, ..steps }
+            let steps = Manifest { first_step, next_step, ..Manifest::default() };
+            Manifest { term, nonce, time, log_format, journal, filed, keys, identity, ..steps }
         })
     }
 
     proptest! {
         #[test]
-        fn cuts_are_read_as_they_were_written(cut in cut()) {
-            prop_assert_eq!(LogCut::decode(&cut.encode()), Ok(cut));
+        fn manifests_are_read_as_they_were_written(manifest in manifest()) {
+            prop_assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest));
         }
 
         #[test]
         fn no_bytes_make_the_decoder_panic(body in prop::collection::vec(any::<u8>(), 0..100)) {
-            if let Ok(cut) = LogCut::decode(&envelope::seal(KIND, &body)) {
-                prop_assert_eq!(LogCut::decode(&cut.encode()), Ok(cut));
+            if let Ok(manifest) = Manifest::decode(&envelope::seal(KIND, &body)) {
+                prop_assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest));
             }
         }
     }

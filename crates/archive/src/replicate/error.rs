@@ -10,7 +10,7 @@ use crate::bucket::{Bucket, Cause, StoreError};
 /// The reason why a request of the archiver failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum Trouble {
+pub enum ArchiverError {
     /// The archive or the disk failed.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
@@ -24,13 +24,13 @@ pub enum Trouble {
     },
 }
 
-impl From<StoreError> for Trouble {
+impl From<StoreError> for ArchiverError {
     fn from(error: StoreError) -> Self {
         Self::Archive(error.into())
     }
 }
 
-impl Trouble {
+impl ArchiverError {
     /// Whether only an operator can correct it.
     pub(super) fn is_lasting(&self) -> bool {
         match self {
