@@ -164,7 +164,7 @@ fn name(package: &Value) -> String {
 }
 
 /// Returns all packages that are built on this platform.
-fn packages() -> Vec<Value> {
+pub(super) fn packages() -> Vec<Value> {
     let version = Command::new("rustc").arg("-vV").output().expect("rustc runs").stdout;
     let version = String::from_utf8(version).expect("text");
     let host = version.lines().find_map(|line| line.strip_prefix("host: ")).expect("a host");

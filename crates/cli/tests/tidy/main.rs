@@ -13,5 +13,6 @@ mod dependencies;
 mod directions;
 mod documents;
 mod files;
+mod gate;
 mod tree;
 mod wording;
