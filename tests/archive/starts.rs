@@ -152,7 +152,7 @@ async fn damage_is_found_by_the_command_and_reported_by_the_server() {
     assert_eq!(place.metric("data", "streamkeeper_archive_damaged_objects").await, 1.0);
     place.caught_up("data").await;
     let said = succeeds(&store, &["restore", URL, &place.text("restored")]);
-    assert!(said.contains("1 streams, 1 messages"), "{said}");
+    assert!(said.contains("1 stream, 1 message:"), "{said}");
 }
 
 #[test]

@@ -23,11 +23,11 @@ pub(crate) use self::upload::open;
 use crate::durable;
 use crate::log::Location;
 use crate::progress;
+use crate::terminal::output::{counted, note};
 use crate::verbs;
 use crate::verbs::address::admin_base;
 use crate::verbs::connection::authorization_of_operator;
 use crate::verbs::exit::Failure;
-use crate::verbs::output::note;
 
 /// Maximum number of downloaded chunks that wait to be written.
 const CHUNKS: usize = 16;
@@ -109,7 +109,8 @@ impl Backup {
                 &"the copy has damage, as the log has: `streamkeeper log check` says more",
             ));
         }
-        note(format_args!("{} streams, {} messages: clean", report.streams, report.messages));
+        let streams = counted(report.streams, "stream");
+        note(format_args!("{streams}, {}: clean", counted(report.messages, "message")));
         Ok(())
     }
 

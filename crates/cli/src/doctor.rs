@@ -1,22 +1,29 @@
 //! `streamkeeper doctor`: checks a data directory or a server for common problems.
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use bytes::Bytes;
 use bytesize::ByteSize;
 use clap::Args;
+use futures::TryStreamExt;
+use http::Request;
+use streamkeeper_client::transport::{Transport, TransportError};
 use streamkeeper_server::config::path::written;
 use streamkeeper_server::descriptors;
 use streamkeeper_server::{Clock, SystemClock, Timestamp};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::findings::{Findings, Severity};
-use crate::verbs::address::has_port;
-use crate::verbs::server::current_url;
+use crate::remote::address::{has_port, with_scheme};
+use crate::remote::explain::{CERTIFICATE_HINT, cause};
+use crate::remote::server::current_url;
+use crate::remote::trust::Trust;
+use crate::terminal::block_on;
+use crate::terminal::exit::Failure;
 
 /// Check a data directory or a running server
 ///
@@ -27,11 +34,13 @@ use crate::verbs::server::current_url;
 /// Exit status: 0 if nothing is wrong, 1 otherwise.
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
-    /// A data directory, or the http URL of a server (that of --admin-listen, if clients speak TLS
-    /// with it). Default: the server of STREAM_URL or of the current context, or
-    /// http://localhost:4437
+    /// A data directory, or the URL of a server. Default: the server of STREAM_URL or of the
+    /// current context, or http://localhost:4437
     #[arg(value_name = "DIR or URL")]
     target: Option<String>,
+
+    #[command(flatten)]
+    trust: Trust,
 }
 
 /// Number of syncs that are measured.
@@ -53,10 +62,17 @@ const BUILT: Timestamp = Timestamp::from_millis(1_767_225_600_000);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum bytes that are read of a response.
-const MOST_READ: u64 = 64 << 10;
+const MOST_READ: usize = 64 << 10;
 
 /// Maximum length of a response that is shown.
 const MAX_SHOWN_CHARS: usize = 200;
+
+/// The next step if nothing listens at an address.
+const NO_SERVER: &str = "No server runs at this address: `streamkeeper serve` starts one";
+
+/// The next step if a health route does not exist.
+const NOT_PASSED_ON: &str =
+    "If a proxy passes on only the streams, use `streamkeeper ping`, or the URL of --admin-listen";
 
 impl Doctor {
     pub(crate) fn run(&self) -> ExitCode {
@@ -66,24 +82,41 @@ impl Doctor {
         };
         let mut findings = Findings::new();
         let version = env!("CARGO_PKG_VERSION");
-        findings.report(Severity::Ok, &format!("version: streamkeeper {version}"));
-        let is_server = has_port(&given) && !Path::new(&given).exists();
-        let target = given.strip_prefix("http://");
-        match target.or(Some(given.as_str()).filter(|_| is_server)) {
-            Some(rest) => server(&mut findings, rest.split('/').next().unwrap_or_default()),
-            None if given.contains("://") => {
-                let text = "only http is spoken here: give the address of --admin-listen";
-                findings.report(Severity::Error, text);
+        findings.report(Severity::Ok, &format!("version: streamkeeper {version} (this command)"));
+        if given.contains("://") || has_port(&given) && !Path::new(&given).exists() {
+            if let Err(failure) = block_on(self.server(&mut findings, &with_scheme(&given))) {
+                findings.report(Severity::Error, &failure.to_string());
             }
-            None => {
-                machine(&mut findings);
-                match written(given.as_ref()) {
-                    Ok(dir) => directory(&mut findings, &dir),
-                    Err(error) => findings.report(Severity::Error, &format!("{given}: {error}")),
-                }
+        } else {
+            machine(&mut findings);
+            match written(given.as_ref()) {
+                Ok(dir) => directory(&mut findings, &dir),
+                Err(error) => findings.report(Severity::Error, &format!("{given}: {error}")),
             }
         }
         if findings.is_fine() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
+    async fn server(&self, findings: &mut Findings, url: &str) -> Result<(), Failure> {
+        let origin = url.split('/').take(3).collect::<Vec<_>>().join("/");
+        let transport = self.trust.transport(&origin)?;
+        for path in ["/healthz", "/readyz"] {
+            let url = format!("{origin}{path}");
+            let asked = timeout(TIMEOUT, ask(&*transport, &url)).await;
+            let asked = asked.unwrap_or_else(|_| Err(Failure::general("no answer within 3 s")));
+            // The other path would fail, too.
+            let (status, body) = asked.map_err(|failure| failure.after(url.escape_debug()))?;
+            let shown = body.trim().chars().filter(|c| !c.is_control());
+            let shown = match status {
+                200 => shown.collect(),
+                404 => format!("404. {NOT_PASSED_ON}"),
+                _ if body.trim().starts_with('<') => format!("{status} with a web page"),
+                _ => format!("{status} {}", shown.take(MAX_SHOWN_CHARS).collect::<String>()),
+            };
+            let severity = if status == 200 { Severity::Ok } else { Severity::Error };
+            findings.report(severity, &format!("{path}: {shown}"));
+        }
+        Ok(())
     }
 }
 
@@ -187,48 +220,24 @@ fn sync_times(dir: &Path) -> io::Result<(Duration, Duration)> {
     Ok((times[SYNCS / 2], times[SYNCS - 1]))
 }
 
-fn server(findings: &mut Findings, authority: &str) {
-    for path in ["/healthz", "/readyz"] {
-        match ask(authority, path) {
-            Ok((200, body)) => findings.report(Severity::Ok, &format!("{path}: {}", body.trim())),
-            Ok((status, body)) => {
-                let body = body.trim().chars().filter(|c| !c.is_control());
-                let body: String = body.take(MAX_SHOWN_CHARS).collect();
-                let body = if body.starts_with('<') { "with a web page" } else { &body };
-                findings.report(Severity::Error, &format!("{path}: {status} {body}"));
-            }
-            Err(error) => {
-                let authority = authority.escape_debug();
-                findings.report(Severity::Error, &format!("{path}: http://{authority}: {error}"));
-                if error.kind() == io::ErrorKind::ConnectionRefused {
-                    // The other path would be refused, too.
-                    return findings.report(Severity::Error, NO_SERVER);
-                }
-            }
-        }
+/// Sends a GET request, and returns the status and the start of the body.
+async fn ask(transport: &dyn Transport, url: &str) -> Result<(u16, String), Failure> {
+    let failed = |error: TransportError| {
+        let cause = cause(&error);
+        let next = match error.is_misunderstanding() {
+            true if cause.contains("certificate") => CERTIFICATE_HINT,
+            false if cause.contains("refused") => NO_SERVER,
+            _ => "",
+        };
+        Failure::general(cause).then(next)
+    };
+    let request = Request::get(url).body(Bytes::new()).map_err(Failure::general)?;
+    let (head, mut chunks) = transport.send(request).await.map_err(failed)?.into_parts();
+    let mut body = Vec::new();
+    while body.len() < MOST_READ
+        && let Some(chunk) = chunks.try_next().await.map_err(failed)?
+    {
+        body.extend(chunk);
     }
-}
-
-/// The next step if nothing listens at an address.
-const NO_SERVER: &str = "no server runs at this address: `streamkeeper serve` starts one";
-
-/// Sends a GET request, and returns the status and the body of the response.
-fn ask(authority: &str, path: &str) -> io::Result<(u16, String)> {
-    // An IPv6 address has colons within its brackets.
-    let has_port = authority.rsplit(']').next().is_some_and(|rest| rest.contains(':'));
-    let with_port = if has_port { authority.to_owned() } else { format!("{authority}:80") };
-    let address = with_port.to_socket_addrs()?.next().ok_or(io::ErrorKind::AddrNotAvailable)?;
-    let mut socket = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    socket.set_read_timeout(Some(TIMEOUT))?;
-    socket.set_write_timeout(Some(TIMEOUT))?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {authority}\r\nConnection: close\r\n\r\n");
-    socket.write_all(request.as_bytes())?;
-    let mut answer = Vec::new();
-    socket.take(MOST_READ).read_to_end(&mut answer)?;
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let parsed = answer.split_once("\r\n\r\n").and_then(|(head, body)| {
-        let status = head.strip_prefix("HTTP/1.")?.split(' ').nth(1)?;
-        Some((status.parse().ok()?, body.to_owned()))
-    });
-    parsed.ok_or_else(|| io::Error::other("the response is not HTTP"))
+    Ok((head.status.as_u16(), String::from_utf8_lossy(&body).into_owned()))
 }

@@ -88,11 +88,6 @@ const FLAGS: &[(&[&str], &[&str], &str)] = &[
     (&["create"], &["--type"], "to choose a content type, use --content-type, or --json"),
     (&["list", "ls"], &["--prefix"], "the prefix needs no flag: streamkeeper list logs/"),
     (
-        &["list", "ls"],
-        &["-l", "--long"],
-        "`streamkeeper head STREAM` shows the details of a stream",
-    ),
-    (
         &["delete", "rm"],
         &["-r", "-R", "--recursive", "--all"],
         "to delete all streams whose names begin with logs/, use --prefix logs/",

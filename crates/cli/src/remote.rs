@@ -9,4 +9,5 @@ pub(crate) mod explain;
 mod name;
 pub(crate) mod nearest;
 pub(crate) mod server;
+pub(crate) mod trust;
 mod waiting;

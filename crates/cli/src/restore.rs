@@ -14,9 +14,9 @@ use streamkeeper_storage_log::{Repair, check};
 use crate::backup::open;
 use crate::durable;
 use crate::progress;
+use crate::terminal::output::{counted, note};
 use crate::verbs;
 use crate::verbs::exit::Failure;
-use crate::verbs::output::note;
 
 /// Restore a log from object storage
 ///
@@ -136,7 +136,8 @@ fn checked(dir: &Path) -> Result<bool, Failure> {
     let report =
         checked.map_err(|error| Failure::general(format!("{}: {error}", dir.display())))?;
     if report.is_clean() {
-        note(format_args!("{} streams, {} messages: clean", report.streams, report.messages));
+        let streams = counted(report.streams, "stream");
+        note(format_args!("{streams}, {}: clean", counted(report.messages, "message")));
     }
     Ok(report.is_clean())
 }

@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 pub(crate) use crate::messages::items;
-pub(crate) use crate::remote::{address, connection, server};
+pub(crate) use crate::remote::{address, connection};
 use crate::terminal::exit::Failure;
 pub(crate) use crate::terminal::{block_on, exit, output};
 

@@ -12,10 +12,10 @@ use streamkeeper_storage_log::{ExportError, ExportReport, ExportTarget};
 use super::{Location, ended, refused, remote_export};
 use crate::durable;
 use crate::progress;
+use crate::terminal::output::{counted, for_shell, note};
 use crate::verbs;
 use crate::verbs::connection::Access;
 use crate::verbs::exit::Failure;
-use crate::verbs::output::{for_shell, note};
 
 /// Write the streams of a log or a server as lines of JSON
 ///
@@ -96,7 +96,8 @@ impl Export {
             Target::File(path) => self.write_file(&path)?,
         };
         // To standard error, because standard output may be the export.
-        note(format_args!("exported {streams} streams, {} of messages", ByteSize::b(bytes)));
+        let streams = counted(streams, "stream");
+        note(format_args!("exported {streams}, {} of messages", ByteSize::b(bytes)));
         for ancestor in ancestors {
             note(format_args!("included, because forks inherit from it: `{ancestor}`"));
         }

@@ -92,15 +92,29 @@ pub(crate) fn not_json(text: &[u8], is_line: bool) -> Option<Failure> {
         ),
         _ => {
             // For a single line only the column is useful.
-            let found = format!("not JSON: {found}").replace("at line 1 column", "at column");
-            let hint = if found.contains("trailing characters") {
-                "A message is one value. Without --whole, each line is a message"
-            } else {
-                "Names and texts have double quotes, such as '{\"id\": 1}' in a shell"
-            };
-            Failure::general(format!("{found}. {hint}"))
+            let said = format!("not JSON: {found}").replace("at line 1 column", "at column");
+            Failure::general(format!("{said}. {}", hint(text, &found)))
         }
     })
+}
+
+/// The likely mistake, judged by the text at the position of the error.
+fn hint(text: &[u8], found: &serde_json::Error) -> &'static str {
+    let line = text.split(|byte| *byte == b'\n').nth(found.line().saturating_sub(1));
+    let line = line.unwrap_or_default();
+    let is_flat = line.contains(&b',') && !line.iter().any(|byte| b"{}[]".contains(byte));
+    match line.get(found.column().saturating_sub(1)..).unwrap_or_default() {
+        [b'N', b'a', b'N', ..] | [b'I', b'n', b'f', b'i', b'n', ..] => {
+            "JSON has no NaN or Infinity: write null. In Python, allow_nan=False finds them"
+        }
+        [b'/', b'/' | b'*', ..] | [b'#', ..] => "JSON has no comments",
+        [b'`', b'`', b'`', ..] => "Remove the lines of the Markdown code fence",
+        _ if is_flat => "If this is CSV, convert it, or use a stream of the type text/csv",
+        _ if found.to_string().contains("trailing characters") => {
+            "A message is one value. Without --whole, each line is a message"
+        }
+        _ => "Names and texts have double quotes, such as '{\"id\": 1}' in a shell",
+    }
 }
 
 impl Input {

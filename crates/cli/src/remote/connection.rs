@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use streamkeeper_client::{Client, InvalidOption, RetryPolicy, Stream};
+use streamkeeper_client::{Client, RetryPolicy, Stream};
 
 use super::address::base;
 use super::credential;
 use super::name::{self, Named};
 use super::server::{FlagValue, ServerChoice, Target};
+use super::trust::Trust;
 use super::waiting::OutageReporter;
 use crate::terminal::exit::Failure;
 use crate::terminal::output::note;
@@ -55,13 +56,8 @@ pub(crate) struct Access {
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     token_file: Option<PathBuf>,
 
-    /// Certificates to trust in addition to the machine's (PEM)
-    #[arg(long, value_name = "FILE", hide_short_help = true)]
-    ca: Option<PathBuf>,
-
-    /// Accept any certificate, such as a self-signed one. For tests only
-    #[arg(long, short = 'k', hide_short_help = true)]
-    insecure: bool,
+    #[command(flatten)]
+    trust: Trust,
 
     /// Time for which a request is retried while the server is unavailable. Default: 10s; 1h for a
     /// command that follows a stream or a pipe, once the server has answered
@@ -157,16 +153,7 @@ impl Access {
         if let Some(authorization) = self.authorization(target)? {
             builder = builder.header("authorization", authorization);
         }
-        if let Some(path) = &self.ca {
-            builder = builder.root_certificate(read("--ca", path)?);
-        }
-        if self.insecure {
-            note(
-                "--insecure: the server's certificate is not checked; others could read the data and the token",
-            );
-            builder = builder.accept_any_certificate();
-        }
-        builder.build().map_err(|error| self.refused(error))
+        self.trust.client(builder)
     }
 
     fn authorization(&self, target: &Target) -> Result<Option<String>, Failure> {
@@ -180,16 +167,6 @@ impl Access {
                 file.as_ref().map_or(Ok(None), |file| authorization(Some(file), None))
             }
             (file, of_context, _) => authorization(file.as_ref(), of_context.clone()),
-        }
-    }
-
-    /// The failure for a client option whose value came from a flag.
-    fn refused(&self, error: InvalidOption) -> Failure {
-        match (&self.ca, error.option()) {
-            (Some(path), "root_certificate") => {
-                Failure::usage(format!("--ca {}: {}", path.display(), error.reason()))
-            }
-            _ => error.into(),
         }
     }
 }

@@ -61,13 +61,17 @@ pub(crate) fn cause(source: &TransportError) -> String {
     last.split(" (os error").next().unwrap_or(last).to_owned()
 }
 
+/// The hint for a certificate that is not accepted.
+pub(crate) const CERTIFICATE_HINT: &str =
+    "--ca FILE names certificates to trust; --insecure accepts any, for tests";
+
 /// The hint for a request that failed in the network.
 fn network_hint(source: &TransportError) -> &'static str {
     match (source.is_misunderstanding(), source.to_string().contains("certificate")) {
         (false, _) => {
             "Is the server running? `streamkeeper serve` starts one; --url or STREAM_URL names another"
         }
-        (true, true) => "--ca FILE names certificates to trust; --insecure accepts any, for tests",
+        (true, true) => CERTIFICATE_HINT,
         (true, false) => "Check --url or STREAM_URL",
     }
 }

@@ -1,5 +1,6 @@
 //! Exit codes, and error messages that say what to do next.
 
+use std::error::Error;
 use std::fmt;
 use std::io;
 use std::process::ExitCode;
@@ -124,10 +125,16 @@ impl Failure {
 
     pub(crate) fn report(self) -> ExitCode {
         if !self.quiet {
-            let next = self.missing.map_or_else(String::new, |next| format!(" {next}."));
-            note(format_args!("streamkeeper: {}{next}", without_numbers(&self.message)));
+            note(format_args!("streamkeeper: {self}"));
         }
         ExitCode::from(self.code as u8)
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&without_numbers(&self.message))?;
+        self.missing.map_or(Ok(()), |next| write!(f, " {next}."))
     }
 }
 
@@ -151,6 +158,12 @@ impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         let quiet = error.kind() == io::ErrorKind::BrokenPipe;
         Self { quiet, ..Self::general(error) }
+    }
+}
+
+impl From<Box<dyn Error>> for Failure {
+    fn from(error: Box<dyn Error>) -> Self {
+        error.downcast::<io::Error>().map_or_else(Self::general, |error| Self::from(*error))
     }
 }
 

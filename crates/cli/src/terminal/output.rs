@@ -122,6 +122,11 @@ pub(crate) fn escaped(text: &[u8]) -> String {
     shown
 }
 
+/// A number with its noun: `1 stream`, `2 streams`.
+pub(crate) fn counted(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 /// Quotes a text as one shell word.
 pub(crate) fn for_shell(text: &str) -> Cow<'_, str> {
     // Only a zero byte cannot be quoted, and no argument holds one.

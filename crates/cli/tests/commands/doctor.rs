@@ -1,9 +1,12 @@
 //! Tests of `doctor`, `key` and `sign` through the binary.
 #![allow(clippy::unwrap_used, reason = "a failed test panics")]
 
+use std::io;
 use std::process::{Command, Output};
 
+use crate::kit::client::{Recorder, text};
 use crate::kit::{BINARY, Server};
+use crate::servers::self_signed;
 
 fn run(args: &[&str]) -> Output {
     Command::new(BINARY).env_clear().args(args).output().unwrap()
@@ -33,10 +36,68 @@ fn the_doctor_looks_at_directories_and_servers() {
     assert!(text.contains("/healthz: ") && text.contains("/readyz: "), "{text}");
     let url = server.url.clone();
     drop(server);
-    for wrong in ["/nonexistent", "https://localhost", &url, "http://"] {
+    for wrong in ["/nonexistent", &url, "http://"] {
         let output = run(&["doctor", wrong]);
         assert!(!output.status.success(), "{wrong}");
         assert!(String::from_utf8(output.stdout).unwrap().contains("FAIL"), "{wrong}");
+    }
+}
+
+#[test]
+fn the_doctor_checks_a_server_with_tls() {
+    let dir = tempfile::tempdir().unwrap();
+    let [cert, key] = self_signed(dir.path(), true, 4096);
+    let server = serve(&["--tls-cert", &cert, "--tls-key", &key]);
+    let streams = format!("{}/v1/stream", server.url);
+    for args in [&[&server.url, "--ca", &cert][..], &[&streams, "--insecure"]] {
+        let said = out(&run(&[&["doctor"], args].concat()));
+        assert!(said.contains("ok    /readyz: {\"status\":\"ok\""), "{said}");
+    }
+    let plain = server.url.replace("https:", "http:");
+    for (url, hint) in [(&server.url, "--ca FILE"), (&plain, "https://")] {
+        let refused = run(&["doctor", url]);
+        assert_eq!(refused.status.code(), Some(1));
+        assert!(text(&refused.stdout).contains(hint), "{}", text(&refused.stdout));
+    }
+}
+
+#[test]
+fn the_doctor_reports_what_a_proxy_or_a_sick_server_answers() {
+    for (status, body, said) in [
+        ("404 Not Found", "<html>", "`streamkeeper ping`"),
+        ("502 Bad Gateway", "<html>", "/readyz: 502 with a web page"),
+        ("503 Service Unavailable", "disk\x1b full", "/readyz: 503 disk full"),
+    ] {
+        let server = Recorder::start(status, body);
+        let output = run(&["doctor", &server.url]);
+        assert_eq!(output.status.code(), Some(1));
+        assert!(text(&output.stdout).contains(said), "{}", text(&output.stdout));
+    }
+}
+
+#[test]
+fn a_closed_pipe_ends_a_command_without_a_message() {
+    let dir = tempfile::tempdir().unwrap();
+    let keys = dir.path().join("keys.json").to_str().unwrap().to_owned();
+    let secret = out(&run(&["key", "create", "--keys", &keys, "--grant", "*:*", "--sign"]));
+    let server = serve(&[]);
+    server.does(&["create", "a", "--data", "x"]);
+    for args in [
+        &["key", "list", "--keys", &keys][..],
+        &["key", "list", "--json", "--keys", &keys],
+        &["sign", &server.url, "--key", secret.trim()],
+        &["doctor"],
+        &["list", "--long"],
+        &["head", "a"],
+        &["log", "export", &server.url],
+        &["config", "show"],
+        &["completions", "bash"],
+        &["man"],
+    ] {
+        let (reader, writer) = io::pipe().unwrap();
+        drop(reader);
+        let output = server.command(args).stdout(writer).output().unwrap();
+        assert_eq!(text(&output.stderr), "", "{args:?}");
     }
 }
 

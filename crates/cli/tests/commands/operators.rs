@@ -59,7 +59,7 @@ fn a_backup_under_load_restores_what_was_acknowledged() {
                 thread::yield_now();
             }
             let said = run(&["backup", source, &path(name)]);
-            assert!(said.contains("1 streams") && said.contains("clean"), "{said}");
+            assert!(said.contains("1 stream,") && said.contains("clean"), "{said}");
             let restored = Server::start(&["--data-dir", &path(name)]);
             let (status, answer) = ask(&restored.url, "GET /v1/stream/s", "");
             assert_eq!(status, 200);

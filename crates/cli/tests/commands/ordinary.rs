@@ -124,7 +124,18 @@ fn input_that_is_refused_is_refused_with_its_line_and_the_cause() {
         // A count on its own line would look like success.
         assert!(!said.contains("acknowledged"), "{said}");
     }
-    for (input, cause) in [("{n: 1}", "have double quotes"), ("{\"n\": 1", "a bracket missing?")] {
+    for (input, cause) in [
+        ("{n: 1}", "have double quotes"),
+        ("{\"n\": 1", "a bracket missing?"),
+        ("{\"n\": NaN}", "no NaN"),
+        ("[1, -Infinity]", "no NaN"),
+        ("{\"n\": 1} // one", "no comments"),
+        ("# one", "no comments"),
+        ("```json", "code fence"),
+        ("name,age", "CSV"),
+        ("1,\"Ada\"", "CSV"),
+        ("{\"NaN\": '#'}", "have double quotes"),
+    ] {
         let said = text(&server.run(&["append", "a", input]).stderr);
         assert!(said.contains("not JSON") && said.contains(cause), "{said}");
     }
@@ -332,4 +343,14 @@ fn a_value_that_is_refused_is_refused_with_the_accepted_form() {
     }
     server.does(&["create", "a", "--ttl", "\"90s\""]);
     assert!(server.does(&["head", "a"]).contains("ttlSeconds: 90\n"));
+}
+
+#[test]
+fn a_long_list_has_size_messages_and_creation() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "a b", "-t", "text/plain", "--data", "hello"]);
+    let listed = server.does(&["ls", "-l"]);
+    let words: Vec<&str> = listed.split_whitespace().collect();
+    let [_, "B", "1", created, "a", "b"] = words[..] else { panic!("{listed}") };
+    assert!(created.ends_with('Z'), "{listed}");
 }

@@ -135,7 +135,7 @@ fn a_proxy_gets_no_request_for_this_machine_and_is_named_in_errors() {
 }
 
 /// A certificate of this machine that has signed itself, and its key.
-fn self_signed(dir: &Path, is_authority: bool, ends: i32) -> [String; 2] {
+pub(crate) fn self_signed(dir: &Path, is_authority: bool, ends: i32) -> [String; 2] {
     let names = ["localhost".to_owned(), "127.0.0.1".to_owned()];
     let mut parameters = CertificateParams::new(names).expect("names");
     if is_authority {
