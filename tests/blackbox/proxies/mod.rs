@@ -1,4 +1,5 @@
 //! The server behind real proxies.
 
 mod nginx;
-mod pipes_behind_nginx;
+mod process;
+mod shipped;

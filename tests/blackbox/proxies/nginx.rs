@@ -2,73 +2,31 @@
 //! bodies.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
-use std::process::{Child, Command, Stdio};
+use std::net::SocketAddr;
+use std::process::Command;
 use std::time::Duration;
 
 use streamkeeper_testkit::binary::{address_of, start};
-use streamkeeper_testkit::{Connection, Stream, eventually};
+use streamkeeper_testkit::{Connection, Stream};
 use tokio::time::sleep;
 
-/// A running nginx. Dropping it ends it.
-pub(crate) struct Nginx {
-    pub(crate) address: SocketAddr,
-    master: Child,
-    _files: tempfile::TempDir,
-}
+use super::process::{Proxy, free_address, is_installed};
 
-impl Nginx {
-    /// Starts nginx in front of a server; `None`, with a message, if nginx is not installed.
-    async fn before(server: SocketAddr) -> Option<Self> {
-        Self::with("", server).await
-    }
-
-    /// Starts nginx with additional settings.
-    pub(crate) async fn with(settings: &str, server: SocketAddr) -> Option<Self> {
-        let Ok(version) = Command::new("nginx").arg("-v").output() else {
-            eprintln!("SKIPPED: nginx is not installed, so nothing is tried through it");
-            return None;
-        };
-        assert!(version.status.success());
-        let files = tempfile::tempdir().unwrap();
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let config = files.path().join("nginx.conf");
-        fs::write(&config, configuration(address, server, settings)).unwrap();
-        let mut nginx = Command::new("nginx");
-        nginx.arg("-p").arg(files.path()).arg("-c").arg(&config).args(["-e", "stderr"]);
-        let master = nginx.stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        let nginx = Self { address, master, _files: files };
-        eventually("nginx listens", async || tokio::net::TcpStream::connect(address).await.is_ok())
-            .await;
-        Some(nginx)
-    }
-}
-
-impl Drop for Nginx {
-    fn drop(&mut self) {
-        // nginx passes SIGTERM on to its workers. SIGKILL would leave them running.
-        let _ = Command::new("kill").arg(self.master.id().to_string()).status();
-        let _ = self.master.wait();
-    }
-}
-
-fn configuration(address: SocketAddr, server: SocketAddr, settings: &str) -> String {
-    format!(
-        "daemon off;\nworker_processes 1;\npid nginx.pid;\nevents {{}}\nhttp {{\n\
-         access_log off;\nclient_body_temp_path body;\nproxy_temp_path proxy;\n\
-         fastcgi_temp_path fastcgi;\nuwsgi_temp_path uwsgi;\nscgi_temp_path scgi;\n\
-         upstream streams {{ server {server}; keepalive 16; keepalive_timeout 1s; }}\n\
-         server {{\nlisten {address};\nclient_max_body_size 64m;\n{settings}\n\
+async fn nginx_before(server: SocketAddr) -> Proxy {
+    let address = free_address();
+    let http = format!(
+        "upstream streams {{ server {server}; keepalive 16; keepalive_timeout 1s; }}\n\
+         server {{ listen {address}; client_max_body_size 64m;\n\
          location / {{ proxy_pass http://streams; proxy_http_version 1.1;\n\
-         proxy_set_header Connection \"\"; proxy_set_header Host $http_host; }}\n}}\n}}\n"
-    )
+         proxy_set_header Connection \"\"; proxy_set_header Host $http_host; }} }}"
+    );
+    Proxy::nginx(&http, address).await
 }
 
 /// The file is unchanged except for the paths of certificate and key.
 #[test]
 fn nginx_takes_the_shipped_configuration() {
-    if Command::new("nginx").arg("-v").output().is_err() {
-        eprintln!("SKIPPED: nginx is not installed, so its configuration is not tried");
+    if !is_installed("nginx") {
         return;
     }
     let files = tempfile::tempdir().unwrap();
@@ -88,9 +46,12 @@ fn nginx_takes_the_shipped_configuration() {
 
 #[tokio::test]
 async fn appends_and_live_reads_pass_through_nginx() {
+    if !is_installed("nginx") {
+        return;
+    }
     // Longer than nginx keeps idle connections, as with the defaults of both.
     let server = start(&["--keep-alive", "2s", "--max-body", "1MiB"]);
-    let Some(nginx) = Nginx::before(address_of(&server)).await else { return };
+    let nginx = nginx_before(address_of(&server)).await;
     let stream = Stream::create(nginx.address, "text/plain").await;
     let mut reader = stream.sse("-1").await;
     let mut connection = Connection::open(nginx.address).await;

@@ -1,0 +1,78 @@
+//! The process of a proxy.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::net::{SocketAddr, TcpListener};
+use std::process::{Child, Command, Stdio};
+
+use streamkeeper_testkit::eventually;
+use tempfile::TempDir;
+use tokio::net::TcpStream;
+
+/// A running proxy. Dropping it ends it.
+pub(super) struct Proxy {
+    pub(super) address: SocketAddr,
+    process: Child,
+    files: TempDir,
+}
+
+/// Whether a program is installed. If not, reports the skipped test past the runner's capture.
+pub(super) fn is_installed(program: &str) -> bool {
+    let is_there = Command::new(program).arg("-h").output().is_ok();
+    if !is_there {
+        skip(&format!("{program} is not installed"));
+    }
+    is_there
+}
+
+pub(super) fn skip(why: &str) {
+    let _ = writeln!(io::stderr(), "SKIPPED: a test of a proxy: {why}");
+}
+
+pub(super) fn free_address() -> SocketAddr {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+}
+
+impl Proxy {
+    /// Runs a command in a new folder with these files, and waits until it listens at `address`.
+    pub(super) async fn start(command: &str, files: &[(&str, &str)], address: SocketAddr) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            fs::write(folder.path().join(name), text).unwrap();
+        }
+        let log = File::create(folder.path().join("log")).unwrap();
+        let mut words = command.split(' ');
+        let process = Command::new(words.next().unwrap())
+            .args(words)
+            .current_dir(&folder)
+            .envs(["HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME"].map(|name| (name, folder.path())))
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log)
+            .spawn()
+            .unwrap();
+        let proxy = Self { address, process, files: folder };
+        eventually("the proxy listens", async || TcpStream::connect(address).await.is_ok()).await;
+        proxy
+    }
+
+    /// Starts nginx with the content of its `http` block.
+    pub(super) async fn nginx(http: &str, address: SocketAddr) -> Self {
+        let kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+        let paths = kinds.map(|kind| format!("{kind}_temp_path {kind};")).concat();
+        let config = format!(
+            "daemon off; master_process off; pid nginx.pid; events {{}}\n\
+             http {{ access_log off; {paths}\n{http}\n}}\n"
+        );
+        Self::start("nginx -p . -c nginx.conf -e stderr", &[("nginx.conf", &config)], address).await
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+        // The runner shows it if the test has failed.
+        eprintln!("{}", fs::read_to_string(self.files.path().join("log")).unwrap_or_default());
+    }
+}

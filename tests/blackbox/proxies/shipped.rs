@@ -1,0 +1,168 @@
+//! The proxy files of `deploy/`, each with its real proxy. Only their addresses are changed, and
+//! TLS is removed, so that the requests are HTTP/1.1, which proxies handle worst.
+//!
+//! With `STREAMKEEPER_LONG=1`, a live append and a raw read pause for 130 s, which is longer than
+//! the default timeouts of all three.
+
+use std::env;
+use std::net::SocketAddr;
+use std::process::Command;
+use std::time::Duration;
+
+use streamkeeper_testkit::binary::{PATIENT, Shared};
+use streamkeeper_testkit::request::chunk_of;
+use streamkeeper_testkit::{Connection, EventReader, Request, Stream, eventually};
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use super::process::{Proxy, free_address, is_installed, skip};
+
+/// The address of the server in the files.
+const SERVER: &str = "127.0.0.1:4437";
+
+/// Replaces parts of a file, each of which must exist.
+fn changed(file: &str, changes: &[(&str, &str)]) -> String {
+    changes.iter().fold(file.to_owned(), |file, (old, new)| {
+        assert!(file.contains(old), "the file has no {old}");
+        file.replace(old, new)
+    })
+}
+
+#[tokio::test]
+async fn nginx() {
+    if !is_installed("nginx") {
+        return;
+    }
+    let (server, address) = (Shared::with(PATIENT), free_address());
+    let changes = [
+        (SERVER, &*server.address().to_string()),
+        ("443 ssl http2", &address.to_string()),
+        ("ssl_certificate", "# ssl_certificate"),
+    ];
+    let file = changed(include_str!("../../../deploy/nginx.conf"), &changes);
+    let proxy = Proxy::nginx(&file, address).await;
+    everything_passes(proxy.address).await;
+    a_refusal_arrives_before_the_end_of_the_body(proxy.address).await;
+}
+
+#[tokio::test]
+async fn caddy() {
+    if !is_installed("caddy") {
+        return;
+    }
+    let version = Command::new("caddy").arg("version").output().unwrap().stdout;
+    let version = String::from_utf8(version).unwrap();
+    if version.split('.').nth(1).is_some_and(|minor| minor.parse().is_ok_and(|n: u32| n < 7)) {
+        return skip(&format!("the Caddyfile needs Caddy 2.7, not {}", version.trim()));
+    }
+    let (server, address) = (Shared::with(PATIENT), free_address());
+    let changes = [
+        (SERVER, &*server.address().to_string()),
+        (
+            "\nstreams.example {",
+            &format!("\nhttp://localhost:{} {{\nbind 127.0.0.1", address.port()),
+        ),
+        ("\n{\n", "\n{\nadmin off\n"),
+    ];
+    let file = changed(include_str!("../../../deploy/Caddyfile"), &changes);
+    let mut settings = file.lines().filter(|line| !line.trim_start().starts_with('#'));
+    assert!(!settings.any(|line| line.contains("timeout")), "it would cut live appends");
+    let proxy = Proxy::start("caddy run", &[("Caddyfile", &file)], address).await;
+    everything_passes(proxy.address).await;
+    a_refusal_arrives_before_the_end_of_the_body(proxy.address).await;
+}
+
+#[tokio::test]
+async fn traefik() {
+    if !is_installed("traefik") {
+        return;
+    }
+    let (server, address) = (Shared::with(PATIENT), free_address());
+    let changes = [(":443", &*address.to_string()), ("/etc/traefik/", "")];
+    let main = changed(include_str!("../../../deploy/traefik/traefik.yaml"), &changes);
+    assert!(main.contains("readTimeout: 0\n"), "the default would cut live appends");
+    let main = main + "global: { checkNewVersion: false, sendAnonymousUsage: false }\n";
+    let route = include_str!("../../../deploy/traefik/streamkeeper.yaml");
+    let (route, _certificates) = route.split_once("\ntls:").unwrap();
+    let changes = [
+        (SERVER, &*server.address().to_string()),
+        ("streams.example", "localhost"),
+        ("tls: {}", ""),
+    ];
+    let files = [("traefik.yaml", &*main), ("streamkeeper.yaml", &changed(route, &changes))];
+    let proxy = Proxy::start("traefik --configFile=traefik.yaml", &files, address).await;
+    everything_passes(proxy.address).await;
+}
+
+async fn everything_passes(proxy: SocketAddr) {
+    let get =
+        async |path: &str| Connection::open(proxy).await.send(&Request::new("GET", path)).await;
+    eventually("the route is loaded", async || get("/v1/stream/").await.status == 200).await;
+    for private in ["/readyz", "/streams/a"] {
+        let response = get(private).await;
+        // Caddy answers 200 without a body.
+        assert!(response.status == 404 || response.body.is_empty(), "{private}: {response:?}");
+    }
+
+    let stream = Stream::create(proxy, "text/plain").await;
+    let encoded = Stream::at(proxy, format!("{}%2Fpart%20one", stream.path), "text/plain");
+    encoded.send(&encoded.put()).await.expect(201);
+    encoded.append(vec![b'x'; 2 << 20]).await;
+    assert_eq!(get(&format!("{}/part%20one", stream.path)).await.expect(200).body.len(), 2 << 20);
+
+    let mut events = stream.sse("-1").await;
+    stream.append("news").await;
+    while events.next().await.unwrap().data != "news" {}
+
+    let names = (0..300).map(|_| format!("&stream=chats/{}", Uuid::now_v7()));
+    let many = format!("/v1/stream/?live=sse&offset=-1{}", names.collect::<String>());
+    let mut connection = Connection::open(proxy).await;
+    connection.write(&Request::new("GET", many).encode()).await;
+    assert_eq!(EventReader::begin(connection).await.head.status, 200);
+
+    pieces_pass_at_once_and_a_cut_stays_a_cut(proxy).await;
+}
+
+/// Sends the head of a live append that closes its stream.
+async fn live_append(stream: &Stream) -> Connection {
+    let mut writer = Connection::open(stream.address).await;
+    let request = stream.post("").header("Stream-Append", "live").header("Stream-Closed", "true");
+    writer.write(&request.head("Transfer-Encoding: chunked\r\n")).await;
+    writer
+}
+
+async fn pieces_pass_at_once_and_a_cut_stays_a_cut(proxy: SocketAddr) {
+    for is_deleted in [false, true] {
+        let stream = Stream::create(proxy, "text/event-stream").await;
+        let mut writer = live_append(&stream).await;
+        let mut reader = Connection::open(proxy).await;
+        reader.write(&stream.get("offset=-1&live=raw").encode()).await;
+        let head = reader.head().await.unwrap();
+        assert_eq!(head.header("stream-live"), Some("raw"), "{head:?}");
+        for number in 0..3 {
+            if number == 1 && !is_deleted && env::var_os("STREAMKEEPER_LONG").is_some() {
+                sleep(Duration::from_secs(130)).await;
+            }
+            let event = format!("data: {number}\n\n");
+            writer.write(&chunk_of(event.as_bytes())).await;
+            assert_eq!(reader.chunk().await.unwrap().unwrap(), event.as_bytes());
+        }
+        if is_deleted {
+            stream.delete().await.expect(204);
+        } else {
+            writer.write(b"0\r\n\r\n").await;
+            assert!(writer.response("POST").await.expect(204).closed());
+        }
+        assert_eq!(reader.chunk().await.is_none(), is_deleted, "only a closure is a proper end");
+    }
+}
+
+/// The stop button of a chat: another client closes the stream.
+async fn a_refusal_arrives_before_the_end_of_the_body(proxy: SocketAddr) {
+    let stream = Stream::create(proxy, "text/event-stream").await;
+    let mut writer = live_append(&stream).await;
+    writer.write(&chunk_of(b"data: 1\n\n")).await;
+    eventually("the piece is stored", async || !stream.bytes().await.is_empty()).await;
+    stream.close().await.expect(204);
+    assert_eq!(writer.head().await.unwrap().status, 409);
+}
