@@ -18,7 +18,8 @@ EXPOSE 4437
 ENV STREAMKEEPER_LISTEN=:4437 \
     STREAMKEEPER_ADMIN_LISTEN=127.0.0.1:4438 \
     STREAMKEEPER_DATA_DIR=/data
-# Health needs no credential there, and no certificate.
+# Health needs no credential there, and no certificate. If you move the admin listener, give the container a health check
+# with its port (--health-cmd).
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s \
     CMD ["/usr/local/bin/streamkeeper", "doctor", "http://127.0.0.1:4438"]
 STOPSIGNAL SIGTERM

@@ -7,13 +7,6 @@ metadata:
     app.kubernetes.io/instance: {{ .Release.Name }}
 data:
   streamkeeper.toml: |
-    {{- if not (hasKey .Values.config "allow-host") }}
-    {{- $names := list .Release.Name }}
-    {{- range list "" ".svc" ".svc.cluster.local" }}
-    {{- $names = append $names (printf "%s.%s%s" $.Release.Name $.Release.Namespace .) }}
-    {{- end }}
-    allow-host = {{ toJson $names }}
-    {{- end }}
-    {{- range $key, $value := .Values.config }}
+    {{- range $key, $value := include "streamkeeper.config" . | fromJson }}
     {{ $key }} = {{ toJson $value }}
     {{- end }}

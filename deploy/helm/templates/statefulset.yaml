@@ -1,6 +1,7 @@
 {{- if not (or .Values.storage.persistent .Values.config.archive) }}
 {{- fail "storage.persistent=false needs config.archive: each new pod would begin without streams" }}
 {{- end }}
+{{- $config := include "streamkeeper.config" . | fromJson }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -23,13 +24,15 @@ spec:
         app.kubernetes.io/instance: {{ .Release.Name }}
       annotations:
         # Another configuration is another pod.
-        checksum/config: {{ toJson .Values.config | sha256sum }}
+        checksum/config: {{ toJson $config | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      # Longer than --drain-delay and --shutdown-timeout.
-      terminationGracePeriodSeconds: 30
+      {{- $drain := include "streamkeeper.seconds" (get $config "drain-delay") }}
+      {{- $shutdown := include "streamkeeper.seconds" (get $config "shutdown-timeout") }}
+      # Longer than drain-delay and shutdown-timeout together.
+      terminationGracePeriodSeconds: {{ add $drain $shutdown 15 }}
       {{- with .Values.serviceAccountName }}
       serviceAccountName: {{ . }}
       {{- end }}
@@ -47,9 +50,8 @@ spec:
           args:
             - --config=/etc/streamkeeper/streamkeeper.toml
             - --listen=:4437
-            - --admin-listen={{ .Values.adminListen }}
+            - {{ printf "--admin-listen=%s" .Values.adminListen | quote }}
             - --data-dir=/data/streams
-            - --drain-delay=5s
             {{- if not .Values.storage.persistent }}
             - --archive-restore
             {{- end }}
@@ -69,7 +71,7 @@ spec:
             periodSeconds: 2
           readinessProbe:
             exec:
-              command: [/usr/local/bin/streamkeeper, doctor, "http://127.0.0.1:4438"]
+              command: [/usr/local/bin/streamkeeper, doctor, {{ include "streamkeeper.adminUrl" . | quote }}]
             periodSeconds: 5
             timeoutSeconds: 5
           securityContext:

@@ -1,0 +1,45 @@
+{{/* The configuration as JSON, with the chart's defaults. The server reads `_` in a key as `-`. */}}
+{{- define "streamkeeper.config" }}
+{{- $names := list .Release.Name }}
+{{- range list "" ".svc" ".svc.cluster.local" }}
+{{- $names = append $names (printf "%s.%s%s" $.Release.Name $.Release.Namespace .) }}
+{{- end }}
+{{- $config := dict "allow-host" $names "drain-delay" "5s" "shutdown-timeout" "10s" }}
+{{- range $key, $value := .Values.config }}
+{{- $_ := set $config (replace "_" "-" $key) $value }}
+{{- end }}
+{{- range $key, $instead := dict "listen" "use service.port" "admin-listen" "use adminListen" "data-dir" "the data is on the chart's volume" }}
+{{- if hasKey $config $key }}
+{{- fail (printf "config.%s would have no effect: %s" $key $instead) }}
+{{- end }}
+{{- end }}
+{{- toJson $config }}
+{{- end }}
+
+{{/* The seconds of a time such as `1m 30s`. Each part is rounded up. */}}
+{{- define "streamkeeper.seconds" }}
+{{- $units := dict "(ms|msec|millis)" 0.001 "(s|secs?|seconds?)" 1 "(m|mins?|minutes?)" 60 "(h|hrs?|hours?)" 3600 }}
+{{- $rest := toString . | nospace }}
+{{- $seconds := 0 }}
+{{- range $part := regexFindAll "[0-9.]+[a-z]+" $rest -1 }}
+{{- range $unit, $factor := $units }}
+{{- if regexMatch (printf "^[0-9.]+%s$" $unit) $part }}
+{{- $seconds = regexFind "[0-9.]+" $part | mulf $factor | ceil | add $seconds }}
+{{- $rest = trimPrefix $part $rest }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if and $rest (ne $rest "0") }}
+{{- fail (printf "config.drain-delay and config.shutdown-timeout need a time such as 30s or 2m, not %v" .) }}
+{{- end }}
+{{- $seconds }}
+{{- end }}
+
+{{/* The URL at which the pod reaches its own admin listener. */}}
+{{- define "streamkeeper.adminUrl" }}
+{{- $address := toString .Values.adminListen }}
+{{- if not (regexMatch ":[1-9][0-9]*$" $address) }}
+{{- fail (printf "adminListen needs a fixed port, such as 127.0.0.1:4438 or :4438, not %q" $address) }}
+{{- end }}
+{{- printf "http://%s" (regexReplaceAll "^(0\\.0\\.0\\.0)?:" $address "127.0.0.1:" | replace "[::]" "[::1]") }}
+{{- end }}
