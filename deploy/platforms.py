@@ -1,4 +1,4 @@
-"""Platforms of release binaries, and the C library that a binary needs."""
+"""Platforms and versions of release binaries, and the C library that a binary needs."""
 
 from __future__ import annotations
 
@@ -37,3 +37,12 @@ def needed_glibc(binary: bytes) -> tuple[int, int] | None:
     """The newest glibc version whose symbols a Linux binary uses; `None` for a static binary."""
     versions = re.findall(rb"\0GLIBC_(\d+)\.(\d+)", binary)
     return max(((int(major), int(minor)) for major, minor in versions), default=None)
+
+
+def python_version(version: str) -> str:
+    """A version of Cargo as Python writes it: `0.2.0-rc.1` is `0.2.0rc1`."""
+    found = re.fullmatch(r"(\d+\.\d+\.\d+)(?:-(alpha|beta|rc)\.(\d+))?", version)
+    if not found:
+        raise SystemExit(f"{version}: expected a version such as 0.2.0, 0.2.0-alpha.1, 0.2.0-beta.1 or 0.2.0-rc.1")
+    release, stage, number = found.groups()
+    return release + {"alpha": "a", "beta": "b", "rc": "rc"}[stage] + number if stage else release

@@ -14,6 +14,8 @@ jobs:
     runs-on: ${{ matrix.runner }}
     steps:
       - uses: actions/checkout@v4
+      - name: The tag is the version of Cargo.toml, from which the packages take theirs
+        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: rustup component add llvm-tools
       - run: deploy/release
       - uses: actions/upload-artifact@v4
@@ -32,4 +34,4 @@ jobs:
           path: target/release-files
           merge-multiple: true
       - run: deploy/packages
-      - run: gh release create "$GITHUB_REF_NAME" --draft --generate-notes target/release-files/*
+      - run: gh release create "$GITHUB_REF_NAME" --draft --prerelease=${{ contains(github.ref_name, '-') }} --generate-notes target/release-files/*

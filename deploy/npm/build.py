@@ -26,7 +26,8 @@ COMMON: dict[str, object] = {
 
 
 def pack(out: Path, files: dict[str, tuple[bytes, int]]) -> Path:
-    """Writes a package as `npm pack` does. `files` maps a path to its content and mode."""
+    """Writes a package with its licence, as `npm pack` does. `files` maps a path to its content and mode."""
+    files = files | {"LICENSE": ((HERE.parent.parent / "LICENSE").read_bytes(), 0o644)}
     with tarfile.open(out, "w:gz") as archive:
         for name, (content, mode) in sorted(files.items()):
             entry = tarfile.TarInfo(f"package/{name}")

@@ -17,7 +17,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent))
 
-from platforms import PLATFORMS, needed_glibc, parse_binary  # noqa: E402
+from platforms import PLATFORMS, needed_glibc, parse_binary, python_version  # noqa: E402
 
 
 def platform_tag(name: str, binary: bytes) -> str:
@@ -46,6 +46,7 @@ def metadata(version: str) -> str:
 
 def build(version: str, out: Path, platform: str = "any", binary: bytes | None = None) -> Path:
     """Writes the wheel and returns its path."""
+    version = python_version(version)
     tag = f"py3-none-{platform}"
     info = f"streamkeeper-{version}.dist-info"
     tags = "".join(f"Tag: py3-none-{part}\n" for part in platform.split("."))
@@ -56,6 +57,7 @@ def build(version: str, out: Path, platform: str = "any", binary: bytes | None =
         # pip installs scripts into the folder of programs, without a Python process in between.
         files.append((f"streamkeeper-{version}.data/scripts/streamkeeper", binary, 0o755))
     files += [(f"{info}/METADATA", metadata(version).encode(), 0o644), (f"{info}/WHEEL", about.encode(), 0o644)]
+    files.append((f"{info}/LICENSE", (HERE.parent.parent / "LICENSE").read_bytes(), 0o644))
     record = ""
     for path, content, _ in files:
         digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=").decode()
