@@ -1,5 +1,75 @@
-# Alerts for Prometheus: add this file to `rule_files`. docs/operations.md describes the metrics.
+# Alerts for Prometheus: add this file to `rule_files`. docs/metrics.md describes the metrics.
+# StreamkeeperDown needs a scrape job whose name contains `streamkeeper`.
 groups:
+  - name: streamkeeper
+    rules:
+      - alert: StreamkeeperDown
+        expr: up{job=~".*streamkeeper.*"} == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: the server does not answer Prometheus"
+      - alert: StreamkeeperAppendsFail
+        # StreamkeeperFenced reports a server with an archive.
+        expr: streamkeeper_storage_writable == 0 unless on (instance) streamkeeper_archive_lag_seconds
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: appends fail"
+          description: "/readyz names the reason."
+      - alert: StreamkeeperStorageProblem
+        expr: streamkeeper_storage_problems > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: the storage reports a problem"
+          description: "/readyz names it."
+      - alert: StreamkeeperLogDamaged
+        # Not increase(): the damage remains, and a start may find it before the first scrape.
+        expr: streamkeeper_log_damage_total > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: stored data is damaged"
+          description: "Stop the server, and run streamkeeper log check."
+      - alert: StreamkeeperStreamsQuarantined
+        # A stream that keeps crashing leaves its quarantine for moments.
+        expr: max_over_time(streamkeeper_streams_quarantined[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: streams crash repeatedly, and their writes get 503"
+          description: "The observer's page Events has their names and the reasons."
+      - alert: StreamkeeperDiskNearlyFull
+        expr: streamkeeper_disk_free_bytes / streamkeeper_disk_size_bytes < 0.1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the disk is free"
+          description: "On a full disk, appends get 507."
+      - alert: StreamkeeperCompactionBehind
+        # With the default sizes, appends slow down at 32 segments.
+        expr: streamkeeper_journal_segments_waiting > 16
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} journal segments wait for compaction"
+          description: "Appends slow down at half of --max-journal, and get 503 beyond it."
+  - name: streamkeeper-cluster
+    rules:
+      - alert: StreamkeeperShardsWithoutOwner
+        expr: streamkeeper_cluster_shards_without_owner > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: no node serves {{ $value }} shards, and their streams get 503"
+          description: "streamkeeper cluster doctor names the reason."
   - name: streamkeeper-archive
     rules:
       - alert: StreamkeeperArchiveBehind

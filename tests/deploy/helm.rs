@@ -1,0 +1,70 @@
+//! The Helm chart: values that depend on a setting follow it, and the server accepts the result.
+
+use std::fs;
+
+use streamkeeper_conformance::binary;
+
+use super::{is_installed, run};
+
+fn template(values: &str) -> Result<String, String> {
+    run("helm", &["template", "s", "deploy/helm", "--set", values])
+}
+
+#[test]
+fn the_probe_and_the_grace_period_follow_the_settings() {
+    if !is_installed("helm") {
+        return;
+    }
+    for (values, expected) in [
+        ("", "doctor, \"http://127.0.0.1:4438\""),
+        ("adminListen=:9090", "doctor, \"http://127.0.0.1:9090\""),
+        ("adminListen=0.0.0.0:9090", "doctor, \"http://127.0.0.1:9090\""),
+        ("adminListen=[::]:9090", "doctor, \"http://[::1]:9090\""),
+        ("", "terminationGracePeriodSeconds: 30\n"),
+        ("config.drain-delay=20s", "terminationGracePeriodSeconds: 45\n"),
+        ("config.drain_delay=500ms", "terminationGracePeriodSeconds: 26\n"),
+        ("config.shutdown-timeout=1min 30s", "terminationGracePeriodSeconds: 110\n"),
+    ] {
+        let manifests = template(values).unwrap();
+        assert!(manifests.contains(expected), "{values}: no {expected} in\n{manifests}");
+    }
+}
+
+#[test]
+fn a_setting_that_cannot_take_effect_is_refused() {
+    if !is_installed("helm") {
+        return;
+    }
+    for (values, said) in [
+        ("config.admin_listen=:9090", "use adminListen"),
+        ("config.listen=:80", "use service.port"),
+        ("config.data-dir=/other", "no effect"),
+        ("adminListen=:0", "a fixed port"),
+        ("config.shutdown-timeout=60", "such as 30s"),
+        ("storage.persistent=false", "needs config.archive"),
+    ] {
+        let error = template(values).unwrap_err();
+        assert!(error.contains(said), "{values}: {error}");
+    }
+}
+
+#[test]
+fn the_server_gets_the_configured_values() {
+    if !is_installed("helm") {
+        return;
+    }
+    let manifests = template("config.drain-delay=20s,config.max-body=2000000").unwrap();
+    let config = manifests.lines().skip_while(|line| !line.ends_with(".toml: |")).skip(1);
+    let config: Vec<&str> = config.take_while(|line| line.starts_with("    ")).collect();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, config.join("\n")).unwrap();
+    let flags = manifests.lines().filter_map(|line| line.trim().strip_prefix("- "));
+    let flags = flags.map(|flag| flag.trim_matches('"'));
+    let flags = flags.filter(|flag| flag.starts_with("--") && !flag.starts_with("--config"));
+    let mut arguments = vec!["config", "show", "--config", file.path().to_str().unwrap()];
+    arguments.extend(flags);
+    let shown = run(binary::path().unwrap(), &arguments).unwrap();
+    for expected in ["drain-delay = \"20s\"", "2000000", "s.default.svc", "listen = \":4437\""] {
+        assert!(shown.contains(expected), "no {expected} in\n{shown}");
+    }
+}

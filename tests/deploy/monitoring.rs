@@ -1,0 +1,90 @@
+//! The alert rules and the dashboard: Prometheus accepts them, and a new server has their metrics.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::thread::sleep;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use streamkeeper_conformance::Server;
+
+use super::{is_installed, root, run};
+
+const ALERTS: &str = include_str!("../../deploy/alerts.yaml");
+const DASHBOARD: &str = include_str!("../../deploy/grafana.json");
+
+fn metrics_in(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|letter: char| !letter.is_ascii_lowercase() && letter != '_');
+    words.filter(|word| word.starts_with("streamkeeper_")).collect()
+}
+
+/// The lines of `/metrics` that have values.
+fn scrape(server: &Server) -> String {
+    let address = (0..1500).find_map(|_| {
+        sleep(Duration::from_millis(10));
+        let log = server.log();
+        Some(log.split_once("operators at http://")?.1.split_once('/')?.0.to_owned())
+    });
+    let mut socket = TcpStream::connect(address.expect("the admin address is printed")).unwrap();
+    socket.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    response.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn a_new_server_has_the_metrics_of_the_rules() {
+    let data = tempfile::tempdir().unwrap();
+    let flags = ["--admin-listen", "127.0.0.1:0", "--data-dir", data.path().to_str().unwrap()];
+    let scraped = scrape(&Server::start(&flags).unwrap());
+    let present = metrics_in(&scraped);
+    let is_optional = |name: &str| name.contains("_archive_") || name.contains("_cluster_");
+    let needed = metrics_in(ALERTS).into_iter().filter(|name| !is_optional(name));
+    let missing: Vec<_> = needed.filter(|name| !present.contains(name)).collect();
+    assert!(missing.is_empty(), "a new server lacks {missing:?}");
+}
+
+#[test]
+fn every_metric_that_the_documents_call_an_alert_has_a_rule() {
+    let page = fs::read_to_string(root().join("docs/metrics.md")).unwrap();
+    let section = page.split("\n## ").find(|section| section.starts_with("Alerts")).unwrap();
+    let named = metrics_in(section);
+    assert!(named.len() > 5, "only {named:?} were found");
+    let missing: Vec<_> = named.difference(&metrics_in(ALERTS)).copied().collect();
+    assert!(missing.is_empty(), "deploy/alerts.yaml has no rule for {missing:?}");
+}
+
+#[test]
+fn each_rule_fires_for_its_condition_and_none_for_a_healthy_server() {
+    if !is_installed("promtool") {
+        return;
+    }
+    run("promtool", &["check", "rules", "deploy/alerts.yaml"]).unwrap();
+    run("promtool", &["test", "rules", "tests/deploy/alerts.test.yaml"]).unwrap();
+    for rule in ALERTS.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+        let is_tested = include_str!("alerts.test.yaml").contains(&format!("\"{rule}\""));
+        assert!(is_tested, "alerts.test.yaml lacks {rule}");
+    }
+}
+
+#[test]
+fn prometheus_accepts_the_queries_of_the_dashboard() {
+    if !is_installed("promtool") {
+        return;
+    }
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap().iter();
+    let queries = panels.filter_map(|panel| panel["targets"].as_array()).flatten();
+    let queries =
+        queries.map(|query| query["expr"].as_str().unwrap().replace("$__rate_interval", "1m"));
+    let rules =
+        queries.enumerate().map(|(n, expr)| json!({ "record": format!("q{n}"), "expr": expr }));
+    let rules: Vec<Value> = rules.collect();
+    assert!(rules.len() > 20, "only {rules:?} were found");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, json!({ "groups": [{ "name": "dashboard", "rules": rules }] }).to_string())
+        .unwrap();
+    run("promtool", &["check", "rules", file.path().to_str().unwrap()]).unwrap();
+}
