@@ -5,3 +5,4 @@ mod hosts;
 mod malformed_headers;
 mod malformed_http;
 mod names;
+mod openapi;

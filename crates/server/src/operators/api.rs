@@ -33,6 +33,9 @@ const BASE: &str = "/v1/admin";
 /// The OpenAPI description of the routes.
 const OPENAPI: &str = include_str!("api/openapi.json");
 
+/// The OpenAPI description of the stream routes.
+const STREAMS_OPENAPI: &str = include_str!("api/openapi-streams.json");
+
 /// The state of the routes.
 pub(crate) struct AdminApi {
     pub(crate) keeper: Streamkeeper,
@@ -50,7 +53,8 @@ type Shared = State<Arc<AdminApi>>;
 /// Every route: its method, its path below [`BASE`], and its handler.
 fn table() -> Vec<(&'static str, &'static str, MethodRouter<Arc<AdminApi>>)> {
     vec![
-        ("get", "/openapi.json", get(openapi)),
+        ("get", "/openapi.json", get(async || openapi(OPENAPI))),
+        ("get", "/openapi-streams.json", get(async || openapi(STREAMS_OPENAPI))),
         ("get", "/tree", get(streams::tree)),
         ("get", "/processes", get(streams::processes)),
         ("delete", "/processes/{*name}", delete(streams::kill)),
@@ -96,8 +100,8 @@ pub(crate) async fn method_not_allowed() -> Response {
     Refusal::Method.into_response()
 }
 
-async fn openapi() -> Response {
-    ([(CONTENT_TYPE, "application/json")], OPENAPI).into_response()
+fn openapi(document: &'static str) -> Response {
+    ([(CONTENT_TYPE, "application/json")], document).into_response()
 }
 
 /// Passes on requests that change nothing, and changes if they are allowed.
