@@ -31,6 +31,8 @@ test("the first page tells health, limits and traffic, and refreshes itself", as
   for (const name of ["Pending requests", "Active streams", "Descriptors", "Disk"]) {
     await page.locator(`meter[aria-label^="${name}"]`).waitFor()
   }
+  assert.deepEqual(await page.locator(".figures dt").allTextContents(), ["Streams", "Active streams", "Live readers", "Up for"])
+  assert.equal(await page.locator(".figures dd").first().textContent(), "4")
   await page.getByLabel("Refresh").selectOption("1")
   const stream = new Stream(server, "chat/1")
   stream.type = "application/json"
@@ -52,6 +54,9 @@ test("the first page tells health, limits and traffic, and refreshes itself", as
   await page.getByRole("heading", { name: "Observer" }).click()
   await page.getByRole("row", { name: /^Largest chat\/1 [\d.]+ (B|KiB)$/ }).waitFor()
   await everyLook(page, "observer-home")
+  await page.setViewportSize({ width: 390, height: 844 })
+  const tops = await page.locator("header nav a").evaluateAll((links) => links.map((link) => link.offsetTop))
+  assert.equal(new Set(tops).size, 1, "the menu of a phone is one row")
   await page.goto(new URL("/", server.admin).href)
   await page.getByRole("heading", { name: "Observer" }).waitFor()
 })

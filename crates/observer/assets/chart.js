@@ -23,7 +23,8 @@ function show(plot, place) {
   const values = lines.map(([name, values]) => `${name} ${values.at(-1 - back)} ${plot.dataset.unit}`.trim())
   const { readout, axis, cursor } = parts(plot)
   cursor.setAttribute("d", `M${WIDTH * (1 - back / (POINTS - 1))} 0 V${HEIGHT}`)
-  readout.textContent = `${time}: ${values.join(", ")}`
+  const isIdle = plot.dataset.idle && lines.every(([, values]) => values.at(-1 - back) === "0")
+  readout.textContent = `${time}: ${isIdle ? plot.dataset.idle : values.join(", ")}`
   readout.hidden = false
   axis.hidden = true
 }

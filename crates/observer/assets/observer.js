@@ -7,6 +7,10 @@ import { coloured, pretty } from "./json.js"
 const by = (id) => document.getElementById(id)
 const every = by("every")
 
+// On a phone the menu scrolls sideways.
+const tab = document.querySelector("header nav [aria-current]")
+if (tab) tab.parentElement.scrollLeft = tab.offsetLeft - innerWidth / 2
+
 // ---- Refreshing: the page is asked for again, and what it shows takes the place of what was shown.
 
 try {

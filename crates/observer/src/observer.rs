@@ -139,12 +139,12 @@ type Mounted = (Arc<ObserverState>, Arc<str>);
 /// The pages in the order of the navigation: path and title.
 const TABS: &[(&str, &str)] = &[
     ("", "Home"),
-    ("tree", "Supervision tree"),
     ("streams", "Streams"),
     ("subscriptions", "Subscriptions"),
-    ("events", "Events"),
-    ("retention", "Retention"),
     ("storage", "Storage"),
+    ("retention", "Retention"),
+    ("events", "Events"),
+    ("tree", "Supervision tree"),
     ("log", "Log"),
 ];
 
@@ -206,7 +206,7 @@ impl ObserverState {
         html! {
             @if self.acts {
                 details.confirm id={ "act-" (act) "-" (name) } {
-                    summary { (label) }
+                    summary.danger[act == "delete"] { (label) }
                     form action={ (root) "act" } method="post" {
                         p { (question) }
                         input type="hidden" name="token" value=(self.token);

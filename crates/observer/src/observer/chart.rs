@@ -18,7 +18,8 @@ pub(super) struct Chart<'a> {
     pub(super) cause: &'a str,
     /// The unit of the values, such as `ms`.
     pub(super) unit: &'a str,
-    /// The text instead of the newest values if all of them are zero, which is no duration.
+    /// For a chart of durations, the text for a time without requests. Their value is zero, which
+    /// is drawn as a gap.
     pub(super) idle: Option<&'a str>,
     /// The name and the values of each line, oldest first.
     pub(super) lines: &'a [(&'a str, Vec<f64>)],
@@ -26,7 +27,7 @@ pub(super) struct Chart<'a> {
 
 impl Chart<'_> {
     pub(super) fn render(&self) -> Markup {
-        let Self { title, cause, unit, lines, .. } = self;
+        let Self { title, cause, unit, idle, lines } = self;
         let top = ceiling(lines.iter().flat_map(|(_, values)| values).copied().fold(0.0, f64::max));
         let now = self.now();
         html! {
@@ -35,14 +36,14 @@ impl Chart<'_> {
                 @if lines.len() > 1 {
                     div.swatches { @for (name, _) in *lines { span data-name=(name) { (name) } } }
                 }
-                div.plot tabindex="0" role="img" aria-label={ (title) ": now " (now) ", scale up to " (short(top)) " " (unit) } data-unit=(unit) {
-                    div.scale aria-hidden="true" { span { (short(top)) } span { (short(top / 2.0)) } span { "0" } }
+                div.plot tabindex="0" role="img" aria-label={ (title) ": now " (now) ", scale up to " (short(top)) " " (unit) } data-unit=(unit) data-idle=[idle] {
+                    div.scale aria-hidden="true" { span { (short(top)) " " (unit.replace("per second", "/s")) } span { (short(top / 2.0)) } span { "0" } }
                     svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
                         @for height in [0.0, HEIGHT / 2.0, HEIGHT] {
                             path.grid d={ "M0 " (height) " H" (WIDTH) } vector-effect="non-scaling-stroke" {}
                         }
                         @for (name, values) in lines.iter().filter(|(_, values)| values.len() > 1) {
-                            path.line d=(line(values, top)) data-name=(name) data-values=(numbers(values)) vector-effect="non-scaling-stroke" {}
+                            path.line d=(line(values, top, idle.is_some())) data-name=(name) data-values=(numbers(values)) vector-effect="non-scaling-stroke" {}
                         }
                         path.cursor vector-effect="non-scaling-stroke" {}
                     }
@@ -84,15 +85,17 @@ fn numbers(values: &[f64]) -> String {
 
 /// Returns the path of a line. The newest value is always at the right.
 #[expect(clippy::cast_precision_loss, reason = "there are 180 values")]
-fn line(values: &[f64], top: f64) -> String {
+fn line(values: &[f64], top: f64, has_gaps: bool) -> String {
     let step = WIDTH / (POINTS - 1) as f64;
     let begin = WIDTH - values.len().saturating_sub(1) as f64 * step;
     let mut path = String::new();
-    for (at, value) in values.iter().enumerate() {
-        let command = if at == 0 { 'M' } else { 'L' };
+    let is_gap = |at: usize| has_gaps && values[at] == 0.0;
+    for (at, value) in values.iter().enumerate().filter(|(at, _)| !is_gap(*at)) {
+        // A line of no length is a dot, so that a single value between gaps is visible.
+        let (command, dot) = if at == 0 || is_gap(at - 1) { ('M', "h0") } else { ('L', "") };
         let (x, y) = (begin + at as f64 * step, HEIGHT * (1.0 - value / top));
         // Writing to a string cannot fail.
-        let _ = write!(path, "{command}{x:.1} {y:.1}");
+        let _ = write!(path, "{command}{x:.1} {y:.1}{dot}");
     }
     path
 }
@@ -135,6 +138,13 @@ mod tests {
         {
             assert!((ceiling(value) - top).abs() < 1e-9, "{value}: {}", ceiling(value));
         }
+    }
+
+    #[test]
+    fn a_time_without_requests_has_no_duration() {
+        let values = [0.0, 1.0, 0.0, 2.0, 2.0];
+        assert_eq!(line(&values, 2.0, true), "M295.0 30.0h0M298.3 0.0h0L300.0 0.0");
+        assert_eq!(line(&values, 2.0, false).matches('L').count(), 4);
     }
 
     #[test]

@@ -26,10 +26,13 @@ async fn content(state: &ObserverState) -> Markup {
     html! {
         (health(state))
         dl.facts.figures {
+            @if let Some(stats) = state.keeper.storage_stats() {
+                div { dt { "Streams" } dd { a href="streams?all=1" { (format::count(stats.streams)) } } }
+            }
             div { dt { "Active streams" } dd { a href="streams" { (format::count(streams.total as u64)) } } }
-            div { dt { "Restarting" } dd { a.warn[streams.restarting > 0] href="tree" { (streams.restarting) } } }
-            div { dt { "Quarantined" } dd { a.bad[streams.quarantined > 0] href="events" { (streams.quarantined) } } }
             div { dt { "Live readers" } dd { a href="streams?sort=readers&descending=1" { (format::count(readers as u64)) } } }
+            @if streams.restarting > 0 { div { dt { "Restarting" } dd { a.warn href="tree" { (streams.restarting) } } } }
+            @if streams.quarantined > 0 { div { dt { "Quarantined" } dd { a.bad href="events" { (streams.quarantined) } } } }
             div { dt { "Up for" } dd { (format::duration(uptime)) } }
         }
         @if let Some(found) = state.source.cluster() { (cluster(&found)) }
