@@ -14,10 +14,10 @@ use streamkeeper_storage_log::{ImportError, ImportReport};
 use super::text::Text;
 use super::{Location, ended, refused, remote_import};
 use crate::progress;
+use crate::terminal::output::{counted, note};
 use crate::verbs;
 use crate::verbs::connection::Access;
 use crate::verbs::exit::Failure;
-use crate::verbs::output::note;
 
 /// Create a log from an export, or write its streams to a server
 ///
@@ -78,11 +78,8 @@ impl Import {
         }
         let summary =
             verbs::block_on(remote_import::write(&client, &self.file, &file, self.replace))?;
-        let (streams, bytes) = (summary.streams, ByteSize::b(summary.bytes));
-        note(format_args!(
-            "imported {streams} streams, {bytes} of messages, into {}",
-            client.url()
-        ));
+        let (streams, bytes) = (counted(summary.streams, "stream"), ByteSize::b(summary.bytes));
+        note(format_args!("imported {streams}, {bytes} of messages, into {}", client.url()));
         Ok(())
     }
 
