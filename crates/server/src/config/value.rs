@@ -59,8 +59,9 @@ pub fn bytes(
 ) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {
     move |text| {
         let refused = || {
-            let (least, most) = (ByteSize(least), ByteSize(most));
-            format!("expected a size from {least} to {most}, such as 64KiB, 16MiB or 1000")
+            let example = (64 << 10).clamp(least, most);
+            let (least, most, kib) = (ByteSize(least), ByteSize(most), example >> 10);
+            format!("expected a size from {least} to {most}, such as {kib}KiB or {example}")
         };
         let size = written_size(text).ok_or_else(refused)?;
         if (least..=most).contains(&size) { Ok(size) } else { Err(refused()) }
@@ -248,6 +249,11 @@ mod tests {
         let message = bytes(1024, 4096)("5000").expect_err("too large");
         assert!(message.contains("1.0 KiB") && message.contains("4.0 KiB"), "{message}");
         assert_eq!(bytes(1024, 4096)("1KiB"), Ok(1024));
+        for parse in [bytes(1024, 4096), bytes(1024, LARGEST), bytes(128 << 20, LARGEST)] {
+            let message = parse("1000").expect_err("too small");
+            let (_, examples) = message.split_once("such as ").expect("examples");
+            assert!(examples.split(" or ").all(|example| parse(example).is_ok()), "{message}");
+        }
         assert!(bytes(0, LARGEST)("18446744073709551615").is_err());
         assert!(bytes(0, LARGEST)("99999999999999999999999999").is_err());
         assert!(request_bytes(1)("4GiB").is_err());
