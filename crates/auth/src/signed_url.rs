@@ -32,7 +32,8 @@ pub const LIVE: &str = "ds-live";
 const UNSIGNED: [&str; 5] = ["offset", "live", "cursor", "timeout", SIGNATURE];
 
 /// Parameters that only shape the response. Earlier releases signed them.
-const SHAPING: [&str; 5] = ["missing", "closed", "keep-alive", "page-size", "message-offsets"];
+const SHAPING: [&str; 6] =
+    ["missing", "closed", "keep-alive", "page-size", "message-offsets", "view"];
 
 /// Bytes that are percent-encoded in the signed text: all but the unreserved characters (RFC 3986,
 /// section 2.3).

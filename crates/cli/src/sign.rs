@@ -14,7 +14,8 @@ use crate::key::lifetime;
 ///
 /// The URL allows one operation with the permissions of the key, until it expires or the key is
 /// revoked. Clients can add the parameters offset, live, cursor, timeout, missing, closed,
-/// keep-alive, page-size and message-offsets. To follow many streams, sign the URL with live=sse.
+/// keep-alive, page-size, message-offsets and view. To follow many streams, sign the URL with
+/// live=sse.
 ///
 /// Headers that select another operation must be in the URL as ds-header-NAME=VALUE, such as
 /// ds-header-stream-closed=true to close a stream, or ds-header-stream-forked-from=PATH for a fork.

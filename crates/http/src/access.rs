@@ -73,6 +73,14 @@ pub trait Authorizer: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Reserves room for what an allowed request is about to store: a stream with `bytes` of
+    /// messages ([`Action::Create`]), more messages ([`Action::Append`]), or a subscription
+    /// ([`Action::Subscribe`]). The write may still fail. Default: there is always room.
+    async fn reserve(&self, access: Access<'_>, bytes: usize) -> Result<Reservation, Denied> {
+        let _ = (access, bytes);
+        Ok(None)
+    }
+
     /// Whether the credential of an open request was revoked since its caller was identified. The
     /// request then ends. Called before each piece of data, and once per
     /// [`HttpConfig::sse_lifetime`](crate::HttpConfig::sse_lifetime) while the request is idle, so
@@ -96,6 +104,9 @@ pub trait Authorizer: Send + Sync + 'static {
         false
     }
 }
+
+/// A value of [`Authorizer::reserve`] that is dropped when the write has ended.
+pub type Reservation = Option<Box<dyn Any + Send + Sync>>;
 
 /// The sender of a request, as identified by the [`Authorizer`].
 #[derive(Debug, Clone, Default)]

@@ -98,6 +98,9 @@ pub struct HttpConfig {
     pub allowed_origins: AllowedOrigins,
     /// Whether `GET` at the mount point lists the streams. Default: yes.
     pub listing: bool,
+    /// Other paths below which the server has the same streams. `Stream-Forked-From` may name a
+    /// stream below any of them. Default: none.
+    pub base_paths: Vec<String>,
 }
 
 /// The caches that may store pages of history (section 10.1).
@@ -136,6 +139,7 @@ impl Default for HttpConfig {
             allowed_hosts: AllowedHosts::Any,
             allowed_origins: AllowedOrigins::Any,
             listing: true,
+            base_paths: Vec::new(),
         }
     }
 }
@@ -179,6 +183,7 @@ setters! {
     allowed_hosts: AllowedHosts,
     allowed_origins: AllowedOrigins,
     listing: bool,
+    base_paths: Vec<String>,
 }
 
 impl HttpConfig {

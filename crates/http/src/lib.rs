@@ -56,7 +56,7 @@ use read::page_cache::PageCache;
 use request::body::ArrivingPool;
 use write::live::LiveAppends;
 
-pub use access::{Access, Action, Authorizer, Caller, Denied, Resource};
+pub use access::{Access, Action, Authorizer, Caller, Denied, Reservation, Resource};
 pub use config::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
 pub use fairness::OthersFirst;
 #[doc(hidden)]
@@ -64,6 +64,8 @@ pub use header::add_vary;
 pub use problem::Problem;
 pub use read::{FileCopy, FilePage, LiveReaderLimits, PagePiece, PagePieces};
 pub use request::body::ConnectionBodies;
+#[doc(hidden)]
+pub use request::cors::CorsPolicy;
 pub use request_context::{RequestContext, RequestId};
 pub use service::{Located, ResponseFuture, StreamService, not_found};
 pub use write::live::LiveAppended;

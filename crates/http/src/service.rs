@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use axum::Router;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use http::header::ORIGIN;
 use http::request::Parts;
 use http_body::Body;
 use streamkeeper::Streamkeeper;
@@ -188,6 +189,31 @@ impl StreamService {
         dispatch::admit(&self.api, request, Addressing::of(&request.headers))
     }
 
+    /// The access that web pages have to the response to a request.
+    #[doc(hidden)]
+    pub fn cors(&self, request: &Parts) -> CorsPolicy {
+        let (origin, allowed) = (request.headers.get(ORIGIN), &self.api.options.allowed_origins);
+        let policy = CorsPolicy::of(request, origin, allowed, self.api.authorizer.is_some());
+        policy.unwrap_or(CorsPolicy::NoOrigin)
+    }
+
+    /// Identifies the sender of a request for a page, once for all calls of [`check`](Self::check).
+    /// Returns its [name prefix](crate::Caller::name_prefix).
+    #[doc(hidden)]
+    pub async fn identify(&self, request: &mut Parts) -> Result<String, Problem> {
+        let authorization = self.sender(request).await?;
+        let prefix = authorization.name_prefix().to_owned();
+        request.extensions.insert(authorization);
+        Ok(prefix)
+    }
+
+    async fn sender(&self, request: &Parts) -> Result<Authorization, Problem> {
+        match (request.extensions.get::<Authorization>(), &self.api.authorizer) {
+            (None, Some(asked)) => Authorization::authenticate(asked.clone(), request).await,
+            (known, _) => Ok(known.cloned().unwrap_or_default()),
+        }
+    }
+
     /// Checks a request for a page beside the streams: it must address this server, and the
     /// authorizer must allow the action.
     ///
@@ -201,14 +227,7 @@ impl StreamService {
         resource: Resource<'_>,
     ) -> Result<(), Problem> {
         self.addressed(request)?;
-        match &self.api.authorizer {
-            Some(authorizer) => {
-                let authorization =
-                    Authorization::authenticate(authorizer.clone(), request).await?;
-                Ok(authorization.authorize(action, resource, request).await?)
-            }
-            None => Ok(()),
-        }
+        Ok(self.sender(request).await?.authorize(action, resource, request).await?)
     }
 }
 

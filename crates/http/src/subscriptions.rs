@@ -20,7 +20,7 @@ use crate::request::authorization::Authorization;
 use crate::request::body::ReadBody;
 use crate::request::control_route::{ControlAction, ControlRoute};
 use crate::request::list_query::ListQuery;
-use crate::{Api, Problem, response};
+use crate::{Action, Api, Problem, Resource, response};
 
 /// Maximum size of a control request's body in bytes.
 const MAX_CONTROL_BODY_BYTES: usize = 1 << 20;
@@ -145,6 +145,14 @@ impl Call<'_> {
             && let Err(SubscriptionError::NotFound) = self.subscriptions.get(&id).await
         {
             return Err(invalid.into());
+        }
+        let literal = config.pattern.iter().filter_map(|all| all.as_str().split('*').next());
+        let mut resources: Vec<_> = literal.map(|prefix| Resource::Streams { prefix }).collect();
+        resources.extend(config.streams.iter().map(Resource::Stream));
+        let mut room = Vec::new();
+        for streams in resources {
+            let reserved = self.authorization.reserve(Action::Subscribe, streams, self.request, 0);
+            room.push(reserved.await.map_err(Problem::from)?);
         }
         let created = self.subscriptions.create(&id, config, Some(callback)).await?;
         let status = if created.fresh { StatusCode::CREATED } else { StatusCode::OK };

@@ -11,8 +11,8 @@ use streamkeeper::StreamName;
 pub enum Wish<'a> {
     /// See general information about the server; requested by every page.
     Visit,
-    /// See the names of streams.
-    List,
+    /// See the names of all streams with a prefix.
+    List(&'a str),
     /// Read a stream.
     Read(&'a StreamName),
     /// Append to a stream.
@@ -53,6 +53,12 @@ pub trait Gate: Send + Sync + 'static {
     /// Admits the visitor or returns a refusal. The status and the headers of the refusal are sent;
     /// its body is replaced by a page for people.
     async fn admit(&self, request: &Parts, wish: Wish<'_>) -> Result<(), Response>;
+
+    /// Identifies the visitor before [`admit`](Self::admit) is called, and may note the result in
+    /// the request. Returns the prefix that the visitor's stream names omit. Default: none.
+    async fn identify(&self, _request: &mut Parts) -> Result<String, Response> {
+        Ok(String::new())
+    }
 
     /// Returns the name of the cookie from which [`admit`](Self::admit) takes a credential.
     /// Visitors without one then get a form to sign in. `None`, the default, if cookies are not

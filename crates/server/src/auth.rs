@@ -24,7 +24,7 @@ use streamkeeper_auth::signed_url::SignedUrl;
 use streamkeeper_auth::{
     AccessGrant, KeyFileError, Permission, Permissions, Principal, Rejected, Scope,
 };
-use streamkeeper_http::{Access, Action, Authorizer, Caller, Denied, Resource};
+use streamkeeper_http::{Access, Action, Authorizer, Caller, Denied, Reservation};
 use streamkeeper_storage::Storage;
 
 pub(crate) use self::credential::COOKIE_NAME;
@@ -81,6 +81,8 @@ struct Inner {
     quotas: Option<Quotas>,
     anonymous: Arc<Principal>,
     conceal: bool,
+    /// Whether a URL that is signed for a stream or its web page is valid for both.
+    links_pages: bool,
     clock: Arc<dyn Clock>,
 }
 
@@ -122,6 +124,7 @@ impl Gatekeeper {
                 quotas,
                 anonymous,
                 conceal,
+                links_pages: signed::has_page_paths(&routes.base_path),
                 clock,
             }),
         }))
@@ -301,7 +304,14 @@ impl Inner {
             }
             Proof::Url(method, path, query) => {
                 let (url, keys) = SignedUrl::find(query)?.zip(keys).ok_or(Rejected::Unknown)?;
-                keys.verify_url(&url, method.as_str(), path, query, now).map(Some)
+                let verify = |path: &str| keys.verify_url(&url, method.as_str(), path, query, now);
+                let verified = match verify(path) {
+                    Err(Rejected::Mismatch) if self.links_pages && method == Method::GET => {
+                        verify(&signed::twin(path).ok_or(Rejected::Mismatch)?)
+                    }
+                    verified => verified,
+                };
+                verified.map(Some)
             }
             Proof::Token(token) => {
                 let token = String::from_utf8_lossy(token);
@@ -343,9 +353,7 @@ impl Authorizer for Gatekeeper {
         let Some(sender @ Sender::Known { principal, .. }) = access.caller.identity() else {
             return false;
         };
-        let counts = self.inner.quotas.is_some()
-            && matches!(access.action, Action::Create | Action::Subscribe);
-        !counts && !sender.is_signed() && decide::allows(principal, &access)
+        !sender.is_signed() && decide::allows(principal, &access)
     }
 
     async fn authorize(&self, access: Access<'_>) -> Result<(), Denied> {
@@ -361,17 +369,6 @@ impl Authorizer for Gatekeeper {
             Some(_) => Err(Denied::Forbidden),
             None => self.inner.decide(sender, |principal| decide::allows(principal, &access)),
         };
-        if let (Ok(()), Some(quotas)) = (&decided, &self.inner.quotas) {
-            return match (access.action, access.resource) {
-                (Action::Create, Resource::Stream(name)) => {
-                    quotas.admit_stream(name, access.request).await
-                }
-                (Action::Subscribe, streams) if access.request.method == Method::PUT => {
-                    quotas.admit_subscription(streams, access.request)
-                }
-                _ => Ok(()),
-            };
-        }
         // A listing omits hidden entries, which is not a failed request.
         if matches!(decided, Err(Denied::Unauthenticated { .. })) && !access.is_filter {
             failed("missing");
@@ -411,12 +408,12 @@ impl Authorizer for Gatekeeper {
             let peer = access.request.extensions.get::<Peer>().map(|peer| peer.0);
             rate.check_bytes(principal, peer, bytes)?;
         }
-        match (&self.inner.quotas, access.resource) {
-            (Some(quotas), Resource::Stream(name)) => {
-                quotas.admit_append(name, access.request, bytes)
-            }
-            _ => Ok(()),
-        }
+        Ok(())
+    }
+
+    async fn reserve(&self, access: Access<'_>, bytes: usize) -> Result<Reservation, Denied> {
+        let Some(quotas) = &self.inner.quotas else { return Ok(None) };
+        quotas.reserve(access, bytes).await
     }
 
     fn is_public(&self, stream: &StreamName) -> bool {

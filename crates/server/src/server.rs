@@ -253,8 +253,9 @@ impl Server {
                 }
             };
             let clients = async {
-                let app = routes.app(streams, health.clone());
-                let connections = listeners.serve(app, needs_peers, each_second, stop).await;
+                let app = routes.app(&streams, health.clone());
+                let connections =
+                    listeners.serve(app, streams, needs_peers, each_second, stop).await;
                 let finished = shutdown.finish(connections, &health).await;
                 drop(end);
                 finished

@@ -5,7 +5,7 @@
 const { AnswerError } = require("../client/error.js")
 
 /** Parameters that only shape the response. The holder of a URL may change them. */
-const UNSIGNED = ["offset", "live", "cursor", "timeout", "missing", "closed", "keep-alive", "page-size", "message-offsets"]
+const UNSIGNED = ["offset", "live", "cursor", "timeout", "missing", "closed", "keep-alive", "page-size", "message-offsets", "view"]
 
 const encoder = new TextEncoder()
 

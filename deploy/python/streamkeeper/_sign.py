@@ -13,7 +13,8 @@ from urllib.parse import quote, unquote_to_bytes, urlsplit
 from ._errors import AnswerError
 
 _KEY = re.compile(r"sk_([0-9a-fA-F]{12})_[!-~]{43}")
-_UNSIGNED = ("offset", "live", "cursor", "timeout", "missing", "closed", "keep-alive", "page-size", "message-offsets")
+_SHAPING = ("missing", "closed", "keep-alive", "page-size", "message-offsets", "view")
+_UNSIGNED = ("offset", "live", "cursor", "timeout", *_SHAPING)
 _OURS = ("ds-key", "ds-expires", "ds-v", "ds-live", "ds-signature")
 
 

@@ -7,7 +7,7 @@ use http::request::Parts;
 use streamkeeper::protocol::subscription::{Delivery, Description, SubscriptionConfig};
 use streamkeeper::{StreamName, Timestamp};
 
-use crate::access::{Access, Action, Authorizer, Caller, Denied, Resource};
+use crate::access::{Access, Action, Authorizer, Caller, Denied, Reservation, Resource};
 use crate::{Api, CacheVisibility, HttpConfig, Problem};
 
 /// The sender of a request and the authorizer that decides about it. Without an authorizer
@@ -135,6 +135,18 @@ impl Authorization {
     ) -> Result<(), Denied> {
         let Some(authorizer) = &self.authorizer else { return Ok(()) };
         authorizer.admit_body(self.access(action, Resource::Stream(stream), request), bytes)
+    }
+
+    /// Reserves room for a write. Keep the result until the write has ended.
+    pub(crate) async fn reserve(
+        &self,
+        action: Action,
+        resource: Resource<'_>,
+        request: &Parts,
+        bytes: usize,
+    ) -> Result<Reservation, Denied> {
+        let Some(authorizer) = &self.authorizer else { return Ok(None) };
+        authorizer.reserve(self.access(action, resource, request), bytes).await
     }
 
     /// Filters the names that the caller may see.

@@ -71,7 +71,7 @@ impl AllowedOrigins {
 
 /// The access that a response grants to pages of other origins.
 #[derive(Debug, Clone)]
-pub(crate) enum CorsPolicy {
+pub enum CorsPolicy {
     /// Every page may read it.
     AnyOrigin,
     /// The page of this origin may read it.
@@ -113,7 +113,7 @@ impl CorsPolicy {
     }
 
     /// Adds the headers that every response has, errors included.
-    pub(crate) fn add_headers(self, headers: &mut HeaderMap) {
+    pub fn add_headers(self, headers: &mut HeaderMap) {
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(CROSS_ORIGIN_RESOURCE_POLICY, HeaderValue::from_static("cross-origin"));
         match self {

@@ -56,7 +56,7 @@ impl Target {
     /// Resolves the URL of another stream on the same server (section 4.2). The URL is a path, or
     /// an absolute URL with this server's origin.
     ///
-    /// `None` if the URL is not below the same mount point.
+    /// `None` if the URL is below neither the same mount point nor another base path.
     pub(crate) fn sibling(
         &self,
         url: &str,
@@ -69,8 +69,10 @@ impl Target {
             origin::path_on(url, &origin::of(uri, headers, options)?)?
         };
         let path = path.split(['?', '#']).next().unwrap_or_default();
-        let mount = uri.path().get(..self.mount)?;
-        let name = path.strip_prefix(mount)?.strip_prefix('/')?;
-        Some(self.name(name))
+        let mounts = options.base_paths.iter().map(String::as_str);
+        let mounts = mounts.chain(uri.path().get(..self.mount));
+        let names = mounts.filter_map(|mount| path.strip_prefix(mount)?.strip_prefix('/'));
+        // The longest base path counts, as for requests.
+        Some(self.name(names.min_by_key(|name| name.len())?))
     }
 }

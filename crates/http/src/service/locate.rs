@@ -12,11 +12,8 @@ use streamkeeper::protocol::subscription::SubscriptionId;
 
 use super::dispatch;
 use crate::read::{group, listing};
-use crate::request::authorization::Authorization;
 use crate::request::body::{self, HeldBack, Ticket};
 use crate::request::control_route::{ControlAction, ControlRoute};
-use crate::request::cors::CorsPolicy;
-use crate::request::host::Addressing;
 use crate::request::list_query::ListQuery;
 use crate::request::target::Destination;
 use crate::{Problem, ResponseFuture, StreamService};
@@ -51,13 +48,9 @@ impl StreamService {
         let Some(mount) = mount.filter(|_| request.method != Method::OPTIONS) else {
             return (request, Located::Nothing);
         };
-        let authorization = match self.api().authorizer.clone() {
-            None => Authorization::default(),
-            Some(authorizer) => match Authorization::authenticate(authorizer, &request).await {
-                Ok(authorization) => authorization,
-                // The request is refused for the same reason when it is served.
-                Err(_) => return (request, Located::Nothing),
-            },
+        // After an error, the request is refused for the same reason when it is served.
+        let Ok(authorization) = self.sender(&request).await else {
+            return (request, Located::Nothing);
         };
         let (target, destination) =
             match dispatch::route(self.api(), request, mount, authorization.clone()) {
@@ -132,12 +125,7 @@ impl StreamService {
         B: http_body::Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
     {
         let (parts, body) = request.into_parts();
-        let api = self.api().clone();
-        let origin = Addressing::of(&parts.headers).origin;
-        let origins = &api.options.allowed_origins;
-        let cors_policy = CorsPolicy::of(&parts, origin, origins, api.authorizer.is_some());
-        let cors_policy = cors_policy.unwrap_or(CorsPolicy::NoOrigin);
-        dispatch::refuse(api, cors_policy, parts, body, problem)
+        dispatch::refuse(self.api().clone(), self.cors(&parts), parts, body, problem)
     }
 }
 

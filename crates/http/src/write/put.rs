@@ -15,7 +15,7 @@ use crate::request::strict_headers;
 use crate::request::target::Target;
 use crate::write::post::{content_type, is_closed};
 use crate::write::{binding, retention};
-use crate::{Action, Api, HttpConfig, Problem, header, response};
+use crate::{Action, Api, HttpConfig, Problem, Resource, header, response};
 
 pub(crate) fn handle(
     api: &Api,
@@ -25,9 +25,12 @@ pub(crate) fn handle(
 ) -> BoxFuture<'_, Result<Response, Problem>> {
     Box::pin(async move {
         let ReadBody { bytes, permit } = body;
-        target.authorization.admit_body(Action::Create, &name, &target.request, bytes.len())?;
+        let (Target { authorization, request: head, .. }, size) = (&*target, bytes.len());
+        authorization.admit_body(Action::Create, &name, head, size)?;
         let only_new = strict_headers::only_new(target.headers())?;
         let request = requested(&target, &api.options, bytes)?;
+        let _room =
+            authorization.reserve(Action::Create, Resource::Stream(&name), head, size).await?;
         let created = match api.keeper.create_permitted(&name, request, permit).await {
             Ok(Created { fresh: false, .. })
             | Err(CreateError::Rejected(CreateRejection::Conflict(_)))

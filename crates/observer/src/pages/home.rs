@@ -23,7 +23,7 @@ const ROWS: usize = 50;
 
 /// Shows the page. Programs that do not accept HTML get text.
 pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Response {
-    let (request, _) = request.into_parts();
+    let (mut request, _) = request.into_parts();
     if let Err(refused) = site.gate.admit(&request, Wish::Visit).await {
         return sign_in::refusal(&*site.gate, "/", refused, "read");
     }
@@ -32,8 +32,10 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
         layout::protect(response.headers_mut());
         return response;
     }
-    let listing = listing(&site, &request).await;
-    let is_open = match StreamName::new(EXAMPLE) {
+    // A visitor who is refused gets the page without streams.
+    let tenant = site.gate.identify(&mut request).await.unwrap_or_default();
+    let listing = listing(&site, &request, &tenant).await;
+    let is_open = match StreamName::new(&format!("{tenant}{EXAMPLE}")) {
         Ok(name) => site.gate.admit(&request, Wish::Create(&name)).await.is_ok(),
         Err(_) => true,
     };
@@ -98,18 +100,20 @@ struct Streams {
 }
 
 /// Returns the requested part of the list; `None` if the visitor may not see names.
-async fn listing(site: &Site, request: &Parts) -> Option<Streams> {
-    site.gate.admit(request, Wish::List).await.ok()?;
+async fn listing(site: &Site, request: &Parts, tenant: &str) -> Option<Streams> {
+    site.gate.admit(request, Wish::List(tenant)).await.ok()?;
+    let full = |name: &str| format!("{tenant}{name}");
+    let shown = |name: &StreamName| StreamName::new(name.as_str().strip_prefix(tenant)?).ok();
     let prefix = parameter(request, "prefix").unwrap_or_default();
-    let after = parameter(request, "after").and_then(|after| StreamName::new(&after).ok());
-    let listing = site.keeper.list(&prefix, after.as_ref(), ROWS).await.ok()?;
+    let after = parameter(request, "after").and_then(|after| StreamName::new(&full(&after)).ok());
+    let listing = site.keeper.list(&full(&prefix), after.as_ref(), ROWS).await.ok()?;
     let mut rows = Vec::with_capacity(listing.names.len());
     for name in listing.names {
         let may_read = site.gate.admit(request, Wish::Read(&name)).await.is_ok();
         let metadata = if may_read { site.keeper.metadata(&name).await.ok() } else { None };
-        rows.push((name, metadata));
+        rows.extend(shown(&name).map(|name| (name, metadata)));
     }
-    Some(Streams { prefix, rows, next: listing.next })
+    Some(Streams { prefix, rows, next: listing.next.as_ref().and_then(shown) })
 }
 
 fn content(site: &Site, request: &Parts, streams: Option<&Streams>, is_open: bool) -> Markup {

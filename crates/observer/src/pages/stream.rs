@@ -25,24 +25,32 @@ const ANSWER_BYTES: u64 = 16 << 20;
 const OWN: &[&str] = &["offset", "view", "live", "cursor"];
 
 pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Response {
-    let (request, _) = request.into_parts();
+    let (mut request, _) = request.into_parts();
+    let tenant = site.gate.identify(&mut request).await;
     let path = request.uri.path();
-    let name = match StreamName::from_path(path.strip_prefix("/streams/").unwrap_or_default()) {
-        Ok(name) => name,
+    let tenant = match tenant {
+        Ok(tenant) => tenant,
+        Err(refused) => return sign_in::refusal(&*site.gate, path, refused, "read"),
+    };
+    // The visitor knows the stream by its name without the tenant.
+    let names = StreamName::from_path(path.strip_prefix("/streams/").unwrap_or_default())
+        .and_then(|name| Ok((StreamName::new(&format!("{tenant}{name}"))?, name)));
+    let (full, name) = match names {
+        Ok(names) => names,
         Err(invalid) => {
             let mut page = layout::message(path, "Invalid name", html! { p { (invalid) "." } });
             *page.status_mut() = StatusCode::BAD_REQUEST;
             return page;
         }
     };
-    for wish in [Wish::Visit, Wish::Read(&name)] {
+    for wish in [Wish::Visit, Wish::Read(&full)] {
         if let Err(refused) = site.gate.admit(&request, wish).await {
             return sign_in::refusal(&*site.gate, path, refused, &format!("read:{name}"));
         }
     }
-    let stream = match site.keeper.metadata(&name).await {
+    let stream = match site.keeper.metadata(&full).await {
         Ok(stream) => stream,
-        Err(ReadError::NotFound) => return missing(&site, &request, &name).await,
+        Err(ReadError::NotFound) => return missing(&site, &request, &name, &full).await,
         Err(ReadError::Gone) => {
             let content = html! { p { code { (name) } " was deleted. Its forks still exist." } };
             let mut page = layout::message(path, "Deleted", content);
@@ -51,7 +59,7 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
         }
         Err(_) => return layout::refusal(path, StatusCode::SERVICE_UNAVAILABLE.into_response()),
     };
-    let may_append = !stream.closed && site.gate.admit(&request, Wish::Append(&name)).await.is_ok();
+    let may_append = !stream.closed && site.gate.admit(&request, Wish::Append(&full)).await.is_ok();
     let root = layout::root_of(path);
     let view = View {
         site: &site,
@@ -73,9 +81,9 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
 }
 
 /// Renders the page of a stream that does not exist, with a form that creates it.
-async fn missing(site: &Site, request: &Parts, name: &StreamName) -> Response {
+async fn missing(site: &Site, request: &Parts, name: &StreamName, full: &StreamName) -> Response {
     let root = layout::root_of(request.uri.path());
-    let may_create = site.gate.admit(request, Wish::Create(name)).await.is_ok();
+    let may_create = site.gate.admit(request, Wish::Create(full)).await.is_ok();
     let url = format!("{root}{}/{}", site.streams, format::path(name));
     let content = html! {
         section.narrow {

@@ -1,38 +1,46 @@
 //! Quotas: how many streams, bytes, forks, producers and subscriptions there may be below a prefix.
 //!
-//! A background task counts the current usage; admitted requests are added to the last count. So a
-//! request needs no access to the storage, and a quota is exceeded at most by the requests in
-//! flight during a count. Deleted or dropped data frees quota at the next count, which a refusal
-//! brings forward.
+//! A background task counts the current usage; admitted requests are added to the last count,
+//! whether or not they store something. The sum is never too low, so a request that fits needs no
+//! access to the storage. One that does not fit waits for a new count before it is refused.
 
 mod usage;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use http::Method;
-use http::request::Parts;
 use parking_lot::Mutex;
 use streamkeeper::protocol::header_name;
 use streamkeeper::protocol::subscription::SubscriptionId;
-use streamkeeper::{StreamName, SubscriptionError, Subscriptions};
-use streamkeeper_http::{Denied, Resource};
+use streamkeeper::{Producer, SubscriptionError, Subscriptions};
+use streamkeeper_http::{Access, Action, Denied, Reservation, Resource};
 use streamkeeper_storage::{Storage, StorageError};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::usage::{Usage, key};
 use crate::config::StreamQuota;
 
-/// Time between two counts, and the minimum time after a refusal.
+/// Time between two counts that no request waits for.
 const COUNT_INTERVAL: Duration = Duration::from_secs(30);
-const LEAST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum time that a request waits for a count. Then the last one applies.
+const COUNT_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Maximum time that a count waits, for running writes or after the previous count.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// The quotas of a server.
+#[derive(Default)]
 pub(crate) struct Quotas {
     quotas: Vec<Quota>,
     counted: OnceLock<Counted>,
-    /// Notified when a request is refused, to start the next count early.
-    refused: Notify,
+    /// Notified when a request waits for a count.
+    wanted: Notify,
+    /// The time at which the last finished count began.
+    counted_at: watch::Sender<Option<Instant>>,
+    /// Has a receiver for each running write that was admitted since the last count began.
+    writes: Mutex<watch::Sender<()>>,
 }
 
 /// The storage and the subscriptions whose usage is counted.
@@ -50,19 +58,21 @@ enum CountError {
     Subscriptions(#[from] SubscriptionError),
 }
 
+#[derive(Default)]
 struct Quota {
     limit: StreamQuota,
     used: Mutex<Usage>,
+    /// The time of the next count. `None`: as soon as possible.
+    due_at: Mutex<Option<Instant>>,
 }
 
 impl Quotas {
     /// `None` if nothing is limited.
     pub(crate) fn new(limits: &[StreamQuota]) -> Option<Self> {
-        let quota = |limit: &StreamQuota| Quota { limit: limit.clone(), used: Mutex::default() };
+        let quota = |limit: &StreamQuota| Quota { limit: limit.clone(), ..Quota::default() };
         let is_limiting = |limit: &&StreamQuota| **limit != StreamQuota::default();
         let quotas: Vec<Quota> = limits.iter().filter(is_limiting).map(quota).collect();
-        let (counted, refused) = (OnceLock::new(), Notify::new());
-        (!quotas.is_empty()).then_some(Self { quotas, counted, refused })
+        (!quotas.is_empty()).then(|| Self { quotas, ..Self::default() })
     }
 
     /// Sets the storage and the subscriptions to count.
@@ -71,94 +81,133 @@ impl Quotas {
         let _ = self.counted.set(Counted { storage, subscriptions });
     }
 
-    /// Counts a stream that is to be created. An existing stream is not counted again.
-    pub(crate) async fn admit_stream(
+    /// Counts a write, or refuses it if it does not fit.
+    pub(crate) async fn reserve(
         &self,
-        name: &StreamName,
-        request: &Parts,
-    ) -> Result<(), Denied> {
-        let forks = u64::from(request.headers.contains_key(header_name::STREAM_FORKED_FROM));
-        let more = Usage { streams: 1, forks, ..Usage::default() };
-        let Err(denied) = self.admit(name.as_str(), &more) else { return Ok(()) };
-        match self.counted.get() {
-            Some(Counted { storage, .. })
-                if storage.load(name).await.is_ok_and(|found| found.is_some()) =>
-            {
-                Ok(())
+        access: Access<'_>,
+        bytes: usize,
+    ) -> Result<Reservation, Denied> {
+        let Some((name, more)) = needed(access, bytes) else { return Ok(None) };
+        let mut admitted = self.admit(name, &more);
+        if admitted.is_err() && !self.is_repeated(access).await {
+            let of = self.quotas.iter().filter(|quota| name.starts_with(&quota.limit.prefix));
+            of.for_each(|quota| *quota.due_at.lock() = None);
+            let (now, mut counts) = (Some(Instant::now()), self.counted_at.subscribe());
+            self.wanted.notify_one();
+            _ = timeout(COUNT_PATIENCE, counts.wait_for(|begun| *begun >= now)).await;
+            admitted = self.admit(name, &more);
+        }
+        match admitted {
+            Ok(reservation) => Ok(reservation),
+            // The original may have been stored during the wait.
+            Err(_) if self.is_repeated(access).await => Ok(None),
+            Err((Quota { limit, .. }, what)) => {
+                metrics::counter!("streamkeeper_quota_refusals_total", "quota" => what)
+                    .increment(1);
+                let detail = format!(
+                    "the quota of {what} is exhausted ({limit}); delete unused data, or ask the operator for a larger quota"
+                );
+                Err(Denied::OverQuota { detail: detail.into() })
             }
-            _ => Err(denied),
         }
     }
 
-    /// Counts the bytes of a body, and the producer that appends it.
-    pub(crate) fn admit_append(
-        &self,
-        name: &StreamName,
-        request: &Parts,
-        bytes: usize,
-    ) -> Result<(), Denied> {
-        let appends = request.method == Method::POST;
-        let producer = request.headers.get(header_name::PRODUCER_ID).filter(|_| appends);
-        let producers = producer.map(|id| key(&(name.as_str(), id.as_bytes())));
-        let producers = producers.into_iter().collect();
-        let more = Usage { bytes: bytes as u64, producers, ..Usage::default() };
-        self.admit(name.as_str(), &more)
-    }
-
-    /// Counts a subscription that a request creates with these streams. An existing subscription is
-    /// not counted again.
-    pub(crate) fn admit_subscription(
-        &self,
-        streams: Resource<'_>,
-        request: &Parts,
-    ) -> Result<(), Denied> {
-        let streams = match streams {
-            Resource::Stream(name) => name.as_str(),
-            Resource::Streams { prefix } => prefix,
-            _ => return Ok(()),
-        };
-        let id = request.uri.path().rsplit('/').next().map(SubscriptionId::from_path);
-        // An invalid id is refused later.
-        let Some(Ok(id)) = id else { return Ok(()) };
-        let more = Usage { subscriptions: [key(&id)].into(), ..Usage::default() };
-        self.admit(streams, &more)
-    }
-
-    fn admit(&self, name: &str, more: &Usage) -> Result<(), Denied> {
+    /// Adds to the usage, or returns the quota and the name of the limit that would be exceeded.
+    fn admit(&self, name: &str, more: &Usage) -> Result<Reservation, (&Quota, &'static str)> {
+        // Held to the end, so that concurrent requests cannot take the same room.
+        let writes = self.writes.lock();
         let of = || self.quotas.iter().filter(|quota| name.starts_with(&quota.limit.prefix));
-        let exceeded = |quota: &Quota| quota.used.lock().exceeded(more, &quota.limit);
-        if let Some((quota, what)) = of().find_map(|quota| Some((quota, exceeded(quota)?))) {
-            metrics::counter!("streamkeeper_quota_refusals_total", "quota" => what).increment(1);
-            self.refused.notify_one();
-            let limit = quota.limit.to_string();
-            let detail = format!(
-                "the quota of {what} is exhausted ({limit}); delete unused data, or ask the operator for a larger quota"
-            );
-            return Err(Denied::OverQuota { detail: detail.into() });
+        for quota in of() {
+            quota
+                .used
+                .lock()
+                .exceeded(more, &quota.limit)
+                .map_or(Ok(()), |what| Err((quota, what)))?;
         }
         of().for_each(|quota| quota.used.lock().add(more, &quota.limit));
-        Ok(())
+        Ok(of().next().map(|_| Box::new(writes.subscribe()) as _))
+    }
+
+    /// Whether a request stores nothing, because its stream exists or its producer is further.
+    async fn is_repeated(&self, access: Access<'_>) -> bool {
+        let (Some(counted), Resource::Stream(name)) = (self.counted.get(), access.resource) else {
+            return false;
+        };
+        let load = async || counted.storage.load(name).await.ok().flatten();
+        match (access.action, producer(access)) {
+            (Action::Create, _) => load().await.is_some(),
+            (Action::Append, Some(Producer { id, epoch, seq })) => {
+                let known = load().await.and_then(|state| state.producers.get(&id));
+                known.is_some_and(|known| (epoch, seq) <= (known.epoch, known.last_seq))
+            }
+            _ => false,
+        }
     }
 
     /// Counts periodically. Never returns.
     pub(crate) async fn run(&self) {
         let Some(counted) = self.counted.get() else { return std::future::pending().await };
         loop {
-            for quota in &self.quotas {
+            let begun = Instant::now();
+            let due = self.quotas.iter().filter(|quota| quota.begin_count(begun));
+            let due: Vec<&Quota> = due.collect();
+            // The count would miss the writes that were admitted before it, and are not stored yet.
+            let writes = std::mem::take(&mut *self.writes.lock());
+            _ = timeout(MAX_PAUSE, writes.closed()).await;
+            for quota in due {
                 if let Err(error) = quota.count(counted).await {
                     tracing::warn!(quota = %quota.limit, %error, "cannot measure the usage of a quota");
                 }
             }
-            tokio::time::sleep(LEAST_INTERVAL).await;
-            // A timeout is the usual case: no request was refused.
-            let _ = tokio::time::timeout(COUNT_INTERVAL, self.refused.notified()).await;
+            self.counted_at.send_replace(Some(begun));
+            // Refused requests must not keep the server busy with counts.
+            sleep(MAX_PAUSE.min(10 * begun.elapsed())).await;
+            _ = timeout(MAX_PAUSE, self.wanted.notified()).await;
         }
     }
 }
 
+/// The usage that a write adds, and the name that selects its quotas.
+fn needed(access: Access<'_>, bytes: usize) -> Option<(&str, Usage)> {
+    let name = match access.resource {
+        Resource::Stream(name) => name.as_str(),
+        Resource::Streams { prefix } => prefix,
+        _ => return None,
+    };
+    let mut more = Usage { bytes: bytes as u64, ..Usage::default() };
+    match access.action {
+        Action::Create => {
+            let is_fork = access.request.headers.contains_key(header_name::STREAM_FORKED_FROM);
+            (more.streams, more.forks) = (1, u64::from(is_fork));
+        }
+        Action::Subscribe => {
+            let id = SubscriptionId::from_path(access.request.uri.path().rsplit('/').next()?);
+            more.subscriptions.insert(key(&id.ok()?));
+        }
+        _ => more.producers.extend(producer(access).map(|one| key(&(name, &one.id)))),
+    }
+    Some((name, more))
+}
+
+fn producer(access: Access<'_>) -> Option<Producer> {
+    use header_name::{PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ};
+    let get = |name| Some(access.request.headers.get(name)?.as_bytes());
+    Producer::parse(get(PRODUCER_ID), get(PRODUCER_EPOCH), get(PRODUCER_SEQ)).ok()?
+}
+
 impl Quota {
+    /// Begins a count if one is due.
+    fn begin_count(&self, now: Instant) -> bool {
+        let mut due_at = self.due_at.lock();
+        let is_due = *due_at <= Some(now);
+        if is_due {
+            *due_at = Some(now + COUNT_INTERVAL);
+            self.used.lock().begin_count();
+        }
+        is_due
+    }
+
     async fn count(&self, counted: &Counted) -> Result<(), CountError> {
-        self.used.lock().begin_count();
         let mut found = usage::of_streams(&*counted.storage, &self.limit).await?;
         if self.limit.subscriptions.is_some() {
             found.subscriptions =

@@ -5,6 +5,8 @@ use http::request::Parts;
 use streamkeeper_auth::signed_url::{LIVE, VERSION};
 use streamkeeper_http::{Access, Action, Resource};
 
+use crate::config::routes::DEFAULT_BASE_PATHS;
+
 /// Prefix of the parameters by which a URL prescribes a header: `ds-header-stream-closed=true`.
 const HEADER: &str = "ds-header-";
 
@@ -18,6 +20,21 @@ pub(super) fn depends_on_body(request: &Parts) -> bool {
     let mut parameters = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes());
     matches!(request.method, Method::PUT | Method::POST | Method::PATCH)
         && parameters.any(|(name, _)| name == VERSION)
+}
+
+/// Whether a path and its [`twin`] always name the same stream: no other base path has either.
+pub(super) fn has_page_paths(base_paths: &[String]) -> bool {
+    let interferes = |path: &String| path.is_empty() || twin(path).is_some();
+    base_paths.iter().any(|path| path == DEFAULT_BASE_PATHS[0])
+        && !base_paths.iter().any(interferes)
+}
+
+/// The path of a stream for that of its web page, and the reverse. The page's script reads the
+/// stream with the signature of the page.
+pub(super) fn twin(path: &str) -> Option<String> {
+    let [stream, page] = DEFAULT_BASE_PATHS;
+    let swap = |from, to| Some(format!("{to}/{}", path.strip_prefix(from)?.strip_prefix('/')?));
+    swap(stream, page).or_else(|| swap(page, stream))
 }
 
 /// The reason why the signature in the URL of a request does not cover an access; `None` if it

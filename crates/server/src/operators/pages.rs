@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
+use streamkeeper_auth::signed_url::SignedUrl;
 use streamkeeper_http::{Action, HttpConfig, Resource, StreamService};
 use streamkeeper_observer::{Gate, Wish};
 
@@ -28,11 +29,13 @@ impl StreamGate {
 #[async_trait]
 impl Gate for StreamGate {
     async fn admit(&self, request: &Parts, wish: Wish<'_>) -> Result<(), Response> {
+        // A page that was opened with a signature can only read.
+        let may_write = SignedUrl::find(request.uri.query().unwrap_or_default()) == Ok(None);
         let (action, resource) = match wish {
             Wish::Read(name) => (Action::Read, Resource::Stream(name)),
-            Wish::Append(name) => (Action::Append, Resource::Stream(name)),
-            Wish::Create(name) => (Action::Create, Resource::Stream(name)),
-            Wish::List if self.listing => (Action::ListAll, Resource::Streams { prefix: "" }),
+            Wish::Append(name) if may_write => (Action::Append, Resource::Stream(name)),
+            Wish::Create(name) if may_write => (Action::Create, Resource::Stream(name)),
+            Wish::List(prefix) if self.listing => (Action::ListAll, Resource::Streams { prefix }),
             // The start page needs no permission, only an allowed host name.
             Wish::Visit => {
                 return self.streams.addressed(request).map_err(IntoResponse::into_response);
@@ -41,6 +44,10 @@ impl Gate for StreamGate {
         };
         let checked = self.streams.check(request, action, resource).await;
         checked.map_err(IntoResponse::into_response)
+    }
+
+    async fn identify(&self, request: &mut Parts) -> Result<String, Response> {
+        self.streams.identify(request).await.map_err(IntoResponse::into_response)
     }
 
     fn sign_in_cookie(&self) -> Option<&'static str> {

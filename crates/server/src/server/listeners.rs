@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use streamkeeper_http::StreamService;
+
 use super::redirect;
 use super::sockets::Sockets;
 use crate::config::ServerConfig;
@@ -66,17 +68,19 @@ impl ClientListeners {
     pub(super) async fn serve(
         self,
         service: impl Answer,
+        streams: StreamService,
         needs_peers: Arc<AtomicBool>,
         each_second: impl FnMut(),
         stop: impl Future<Output = ()>,
     ) -> Connections {
-        let listeners = Listeners::new(self.sockets.clients, self.tls)
+        let mut listeners = Listeners::new(self.sockets.clients, self.tls)
             .telling_peers_while(needs_peers)
             .logging_access(self.logs_access)
             .traced_by(self.traces)
             .counted_by(RequestMetrics::new(self.traffic))
             .behind_proxy(self.has_proxy)
             .capped_by(self.caps);
+        listeners.streams = Some(Arc::new(streams));
         connection::serve(listeners, service, self.limits, each_second, stop).await
     }
 }

@@ -18,10 +18,10 @@ use crate::operators::{StreamGate, method_not_allowed};
 use crate::telemetry::health::{self, Health};
 
 /// The base path that the scripts of the pages use.
-const PAGE_STREAMS: &str = "/v1/stream";
+const PAGE_STREAMS: &str = DEFAULT_BASE_PATHS[0];
 
 /// The base path of the pages of streams.
-const PAGES: &str = "/streams";
+const PAGES: &str = DEFAULT_BASE_PATHS[1];
 
 /// The routes that streams at `/` do not hide.
 const HEALTH: &[&str] = &["/healthz", "/readyz"];
@@ -59,7 +59,8 @@ impl ClientRoutes {
 
     /// Creates the service for the streams, without a base path.
     pub(super) fn streams(&self, keeper: &Streamkeeper) -> StreamService {
-        let streams = StreamService::new(keeper.clone(), self.http.clone());
+        let http = self.http.clone().base_paths(self.base_paths.clone());
+        let streams = StreamService::new(keeper.clone(), http);
         match &self.gatekeeper {
             Some(gatekeeper) => streams.authorizer(gatekeeper.clone()),
             None => streams,
@@ -77,7 +78,7 @@ impl ClientRoutes {
     }
 
     /// Creates the service for all routes.
-    pub(super) fn app(self, streams: StreamService, health: Health) -> App {
+    pub(super) fn app(self, streams: &StreamService, health: Health) -> App {
         let Backend { keeper, node, .. } = health.backend.clone();
         // Streams and pages check the host themselves.
         let health = health.routes().method_not_allowed_fallback(method_not_allowed);

@@ -1,6 +1,7 @@
 //! Tests the limits per client: requests per second, and connections per address.
 
 use streamkeeper_auth::{KeyEntry, Secret};
+use streamkeeper_server::config::StorageKind;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -171,10 +172,7 @@ async fn a_quota_limits_what_is_below_a_prefix_and_deleting_leaves_room() {
     };
     assert_eq!((append(90).await, append(90).await, append(10).await), (204, 507, 204));
     assert_eq!(server.send(&tenant, "DELETE", "/v1/stream/a").await.status(), 204);
-    // The server counts existing streams in the background.
-    while put("c").await.0 == 507 {
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    assert_eq!(put("c").await.0, 201);
 
     // Resources that are already counted do not count again.
     server.create(&root, "b/a").await;
@@ -205,6 +203,55 @@ async fn a_quota_limits_what_is_below_a_prefix_and_deleting_leaves_room() {
     };
     let statuses = [produce("p").await, produce("q").await, produce("p").await];
     assert_eq!(statuses.map(|answer| answer.status().as_u16()), [200, 507, 204]);
+}
+
+#[tokio::test]
+async fn requests_that_store_nothing_use_no_quota() {
+    let keys = Keys::new();
+    let root = keys.valid("*:*");
+    let server = start(keys, |config| {
+        config.limits.quota = vec!["streams=2,bytes=10,producers=1:*".parse().expect("a quota")];
+    })
+    .await;
+    let producer = |id| [("producer-id", id), ("producer-epoch", "0"), ("producer-seq", "0")];
+    for (method, path, headers, body, expected) in [
+        ("GET", "/streams/page", &[("accept", "text/html")][..], "", 404),
+        ("PUT", "/streams/invalid", &[("stream-ttl", "x")], "123456", 400),
+        ("PUT", "/streams/fork", &[("stream-forked-from", "/streams/none")], "123456", 404),
+        ("POST", "/streams/missing", &producer("lost"), "123456", 404),
+        ("PUT", "/streams/a", &[], "", 201),
+        ("PUT", "/streams/a", &[], "", 200),
+        ("POST", "/streams/a", &[("if-match", "\"other\"")], "123456", 412),
+        ("PUT", "/streams/b", &[], "", 201),
+        ("POST", "/streams/a", &producer("p"), "123456", 200),
+        ("POST", "/streams/a", &producer("p"), "123456", 204),
+        ("POST", "/streams/a", &[], "123456", 507),
+        ("PATCH", "/streams/a", &[("stream-earliest-offset", "now")], "", 200),
+        ("POST", "/streams/a", &[], "123456", 204),
+    ] {
+        let request = server.request(method, path).bearer_auth(root.reveal()).body(body);
+        let request = headers.iter().fold(request, |all, (name, value)| all.header(*name, *value));
+        let answer = send(request.header("content-type", "text/plain")).await;
+        assert_eq!(answer.status(), expected, "{method} {path} {headers:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_writes_do_not_exceed_a_quota() {
+    let (keys, dir) = (Keys::new(), tempfile::tempdir().expect("a directory"));
+    let root = keys.valid("*:*");
+    let server = start(keys, |config| {
+        // Writes last until the disk has synced, so counts run while they are in flight.
+        (config.storage.storage, config.storage.data_dir) = (StorageKind::Log, dir.path().into());
+        config.limits.quota = vec!["streams=5:*".parse().expect("a quota")];
+    })
+    .await;
+    let paths: Vec<String> = (0..40).map(|number| format!("/v1/stream/{number}")).collect();
+    let puts = paths.iter().map(|path| server.send(&root, "PUT", path));
+    let answers = futures::future::join_all(puts).await;
+    let count = |status| answers.iter().filter(|answer| answer.status() == status).count();
+    assert!((1..=5).contains(&count(201)), "{} streams", count(201));
+    assert_eq!(count(201) + count(507), 40);
 }
 
 #[tokio::test]

@@ -258,11 +258,7 @@ impl Streamkeeper {
     }
 
     /// Reads the requested page.
-    async fn requested_page(
-        &self,
-        live: &Live,
-        request: PageRequest,
-    ) -> Result<Page, ReadError> {
+    async fn requested_page(&self, live: &Live, request: PageRequest) -> Result<Page, ReadError> {
         let Some(max_bytes) = request.max_bytes else {
             return Ok(page_of(live, live.start(request.from)?, Vec::new()));
         };

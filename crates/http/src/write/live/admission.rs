@@ -12,7 +12,7 @@ use super::body::{PIECE_BYTES, expired};
 use crate::request::authorization::Authorization;
 use crate::request::lease::Lease;
 use crate::request::target::Target;
-use crate::{Action, Api, Denied, Problem};
+use crate::{Action, Api, Denied, Problem, Reservation, Resource};
 
 /// Maximum time for which a small piece waits for its writer's rate. Then it is refused. Larger
 /// pieces wait longer in proportion.
@@ -38,19 +38,16 @@ impl Admission {
     }
 
     /// Checks a piece of the body by its size. Waits if the sender is too fast.
-    pub(super) async fn admit(&self, api: &Api, bytes: usize) -> Result<(), Problem> {
-        let Some(request) = &self.request else { return Ok(()) };
+    pub(super) async fn admit(&self, api: &Api, bytes: usize) -> Result<Reservation, Problem> {
+        let Some(request) = &self.request else { return Ok(None) };
         let action = match request.method {
             Method::PUT => Action::Create,
             _ => Action::Append,
         };
-        let admitted = || self.authorization.admit_body(action, &self.name, request, bytes);
-        let mut denied = match admitted() {
-            Ok(()) => return Ok(()),
-            Err(denied) => denied,
-        };
+        let admit = || self.authorization.admit_body(action, &self.name, request, bytes);
+        let mut admitted = admit();
         let deadline = Instant::now() + RATE_PATIENCE * bytes.div_ceil(PIECE_BYTES).max(1) as u32;
-        while let Denied::TooMany { retry_after, .. } = denied
+        while let Err(Denied::TooMany { retry_after, .. }) = admitted
             && Instant::now() + retry_after < deadline
         {
             let retry_after = retry_after.max(Duration::from_millis(1));
@@ -58,12 +55,11 @@ impl Admission {
                 break;
             }
             self.authorization.check_valid(api).map_err(|_| expired())?;
-            denied = match admitted() {
-                Ok(()) => return Ok(()),
-                Err(denied) => denied,
-            };
+            admitted = admit();
         }
-        Err(denied.into())
+        admitted?;
+        let stream = Resource::Stream(&self.name);
+        Ok(self.authorization.reserve(Action::Append, stream, request, bytes).await?)
     }
 }
 

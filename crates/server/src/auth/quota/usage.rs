@@ -109,8 +109,8 @@ pub(super) async fn of_streams(
             found.bytes = found.bytes.saturating_add(state.stored_bytes());
             found.forks += u64::from(state.origin.is_some());
             if limit.producers.is_some() {
-                let ids = state.producers.iter().map(|(id, ..)| id.as_str().as_bytes());
-                found.producers.extend(ids.map(|id| key(&(name.as_str(), id))));
+                let producers = state.producers.iter();
+                found.producers.extend(producers.map(|(id, ..)| key(&(name.as_str(), id))));
             }
         }
         if names.len() < PAGE {
