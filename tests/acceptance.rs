@@ -4,4 +4,5 @@
 
 mod blackbox;
 mod docs;
+mod matrix;
 mod releases;

@@ -1,0 +1,262 @@
+//! The table of all kinds of request.
+//!
+//! In its texts, `{B}` is a base path and `{F}` the other one, `{N}` is the folder of a cell's
+//! streams, and `{S}` the id of its subscription. The stream `{N}/a` has the messages [`STORED`].
+
+/// The messages of `{N}/a`: two rows of a table.
+pub(super) const STORED: &str = concat!(
+    r#"[{"type":"row","key":"1","value":"first","headers":{"operation":"insert"}},"#,
+    r#"{"type":"row","key":"2","value":"second","headers":{"operation":"insert"}}]"#,
+);
+
+/// The message that writes send.
+pub(super) const MESSAGE: &str =
+    "{\"type\":\"row\",\"key\":\"3\",\"value\":\"third\",\"headers\":{\"operation\":\"insert\"}}\n";
+
+/// The configuration of the subscription `{S}`.
+pub(super) const SUBSCRIPTION: &str =
+    r#"{"type":"pull-wake","pattern":"{N}/*","wake_stream":"{N}-wake"}"#;
+
+pub(super) const JSON: Header = ("content-type", "application/json");
+const CLOSE: Header = ("stream-closed", "true");
+const LIVE: Header = ("stream-append", "live");
+const HTML: Header = ("accept", "text/html");
+
+type Header = (&'static str, &'static str);
+
+/// A kind of request, and the properties from which the rules derive their expectations.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Row {
+    pub(super) method: &'static str,
+    pub(super) target: &'static str,
+    pub(super) headers: &'static [Header],
+    pub(super) body: &'static str,
+    pub(super) needs: Needs,
+    /// The status if nothing is in the way.
+    pub(super) status: u16,
+    /// A text in the body of that response.
+    pub(super) shows: &'static str,
+    /// The label `operation` in metrics.
+    pub(super) label: &'static str,
+    pub(super) life: Life,
+    pub(super) caching: Caching,
+    /// Whether it adds something that quotas count.
+    pub(super) stores: bool,
+    /// The status of its repetition, if that stores nothing.
+    pub(super) repeated: Option<u16>,
+}
+
+/// The credential that a request needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Needs {
+    Grants(&'static str),
+    /// Any key with a grant that fits some stream: the response has only what the key may see.
+    AnyKey,
+    /// The token of a worker that has claimed `{S}`.
+    WorkerToken,
+    Nothing,
+}
+
+/// The way in which a request lasts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Life {
+    Short,
+    LongPoll,
+    Events,
+    /// Events of many streams.
+    Group,
+    Raw,
+    LiveAppend,
+}
+
+/// The caches that may store a response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Caching {
+    /// No cache: it says so, or its method is not cacheable.
+    Never,
+    /// All caches if everyone may read the stream, and otherwise only the client's.
+    History,
+    Always,
+}
+
+const READ: Needs = Needs::Grants("read:{N}/a");
+const LIST: Needs = Needs::Grants("list,read:{N}/");
+const CREATE: Needs = Needs::Grants("create:{N}/new");
+const APPEND: Needs = Needs::Grants("append:{N}/a");
+const DELETE: Needs = Needs::Grants("delete:{N}/a");
+const SUBSCRIBE: Needs = Needs::Grants("subscribe,read:{N}/ append:{N}-wake");
+
+/// All rows.
+pub(super) fn all() -> Vec<Row> {
+    [reads(), writes(), subscriptions(), others()].concat()
+}
+
+fn reads() -> Vec<Row> {
+    let read = |target| row("GET", target, READ, 200).shows("first").label("read");
+    let poll = |target| read(target).live(Life::LongPoll, "long_poll").cached(Caching::History);
+    let events = |target| read(target).live(Life::Events, "sse");
+    let group = |target| read(target).live(Life::Group, "sse");
+    vec![
+        read("{B}/{N}/a"),
+        read("{B}/{N}/a?offset=-1&page-size=1").cached(Caching::History),
+        read("{B}/{N}/a?offset=now-2"),
+        read("{B}/{N}/a?offset=message:0"),
+        read("{B}/{N}/a?offset=-1&where=type=row"),
+        read("{B}/{N}/a?offset=-1&fold=key"),
+        poll("{B}/{N}/a?offset=-1&live=long-poll"),
+        poll("{B}/{N}/a?offset=-1&live=true&where=type=row"),
+        events("{B}/{N}/a?offset=-1&live=sse"),
+        events("{B}/{N}/a?offset=-1&live=sse&where=type=row"),
+        events("{B}/{N}/a?offset=-1&live=sse&fold=key"),
+        read("{B}/{N}/a?offset=-1&live=raw").live(Life::Raw, "raw"),
+        group("{B}/?offset=-1&live=sse&stream={N}/a"),
+        Row { needs: LIST, ..group("{B}/?offset=-1&live=sse&prefix={N}/") },
+        row("HEAD", "{B}/{N}/a", READ, 200).label("head"),
+        row("GET", "{B}/?prefix={N}/", LIST, 200).shows("/a").label("read"),
+    ]
+}
+
+fn writes() -> Vec<Row> {
+    let create = row("PUT", "{B}/{N}/new", CREATE, 201).label("create").stores();
+    let append = row("POST", "{B}/{N}/a", APPEND, 204).label("append");
+    let patch = row("PATCH", "{B}/{N}/a", DELETE, 200);
+    let needs = |grants, row| Row { needs: Needs::Grants(grants), ..row };
+    const PRODUCER: &[Header] =
+        &[JSON, ("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
+    vec![
+        create.repeated(200),
+        create.with(&[JSON], MESSAGE).repeated(200),
+        create.with(&[JSON, LIVE], MESSAGE).live(Life::LiveAppend, "live_append").repeated(409),
+        needs("create:{N}/new read,fork:{N}/a", create)
+            .with(&[("stream-forked-from", "{F}/{N}/a")], "")
+            .repeated(200),
+        append.with(&[JSON], MESSAGE).stores(),
+        Row { status: 200, ..append }.with(PRODUCER, MESSAGE).stores().repeated(204),
+        append.with(&[JSON, LIVE], MESSAGE).live(Life::LiveAppend, "live_append").stores(),
+        needs("close:{N}/a", append).with(&[CLOSE], ""),
+        needs("append,close:{N}/a", append).with(&[JSON, CLOSE], MESSAGE).stores(),
+        patch.with(&[("stream-earliest-offset", "message:1")], ""),
+        patch.with(&[("stream-erase", "message:1")], "").shows(r#""messages":1"#),
+        patch.with(&[("stream-erase", "deleted")], ""),
+        row("DELETE", "{B}/{N}/a", DELETE, 204).label("delete"),
+    ]
+}
+
+fn subscriptions() -> Vec<Row> {
+    const WAKE: &str = r#"{"wake_id":"{WAKE}","generation":{GENERATION}}"#;
+    const ACK: &str = r#"{"wake_id":"{WAKE}","generation":{GENERATION},"acks":[]}"#;
+    let get = |target, needs| row("GET", target, needs, 200).label("read");
+    let post = |target, needs, status, body| {
+        row("POST", target, needs, status).with(&[JSON], body).label("append")
+    };
+    let delete = |target| row("DELETE", target, SUBSCRIBE, 204).label("delete");
+    vec![
+        get("{B}/__ds/subscriptions?prefix={S}", Needs::AnyKey).shows("{S}"),
+        row("PUT", "{B}/__ds/subscriptions/{S}-new", SUBSCRIBE, 201)
+            .with(&[JSON], SUBSCRIPTION)
+            .label("create")
+            .stores()
+            .repeated(200),
+        get("{B}/__ds/subscriptions/{S}", SUBSCRIBE).shows("pull-wake"),
+        row("HEAD", "{B}/__ds/subscriptions/{S}", SUBSCRIBE, 200).label("head"),
+        delete("{B}/__ds/subscriptions/{S}"),
+        post("{B}/__ds/subscriptions/{S}/streams", SUBSCRIBE, 204, r#"{"streams":["{N}/b"]}"#),
+        delete("{B}/__ds/subscriptions/{S}/streams/{N}/a"),
+        post("{B}/__ds/subscriptions/{S}/claim", SUBSCRIBE, 200, r#"{"worker":"w"}"#),
+        post("{B}/__ds/subscriptions/{S}/ack", Needs::WorkerToken, 200, ACK),
+        post("{B}/__ds/subscriptions/{S}/release", Needs::WorkerToken, 204, WAKE),
+        get("{B}/__ds/jwks.json", Needs::Nothing).shows("keys").cached(Caching::Always),
+        row("HEAD", "{B}/__ds/jwks.json", Needs::Nothing, 200)
+            .label("head")
+            .cached(Caching::Always),
+    ]
+}
+
+fn others() -> Vec<Row> {
+    vec![
+        row("OPTIONS", "{B}/{N}/a", Needs::Nothing, 204),
+        row("PATCH", "{B}/{N}/a", Needs::AnyKey, 405),
+        row("GET", "/streams/{N}/a", READ, 200).with(&[HTML], "").shows("2 messages").label("read"),
+        row("GET", "/healthz", Needs::Nothing, 200).label("read"),
+        row("HEAD", "/healthz", Needs::Nothing, 200).label("head"),
+        row("HEAD", "/nowhere", Needs::Nothing, 404).label("head"),
+    ]
+}
+
+fn row(method: &'static str, target: &'static str, needs: Needs, status: u16) -> Row {
+    Row {
+        method,
+        target,
+        headers: &[],
+        body: "",
+        needs,
+        status,
+        shows: "",
+        label: "other",
+        life: Life::Short,
+        caching: Caching::Never,
+        stores: false,
+        repeated: None,
+    }
+}
+
+impl Row {
+    fn with(self, headers: &'static [Header], body: &'static str) -> Self {
+        Self { headers, body, ..self }
+    }
+
+    fn shows(self, shows: &'static str) -> Self {
+        Self { shows, ..self }
+    }
+
+    fn label(self, label: &'static str) -> Self {
+        Self { label, ..self }
+    }
+
+    fn live(self, life: Life, label: &'static str) -> Self {
+        Self { life, label, ..self }
+    }
+
+    fn cached(self, caching: Caching) -> Self {
+        Self { caching, ..self }
+    }
+
+    fn stores(self) -> Self {
+        Self { stores: true, ..self }
+    }
+
+    fn repeated(self, status: u16) -> Self {
+        Self { repeated: Some(status), ..self }
+    }
+
+    /// Whether it belongs to the protocol, and not to a web page or a health check.
+    pub(super) fn is_api(&self) -> bool {
+        self.target.starts_with("{B}")
+    }
+
+    /// Whether it is below `__ds`.
+    pub(super) fn is_control(&self) -> bool {
+        self.target.contains("/__ds/")
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        matches!(self.method, "GET" | "HEAD")
+    }
+
+    pub(super) fn is_live_read(&self) -> bool {
+        !matches!(self.life, Life::Short | Life::LiveAppend)
+    }
+
+    /// Whether it needs a key, or a URL that a key has signed.
+    pub(super) fn needs_key(&self) -> bool {
+        matches!(self.needs, Needs::Grants(_) | Needs::AnyKey)
+    }
+
+    /// The grants that are just sufficient.
+    pub(super) fn grants(&self) -> &'static str {
+        match self.needs {
+            Needs::Grants(grants) => grants,
+            _ => "subscribe,read:{N}/ append:{N}-wake",
+        }
+    }
+}

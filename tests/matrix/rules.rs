@@ -1,0 +1,17 @@
+//! The rules. Each one starts a server, checks its cells, and returns the server.
+
+pub(super) mod access;
+pub(super) mod headers;
+pub(super) mod lifecycle;
+pub(super) mod limits;
+
+use super::requests::{Life, Row};
+
+/// Whether a request can be held open: it is live, or has a body.
+fn can_last(row: &Row) -> bool {
+    row.life != Life::Short || !row.body.is_empty()
+}
+
+fn is_live(row: &Row) -> bool {
+    row.life != Life::Short
+}

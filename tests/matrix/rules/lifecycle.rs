@@ -1,0 +1,92 @@
+//! Rules about the end of a stream or of the server, while requests are open.
+
+use streamkeeper_testkit::eventually;
+
+use super::{can_last, is_live};
+use crate::matrix::cell::{LATE, Open, open_all};
+use crate::matrix::client::Call;
+use crate::matrix::requests::Life;
+use crate::matrix::site::Site;
+
+pub(in crate::matrix) async fn closure(seed: u64) -> Site {
+    let site = Site::start(seed, &[]).await;
+    let cells = site.cells_of(is_live).await;
+    for (cell, open) in cells.iter().zip(open_all(&cells).await) {
+        site.arrange(cell.json("POST", cell.stream(), LATE).header("stream-closed", "true")).await;
+        let mut answer = open.answer().await;
+        let is_complete = match cell.row.life {
+            Life::Short | Life::LiveAppend => {
+                cell.refused("closed", &answer, 409, "stream_closed");
+                continue;
+            }
+            Life::LongPoll => answer.header("stream-closed") == "true",
+            Life::Events => answer.ends_properly().await && answer.text.contains("streamClosed"),
+            Life::Group => answer.shows(r#""status":"closed""#).await,
+            Life::Raw => answer.ends_properly().await,
+        };
+        cell.require("closed", is_complete, &answer);
+        cell.check("the last message", answer.text.matches("belated").count(), 1);
+    }
+    drop(cells);
+    site
+}
+
+pub(in crate::matrix) async fn deletion(seed: u64) -> Site {
+    let site = Site::start(seed, &[]).await;
+    let cells = site.cells_of(is_live).await;
+    for (cell, open) in cells.iter().zip(open_all(&cells).await) {
+        site.arrange(cell.json("DELETE", cell.stream(), "")).await;
+        let mut answer = open.answer().await;
+        let is_reported = match cell.row.life {
+            Life::Short | Life::LongPoll | Life::LiveAppend => {
+                cell.refused("deleted", &answer, 404, "stream_not_found");
+                continue;
+            }
+            Life::Events => answer.ends_properly().await && !answer.text.contains("streamClosed"),
+            Life::Group => answer.shows(r#""status":"deleted""#).await,
+            Life::Raw => !answer.ends_properly().await,
+        };
+        cell.require("deleted", is_reported, &answer);
+    }
+    drop(cells);
+    site
+}
+
+pub(in crate::matrix) async fn drain(seed: u64) -> Site {
+    let site = Site::start(seed, &["--drain-delay", "10m"]).await;
+    let cells = site.cells().await;
+    site.signal("-TERM");
+    let is_draining = async || site.as_root(Call::new("GET", "/readyz")).await.status == 503;
+    eventually("the server drains", is_draining).await;
+    for cell in cells {
+        cell.succeeds("draining", &cell.call()).await;
+    }
+    site
+}
+
+pub(in crate::matrix) async fn shutdown(seed: u64) -> Site {
+    let site = Site::start(seed, &["--shutdown-timeout", "50s"]).await;
+    let cells = site.cells_of(can_last).await;
+    let mut opened: Vec<_> = cells.iter().zip(open_all(&cells).await).collect();
+    // The end of the live requests shows that the shutdown has begun.
+    opened.sort_by_key(|(cell, _)| !is_live(&cell.row));
+    let exit = site.terminate();
+    for (cell, mut open) in opened {
+        if let (Open::Waiting(upload), Life::Short) = (&mut open, cell.row.life) {
+            upload.write(&cell.fill(cell.row.body));
+            upload.finish();
+        }
+        let mut answer = open.answer().await;
+        let seen = (answer.status, answer.ends_properly().await);
+        match cell.row.life {
+            Life::Short => cell.check("accepted", seen, (cell.row.status, true)),
+            Life::LongPoll => cell.check("long-poll", seen, (204, true)),
+            Life::Events | Life::Group => cell.check("events", seen, (200, true)),
+            Life::Raw => cell.check("raw read", seen, (200, false)),
+            Life::LiveAppend => cell.refused("live append", &answer, 503, "shutting_down"),
+        }
+    }
+    assert!(exit.await.success());
+    drop(cells);
+    site
+}

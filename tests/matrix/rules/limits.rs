@@ -1,0 +1,128 @@
+//! Rules about limits: sizes, rates, live requests and quotas.
+
+use super::headers::{ORIGIN, readable};
+use crate::matrix::client::{Call, NO_RESPONSE, Version};
+use crate::matrix::requests::{Life, Row, STORED};
+use crate::matrix::site::Site;
+
+pub(in crate::matrix) async fn sizes(seed: u64) -> Site {
+    let site = Site::start(seed, &["--max-head", "10KiB", "--max-body", "2KiB"]).await;
+    for cell in site.cells().await {
+        let padded = |bytes| cell.call().header("x-padding", "0".repeat(bytes));
+        // The server does not read the rest of such a head, so the connection may be reset.
+        let answer = cell.send(&padded(10 << 10)).await;
+        cell.require("large head", [431, NO_RESPONSE].contains(&answer.status), &answer);
+        if !cell.row.body.is_empty() {
+            let call = cell.call();
+            let body = call.body.replacen(':', &format!(":{}", " ".repeat(2 << 10)), 1);
+            cell.fails("large body", &call.body(body), 413, "body_too_large").await;
+            // A live `PUT` has created its stream by then.
+            site.as_root(cell.json("DELETE", "{B}/{N}/new", "")).await;
+        }
+        cell.succeeds("head within the limit", &padded(9 << 10)).await;
+    }
+    site
+}
+
+pub(in crate::matrix) async fn rate(seed: u64) -> Site {
+    let site = Site::start(seed, &["--max-request-rate", "1", "--cors-origin", ORIGIN]).await;
+    for cell in site.bare_cells() {
+        let is_limited =
+            cell.row.needs_key() || (cell.row.is_api() && cell.row.method != "OPTIONS");
+        let call = cell.call().header("origin", ORIGIN);
+        let mut answer = cell.send(&call).await;
+        if cell.row.needs_key() {
+            cell.require("the first request of a key", answer.status != 429, &answer);
+        }
+        // Two of these follow each other within a second on any machine.
+        for _ in 0..if is_limited { 30 } else { 2 } {
+            if answer.status != 429 {
+                answer = cell.send(&call).await;
+            }
+        }
+        if !is_limited {
+            cell.check("not limited", answer.status, cell.row.status);
+            continue;
+        }
+        cell.refused("rate", &answer, 429, "rate_limited");
+        cell.check("policy", &*answer.header("ratelimit-policy"), r#""requests";q=1;w=1"#);
+        if cell.row.is_api() {
+            readable(&cell, &answer);
+        }
+    }
+    site
+}
+
+pub(in crate::matrix) async fn live_slots(seed: u64) -> Site {
+    let site = Site::start(seed, &["--max-live-readers", "1", "--max-live-appends", "1"]).await;
+    let cells = site.cells().await;
+    let first = |life| cells.iter().find(|cell| cell.row.life == life).unwrap();
+    let (reader, writer) = (first(Life::Events), first(Life::LiveAppend));
+    let taken = (reader.open(reader.call()).await, writer.open(writer.call()).await);
+    let is_stored = async || writer.snapshot().await.contains("third");
+    streamkeeper_testkit::eventually("the live append has begun", is_stored).await;
+    for cell in &cells {
+        let call = cell.at_tail(cell.call());
+        match cell.row.life {
+            Life::Short => cell.succeeds("no slot", &call).await,
+            Life::LiveAppend => cell.fails("no slot", &call, 503, "too_many_live_appends").await,
+            _ => cell.fails("no slot", &call, 503, "too_many_readers").await,
+        };
+    }
+    drop((taken, cells));
+    site
+}
+
+pub(in crate::matrix) async fn connection_share(seed: u64) -> Site {
+    let site = Site::start(seed, &["--http2-max-streams", "4", "--cors-origin", ORIGIN]).await;
+    for cell in site.cells_of(Row::is_api).await {
+        if cell.version == Version::Http1 {
+            cell.succeeds("no share", &cell.call()).await;
+            continue;
+        }
+        let mut connection = site.clients.connect(Version::Http2).await;
+        let follow = Call::new("GET", "/v1/stream/?offset=now&live=sse&stream=idle");
+        let follow = follow.bearer(site.root.reveal());
+        let _half =
+            (connection.begin(&follow).answer().await, connection.begin(&follow).answer().await);
+        let answer = connection.begin(&cell.call().header("origin", ORIGIN)).answer().await;
+        readable(&cell, &answer);
+        if cell.row.is_live_read() {
+            cell.refused("half is live", &answer, 503, "too_many_live_reads");
+            let foreign = cell.call().header("origin", "https://other.example");
+            let foreign = connection.begin(&foreign).answer().await;
+            cell.check("other origin", &*foreign.header("access-control-allow-origin"), "");
+        } else {
+            cell.check("half is live", answer.status, cell.row.status);
+        }
+    }
+    site
+}
+
+pub(in crate::matrix) async fn quotas(seed: u64) -> Site {
+    /// Room for one message of a write, but not for two.
+    const ROOM: usize = 100;
+    let site = Site::start_with(seed, &[], |case, _| {
+        // Each message is stored with a comma instead of the brackets.
+        let (bytes, id, folder) = (STORED.len() - 1 + ROOM, &case.id, case.folder);
+        let subscriptions = if case.row.is_control() { ",subscriptions=1" } else { "" };
+        Some(format!("--quota=streams=2,bytes={bytes}{subscriptions}:{id}/{folder}/"))
+    })
+    .await;
+    for cell in site.cells().await {
+        site.arrange(Call::new("PUT", cell.fill("{B}/{N}/filler")).body("x".repeat(ROOM))).await;
+        if cell.row.stores {
+            let before = cell.snapshot().await;
+            cell.fails("full", &cell.call(), 507, "quota_exceeded").await;
+            cell.check("after the refusal", cell.snapshot().await, before);
+            let filler =
+                if cell.row.is_control() { "{B}/__ds/subscriptions/{S}" } else { "{B}/{N}/filler" };
+            site.arrange(cell.json("DELETE", filler, "")).await;
+        }
+        cell.succeeds("fits", &cell.call()).await;
+        if let Some(status) = cell.row.repeated {
+            cell.check("repeated", cell.send(&cell.call()).await.status, status);
+        }
+    }
+    site
+}
