@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::str::FromStr;
 
 use self::value::FilterValue;
-use crate::json::{members, text};
+use crate::json::{members, string_length, text};
 
 /// Maximum length of a filter in bytes.
 pub const MAX_FILTER_BYTES: usize = 1024;
@@ -22,7 +22,8 @@ pub const MAX_PATH_NAMES: usize = 8;
 ///
 /// A condition is a path, an operator and a value: `value.region=eu`. Conditions are separated by
 /// commas, alternative values by `|`. Numbers are compared with numbers, texts with texts by their
-/// bytes. A value in double quotes is a text, and may contain any character.
+/// bytes. A name or value in double quotes is a JSON string, and may contain any character:
+/// `"log.level"="1"`.
 ///
 /// | operator | holds if the member |
 /// |---|---|
@@ -57,7 +58,7 @@ pub enum InvalidFilter {
     /// A condition has no operator, or an empty name before it.
     #[error("`{0}` does not begin with a condition, such as `type=order` or `value.n>=10`")]
     NotACondition(String),
-    /// A value has an opening quote and does not end with a closing one.
+    /// A name or value has an opening quote and does not end with a closing one.
     #[error("`{0}` does not begin with a text in double quotes")]
     InvalidText(String),
     /// An operator for the order has several values.
@@ -132,20 +133,22 @@ impl Condition {
     /// Parses the first condition of a list. Returns the text after its comma, if there is one.
     fn parse(list: &str) -> Result<(Self, Option<&str>), InvalidFilter> {
         let invalid = || InvalidFilter::NotACondition(list.to_owned());
-        let path_end = list.find(['=', '!', '<', '>', '^', ',', '|', '"']).ok_or_else(invalid)?;
-        let (path, after) = list.split_at(path_end);
-        let found = OPERATORS.iter().find_map(|(text, operator)| {
-            after.strip_prefix(text).map(|values| (*operator, values))
-        });
-        let (operator, values) = found.ok_or_else(invalid)?;
-        let path: Vec<Box<str>> = path.split('.').map(Into::into).collect();
-        if path.iter().any(|name| name.is_empty()) {
-            return Err(invalid());
+        let (mut path, mut after) = (Vec::<Box<str>>::new(), list);
+        while let Some(rest) = if path.is_empty() { Some(list) } else { after.strip_prefix('.') } {
+            let plain = rest.find(['.', '=', '!', '<', '>', '^', ',', '|', '"']);
+            let end = string_length(rest.as_bytes()).or(plain.filter(|end| *end > 0));
+            let name;
+            (name, after) = rest.split_at(end.ok_or_else(invalid)?);
+            spelling::check_name(name, path.is_empty() && after.starts_with('.'))?;
+            path.push(value::unquote(name).ok_or_else(|| InvalidFilter::InvalidText(rest.into()))?);
         }
+        let found = OPERATORS.into_iter().find(|(text, _)| after.starts_with(text));
+        let (text, operator) = found.ok_or_else(invalid)?;
         if path.len() > MAX_PATH_NAMES {
             return Err(InvalidFilter::PathTooLong(path.join(".")));
         }
-        let (values, rest) = value::parse_all(values)?;
+        let (left, values) = list.split_at(list.len() - after.len() + text.len());
+        let (values, rest) = value::parse_all(left, values)?;
         if values.len() > 1 && operator.has_order() {
             return Err(InvalidFilter::ManyValues(list.to_owned()));
         }
@@ -256,10 +259,27 @@ mod tests {
     }
 
     #[test]
+    fn a_name_in_quotes_may_contain_any_character() {
+        let message = br#"{"log.level":"error","log":{"level":"info","a=b,\"":1},"$":{"":2}}"#;
+        for (filter, holds) in [
+            (r#""log.level"=error"#, true),
+            (r#""log.level"=info"#, false),
+            (r#"log.level=info,"log"."le\u0076el"^=i"#, true),
+            (r#"log."a=b,\"">=1"#, true),
+            (r#""$".""=2"#, true),
+        ] {
+            assert_eq!(filter.parse::<Filter>().unwrap().matches(message), holds, "{filter}");
+        }
+        for filter in [r#""a"b=1"#, r#"a"b"=1"#, r#""a".=1"#, r#""a""#, r#""\x"=1"#] {
+            assert!(filter.parse::<Filter>().is_err(), "{filter}");
+        }
+    }
+
+    #[test]
     fn errors_name_the_part_that_is_wrong() {
         let error = |filter: &str| filter.parse::<Filter>().unwrap_err();
         for filter in
-            ["", "type", "=order", "a..b=1", ".a=1", "a!1", "a^b", "a=1,", "a=1,,b=2", "\"a\"=1"]
+            ["", "type", "=order", "a..b=1", ".a=1", "a!1", "a^b", "a=1,", "a=1,,b=2", "\"a=1"]
         {
             assert!(matches!(error(filter), InvalidFilter::NotACondition(_)), "{filter}");
         }

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::InvalidFilter;
+use super::{InvalidFilter, spelling};
 use crate::json::{string_length, text};
 
 /// A value to compare with.
@@ -13,11 +13,23 @@ pub(super) struct FilterValue {
     is_quoted: bool,
 }
 
-/// Parses values that are separated by `|`. Returns the text after the next comma, if there is one.
-pub(super) fn parse_all(mut list: &str) -> Result<(Vec<FilterValue>, Option<&str>), InvalidFilter> {
+/// Returns the text of a name or value; `None` if it has quotes and is no JSON string.
+pub(super) fn unquote(text: &str) -> Option<Box<str>> {
+    if text.starts_with('"') { serde_json::from_str(text).ok() } else { Some(text.into()) }
+}
+
+/// Parses values that are separated by `|`. `left` is the path and the operator before them.
+/// Returns the text after the next comma, if there is one.
+pub(super) fn parse_all<'a>(
+    left: &str,
+    mut list: &'a str,
+) -> Result<(Vec<FilterValue>, Option<&'a str>), InvalidFilter> {
     let mut values = Vec::new();
     loop {
         let (value, after) = FilterValue::parse(list)?;
+        if !value.is_quoted {
+            spelling::check_value(left, &value.text, values.is_empty())?;
+        }
         values.push(value);
         match after.strip_prefix('|') {
             Some(more) => list = more,
@@ -35,12 +47,7 @@ impl FilterValue {
         let quoted = quoted.ok_or_else(invalid)?;
         let end = list[quoted..].find([',', '|']).map_or(list.len(), |end| quoted + end);
         let (value, rest) = list.split_at(end);
-        let text = if is_quoted {
-            serde_json::from_str(value).map_err(|_| invalid())?
-        } else {
-            value.into()
-        };
-        Ok((Self { text, is_quoted }, rest))
+        Ok((Self { text: unquote(value).ok_or_else(invalid)?, is_quoted }, rest))
     }
 
     /// Compares a member with this value. `None` if they have no order: a number and a text, or an
