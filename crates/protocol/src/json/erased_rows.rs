@@ -5,7 +5,6 @@
 
 use std::collections::HashMap;
 
-use super::members::{members, text};
 use super::state_message::Change;
 
 /// Estimated memory for a row and for a member without their texts, in bytes.
@@ -48,8 +47,8 @@ impl ErasedRows {
 
     /// Examines the next message. Pass all from the first erased one to the end of the table.
     pub fn examine(&mut self, position: u64, message: &[u8], is_erased: bool) {
-        let Some(Change { kind, key, value }) = Change::parse(message) else { return };
-        let id = (kind.into_owned(), key.into_owned());
+        let Some(change) = Change::parse(message) else { return };
+        let id = (change.kind.to_vec(), change.key.to_vec());
         if !self.rows.contains_key(&id) {
             if !is_erased {
                 return;
@@ -62,12 +61,11 @@ impl ErasedRows {
             row.settle();
         }
         row.newest = if is_erased { position } else { 0 };
-        let Some(value) = value else {
+        if change.value.is_none() {
             row.members.clear();
             row.settle();
-            return;
-        };
-        for name in members(value).map(|(name, _)| text(name).unwrap_or(name.into())) {
+        }
+        for name in change.names() {
             if !is_erased {
                 row.members.remove(&*name);
             } else if row.members.insert(name.to_vec(), position).is_none() {
@@ -78,7 +76,7 @@ impl ErasedRows {
 
     /// Whether a message is erased together with a later one. Ask after the examination.
     pub fn includes(&mut self, position: u64, message: &[u8]) -> bool {
-        let Some(Change { kind, key, value: Some(_) }) = Change::parse(message) else {
+        let Some(Change { kind, key, value: Some(_), .. }) = Change::parse(message) else {
             return false;
         };
         let row = self.rows.get_mut(&(kind.into_owned(), key.into_owned()));

@@ -1,20 +1,20 @@
 //! Leaves out the changes of a table that later ones replace.
 //!
 //! A table is a stream of the State Protocol: its messages insert, update and delete rows. Some
-//! readers replace a row with each change, others merge the members of `value` into it. The rule is
-//! right for both, and for readers that continue at any offset.
+//! readers replace a row with each change, some merge the members of `value` into it, and some
+//! merge only updates. The rule is right for all, and for readers that continue at any offset.
 
 use std::collections::{HashMap, HashSet};
 
-use super::members::{members, text};
-use super::state_message::Change;
+use super::state_message::{Change, is_reset};
 
 /// Decides which changes of a table its readers need. Pass the messages from the newest to the
 /// oldest.
 ///
 /// A change is needed if it is the newest of its row (`type` and `key`), or if its `value` has a
-/// member that no later change of the row has. The last deletion of a row is needed, and no change
-/// before it. Messages that are not changes are always needed.
+/// member that no later change of the row has. So is its last upsert. The last deletion of a row is
+/// needed, and no change before it. Messages that are not changes are always needed, and so is the
+/// last change of each type before a `reset`, without which StreamDB fails.
 ///
 /// Parts of a stream can be folded separately, and joined parts again.
 ///
@@ -42,6 +42,8 @@ pub struct Fold {
     covered: HashSet<(u32, u32)>,
     /// Rows whose last deletion was seen.
     deleted: HashSet<u32>,
+    /// The number that stands for the next `reset` in `covered`. Its members are the types.
+    reset: Option<u32>,
     /// The identity of the current row. Kept to reuse its memory.
     row: Vec<u8>,
     /// Estimated size of the tables in bytes, and its limit.
@@ -63,17 +65,24 @@ impl Fold {
     /// Whether readers need this message, which is older than all before it. A message is JSON
     /// without insignificant white space, as streams return it.
     pub fn needs(&mut self, message: &[u8]) -> bool {
-        let Some(change) = Change::parse(message) else { return true };
-        let Some((row, is_newest)) = self.row(&change) else { return true };
-        if self.deleted.contains(&row) {
-            return false;
-        }
-        let Some(value) = change.value else {
-            self.deleted.insert(row);
+        let Some(change) = Change::parse(message) else {
+            if is_reset(message) {
+                // Rows are numbered upwards from 0, and resets downwards.
+                self.reset = Some(self.reset.unwrap_or(0).wrapping_sub(1));
+            }
             return true;
         };
+        let precedes_reset = self.reset.is_some_and(|reset| self.cover(reset, &change.kind));
+        let Some((row, is_newest)) = self.row(&change) else { return true };
+        if self.deleted.contains(&row) {
+            return precedes_reset;
+        }
+        if change.value.is_none() {
+            return self.deleted.insert(row);
+        }
         // Registers all members, so it must not stop at the first new one.
-        members(value).fold(is_newest, |is_needed, (name, _)| self.cover(row, name) | is_needed)
+        let is_needed = is_newest || precedes_reset;
+        change.names().fold(is_needed, |is_needed, name| self.cover(row, &name) | is_needed)
     }
 
     /// Returns the number of a change's row, and whether no later change of the row was seen.
@@ -90,8 +99,8 @@ impl Fold {
 
     /// Registers a member of a row. Returns whether no later change has it.
     fn cover(&mut self, row: u32, name: &[u8]) -> bool {
-        let (has_room, name) = (self.has_room(), text(name).unwrap_or(name.into()));
-        let name = self.names.number(&name, has_room.then_some(&mut self.bytes));
+        let has_room = self.has_room();
+        let name = self.names.number(name, has_room.then_some(&mut self.bytes));
         let Some((name, _)) = name else { return true };
         if !has_room {
             return !self.covered.contains(&(row, name));
@@ -127,7 +136,7 @@ impl Numbers {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, BTreeSet};
 
     use proptest::prelude::*;
     use serde_json::{Map, Value, json};
@@ -143,11 +152,32 @@ mod tests {
         Merging,
         /// Replaces the row, like `MaterializedState`.
         Replacing,
+        /// Merges updates, and replaces the row with an upsert.
+        Patching,
+    }
+
+    const READERS: [Reader; 3] = [Reader::Merging, Reader::Replacing, Reader::Patching];
+
+    fn is_reset(message: &Value) -> bool {
+        message["headers"]["control"] == "reset"
+    }
+
+    /// The types that have a change before each `reset`, and after the previous one.
+    fn types_before_resets(messages: &[Value]) -> Vec<BTreeSet<String>> {
+        let parts = messages.split_inclusive(is_reset).filter(|part| part.iter().any(is_reset));
+        let types = |part: &[Value]| {
+            let changes = part.iter().filter(|message| message["headers"]["operation"].is_string());
+            changes.map(|change| change["type"].to_string()).collect()
+        };
+        parts.map(types).collect()
     }
 
     impl Reader {
         fn apply(self, rows: &mut Rows, messages: &[Value]) {
             for message in messages {
+                if is_reset(message) && matches!(self, Self::Merging) {
+                    rows.clear();
+                }
                 let Some(operation) = message["headers"]["operation"].as_str() else { continue };
                 // Both keep the rows of each type apart. Numbers are the same key as their text for
                 // one of them.
@@ -155,8 +185,10 @@ mod tests {
                     format!("{} {}", message["type"], message["key"].to_string().replace('"', ""));
                 match (self, operation) {
                     (_, "delete") => drop(rows.remove(&key)),
-                    (Self::Replacing, _) => drop(rows.insert(key, message["value"].clone())),
-                    (Self::Merging, _) => {
+                    (Self::Replacing, _) | (Self::Patching, "upsert") => {
+                        drop(rows.insert(key, message["value"].clone()))
+                    }
+                    (Self::Merging | Self::Patching, _) => {
                         let row = rows.entry(key).or_insert_with(|| json!({}));
                         let row = row.as_object_mut().unwrap();
                         row.extend(message["value"].as_object().unwrap().clone());
@@ -196,6 +228,7 @@ mod tests {
         let other = prop::sample::select(vec![
             json!({ "headers": { "control": "snapshot-end" } }),
             json!({ "type": "s", "key": "1", "value": { "a": 1 }, "headers": {} }),
+            json!({ "headers": { "control": "reset" } }),
             json!(null),
         ]);
         prop::collection::vec(prop_oneof![9 => change, 1 => other], 0..40)
@@ -206,7 +239,8 @@ mod tests {
         fn a_fold_without_room_keeps_more_changes(messages in messages(), max_bytes in 0..800_usize) {
             let folded = fold_with(Fold::with_max_bytes(max_bytes), &messages);
             prop_assert!(max_bytes > 0 || folded == messages);
-            for reader in [Reader::Merging, Reader::Replacing] {
+            prop_assert_eq!(types_before_resets(&folded), types_before_resets(&messages));
+            for reader in READERS {
                 let (mut expected, mut rows) = (Rows::new(), Rows::new());
                 reader.apply(&mut expected, &messages);
                 reader.apply(&mut rows, &folded);
@@ -239,7 +273,8 @@ mod tests {
             if joins {
                 prop_assert_eq!(&folded, &fold(&messages[offset..]), "cuts change the result");
             }
-            for reader in [Reader::Merging, Reader::Replacing] {
+            prop_assert_eq!(types_before_resets(&folded), types_before_resets(&messages[offset..]));
+            for reader in READERS {
                 let (mut expected, mut rows) = (Rows::new(), Rows::new());
                 reader.apply(&mut expected, &messages);
                 reader.apply(&mut rows, &messages[..offset]);
@@ -262,6 +297,28 @@ mod tests {
         assert_eq!(fold(&history), [deleted, whole(4)]);
         let part = change("update", json!({ "n": 5 }));
         assert_eq!(fold(&[whole(1), whole(2), part.clone()]), [whole(2), part]);
+    }
+
+    fn change(kind: &str, operation: &str, value: Value) -> Value {
+        json!({ "type": kind, "key": "1", "value": value, "headers": { "operation": operation } })
+    }
+
+    #[test]
+    fn the_last_change_of_each_type_before_a_reset_stays() {
+        let row = |kind, n: u32| change(kind, "insert", json!({ "n": n }));
+        let reset = json!({ "headers": { "control": "reset" } });
+        let history = [row("s", 1), row("s", 2), row("t", 3), reset, row("s", 4), row("t", 5)];
+        assert_eq!(fold(&history), history[1..]);
+    }
+
+    #[test]
+    fn an_update_does_not_replace_the_upsert_that_removed_a_member() {
+        let history = [
+            change("t", "upsert", json!({ "n": 1, "removed": 1 })),
+            change("t", "upsert", json!({ "n": 2 })),
+            change("t", "update", json!({ "n": 3 })),
+        ];
+        assert_eq!(fold(&history), history);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use memchr::memmem::Finder;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::members::{members, text};
+use super::members::{Members, members, text};
 
 /// A change of one row.
 #[derive(Debug, PartialEq, Eq)]
@@ -19,6 +19,7 @@ pub(super) struct Change<'a> {
     pub(super) key: Cow<'a, [u8]>,
     /// The members of the row as a JSON object; `None` for a deletion.
     pub(super) value: Option<&'a [u8]>,
+    is_upsert: bool,
 }
 
 impl<'a> Change<'a> {
@@ -43,8 +44,28 @@ impl<'a> Change<'a> {
             }
             _ => return None,
         };
-        Some(Self { kind: text(kind?)?, key: text(key?)?, value })
+        let is_upsert = operation.1 == b"\"upsert\"";
+        Some(Self { kind: text(kind?)?, key: text(key?)?, value, is_upsert })
     }
+
+    /// The names of the members that the change sets. An upsert may also remove all other members,
+    /// which an update does not repeat. That counts as one more name, which no JSON text has.
+    pub(super) fn names(&self) -> impl Iterator<Item = Cow<'a, [u8]>> + use<'a> {
+        let members = members(self.value.unwrap_or_default());
+        let names = members.map(|(name, _)| text(name).unwrap_or(name.into()));
+        names.chain(self.is_upsert.then_some(Cow::Borrowed(&b"\xff"[..])))
+    }
+}
+
+/// The members of the `headers` of a message in stored form.
+fn headers(message: &[u8]) -> Members<'_> {
+    let headers = members(message).filter(|(name, _)| *name == b"\"headers\"").last();
+    members(headers.unwrap_or_default().1)
+}
+
+/// Whether a message in stored form clears all tables.
+pub(super) fn is_reset(message: &[u8]) -> bool {
+    headers(message).any(|(name, value)| name == b"\"control\"" && value == b"\"reset\"")
 }
 
 /// The members of `headers` that identify a message of the State Protocol (STATE-PROTOCOL.md
@@ -76,8 +97,7 @@ enum Control {
 /// Whether a message in stored form names its transaction. Clients that wrote it wait until they
 /// read it.
 pub fn has_transaction(message: &[u8]) -> bool {
-    let headers = members(message).filter(|(name, _)| *name == b"\"headers\"").last();
-    headers.is_some_and(|(_, headers)| members(headers).any(|(name, _)| name == b"\"txid\""))
+    headers(message).any(|(name, _)| name == b"\"txid\"")
 }
 
 /// The start of the `headers` object. Stored messages have no insignificant whitespace.
