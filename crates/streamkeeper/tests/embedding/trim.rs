@@ -74,3 +74,14 @@ async fn a_trim_renews_no_ttl() {
     clock.pass(Duration::from_secs(21)).await;
     assert_eq!(keeper.trim(&s, ReadFrom::Now).await, Err(ReadError::NotFound));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_trim_counts_inherited_messages() {
+    let keeper = keeper(&Scripted::new()).await;
+    keeper.create("source", CreateRequest::json().body("[0,1,2,3]")).await.unwrap();
+    keeper.create("fork", fork_of(&name("source")).body("[4,5,6]")).await.unwrap();
+    for (kept, messages) in [(6, 1), (2, 4), (1, 1), (1, 0)] {
+        let trimmed = keeper.trim("fork", ReadFrom::Last(kept)).await.unwrap();
+        assert_eq!((trimmed.messages, trimmed.bytes), (messages, 2 * messages), "{kept} are kept");
+    }
+}

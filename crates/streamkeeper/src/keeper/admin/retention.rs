@@ -125,9 +125,10 @@ impl Streamkeeper {
         loop {
             let plan = self.state_of(name, &live).await?.plan_trim(position, messages);
             let Some(plan) = plan else { return Ok(None) };
+            let inherited = self.count_inherited(name, &live, position).await.unwrap_or(0);
             let dropped = truncate(&self.system.directory, name, &live, plan).await;
             if let Some(dropped) = dropped.map_err(unavailable)? {
-                return Ok(Some(dropped));
+                return Ok(Some(Dropped { messages: dropped.messages + inherited, ..dropped }));
             }
             // Retention or another trim has dropped some of them, or the view lacks the newest.
             tokio::task::yield_now().await;
@@ -137,6 +138,16 @@ impl Streamkeeper {
                 return Err(ReadError::NotFound);
             }
         }
+    }
+
+    /// Number of inherited messages before a position; the state of a fork counts only its own.
+    /// `None` if there are none, or they were dropped meanwhile.
+    async fn count_inherited(&self, name: &StreamName, live: &Live, before: u64) -> Option<u64> {
+        let end = Some(live.lineage.as_ref()?.last()?.until.min(before));
+        let number = async |position| self.message_number(name, live.offset(position)).await.ok();
+        number(end.filter(|end| live.earliest < *end)?)
+            .await?
+            .checked_sub(number(live.earliest).await?)
     }
 
     /// Loads the state of a stream, without its producers.
