@@ -9,6 +9,7 @@ mod clock_jumps;
 mod crashes;
 mod dormancy;
 mod dropped_calls;
+mod erase;
 mod events;
 mod first_message;
 mod follower;

@@ -1,9 +1,10 @@
 //! The search for the messages of a request, in a stream and in its sources.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use streamkeeper_protocol::json::ErasedRows;
-use streamkeeper_protocol::{Filter, ReadFrom};
+use streamkeeper_protocol::{Filter, Offset, ReadFrom};
 
 use super::forks::{Source, first_own};
 use super::{EraseError, EraseReport, EraseRequest};
@@ -13,14 +14,24 @@ use crate::{ReadError, Streamkeeper};
 /// Number of bytes that are examined without a pause.
 const PAGE_BYTES: u64 = 64 << 10;
 
-/// Maximum number of separate ranges per call of the storage. Each takes 16 bytes.
-const MAX_RANGES: usize = if cfg!(test) { 2 } else { 1 << 16 };
+/// Maximum number of separate ranges per call of the storage. Each takes 16 bytes, and each call
+/// rewrites the files that its ranges touch.
+const MAX_RANGES: usize = if cfg!(test) { 2 } else { 1 << 21 };
 
 /// Memory for the rows of a folded table. Further rows need another pass over the table.
 const ROWS_BYTES: usize = if cfg!(test) { 500 } else { 32 << 20 };
 
 /// Takes the positions and the data of a message. Returns whether to continue.
 type Visitor<'a> = dyn FnMut(Range<u64>, &[u8]) -> bool + Send + 'a;
+
+/// The offset from which a position counts back, and the number of messages.
+fn distance(live: &Live, from: ReadFrom) -> Option<(Offset, u32)> {
+    match from {
+        ReadFrom::Last(count) => Some((live.offset(live.tail), count)),
+        ReadFrom::Before(end, count) => Some((end, count)),
+        _ => None,
+    }
+}
 
 /// The messages that a request names.
 pub(super) struct Search<'a> {
@@ -37,18 +48,23 @@ impl<'a> Search<'a> {
         live: &'a Live,
         request: &'a EraseRequest,
     ) -> Result<Self, EraseError> {
-        let position = async |from| match from {
-            ReadFrom::Since(_) => Err(EraseError::InexactPosition),
-            from => Ok(keeper.beginning(live, from).await?),
+        let counted = Self::count_back(keeper, live, request).await?;
+        let position = async |from| match (from, distance(live, from)) {
+            (ReadFrom::Since(_), _) => Err(EraseError::InexactPosition),
+            (_, Some(distance)) => Ok(counted[&distance]),
+            (from, None) => Ok(keeper.beginning(live, from).await?),
         };
         let mut parts = Vec::with_capacity(request.parts.len());
         for (from, until) in &request.parts {
             let start = position(*from).await?;
+            // Reads move a position outside of the stream to the nearest message, which must not be
+            // erased instead.
+            let is_message = distance(live, *from).map_or(start < live.tail, |(end, count)| {
+                end.position() <= live.tail && start < counted[&(end, count.saturating_sub(1))]
+            });
             let end = match until {
-                None if !Self::names_message(keeper, live, *from, start).await? => {
-                    return Err(EraseError::NoMessage);
-                }
-                None => start + 1,
+                None if is_message => start + 1,
+                None => return Err(EraseError::NoMessage),
                 Some(until) => position(*until).await?,
             };
             if end < start {
@@ -65,21 +81,31 @@ impl<'a> Search<'a> {
         Ok(Self { keeper, live, filter: request.filter.as_ref(), parts })
     }
 
-    /// Whether a position names the message at `start`. Reads move a position outside of the stream
-    /// to the nearest message, which must not be erased instead.
-    async fn names_message(
+    /// Finds the position of each [`distance`] in a request, and of the message after it. All that
+    /// count back from one offset share one scan.
+    async fn count_back(
         keeper: &Streamkeeper,
         live: &Live,
-        position: ReadFrom,
-        start: u64,
-    ) -> Result<bool, ReadError> {
-        let next = match position {
-            ReadFrom::Last(count) => ReadFrom::Last(count.saturating_sub(1)),
-            ReadFrom::Before(end, _) if end.position() > live.tail => return Ok(false),
-            ReadFrom::Before(end, count) => ReadFrom::Before(end, count.saturating_sub(1)),
-            _ => return Ok(start < live.tail),
-        };
-        Ok(start < keeper.beginning(live, next).await?)
+        request: &EraseRequest,
+    ) -> Result<BTreeMap<(Offset, u32), u64>, ReadError> {
+        let mut counted = BTreeMap::new();
+        for (from, until) in &request.parts {
+            for (end, count) in until.iter().chain([from]).filter_map(|at| distance(live, *at)) {
+                // The map compares only positions, so it may not keep a stale offset.
+                live.start(ReadFrom::At(end))?;
+                counted.extend([((end, count), 0), ((end, count.saturating_sub(1)), 0)]);
+            }
+        }
+        let mut last = None;
+        for (&(end, count), position) in &mut counted {
+            let from = match last {
+                Some((same, known, at)) if same == end => ReadFrom::Before(at, count - known),
+                _ => ReadFrom::Before(end, count),
+            };
+            *position = keeper.beginning(live, from).await?;
+            last = Some((end, count, live.offset(*position)));
+        }
+        Ok(counted)
     }
 
     /// The first named position from another one on; the tail if there is none.
