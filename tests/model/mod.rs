@@ -1,0 +1,98 @@
+//! Random steps against the real server and a simple model that follows the documents. After each
+//! step, every way of reading must agree with the model.
+//!
+//! | variable | default | meaning |
+//! |---|---|---|
+//! | `STREAMKEEPER_MODEL_SEEDS` | 2 | number of runs on each backend |
+//! | `STREAMKEEPER_MODEL_SEED` | 0 | the first seed. A failure prints its seed and its steps |
+//! | `STREAMKEEPER_MODEL_STEPS` | 50 | steps of a run |
+//!
+//! A seed decides the flags, the steps and the reads. Compaction and dormancy depend on timing, so
+//! the model accepts each of their outcomes.
+
+mod live;
+mod many;
+mod message;
+mod pages;
+mod site;
+mod steps;
+mod streams;
+mod view;
+
+use rand::rngs::SmallRng;
+use rand::seq::IteratorRandom;
+use rand::{Rng, SeedableRng};
+use streamkeeper_conformance::{NatsServers, is_ci, nats};
+
+use self::site::{Backend, Site};
+use self::streams::{Id, Model};
+
+/// A server, its model, and the source of all decisions.
+struct Run {
+    site: Site,
+    model: Model,
+    random: SmallRng,
+}
+
+impl Run {
+    fn chance(&mut self, percent: u32) -> bool {
+        self.random.random_ratio(percent, 100)
+    }
+
+    fn pick<T>(&mut self, choices: impl IntoIterator<Item = T>) -> T {
+        choices.into_iter().choose(&mut self.random).expect("there is a choice")
+    }
+
+    /// Reads one stream in every way.
+    async fn compare(&mut self, id: Id) {
+        self.read_pages(id).await;
+        self.read_live(id).await;
+    }
+}
+
+fn variable(name: &str, default: u64) -> u64 {
+    let value = std::env::var(format!("STREAMKEEPER_MODEL_{name}"));
+    value.map_or(default, |value| value.parse().expect("a number"))
+}
+
+async fn runs(backend: Backend) {
+    let first = variable("SEED", 0);
+    for seed in first..first + variable("SEEDS", 2) {
+        // Each backend gets other steps, so that a short run tries more.
+        let mut random = SmallRng::seed_from_u64(3 * seed + backend.number());
+        let site = Site::start(backend.clone(), seed, &mut random).await;
+        let mut run = Run { site, model: Model::new(backend == Backend::Log), random };
+        for _ in 0..variable("STEPS", 50) {
+            let changed = run.step().await;
+            run.settle().await;
+            let other = run.model.readable().choose(&mut run.random);
+            for id in run.model.readable().collect::<Vec<_>>() {
+                if [changed, other].contains(&Some(id)) {
+                    run.compare(id).await;
+                }
+            }
+            run.read_many().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn memory_agrees_with_the_model() {
+    runs(Backend::Memory).await;
+}
+
+#[tokio::test]
+async fn the_log_agrees_with_the_model() {
+    runs(Backend::Log).await;
+}
+
+#[tokio::test]
+async fn jetstream_agrees_with_the_model() {
+    if let Some(reason) = nats::missing() {
+        assert!(!is_ci(), "{reason}; NATS is required here");
+        eprintln!("\n*** the test was SKIPPED, it proves nothing: {reason} ***\n");
+        return;
+    }
+    let nats = NatsServers::start(1).expect("NATS starts");
+    runs(Backend::JetStream(nats.urls().join(","))).await;
+}

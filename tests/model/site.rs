@@ -1,0 +1,266 @@
+//! The server of a run: its backend, its restarts, and a record of the requests for failures.
+
+use std::collections::HashMap;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use flate2::read::GzDecoder;
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom;
+use streamkeeper_conformance::{Server, binary};
+use streamkeeper_testkit::binary::address_of;
+use streamkeeper_testkit::{Connection, Request, Response};
+use tempfile::TempDir;
+
+/// Maximum time for a server to stop.
+const STOP: Duration = Duration::from_secs(30);
+
+/// Flags, and the values from which a seed chooses. Small values move data out of each cache.
+const FLAGS: &[(&str, &[&str])] = &[
+    ("--retention-interval", &["10ms"]),
+    ("--dormant-after", &["20ms", "60s"]),
+    ("--max-awake-streams", &["2", "10000"]),
+    ("--tail-cache", &["1KiB", "64MiB"]),
+    ("--page-size", &["4KiB", "64MiB", "64MiB"]),
+];
+const LOG_FLAGS: &[(&str, &[&str])] = &[
+    ("--journal-segment-size", &["4KiB", "4KiB", "64KiB"]),
+    ("--journal-ahead", &["0"]),
+    ("--read-cache", &["0", "32MiB"]),
+];
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Backend {
+    Memory,
+    Log,
+    /// With the URL of NATS.
+    JetStream(String),
+}
+
+impl Backend {
+    pub(super) fn number(&self) -> u64 {
+        match self {
+            Self::Memory => 0,
+            Self::Log => 1,
+            Self::JetStream(_) => 2,
+        }
+    }
+
+    /// Whether erasures are executed. Otherwise they get 501.
+    pub(super) fn erases(&self) -> bool {
+        !matches!(self, Self::JetStream(_))
+    }
+
+    pub(super) fn restarts(&self) -> &'static [Restart] {
+        match self {
+            Self::Memory => &[],
+            Self::Log => &[Restart::Terminate, Restart::Kill, Restart::Export, Restart::Backup],
+            Self::JetStream(_) => &[Restart::Terminate, Restart::Kill],
+        }
+    }
+}
+
+/// A way to get from one process to the next.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Restart {
+    Terminate,
+    Kill,
+    /// The next process gets the import of an export.
+    Export,
+    /// The next process gets a backup of the running one.
+    Backup,
+}
+
+pub(super) struct Site {
+    pub(super) backend: Backend,
+    seed: u64,
+    flags: Vec<String>,
+    server: Option<Server>,
+    dir: TempDir,
+    /// Number of data directories before the current one.
+    moves: usize,
+    reader: Option<Connection>,
+    /// The last entity tag and body of each read, as a cache keeps them.
+    cache: HashMap<String, (String, Vec<u8>)>,
+    steps: Vec<String>,
+    /// The reads since the last step.
+    reads: Vec<String>,
+}
+
+impl Site {
+    pub(super) async fn start(backend: Backend, seed: u64, random: &mut SmallRng) -> Self {
+        let (storage, more) = match &backend {
+            Backend::Memory => ("memory".to_owned(), &[][..]),
+            Backend::Log => ("log".to_owned(), LOG_FLAGS),
+            Backend::JetStream(url) => {
+                let cluster = format!("--nats-replicas 1 --shards 2 --cluster-name model{seed}");
+                (format!("jetstream --nats {url} {cluster}"), &[][..])
+            }
+        };
+        let mut flags = format!("--storage {storage}");
+        for (flag, values) in FLAGS.iter().chain(more) {
+            flags = format!("{flags} {flag} {}", values.choose(random).unwrap());
+        }
+        let mut site = Self {
+            backend,
+            seed,
+            flags: flags.split(' ').map(Into::into).collect(),
+            server: None,
+            dir: tempfile::tempdir().unwrap(),
+            moves: 0,
+            reader: None,
+            cache: HashMap::new(),
+            steps: Vec::new(),
+            reads: Vec::new(),
+        };
+        site.spawn().await;
+        site
+    }
+
+    /// The value of `--page-size`.
+    pub(super) fn page_bytes(&self) -> u64 {
+        let is_small = self.flags.windows(2).any(|flag| flag == ["--page-size", "4KiB"]);
+        if is_small { 4 << 10 } else { 64 << 20 }
+    }
+
+    fn data(&self) -> String {
+        format!("{}/data-{}", self.dir.path().display(), self.moves)
+    }
+
+    async fn spawn(&mut self) {
+        let (data, mut flags) = (self.data(), Vec::from_iter(self.flags.iter().map(|f| &f[..])));
+        if self.backend == Backend::Log {
+            flags.extend(["--data-dir", &data]);
+        }
+        self.server = Some(Server::start(&flags).expect("the server starts"));
+        self.reader = Some(self.connect().await);
+    }
+
+    pub(super) async fn restart(&mut self, restart: Restart) {
+        self.note(format!("restart: {restart:?}"));
+        self.reader = None;
+        let (server, old) = (self.server.take().unwrap(), self.data());
+        match restart {
+            Restart::Terminate => assert!(server.terminate(STOP).unwrap().success()),
+            Restart::Kill => server.kill().unwrap(),
+            Restart::Export => {
+                server.kill().unwrap();
+                self.moves += 1;
+                let file = format!("{old}.jsonl");
+                command(&["log", "export", &old, "-o", &file]);
+                command(&["log", "import", &file, &self.data()]);
+                // Entity tags from before an erasure become valid again.
+                self.cache.clear();
+            }
+            Restart::Backup => {
+                self.moves += 1;
+                command(&["backup", &old, &self.data()]);
+                server.kill().unwrap();
+            }
+        }
+        self.spawn().await;
+    }
+
+    /// Records a step.
+    pub(super) fn note(&mut self, step: String) {
+        self.steps.push(step);
+        self.reads.clear();
+    }
+
+    pub(super) async fn connect(&self) -> Connection {
+        Connection::open(address_of(self.server.as_ref().unwrap())).await
+    }
+
+    /// Sends a request that changes a stream, and records it as a step.
+    pub(super) async fn write(&mut self, request: &Request) -> Response {
+        self.note(describe(&request.encode()));
+        self.connect().await.send(request).await
+    }
+
+    /// Begins a live read on its own connection.
+    pub(super) async fn open(&mut self, target: &str) -> Connection {
+        self.reads.push(target.to_owned());
+        let mut connection = self.connect().await;
+        connection.write(&request("GET", target).encode()).await;
+        connection
+    }
+
+    pub(super) async fn head(&mut self, name: &str) -> Response {
+        self.reader.as_mut().unwrap().send(&request("HEAD", name)).await
+    }
+
+    /// Reads through a cache: a 304 gets the body that the server has confirmed.
+    pub(super) async fn get(&mut self, target: &str, gzip: bool) -> Response {
+        let key = format!("{target}{}", if gzip { " (gzip)" } else { "" });
+        let mut get = request("GET", target);
+        if gzip {
+            get = get.header("Accept-Encoding", "gzip");
+        }
+        if let Some((tag, _)) = self.cache.get(&key) {
+            get = get.header("If-None-Match", tag);
+        }
+        let mut response = self.reader.as_mut().unwrap().send(&get).await;
+        self.reads.push(format!("{key}: {}", response.status));
+        if response.status == 304 {
+            (response.status, response.body) = (200, self.cache[&key].1.clone());
+        } else if response.header("content-encoding") == Some("gzip") {
+            assert!(gzip, "{response:?}");
+            let compressed = std::mem::take(&mut response.body);
+            GzDecoder::new(&compressed[..]).read_to_end(&mut response.body).unwrap();
+        }
+        if let Some(tag) = response.header("etag") {
+            self.cache.insert(key, (tag.to_owned(), response.body.clone()));
+        }
+        response
+    }
+
+    /// Asserts that no file of the log has any of these texts.
+    pub(super) fn assert_not_stored(&self, texts: &[String]) {
+        if self.backend != Backend::Log || texts.is_empty() {
+            return;
+        }
+        let texts = regex::bytes::Regex::new(&texts.join("|")).unwrap();
+        for file in files(Path::new(&self.data())) {
+            // Compaction may have removed the file meanwhile.
+            let content = std::fs::read(&file).unwrap_or_default();
+            let found = texts.find(&content).map(|text| text.as_bytes().escape_ascii().to_string());
+            assert_eq!(found, None, "erased, but in {}", file.display());
+        }
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let reads = &self.reads[self.reads.len().saturating_sub(4)..];
+            eprintln!("server log:\n{}", self.server.as_ref().map(Server::log).unwrap_or_default());
+            eprintln!("steps:\n{}\n\nlast reads:\n{}\n", self.steps.join("\n"), reads.join("\n"));
+            eprintln!("STREAMKEEPER_MODEL_SEED={} with {}", self.seed, self.flags.join(" "));
+        }
+    }
+}
+
+/// Creates a request for a path below the streams.
+pub(super) fn request(method: &str, target: &str) -> Request {
+    Request::new(method, format!("/v1/stream/{target}"))
+}
+
+/// The beginning of a request as one line.
+pub(super) fn describe(request: &[u8]) -> String {
+    let text = String::from_utf8_lossy(&request[..request.len().min(600)]);
+    let text = text.replace(" HTTP/1.1\r\nHost: localhost", "").replace("/v1/stream/", "");
+    let text = text.replace("xxxxxxxxxx", "");
+    text.replace("\r\n", " | ").replace('\n', "\\n").replace('\0', "\\0")
+}
+
+fn command(arguments: &[&str]) {
+    let output = Command::new(binary::path().unwrap()).args(arguments).output().unwrap();
+    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}

@@ -1,0 +1,312 @@
+//! The steps of a run. Each changes the model and the server, and compares their answers.
+
+use std::time::Duration;
+
+use rand::Rng;
+use serde_json::{Value, json};
+use streamkeeper_testkit::request::chunk_of;
+use streamkeeper_testkit::{Request, Response, eventually};
+
+use super::Run;
+use super::message::{FILTERS, Kind, Message, Role};
+use super::site::{describe, request};
+use super::streams::{Append, Id, Refusal, Removed, Retention, Stream};
+
+/// The names of the streams. They are few, so that deleted ones are used again.
+pub(super) const NAMES: [&str; 6] = ["m/a", "m/b", "m/c", "m/d", "m/e", "m/f"];
+
+const UNSUPPORTED: Refusal = (501, "erase_unsupported");
+
+#[track_caller]
+fn expect(response: Response, outcome: Result<u16, Refusal>) -> Response {
+    match outcome {
+        Ok(status) => response.expect(status),
+        Err((status, code)) => response.expect_problem(status, code),
+    }
+}
+
+#[track_caller]
+fn expect_removed(response: &Response, (messages, bytes): Removed) {
+    let report: Value = serde_json::from_slice(&response.body).unwrap();
+    assert_eq!(report, json!({ "messages": messages, "bytes": bytes }));
+}
+
+impl Run {
+    /// Takes a random step. Returns the stream that it was for.
+    pub(super) async fn step(&mut self) -> Option<Id> {
+        let readable: Vec<Id> = self.model.readable().collect();
+        let is_free = |name: &&str| readable.iter().all(|id| self.model.streams[*id].name != *name);
+        let free: Vec<&str> = NAMES.into_iter().filter(is_free).collect();
+        if readable.is_empty() {
+            return self.create(&free).await;
+        }
+        let id = self.pick(readable);
+        // Most steps need messages.
+        let is_empty = self.model.streams[id].end() < 3 && !self.model.streams[id].is_closed;
+        match self.random.random_range(0..if is_empty { 50 } else { 100 }) {
+            0..5 if !free.is_empty() => return self.create(&free).await,
+            5..8 | 50..60 if !free.is_empty() => return self.fork(id, &free).await,
+            0..8 | 60..65 => self.delete(id).await,
+            8..50 => {
+                let waiting = self.wait_at_tail(id).await;
+                self.write(id).await;
+                self.settle().await;
+                self.wake(id, waiting).await;
+            }
+            50..60 | 65..72 => self.trim(id).await,
+            72..86 => self.erase(id).await,
+            86..90 => self.erase_deleted().await,
+            _ => self.pause().await,
+        }
+        Some(id)
+    }
+
+    /// Draws the settings of a new stream, and creates its request.
+    fn settings(&mut self, free: &[&str], kind: Kind, folds: u32) -> (Stream, Request) {
+        let name = *self.pick(free);
+        let (mut stream, mut put) = (Stream::new(name.to_owned(), kind), request("PUT", name));
+        if kind == Kind::Json && self.chance(folds) {
+            stream.is_folded = true;
+            put = put.header("Stream-Fold", "key");
+        } else if self.chance(10) {
+            let most = self.random.random_range(1..12);
+            stream.retention = Some(Retention::Messages(most));
+            put = put.header("Stream-Retention-Max-Messages", most.to_string());
+        } else if self.chance(10) {
+            let most = self.random.random_range(100..5000);
+            stream.retention = Some(Retention::Bytes(most));
+            put = put.header("Stream-Retention-Max-Bytes", most.to_string());
+        }
+        (stream, put)
+    }
+
+    async fn put(&mut self, put: &Request, outcome: Result<Id, Refusal>) -> Option<Id> {
+        let response = expect(self.site.write(put).await, outcome.map(|_| 201));
+        let id = outcome.ok()?;
+        assert_eq!(response.next_offset(), self.model.offset(id, self.model.streams[id].end()));
+        Some(id)
+    }
+
+    async fn create(&mut self, free: &[&str]) -> Option<Id> {
+        let others = [Kind::Text, Kind::Events, Kind::Lines, Kind::Binary];
+        let kind = if self.chance(65) { Kind::Json } else { self.pick(others) };
+        let (stream, put) = self.settings(free, kind, 45);
+        let (messages, body) = self.messages(kind);
+        let outcome = self.model.create(stream);
+        if let Ok(id) = outcome {
+            self.model.append(id, &Append::default(), messages).unwrap();
+        }
+        self.put(&put.header("Content-Type", kind.content_type()).body(body), outcome).await
+    }
+
+    async fn fork(&mut self, id: Id, free: &[&str]) -> Option<Id> {
+        let source = self.model.streams[id].clone();
+        let (stream, put) = self.settings(free, source.kind, 15);
+        let mut put = put.header("Stream-Forked-From", format!("/v1/stream/{}", source.name));
+        let mut own = source.end();
+        if self.chance(if source.is_folded { 10 } else { 70 }) {
+            own = self.random.random_range(source.first.saturating_sub(1)..=own);
+            let counts = source.kind == Kind::Json && !source.is_folded && own > source.first;
+            let anchor = if counts { self.random.random_range(source.first..=own) } else { own };
+            put = put.header("Stream-Fork-Offset", self.model.offset(id, anchor));
+            if anchor < own {
+                put = put.header("Stream-Fork-Sub-Offset", (own - anchor).to_string());
+            }
+        }
+        // The documents do not say which of two errors comes first.
+        if self.model.named(&stream.name).is_some() {
+            return None;
+        }
+        let outcome = self.model.fork(stream, id, own);
+        self.put(&put, outcome).await
+    }
+
+    async fn delete(&mut self, id: Id) {
+        self.model.streams[id].is_deleted = true;
+        self.site.write(&request("DELETE", &self.model.streams[id].name)).await.expect(204);
+    }
+
+    fn some_messages(&mut self, kind: Kind, most: usize) -> Vec<Message> {
+        let (serial, count) = (self.model.messages.len(), self.random.random_range(1..=most));
+        (serial..serial + count).map(|n| Message::random(kind, n, &mut self.random)).collect()
+    }
+
+    /// Draws the messages of one request, and returns them with its body.
+    fn messages(&mut self, kind: Kind) -> (Vec<Message>, Vec<u8>) {
+        let mut messages = self.some_messages(kind, if kind == Kind::Json { 12 } else { 1 });
+        if kind != Kind::Json {
+            let body = messages[0].data.clone();
+            return (messages, body);
+        }
+        if self.chance(10) {
+            // Many short messages are stored and counted in other ways than a few.
+            let count = self.pick([2, 2, 2, 70, 70, 1100]);
+            messages.extend((0..count).map(|n| Message::json(json!(n), Role::Other)));
+        }
+        let body = Value::from_iter(messages.iter().map(|message| message.value.clone()));
+        (messages, format!(" {body}\n").into())
+    }
+
+    async fn write(&mut self, id: Id) {
+        let stream = &self.model.streams[id];
+        // In other streams, the messages of a live append depend on the network.
+        let is_split = matches!(stream.kind, Kind::Json | Kind::Events | Kind::Lines);
+        if is_split && !stream.is_closed && self.chance(25) {
+            self.append_live(id).await;
+        } else {
+            self.append(id).await;
+        }
+    }
+
+    async fn append(&mut self, id: Id) {
+        let stream = self.model.streams[id].clone();
+        let mut append = Append { closes: self.chance(5), ..Append::default() };
+        let mut post = request("POST", &stream.name);
+        if append.closes {
+            post = post.header("Stream-Closed", "true");
+        }
+        if self.chance(30) {
+            let name = self.pick(["p", "q"]);
+            let (epoch, seq) = stream.producers.get(name).map_or((1, 0), |&(epoch, seq)| {
+                let next = (epoch, seq + 1);
+                self.pick([next, next, (epoch, seq), (epoch, 0), (epoch + 1, 0), (epoch - 1, 0)])
+            });
+            append.producer = Some((name, epoch, seq));
+            post = post.producer(name, epoch, seq);
+        } else if self.chance(15) {
+            let end = self.pick([stream.end(), stream.end(), stream.first]);
+            append.if_match = Some(end);
+            post = post.header("If-Match", self.model.offset(id, end));
+        }
+        if self.chance(20) {
+            let seq = stream.seq.unwrap_or(0) + self.pick([0, 1, 1]);
+            append.seq = Some(seq);
+            post = post.header("Stream-Seq", format!("{seq:04}"));
+        }
+        let (messages, body) = self.messages(stream.kind);
+        let outcome = self.model.append(id, &append, messages);
+        let post = post.header("Content-Type", stream.kind.content_type()).body(body);
+        let response = expect(self.site.write(&post).await, outcome);
+        let end = self.model.streams[id].end();
+        if end > stream.end() {
+            assert_eq!(response.next_offset(), self.model.offset(id, end));
+        }
+    }
+
+    /// Sends messages in pieces that end anywhere. Sometimes the connection breaks in a message.
+    async fn append_live(&mut self, id: Id) {
+        let Stream { name, kind, .. } = self.model.streams[id].clone();
+        let messages = self.some_messages(kind, 8);
+        let end: &[u8] = if kind == Kind::Json { b"\n" } else { b"" };
+        let body = messages.iter().map(|message| [&message.data, end].concat());
+        let body = body.collect::<Vec<_>>().concat();
+        let (breaks, closes) = (self.chance(25), self.chance(10));
+        let mut post = request("POST", &name).header("Stream-Append", "live");
+        if closes {
+            post = post.header("Stream-Closed", "true");
+        }
+        let append = Append { closes: closes && !breaks, ..Append::default() };
+        self.model.append(id, &append, messages).unwrap();
+        let tail = self.model.offset(id, self.model.streams[id].end());
+
+        let head = post.head("Transfer-Encoding: chunked\r\n");
+        self.site.note(format!("breaks: {breaks}, {}", describe(&[&head[..], &body].concat())));
+        let mut connection = self.site.connect().await;
+        connection.write(&head).await;
+        for piece in body.chunks(self.random.random_range(body.len().div_ceil(8)..=body.len())) {
+            connection.write(&chunk_of(piece)).await;
+        }
+        if breaks {
+            connection.write(&chunk_of(b"{\"incomplete")).await;
+            let is_stored = async || self.site.head(&name).await.next_offset() == tail;
+            eventually("the complete messages are stored", is_stored).await;
+        } else {
+            connection.write(&chunk_of(b"")).await;
+            assert_eq!(connection.response("POST").await.expect(204).next_offset(), tail);
+        }
+    }
+
+    /// Writes the position before a message in any of its forms.
+    pub(super) fn position(&mut self, id: Id, number: usize) -> String {
+        let Stream { first, .. } = self.model.streams[id];
+        let end = self.model.streams[id].end();
+        let later = self.random.random_range(number..=end);
+        match self.random.random_range(0..5) {
+            0 if number == first => "-1".to_owned(),
+            0 if number == end => "now".to_owned(),
+            1 if number < end => format!("now-{}", end - number),
+            2 if number < later => format!("{}-{}", self.model.offset(id, later), later - number),
+            3 => format!("message:{number}"),
+            _ => self.model.offset(id, number).to_string(),
+        }
+    }
+
+    async fn trim(&mut self, id: Id) {
+        let stream = self.model.streams[id].clone();
+        let mut draw = || self.random.random_range(stream.first..=stream.end());
+        let before = draw().min(draw());
+        let patch = request("PATCH", &stream.name);
+        let patch = patch.header("Stream-Earliest-Offset", self.position(id, before));
+        expect_removed(&self.site.write(&patch).await.expect(200), self.model.trim(id, before));
+    }
+
+    async fn erase(&mut self, id: Id) {
+        let stream = self.model.streams[id].clone();
+        let (mut items, mut numbers) = (Vec::new(), Vec::new());
+        let first = if self.chance(50) { stream.first } else { stream.first.max(stream.own) };
+        for _ in 0..self.random.random_range(1..=3) {
+            let from = self.random.random_range(first..=stream.end());
+            if from < stream.end() && self.chance(70) {
+                let (before, after) =
+                    (self.model.offset(id, from), self.model.offset(id, from + 1));
+                let (number, back) = (format!("message:{from}"), stream.end() - from);
+                items.push(self.pick([
+                    number,
+                    format!("{before}+1"),
+                    format!("{after}-1"),
+                    format!("now-{back}"),
+                ]));
+                numbers.push(from);
+            } else {
+                let until = self.random.random_range(from..=stream.end());
+                items.push(format!("{}..{}", self.position(id, from), self.position(id, until)));
+                numbers.extend(from..until);
+            }
+        }
+        let filter = (stream.kind == Kind::Json && self.chance(30)).then(|| self.pick(FILTERS));
+        let query = filter.map(|(text, _)| format!("?where={text}")).unwrap_or_default();
+        let patch = request("PATCH", &format!("{}{query}", stream.name));
+        let response = self.site.write(&patch.header("Stream-Erase", items.join(","))).await;
+        let erases = self.site.backend.erases();
+        let outcome = if erases { self.model.erase(id, numbers, filter) } else { Err(UNSUPPORTED) };
+        let response = expect(response, outcome.as_ref().map(|_| 200).map_err(|error| *error));
+        if let Ok((removed, marks)) = outcome {
+            // The count of a folded table depends on compaction.
+            if !stream.is_folded {
+                expect_removed(&response, removed);
+            }
+            self.site.assert_not_stored(&marks);
+        }
+    }
+
+    async fn erase_deleted(&mut self) {
+        let name = self.pick(NAMES);
+        let response =
+            self.site.write(&request("PATCH", name).header("Stream-Erase", "deleted")).await;
+        let (outcome, marks) = self.model.erase_deleted(name);
+        expect(response, if self.site.backend.erases() { outcome } else { Err(UNSUPPORTED) });
+        self.site.assert_not_stored(&marks);
+    }
+
+    /// Restarts the server, or leaves it time for dormancy and compaction.
+    async fn pause(&mut self) {
+        let restarts = self.site.backend.restarts();
+        if !restarts.is_empty() && self.chance(70) {
+            let restart = *self.pick(restarts);
+            self.site.restart(restart).await;
+        } else {
+            self.site.note("pause".to_owned());
+            tokio::time::sleep(Duration::from_millis(80)).await;
+        }
+    }
+}
