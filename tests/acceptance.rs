@@ -5,4 +5,5 @@
 mod blackbox;
 mod docs;
 mod matrix;
+mod model;
 mod releases;
