@@ -5,8 +5,6 @@ mod chain;
 mod report;
 mod run;
 
-use std::time::Duration;
-
 use clap::Args;
 
 use crate::remote::connection::Connection;
@@ -59,22 +57,13 @@ pub(crate) struct Bench {
     connection: Connection,
 }
 
-/// The parameters of a run.
-#[derive(Debug, Clone)]
-struct Plan {
-    duration: Duration,
-    size: usize,
-    rate: Option<u32>,
-    messages: u64,
-    linger: Duration,
-    batch: usize,
-    live: bool,
-}
-
 impl Bench {
+    fn size(&self) -> usize {
+        usize::try_from(self.size.as_u64()).unwrap_or(usize::MAX)
+    }
+
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let size = usize::try_from(self.size.as_u64()).unwrap_or(usize::MAX);
-        if !(chain::HEADER..=1 << 20).contains(&size) {
+        if !(chain::HEADER..=1 << 20).contains(&self.size()) {
             return Err(Failure::usage(format!(
                 "--size {}: from {} bytes to 1 MiB",
                 self.size,
@@ -84,17 +73,8 @@ impl Bench {
         if self.streams == 0 || self.rate == Some(0) {
             return Err(Failure::usage("--streams and --rate must be above zero"));
         }
-        let plan = Plan {
-            duration: *self.duration,
-            size,
-            rate: self.rate,
-            messages: self.messages.unwrap_or(u64::MAX),
-            linger: *self.linger,
-            batch: self.batch,
-            live: !self.no_live,
-        };
         let client = self.connection.client()?;
-        let result = run::run(&client, self.streams, &plan, self.keep).await?;
+        let result = run::run(&client, &self).await?;
         report::print(&result, self.connection.output)
     }
 }

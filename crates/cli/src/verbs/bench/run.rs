@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use streamkeeper_client::{Client, Live, Stream};
 use tokio::time::{Instant, sleep_until};
 
-use super::Plan;
+use super::Bench;
 use super::chain::Chain;
 use crate::terminal::exit::Failure;
 use crate::terminal::output::note;
@@ -37,12 +37,8 @@ struct StreamResult {
     delivered: Option<Histogram<u64>>,
 }
 
-pub(super) async fn run(
-    client: &Client,
-    count: usize,
-    plan: &Plan,
-    keep: bool,
-) -> Result<Measured, Failure> {
+pub(super) async fn run(client: &Client, bench: &Bench) -> Result<Measured, Failure> {
+    let count = bench.streams;
     let id = RandomState::new().hash_one(count);
     let streams: Vec<_> =
         (0..count).map(|number| client.stream(&format!("bench/{id:016x}/{number}"))).collect();
@@ -53,8 +49,8 @@ pub(super) async fn run(
     )
     .await?;
     note(format_args!("{count} streams below {}/bench/{id:016x}", client.url()));
-    let measured = measure(&streams, plan).await;
-    if !keep {
+    let measured = measure(&streams, bench).await;
+    if !bench.keep {
         for deleted in join_all(streams.iter().map(Stream::delete)).await {
             if let Err(error) = deleted {
                 note(format_args!("not deleted: {error}"));
@@ -64,15 +60,15 @@ pub(super) async fn run(
     measured
 }
 
-async fn measure(streams: &[Stream], plan: &Plan) -> Result<Measured, Failure> {
+async fn measure(streams: &[Stream], bench: &Bench) -> Result<Measured, Failure> {
     let began = Instant::now();
     let stretches =
-        try_join_all(streams.iter().map(|stream| append_and_follow(stream, plan, began))).await?;
+        try_join_all(streams.iter().map(|stream| append_and_follow(stream, bench, began))).await?;
     let appending = began.elapsed();
     note(format_args!("appended; reading back"));
     let read_began = Instant::now();
     try_join_all(streams.iter().zip(&stretches).map(|(stream, stretch)| async {
-        let found = verify(stream, Live::CatchUp, plan.size, None).await?;
+        let found = verify(stream, Live::CatchUp, bench.size(), None).await?;
         if found == stretch.messages {
             Ok(())
         } else {
@@ -84,13 +80,13 @@ async fn measure(streams: &[Stream], plan: &Plan) -> Result<Measured, Failure> {
     let reading = read_began.elapsed();
     let mut measured = Measured {
         streams: streams.len(),
-        size: plan.size,
+        size: bench.size(),
         messages: 0,
         batches: 0,
         appending,
         reading,
         acknowledged: histogram()?,
-        delivered: if plan.live { Some(histogram()?) } else { None },
+        delivered: if bench.no_live { None } else { Some(histogram()?) },
     };
     for stretch in stretches {
         measured.messages += stretch.messages;
@@ -105,39 +101,40 @@ async fn measure(streams: &[Stream], plan: &Plan) -> Result<Measured, Failure> {
 
 async fn append_and_follow(
     stream: &Stream,
-    plan: &Plan,
+    bench: &Bench,
     began: Instant,
 ) -> Result<StreamResult, Failure> {
     let following = async {
-        if !plan.live {
+        if bench.no_live {
             return Ok(None);
         }
         let mut delivered = histogram()?;
-        verify(stream, Live::Auto, plan.size, Some((&mut delivered, began))).await?;
+        verify(stream, Live::Auto, bench.size(), Some((&mut delivered, began))).await?;
         Ok(Some(delivered))
     };
     let ((messages, batches, acknowledged), delivered) =
-        futures::try_join!(append(stream, plan, began), following)?;
+        futures::try_join!(append(stream, bench, began), following)?;
     Ok(StreamResult { messages, batches, acknowledged, delivered })
 }
 
 async fn append(
     stream: &Stream,
-    plan: &Plan,
+    bench: &Bench,
     began: Instant,
 ) -> Result<(u64, u64, Histogram<u64>), Failure> {
     let stream = stream.clone().with_content_type("application/octet-stream");
-    let writer = stream.writer("bench").linger(plan.linger).max_batch_items(plan.batch).start()?;
+    let writer =
+        stream.writer("bench").linger(*bench.linger).max_batch_items(bench.batch).start()?;
     let mut chain = Chain::default();
     let mut acknowledged = histogram()?;
     let mut pending = None;
-    while chain.len() < plan.messages && began.elapsed() < plan.duration {
-        if let Some(rate) = plan.rate {
+    while chain.len() < bench.messages.unwrap_or(u64::MAX) && began.elapsed() < *bench.duration {
+        if let Some(rate) = bench.rate {
             let due = Duration::from_secs_f64(chain.len() as f64 / f64::from(rate));
             sleep_until(began + due).await;
         }
         let at = began.elapsed();
-        let message = chain.make(plan.size, at);
+        let message = chain.make(bench.size(), at);
         // Only measure one receipt at a time, so that measuring does not reduce the throughput.
         if pending.is_none() {
             let receipt = writer.append_acked(message).await?;
