@@ -69,6 +69,12 @@ impl Offset {
         (self.epoch & RESTORED != 0).then(|| format!("e{}", self.epoch & !RESTORED))
     }
 
+    /// The offset some bytes earlier in the same epoch; `None` before the start of the stream.
+    #[doc(hidden)]
+    pub fn earlier(self, bytes: u64) -> Option<Self> {
+        Some(Self { position: self.position.checked_sub(bytes)?, ..self })
+    }
+
     /// The position in bytes from the start of the stream.
     pub const fn position(self) -> u64 {
         self.position

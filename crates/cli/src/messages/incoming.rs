@@ -3,41 +3,20 @@
 use std::io;
 use std::pin::Pin;
 
-use clap::ValueEnum;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
-use streamkeeper_client::Live;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::interrupted;
 
-/// Protocol mode for live reads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum LiveMode {
-    /// The best mode that preserves every byte
-    Auto,
-    /// Server-sent events, which change line ends and characters that are not UTF-8
-    Sse,
-    /// Long-poll requests
-    LongPoll,
-}
-
-impl From<LiveMode> for Live {
-    fn from(mode: LiveMode) -> Self {
-        match mode {
-            LiveMode::Auto => Self::Auto,
-            LiveMode::Sse => Self::Sse,
-            LiveMode::LongPoll => Self::LongPoll,
-        }
-    }
-}
-
 /// The batches of one or more streams, which end when the output is closed.
 pub(crate) struct Incoming<T> {
     batches: BoxStream<'static, Result<T, Failure>>,
     stdout_closed: Pin<Box<dyn Future<Output = ()> + Send>>,
+    /// The failure that has ended the batches. The data before it is still printed.
+    pub(crate) failure: Option<Failure>,
 }
 
 impl<T> Incoming<T> {
@@ -48,16 +27,17 @@ impl<T> Incoming<T> {
     ) -> Self {
         let stdout_closed: Pin<Box<dyn Future<Output = ()> + Send>> =
             if to_stdout { Box::pin(stdout_closed()) } else { Box::pin(std::future::pending()) };
-        Self { batches: batches.map_err(Into::into).boxed(), stdout_closed }
+        Self { batches: batches.map_err(Into::into).boxed(), stdout_closed, failure: None }
     }
 
-    /// The next batch.
+    /// The next batch; `None` at the end, or after a failure. A closed output is an error.
     pub(crate) async fn next(&mut self) -> Result<Option<T>, Failure> {
-        tokio::select! {
+        let next = tokio::select! {
             batch = self.batches.next() => batch.transpose(),
             () = interrupted() => Err(Failure::new(Code::Interrupted, "interrupted")),
-            () = &mut self.stdout_closed => Err(Failure::quiet()),
-        }
+            () = &mut self.stdout_closed => return Err(Failure::quiet()),
+        };
+        Ok(next.map_err(|failure| self.failure = Some(failure)).ok().flatten())
     }
 }
 

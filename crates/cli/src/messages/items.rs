@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde_json::value::RawValue;
 use streamkeeper_client::StreamOffset;
+use streamkeeper_protocol::ContentType;
 
 use super::conditions::Conditions;
 use super::position;
@@ -19,72 +20,69 @@ pub(crate) enum Split {
     Batches,
 }
 
-/// A part of a batch.
+/// A value of a JSON stream, a line, or a piece of other data.
 #[derive(Debug)]
 pub(crate) struct Item {
     /// The data. A JSON value ends with a line end.
     pub(crate) data: Bytes,
-    /// Bytes of the stream between the item and the end of its batch, if they can be computed.
-    pub(crate) behind: Option<usize>,
-}
-
-impl Item {
-    /// The position behind the item, for the end of its batch. Without `counts_bytes`, only the
-    /// last item has one.
-    pub(crate) fn end(&self, batch: &StreamOffset, counts_bytes: bool) -> Option<StreamOffset> {
-        match self.behind? {
-            0 => Some(batch.clone()),
-            behind if counts_bytes => position::earlier(batch, behind),
-            _ => None,
-        }
-    }
+    pub(crate) is_json: bool,
+    /// The position behind the item, if it is known.
+    pub(crate) end: Option<StreamOffset>,
 }
 
 /// Splits batches into items.
 #[derive(Debug)]
 pub(crate) struct Items {
-    split: Split,
-    /// Whether the server may have added offsets to the messages.
-    has_offsets: bool,
+    pub(crate) split: Split,
+    /// Whether offsets count the bytes of the data. Otherwise only the last item of a batch has
+    /// one.
+    pub(crate) counts_bytes: bool,
+    /// Whether the server may have added offsets to the messages, which makes them longer.
+    pub(crate) has_offsets: bool,
     /// Conditions for the values of a JSON stream.
     conditions: Option<Conditions>,
+    /// The last line while it has no line end, and the end of the last batch.
     partial: Vec<u8>,
+    end: Option<StreamOffset>,
 }
 
 impl Items {
-    pub(crate) fn new(split: Split) -> Self {
-        Self { split, has_offsets: true, conditions: None, partial: Vec::new() }
+    pub(crate) fn new(split: Split, counts_bytes: bool, conditions: Option<Conditions>) -> Self {
+        Self { split, counts_bytes, has_offsets: true, conditions, partial: Vec::new(), end: None }
     }
 
-    /// Items of a stream that is read with `message-offsets=false`.
-    pub(crate) fn original(split: Split) -> Self {
-        Self { has_offsets: false, ..Self::new(split) }
-    }
-
-    /// Leaves out values that do not meet the conditions.
-    pub(crate) fn selected(self, conditions: Option<Conditions>) -> Self {
-        Self { conditions, ..self }
-    }
-
-    /// Whether the stream is read with `message-offsets=false`.
-    pub(crate) fn are_original(&self) -> bool {
-        !self.has_offsets
-    }
-
-    /// Returns the items that the data of a batch completes.
-    pub(crate) fn push(&mut self, data: &Bytes) -> Result<Vec<Item>, Failure> {
+    /// Returns the items that a batch completes. `end` is the position behind the batch.
+    pub(crate) fn push(
+        &mut self,
+        data: &Bytes,
+        end: Option<&StreamOffset>,
+    ) -> Result<Vec<Item>, Failure> {
+        self.end = end.cloned();
         match self.split {
+            _ if data.is_empty() => Ok(Vec::new()),
             Split::Values => self.values(data),
             Split::Lines => Ok(self.lines(data)),
-            Split::Batches if data.is_empty() => Ok(Vec::new()),
-            Split::Batches => Ok(vec![Item { data: data.clone(), behind: Some(0) }]),
+            Split::Batches => Ok(vec![self.item(data.clone(), Some(0))]),
         }
+    }
+
+    /// Returns the last line, if it has no line end.
+    pub(crate) fn rest(&mut self) -> Option<Item> {
+        let rest = std::mem::take(&mut self.partial);
+        (!rest.is_empty()).then(|| self.item(rest.into(), Some(0)))
+    }
+
+    /// An item that is some bytes before the end of its batch, if they can be computed.
+    fn item(&self, data: Bytes, behind: Option<usize>) -> Item {
+        let end = match (&self.end, behind) {
+            (end, Some(0)) => end.clone(),
+            (Some(end), Some(behind)) if self.counts_bytes => position::earlier(end, behind),
+            _ => None,
+        };
+        Item { data, is_json: self.split == Split::Values, end }
     }
 
     fn values(&self, data: &[u8]) -> Result<Vec<Item>, Failure> {
-        if data.is_empty() {
-            return Ok(Vec::new());
-        }
         let values: Vec<&RawValue> = serde_json::from_slice(data)
             .map_err(|error| Failure::general(format!("the server sent invalid JSON: {error}")))?;
         let mut behind = Some(0);
@@ -94,7 +92,7 @@ impl Items {
         for value in values.iter().rev() {
             let text = value.get();
             if self.conditions.as_ref().is_none_or(|conditions| conditions.hold(text)) {
-                items.push(Item { data: Bytes::from(format!("{text}\n")), behind });
+                items.push(self.item(format!("{text}\n").into(), behind));
             }
             // Up to the next value, because spaces follow an erased one.
             let stored = std::mem::replace(&mut end, text.as_ptr().addr()) - end;
@@ -113,22 +111,16 @@ impl Items {
             behind -= line.len();
             if line.ends_with(b"\n") {
                 let data = std::mem::take(&mut self.partial).into();
-                items.push(Item { data, behind: Some(behind) });
+                items.push(self.item(data, Some(behind)));
             }
         }
         items
-    }
-
-    /// Returns the last line, if it has no line break.
-    pub(crate) fn rest(&mut self) -> Option<Item> {
-        let rest = std::mem::take(&mut self.partial);
-        (!rest.is_empty()).then(|| Item { data: rest.into(), behind: Some(0) })
     }
 }
 
 /// Whether a content type is JSON, ignoring its parameters.
 pub(crate) fn is_json(content_type: &str) -> bool {
-    essence(content_type) == "application/json"
+    ContentType::parse(content_type).is_ok_and(|parsed| parsed.is_json())
 }
 
 /// Whether a content type is text, which has lines.
@@ -136,16 +128,12 @@ pub(crate) fn has_lines(content_type: &str) -> bool {
     let lower = content_type.to_ascii_lowercase();
     // A line end has two or four bytes there.
     let is_wide = ["utf-16", "utf-32", "ucs-"].iter().any(|charset| lower.contains(charset));
-    let of_json = ["application/x-ndjson", "application/ndjson", "application/jsonl"];
-    let essence = essence(content_type);
-    !is_wide && (essence.starts_with("text/") || of_json.contains(&essence.as_str()))
+    let is_text =
+        |parsed: ContentType| parsed.essence().starts_with("text/") || parsed.is_json_lines();
+    !is_wide && ContentType::parse(content_type).is_ok_and(is_text)
 }
 
 /// Adds a line end to a text that has none.
 pub(crate) fn with_line_end(text: Bytes) -> Bytes {
     if text.ends_with(b"\n") { text } else { [&text[..], b"\n"].concat().into() }
-}
-
-fn essence(content_type: &str) -> String {
-    content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }

@@ -1,12 +1,15 @@
 //! Parses positions in a stream: an offset, `-1`, `now`, `@TIME`, `message:NUMBER`, or a number of
 //! messages before one of them.
 
-use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 use streamkeeper_client::{DataBatch, Metadata, ReadError, Stream, StreamOffset};
+use streamkeeper_protocol::Offset;
 
+use super::conditions::Conditions;
 use super::items::is_json;
 use crate::remote::explain::POSITIONS;
 use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
 
 /// The query parameter for smaller pages, and the name of that extension.
 pub(crate) const PAGE_SIZE: &str = "page-size";
@@ -14,8 +17,20 @@ pub(crate) const PAGE_SIZE: &str = "page-size";
 /// The query parameter for the offsets that a server adds to messages of the State Protocol.
 pub(crate) const MESSAGE_OFFSETS: &str = "message-offsets";
 
-/// Digits of each half of an offset of Streamkeeper.
-const HALF: usize = 16;
+/// The extension by which a server counts messages backwards. Streamkeeper has it.
+pub(crate) const RELATIVE_OFFSETS: &str = "relative-offsets";
+
+/// Most messages in the first request for lines, because one message may have all of them.
+const FIRST_MESSAGES: usize = 16;
+
+/// The things that are counted back from a position.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Unit<'a> {
+    /// Lines. One message may have many lines, or a part of one.
+    Lines,
+    /// The messages of a JSON stream; with conditions, those that meet them.
+    Values(Option<&'a Conditions>),
+}
 
 /// Resolves a position to its current offset. `flag` is the name of its flag, for errors.
 pub(crate) async fn resolve(
@@ -30,7 +45,7 @@ pub(crate) async fn resolve(
     if text == "now" {
         return Ok(found.next_offset.clone());
     }
-    if !found.has_extension("relative-offsets") {
+    if !found.has_extension(RELATIVE_OFFSETS) {
         return if is_time || is_counted || is_numbered {
             Err(Failure::usage(format!("{flag} {text}: this server knows only offsets and now")))
         } else {
@@ -43,7 +58,18 @@ pub(crate) async fn resolve(
     };
     let one = stream.clone().with_parameter(PAGE_SIZE, "1");
     if is_counted {
-        return counted_back(stream, found, text).await.map_err(invalid);
+        // If the messages do not fit into a page, it has only the newest, so they are counted.
+        let counted =
+            text.rsplit_once('-').and_then(|(end, count)| Some((end, count.parse::<u32>().ok()?)));
+        let start = match counted.filter(|_| is_json(&found.content_type) && !found.folded) {
+            Some((end, count)) => {
+                search(stream, end.into(), count as usize, Unit::Values(None), |_| true).await
+            }
+            None => {
+                stream.read(text).await.map(|page| page.start_offset.unwrap_or(page.next_offset))
+            }
+        };
+        return start.map_err(invalid);
     }
     if is_time || is_numbered || text == "-1" {
         let first = one.read(text).await.map_err(invalid)?;
@@ -65,32 +91,9 @@ pub(crate) async fn resolve(
     }
 }
 
-/// Resolves `OFFSET-COUNT`. If the messages do not fit into a page, it has only the newest, so
-/// those of a JSON stream are counted.
-async fn counted_back(
-    stream: &Stream,
-    found: &Metadata,
-    text: &str,
-) -> Result<StreamOffset, ReadError> {
-    let count = text.rsplit_once('-').and_then(|(_, count)| count.parse().ok());
-    let is_countable = is_json(&found.content_type) && !found.folded;
-    let (mut from, mut left) =
-        (StreamOffset::from(text), count.filter(|_| is_countable).unwrap_or(0_u32));
-    loop {
-        let page = stream.read(from).await?;
-        let messages = page.items::<IgnoredAny>().map_or(0, |messages| messages.len());
-        left = left.saturating_sub(u32::try_from(messages).unwrap_or(u32::MAX));
-        let start = page.start_offset.unwrap_or(page.next_offset);
-        if left == 0 || messages == 0 {
-            return Ok(start);
-        }
-        from = start.back(left);
-    }
-}
-
 /// Whether a position has the form of an offset of Streamkeeper.
 pub(crate) fn is_offset(text: &str) -> bool {
-    text.split('_').all(|half| half.len() == HALF && half.bytes().all(|byte| byte.is_ascii_digit()))
+    text.parse::<Offset>().is_ok()
 }
 
 /// The number in `now-5`.
@@ -98,52 +101,71 @@ pub(crate) fn before_now(text: &str) -> Option<usize> {
     text.strip_prefix("now-")?.parse().ok()
 }
 
-/// The offset at which the last lines begin. One append may have many lines, or a part of one, so
-/// the offset can be within the data of an append.
-pub(crate) async fn of_last_lines(stream: &Stream, lines: usize) -> Result<StreamOffset, Failure> {
-    let (mut from, mut messages, mut ends) = (StreamOffset::last(1), 1_u32, 0);
+/// The offset at which the last lines or messages of a stream begin; see [`search`].
+pub(crate) async fn of_last(
+    stream: &Stream,
+    count: usize,
+    unit: Unit<'_>,
+) -> Result<StreamOffset, Failure> {
+    Ok(search(stream, StreamOffset::now(), count, unit, |_| true).await?)
+}
+
+/// Reads backwards from `start` until it has passed `count` lines or messages, and returns the
+/// offset at which they begin. For lines that can be within a message; for conditions it is the
+/// start of a page, which may have further matches.
+///
+/// `visit` gets each page that has a part of them, the newest first, and says whether to continue.
+pub(crate) async fn search(
+    stream: &Stream,
+    mut start: StreamOffset,
+    count: usize,
+    unit: Unit<'_>,
+    mut visit: impl FnMut(&DataBatch) -> bool,
+) -> Result<StreamOffset, ReadError> {
+    let (mut left, mut is_newest) = (count, true);
+    let mut messages = if matches!(unit, Unit::Lines) {
+        count.saturating_add(1).min(FIRST_MESSAGES)
+    } else {
+        count
+    };
     loop {
-        let page = stream.read(from).await?;
-        let line_ends = page.data.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n');
-        // A last line without a line end counts, too.
-        if ends == 0 && !page.data.is_empty() && !page.data.ends_with(b"\n") {
-            ends += 1;
-        }
-        for (index, _) in line_ends {
-            ends += 1;
-            if ends > lines {
-                let behind = page.data.len() - index - 1;
-                let start = page.start_offset.unwrap_or_else(StreamOffset::beginning);
-                return Ok(earlier(&page.next_offset, behind).unwrap_or(start));
+        let page = stream.read(start.back(u32::try_from(messages).unwrap_or(u32::MAX))).await?;
+        let is_oldest =
+            page.start_offset.as_ref().is_none_or(|new| *new == start || *new == page.next_offset);
+        start = page.start_offset.clone().unwrap_or_else(StreamOffset::beginning);
+        let found = if let Unit::Values(conditions) = unit {
+            let values: Vec<&RawValue> = serde_json::from_slice(&page.data).unwrap_or_default();
+            values.iter().filter(|value| conditions.is_none_or(|all| all.hold(value.get()))).count()
+        } else {
+            // The lines begin behind one more line end than they have.
+            if std::mem::take(&mut is_newest) {
+                left = left.saturating_add(page.data.ends_with(b"\n").into()).max(1);
             }
-        }
-        let Some(start) = page.start_offset else { return Ok(StreamOffset::beginning()) };
-        if page.data.is_empty() {
+            let ends = page.data.iter().rev().enumerate().filter(|(_, byte)| **byte == b'\n');
+            let first = ends.clone().nth(left - 1);
+            start =
+                first.and_then(|(behind, _)| earlier(&page.next_offset, behind)).unwrap_or(start);
+            ends.count()
+        };
+        left = left.saturating_sub(found);
+        let has_part = found > 0 || matches!(unit, Unit::Lines);
+        if has_part && !visit(&page) || left == 0 || is_oldest {
             return Ok(start);
         }
-        messages = messages.saturating_mul(8);
-        from = start.back(messages);
+        messages =
+            if matches!(unit, Unit::Values(None)) { left } else { messages.saturating_mul(8) };
     }
 }
 
-/// The position in bytes of an offset, if it has the form of Streamkeeper.
-fn bytes(offset: &str) -> Option<usize> {
-    let (incarnation, position) = offset.split_once('_')?;
-    let is_half =
-        |half: &str| half.len() == HALF && half.bytes().all(|digit| digit.is_ascii_digit());
-    (is_half(incarnation) && is_half(position)).then(|| position.parse().ok())?
-}
-
-/// The offset some bytes before another one.
+/// The offset some bytes before another one, if that has the form of Streamkeeper.
 pub(crate) fn earlier(offset: &StreamOffset, by: usize) -> Option<StreamOffset> {
-    let position = bytes(offset.as_str())?.checked_sub(by)?;
-    let (incarnation, _) = offset.as_str().split_once('_')?;
-    Some(format!("{incarnation}_{position:0HALF$}").into())
+    Some(offset.as_str().parse::<Offset>().ok()?.earlier(by as u64)?.to_string().into())
 }
 
-/// Bytes between two offsets.
+/// Bytes between two offsets of Streamkeeper.
 pub(crate) fn distance(from: &str, to: &StreamOffset) -> Option<usize> {
-    bytes(to.as_str())?.checked_sub(bytes(from)?)
+    let position = |offset: &str| offset.parse().ok().map(Offset::position);
+    position(to.as_str())?.checked_sub(position(from)?)?.try_into().ok()
 }
 
 /// Removes the data before an offset from the first batch of a text stream: a server begins with
@@ -155,23 +177,32 @@ pub(crate) fn without_beginning(mut batch: DataBatch, from: &str) -> DataBatch {
     batch
 }
 
-/// Removes the data behind an offset from a batch of a text stream.
-pub(crate) fn without_end(mut batch: DataBatch, end: &StreamOffset) -> Option<DataBatch> {
-    let surplus = distance(end.as_str(), &batch.next_offset)?;
-    batch.data = batch.data.slice(..batch.data.len().saturating_sub(surplus));
-    batch.next_offset = end.clone();
-    Some(batch)
-}
-
-/// Reads the messages between two offsets, when a page of `size` bytes extends beyond the second.
-/// Smaller pages end at message boundaries.
-pub(crate) async fn between(
+/// The part of a batch that lies before `end`, for a batch that extends beyond it. `from` is the
+/// offset at which the batch was requested.
+pub(crate) async fn before(
     stream: &Stream,
-    mut from: StreamOffset,
+    found: &Metadata,
+    from: StreamOffset,
     end: &StreamOffset,
-    mut size: usize,
+    mut batch: DataBatch,
 ) -> Result<Vec<DataBatch>, Failure> {
-    let mut pages = Vec::new();
+    if batch.data.is_empty() {
+        return Ok(Vec::new());
+    }
+    if !found.has_extension(PAGE_SIZE) {
+        note("this server sends whole pages only, so there may be data from behind --until");
+        return Ok(vec![batch]);
+    }
+    if !is_json(&found.content_type)
+        && let Some(surplus) = distance(end.as_str(), &batch.next_offset)
+    {
+        batch.data.truncate(batch.data.len().saturating_sub(surplus));
+        batch.next_offset = end.clone();
+        return Ok(vec![batch]);
+    }
+    // Smaller pages end at message boundaries.
+    let (mut from, mut pages) = (batch.start_offset.unwrap_or(from), Vec::new());
+    let mut size = distance(from.as_str(), end).unwrap_or(batch.data.len().div_ceil(4));
     while from != *end && size > 0 {
         let smaller = stream.clone().with_parameter(PAGE_SIZE, size.to_string());
         let page = smaller.read(from.clone()).await?;
@@ -198,7 +229,7 @@ mod tests {
         assert_eq!(distance(start.as_str(), &end), Some(10));
         assert_eq!(earlier(&end, 15), None);
         for other in ["-1", "now", "12", "a_b", "1_2"] {
-            assert_eq!(bytes(other), None, "{other}");
+            assert_eq!(distance(other, &end), None, "{other}");
         }
         assert_eq!((before_now("now-5"), before_now("now")), (Some(5), None));
     }

@@ -1,36 +1,12 @@
-//! Finds the selected messages of a JSON stream, and the offset of each.
+//! Checks that messages can be selected, and finds the offset of each selected one.
 
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use http::StatusCode;
-use serde_json::value::RawValue;
 use streamkeeper_client::{DataBatch, Follow, Metadata, ReadError, Stream, StreamOffset};
 
-use super::conditions::Conditions;
 use super::items::is_json;
 use super::position::{self, PAGE_SIZE};
 use crate::terminal::exit::Failure;
-
-/// The offset behind which the last `count` messages that meet the conditions are, or all of them.
-pub(crate) async fn last(
-    stream: &Stream,
-    conditions: &Conditions,
-    count: usize,
-) -> Result<StreamOffset, Failure> {
-    let selected = conditions.select(stream);
-    let (mut messages, mut found) = (u32::try_from(count).unwrap_or(u32::MAX), 0);
-    let mut from = StreamOffset::last(messages);
-    loop {
-        let page = selected.read(from).await?;
-        let values: Vec<Box<RawValue>> = page.items().map_err(Failure::general)?;
-        found += values.iter().filter(|value| conditions.hold(value.get())).count();
-        let Some(start) = page.start_offset else { return Ok(StreamOffset::beginning()) };
-        if found >= count || start == page.next_offset {
-            return Ok(start);
-        }
-        messages = messages.saturating_mul(8);
-        from = start.back(messages);
-    }
-}
 
 /// Refuses a stream whose messages have no members. `flag` needs them.
 pub(crate) fn require_json(flag: &str, stream: &Stream, found: &Metadata) -> Result<(), Failure> {

@@ -21,9 +21,9 @@ pub(crate) async fn or_nearest<T, E: Into<Failure>>(
     path: &str,
     result: Result<T, E>,
 ) -> Result<T, Failure> {
-    let failure = match missing(result) {
-        Ok(failure) => failure,
-        Err(result) => return result,
+    let failure = match result.map_err(Into::into) {
+        Err(failure) if failure.is_missing() => failure,
+        result => return result,
     };
     Err(match timeout(TIMEOUT, search(client, path)).await {
         Ok(Ok(near)) => failure.suggest(near.map(|name| for_shell(&name).into_owned())),
@@ -38,22 +38,13 @@ pub(crate) async fn or_other_url<T, E: Into<Failure>>(
     client: &Client,
     result: Result<T, E>,
 ) -> Result<T, Failure> {
-    let failure = match missing(result) {
-        Ok(failure) => failure,
-        Err(result) => return result,
+    let failure = match result.map_err(Into::into) {
+        Err(failure) if failure.is_missing() => failure,
+        result => return result,
     };
     match client.list("").page_size(1).page().await {
         Err(ListError::NotOffered { .. }) => Err(failure.suggest_other_url(client.url())),
         _ => Err(failure),
-    }
-}
-
-/// Returns the failure of a request for something that does not exist. Any other result is returned
-/// as an error.
-fn missing<T, E: Into<Failure>>(result: Result<T, E>) -> Result<Failure, Result<T, Failure>> {
-    match result.map_err(Into::into) {
-        Err(failure) if failure.is_missing() => Ok(failure),
-        result => Err(result),
     }
 }
 

@@ -62,9 +62,8 @@ impl Delete {
             // An unset variable of a script must not delete everything.
             return Err(Failure::usage("--prefix must not be empty. Nothing was deleted."));
         }
-        let pages: Vec<_> = client.list(&prefix).pages().try_collect().await?;
-        let names: Vec<String> =
-            pages.into_iter().flat_map(|page| page.streams).map(|stream| stream.name).collect();
+        let names = client.list(&prefix).streams().map_ok(|stream| stream.name);
+        let names: Vec<String> = names.try_collect().await?;
         let (Some(first), Some(last)) = (names.first(), names.last()) else {
             note(format_args!("nothing to delete: no name begins with {}", for_shell(&prefix)));
             return Ok(());

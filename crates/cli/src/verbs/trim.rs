@@ -55,7 +55,7 @@ async fn first_kept(
     let Some(count) = position::before_now(before) else { return Ok(before.into()) };
     let found = or_nearest(client, stream.path(), stream.head().await).await?;
     if has_lines(&found.content_type) && found.has_extension(position::PAGE_SIZE) {
-        position::of_last_lines(stream, count).await
+        position::of_last(stream, count, position::Unit::Lines).await
     } else {
         Ok(before.into())
     }

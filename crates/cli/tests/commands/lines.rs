@@ -49,3 +49,18 @@ fn tail_of_several_streams_fails_if_one_is_missing() {
     assert_eq!((both.status.code(), text(&both.stdout)), (Some(3), "chat: hi\n".to_owned()));
     assert_eq!(text(&both.stderr), text(&alone.stderr));
 }
+
+#[test]
+fn tail_and_read_continue_at_the_same_line_within_a_message() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "log", "--data", "ä\nb\nc"]);
+    let first = server.does(&["read", "log", "-n", "1", "--format", "{offset}"]);
+    for verb in ["read", "tail"] {
+        assert_eq!(server.does(&[verb, "log", "--from", first.trim()]), "b\nc\n", "{verb}");
+    }
+    server.does(&["create", "empty"]);
+    let offsets = |streams: &[&str]| {
+        server.does(&[&["tail", "--format", "{offset} {data}"], streams].concat())
+    };
+    assert_eq!(offsets(&["log", "empty"]), offsets(&["log"]));
+}

@@ -1,82 +1,156 @@
 //! `tail` of several streams on one connection. Each line begins with the name of its stream.
 
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_client::{
-    Client, FollowMany, RequestError, StreamOffset, StreamStatus, StreamUpdate,
+    Client, DataBatch, FollowMany, RequestError, StreamOffset, StreamStatus, StreamUpdate,
 };
 
 use super::Tail;
-use super::backlog::Backlog;
-use crate::messages::conditions::Conditions;
-use crate::messages::form::{Form, for_template};
 use crate::messages::incoming::Incoming;
 use crate::messages::items::{Item, Items, Split};
+use crate::messages::position::{self, Unit};
+use crate::messages::printer::{Form, Printer};
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::output::{Output, note};
 
+/// Number of streams whose last lines are searched at the same time.
+const CONCURRENT_READS: usize = 8;
+
+/// Bytes per line after which the search for line ends stops: binary data may have none.
+const MAX_LINE_BYTES: usize = 64 << 10;
+
 impl Tail {
     /// Prints the updates of all streams that the command line names.
-    pub(super) async fn run_many(self) -> Result<(), Failure> {
-        let form = Form::chosen(self.format.as_ref(), self.connection.output)?;
-        let (client, updates) = self.updates()?;
-        let mut updates = Incoming::new(updates.map_err(explain), true);
-        let counts_lines = self.from.is_none() && self.messages > 0;
-        let mut backlog = Backlog::new(
-            client.clone(),
-            counts_lines.then_some(self.messages),
-            self.conditions.clone(),
-        );
-        let mut unread = Vec::new();
-        let conditions = self.conditions.clone();
-        let mut printer = Printer { out: Output::stdout(), form, conditions, open: None };
-        let mut end = None;
+    pub(super) async fn run_many(self, form: Form) -> Result<(), Failure> {
+        let (client, batches) = self.updates()?;
+        let mut batches = Incoming::new(batches.map_err(explain), true);
+        let mut printer = Printer::new(Output::stdout(), form, true);
+        // The server counts messages. Lines and matches are counted here, when the end of all
+        // streams is reached. Their updates are held until then.
+        let (mut counts, mut held) = (self.from.is_none() && self.messages > 0, Vec::new());
+        let (mut unread, mut end, follows) = (Vec::new(), None, self.reader.follow);
         // A misspelt prefix would look like streams without news.
         let mut is_silent = true;
-        let failed = loop {
-            let batch = match updates.next().await {
-                Ok(Some(batch)) => batch,
-                Ok(None) => break None,
-                Err(failure) if failure.is_quiet() => return Err(failure),
-                Err(failure) => break Some(failure),
-            };
+        while let Some(batch) = batches.next().await? {
             is_silent &= batch.updates.is_empty();
-            for update in backlog.pass(batch.updates, batch.up_to_date).await {
-                if !self.follow && is_unread(&update) {
-                    unread.push(update)
-                } else {
-                    printer.print(&update)?
+            for update in batch.updates {
+                if !follows && is_unread(&update) {
+                    unread.push(update);
+                } else if let Some(update) =
+                    if counts { self.hold(&mut held, update) } else { Some(update) }
+                {
+                    print(&mut printer, &update, &self.items(&update, &[])?)?;
                 }
             }
+            if batch.up_to_date && std::mem::take(&mut counts) {
+                self.print_last(&client, &mut printer, std::mem::take(&mut held)).await?;
+            }
             printer.out.flush()?;
-            if backlog.is_empty() {
+            if held.is_empty() {
                 end = Some(batch.next_offset);
             }
             if batch.up_to_date && std::mem::take(&mut is_silent) {
-                note(if self.follow {
-                    "waiting for new messages"
-                } else {
-                    "there are no messages"
-                });
+                note(if follows { "waiting for new messages" } else { "there are no messages" });
             }
-            if batch.up_to_date && !self.follow {
-                break None;
+            if batch.up_to_date && !follows {
+                break;
             }
-        };
-        if failed.is_none() {
-            let rest = backlog.pass(Vec::new(), true).await;
-            rest.iter().try_for_each(|update| printer.print(update))?;
+        }
+        if batches.failure.is_none() {
+            self.print_last(&client, &mut printer, held).await?;
         }
         if !unread.is_empty() {
             printer.end_line()?;
         }
         printer.out.finish()?;
-        if let (Some(_), Some(offset)) = (&failed, end) {
-            note(format_args!("next offset: {offset}"));
+        let Some(failure) = batches.failure else {
+            return self.report_unread(&client, &unread).await;
+        };
+        end.iter().for_each(|end| note(format_args!("next offset: {end}")));
+        Err(failure)
+    }
+
+    /// Whether an update has data that the server cannot count: lines, or matches.
+    fn is_counted(&self, update: &StreamUpdate) -> bool {
+        update.is_json == self.reader.conditions.is_some() && !update.data.is_empty()
+    }
+
+    /// Holds an update back, or returns it. Only the newest data of a stream is needed, because the
+    /// search starts there.
+    fn hold(&self, held: &mut Vec<StreamUpdate>, update: StreamUpdate) -> Option<StreamUpdate> {
+        match held.iter_mut().rfind(|held| held.stream == update.stream) {
+            None if update.is_json != self.reader.conditions.is_some() => return Some(update),
+            Some(last)
+                if last.status.is_none() && self.is_counted(last) && self.is_counted(&update) =>
+            {
+                *last = update
+            }
+            _ => held.push(update),
         }
-        match failed {
-            Some(failure) => Err(failure),
-            None => self.report_unread(&client, &unread).await,
+        None
+    }
+
+    /// Prints the last lines up to each of the updates.
+    async fn print_last(
+        &self,
+        client: &Client,
+        printer: &mut Printer,
+        held: Vec<StreamUpdate>,
+    ) -> Result<(), Failure> {
+        let found =
+            stream::iter(held).map(async |update| (self.last_items(client, &update).await, update));
+        let mut found = found.buffered(CONCURRENT_READS);
+        while let Some((items, update)) = found.next().await {
+            print(printer, &update, &items?)?;
         }
+        Ok(())
+    }
+
+    /// The last lines or matches up to the end of an update.
+    async fn last_items(
+        &self,
+        client: &Client,
+        update: &StreamUpdate,
+    ) -> Result<Vec<Item>, Failure> {
+        let mut items = self.items(update, &[])?;
+        let Some(end) = update.offset.clone().filter(|_| self.is_counted(update)) else {
+            return Ok(items);
+        };
+        // The first line of an update may be a part of one.
+        if items.len() <= self.messages {
+            let (stream, conditions) =
+                (client.stream(&update.stream), self.reader.conditions.as_ref());
+            let unit = if update.is_json { Unit::Values(conditions) } else { Unit::Lines };
+            let (mut pages, mut bytes) = (Vec::new(), 0);
+            let searched = position::search(&stream, end, self.messages, unit, |page| {
+                pages.insert(0, page.clone());
+                bytes += page.data.len();
+                update.is_json || bytes <= self.messages.saturating_mul(MAX_LINE_BYTES)
+            });
+            // The stream may have been deleted meanwhile. Then the update is all that is left.
+            if searched.await.is_ok() && bytes > 0 {
+                items = self.items(update, &pages)?;
+            }
+        }
+        Ok(items.split_off(items.len().saturating_sub(self.messages)))
+    }
+
+    /// The items of an update, or of the pages that were read in its place.
+    fn items(&self, update: &StreamUpdate, pages: &[DataBatch]) -> Result<Vec<Item>, Failure> {
+        let split = if update.is_json { Split::Values } else { Split::Lines };
+        // The server converts the text of an update to UTF-8, which may change its length.
+        let counts_bytes = update.is_json || !pages.is_empty() || update.data.is_ascii();
+        let (mut splitter, mut items) =
+            (Items::new(split, counts_bytes, self.reader.conditions.clone()), Vec::new());
+        // Only messages of JSON streams have members.
+        if pages.is_empty() && (update.is_json || self.reader.conditions.is_none()) {
+            items = splitter.push(&update.data, update.offset.as_ref())?;
+        }
+        for page in pages {
+            items.extend(splitter.push(&page.data, Some(&page.next_offset))?);
+        }
+        items.extend(splitter.rest());
+        Ok(items)
     }
 
     /// Reports each stream that was not read, and ends as `tail` of the first one alone does.
@@ -92,34 +166,28 @@ impl Tail {
         ended
     }
 
+    /// The server and the updates. The prefix and the names of the streams may come from URLs.
     fn updates(&self) -> Result<(Client, FollowMany), Failure> {
-        let (client, prefix, streams) = self.selected()?;
-        let lasting = if self.follow { self.connection.lasting(&client)? } else { client.clone() };
-        let from = match (&self.from, self.messages) {
-            (Some(from), _) => from.as_str().into(),
-            (None, 0) => StreamOffset::now(),
-            (None, count) => StreamOffset::last(u32::try_from(count).unwrap_or(u32::MAX)),
-        };
-        let mut updates = lasting.follow_many(from);
-        if let Some(prefix) = prefix {
-            updates = updates.prefix(prefix);
-        }
-        Ok((client, streams.into_iter().fold(updates, FollowMany::stream)))
-    }
-
-    /// The server, the prefix and the names of the streams, all of which may come from URLs.
-    fn selected(&self) -> Result<(Client, Option<String>, Vec<String>), Failure> {
+        let connection = &self.reader.connection;
         let (client, prefix) = match (&self.prefix, self.streams.first()) {
-            (None, Some(first)) => (self.connection.locate(first)?.0, None),
+            (None, Some(first)) => (connection.locate(first)?.0, None),
             (prefix, _) => {
-                let prefix = prefix.as_deref().unwrap_or_default();
-                let (client, prefix) = self.connection.locate_prefix(prefix)?;
+                let (client, prefix) =
+                    connection.locate_prefix(prefix.as_deref().unwrap_or_default())?;
                 (client, Some(prefix))
             }
         };
-        let streams = self.streams.iter().map(|name| self.connection.path(&client, name));
-        let streams = streams.collect::<Result<_, _>>()?;
-        Ok((client, prefix, streams))
+        let from = match (&self.from, self.messages) {
+            (Some(from), _) => from.as_str().into(),
+            (None, 0) => StreamOffset::now(),
+            (None, _) => self.last(),
+        };
+        let mut updates = self.reader.client(&client)?.follow_many(from);
+        updates = prefix.into_iter().fold(updates, FollowMany::prefix);
+        for name in &self.streams {
+            updates = updates.stream(connection.path(&client, name)?);
+        }
+        Ok((client, updates))
     }
 }
 
@@ -141,65 +209,12 @@ fn explain(error: RequestError) -> Failure {
     }
 }
 
-struct Printer {
-    out: Output,
-    form: Form,
-    conditions: Option<Conditions>,
-    /// The stream whose last line has no line end yet.
-    open: Option<String>,
-}
-
-impl Printer {
-    fn print(&mut self, update: &StreamUpdate) -> Result<(), Failure> {
-        // Only messages of JSON streams have members.
-        if update.is_json || self.conditions.is_none() {
-            let split = if update.is_json { Split::Values } else { Split::Lines };
-            // Changes of tables get no offsets, because a folded table has gaps between them.
-            let mut items = Items::new(split).selected(self.conditions.clone());
-            let whole = items.push(&update.data)?;
-            whole.iter().chain(&items.rest()).try_for_each(|item| self.item(update, item))?;
-        }
-        match &update.status {
-            Some(status) => self.status(&update.stream, status),
-            None => Ok(()),
-        }
-    }
-
-    fn item(&mut self, update: &StreamUpdate, item: &Item) -> Result<(), Failure> {
-        let (stream, is_json) = (&update.stream, update.is_json);
-        if self.form == Form::Plain {
-            if self.open.as_ref() != Some(stream) {
-                self.end_line()?;
-                self.out.text(format!("{stream}: ").as_bytes())?;
-            }
-            self.open = (!item.data.ends_with(b"\n")).then(|| stream.clone());
-            return if is_json { self.out.json(&item.data) } else { self.out.text(&item.data) };
-        }
-        // The server converts text to UTF-8, which may change its length.
-        let counts_bytes = is_json || update.data.is_ascii();
-        let end = update.offset.as_ref().and_then(|offset| item.end(offset, counts_bytes));
-        let text = self.form.of_one(stream).of(
-            &for_template(&self.form, &item.data),
-            end.as_ref(),
-            is_json,
-        );
-        if self.form.is_json(is_json) { self.out.json(&text) } else { self.out.bytes(&text) }
-    }
-
-    /// Ends a line that another stream, or a message, interrupts.
-    fn end_line(&mut self) -> Result<(), Failure> {
-        self.open.take().map_or(Ok(()), |_| self.out.bytes(b"\n"))
-    }
-
-    fn status(&mut self, stream: &str, status: &StreamStatus) -> Result<(), Failure> {
-        self.end_line()?;
-        self.out.flush()?;
-        note(format_args!("{stream}: {}", explained(status)));
-        Ok(())
-    }
-}
-
-fn explained(status: &StreamStatus) -> String {
+/// Prints the items of an update, and then its status.
+fn print(printer: &mut Printer, update: &StreamUpdate, items: &[Item]) -> Result<(), Failure> {
+    items.iter().try_for_each(|item| printer.print(&update.stream, item))?;
+    let Some(status) = &update.status else { return Ok(()) };
+    printer.end_line()?;
+    printer.out.flush()?;
     let text = match status {
         StreamStatus::Closed => "the stream is closed",
         StreamStatus::Deleted => "the stream was deleted",
@@ -207,7 +222,8 @@ fn explained(status: &StreamStatus) -> String {
         StreamStatus::Forbidden => "the token may not read the stream",
         StreamStatus::Trimmed => "messages were deleted before they could be printed",
         StreamStatus::Unavailable => "the stream cannot be read at the moment",
-        status => return status.to_string(),
+        status => &status.to_string(),
     };
-    text.to_owned()
+    note(format_args!("{}: {text}", update.stream));
+    Ok(())
 }
