@@ -82,7 +82,10 @@ const DIRECTIONS: &[(&str, &[&str])] = &[
     (
         "fuzz",
         &[
+            "streamkeeper",
+            "streamkeeper-archive",
             "streamkeeper-client",
+            "streamkeeper-http",
             "streamkeeper-protocol",
             "streamkeeper-storage",
             "streamkeeper-storage-log",
