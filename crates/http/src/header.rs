@@ -10,46 +10,25 @@ use crate::HttpConfig;
 pub(crate) const RATELIMIT: HeaderName = HeaderName::from_static("ratelimit");
 pub(crate) const RATELIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
 
-pub(crate) const STREAM_NEXT_OFFSET: HeaderName = HeaderName::from_static(name::STREAM_NEXT_OFFSET);
-pub(crate) const STREAM_START_OFFSET: HeaderName =
-    HeaderName::from_static(name::STREAM_START_OFFSET);
-pub(crate) const STREAM_UP_TO_DATE: HeaderName = HeaderName::from_static(name::STREAM_UP_TO_DATE);
-pub(crate) const STREAM_CLOSED: HeaderName = HeaderName::from_static(name::STREAM_CLOSED);
-pub(crate) const STREAM_CURSOR: HeaderName = HeaderName::from_static(name::STREAM_CURSOR);
-pub(crate) const STREAM_TTL: HeaderName = HeaderName::from_static(name::STREAM_TTL);
-pub(crate) const STREAM_EXPIRES_AT: HeaderName = HeaderName::from_static(name::STREAM_EXPIRES_AT);
-pub(crate) const STREAM_FORKED_FROM: HeaderName = HeaderName::from_static(name::STREAM_FORKED_FROM);
-pub(crate) const STREAM_FORK_OFFSET: HeaderName = HeaderName::from_static(name::STREAM_FORK_OFFSET);
-pub(crate) const STREAM_FORK_SUB_OFFSET: HeaderName =
-    HeaderName::from_static(name::STREAM_FORK_SUB_OFFSET);
-pub(crate) const PRODUCER_EPOCH: HeaderName = HeaderName::from_static(name::PRODUCER_EPOCH);
-pub(crate) const PRODUCER_SEQ: HeaderName = HeaderName::from_static(name::PRODUCER_SEQ);
-pub(crate) const PRODUCER_EXPECTED_SEQ: HeaderName =
-    HeaderName::from_static(name::PRODUCER_EXPECTED_SEQ);
-pub(crate) const PRODUCER_RECEIVED_SEQ: HeaderName =
-    HeaderName::from_static(name::PRODUCER_RECEIVED_SEQ);
-pub(crate) const STREAM_SSE_DATA_ENCODING: HeaderName =
-    HeaderName::from_static(name::STREAM_SSE_DATA_ENCODING);
-pub(crate) const STREAM_RETENTION_MAX_AGE: HeaderName =
-    HeaderName::from_static(name::STREAM_RETENTION_MAX_AGE);
-pub(crate) const STREAM_RETENTION_MAX_MESSAGES: HeaderName =
-    HeaderName::from_static(name::STREAM_RETENTION_MAX_MESSAGES);
-pub(crate) const STREAM_RETENTION_MAX_BYTES: HeaderName =
-    HeaderName::from_static(name::STREAM_RETENTION_MAX_BYTES);
-pub(crate) const STREAM_MAX_BYTES: HeaderName = HeaderName::from_static(name::STREAM_MAX_BYTES);
-pub(crate) const STREAM_CREATED_AT: HeaderName = HeaderName::from_static(name::STREAM_CREATED_AT);
-pub(crate) const STREAM_MESSAGE_COUNT: HeaderName =
-    HeaderName::from_static(name::STREAM_MESSAGE_COUNT);
-pub(crate) const STREAM_FORK_COUNT: HeaderName = HeaderName::from_static("stream-fork-count");
-pub(crate) const STREAM_BYTES: HeaderName = HeaderName::from_static(name::STREAM_BYTES);
-pub(crate) const STREAM_EARLIEST_OFFSET: HeaderName =
-    HeaderName::from_static(name::STREAM_EARLIEST_OFFSET);
-pub(crate) const STREAM_ERASE: HeaderName = HeaderName::from_static(name::STREAM_ERASE);
-pub(crate) const STREAM_FOLD: HeaderName = HeaderName::from_static(name::STREAM_FOLD);
-pub(crate) const STREAM_INCARNATION: HeaderName = HeaderName::from_static(name::STREAM_INCARNATION);
+/// Declares the protocol's names of headers as HTTP header names.
+macro_rules! names {
+    ($($name:ident),* $(,)?) => {
+        $(pub(crate) const $name: HeaderName = HeaderName::from_static(name::$name);)*
+    };
+}
 
-pub(crate) const STREAM_APPEND: HeaderName = HeaderName::from_static(name::STREAM_APPEND);
-pub(crate) const STREAM_LIVE: HeaderName = HeaderName::from_static(name::STREAM_LIVE);
+names! {
+    STREAM_NEXT_OFFSET, STREAM_START_OFFSET, STREAM_UP_TO_DATE, STREAM_CLOSED, STREAM_CURSOR,
+    STREAM_TTL, STREAM_EXPIRES_AT, STREAM_FORKED_FROM, STREAM_FORK_OFFSET,
+    STREAM_FORK_SUB_OFFSET, PRODUCER_EPOCH, PRODUCER_SEQ, PRODUCER_EXPECTED_SEQ,
+    PRODUCER_RECEIVED_SEQ, STREAM_SSE_DATA_ENCODING, STREAM_RETENTION_MAX_AGE,
+    STREAM_RETENTION_MAX_MESSAGES, STREAM_RETENTION_MAX_BYTES, STREAM_MAX_BYTES,
+    STREAM_CREATED_AT, STREAM_MESSAGE_COUNT, STREAM_BYTES, STREAM_EARLIEST_OFFSET,
+    STREAM_NEXT_MESSAGE, STREAM_EARLIEST_MESSAGE, STREAM_ERASE, STREAM_FOLD, STREAM_INCARNATION,
+    STREAM_APPEND, STREAM_LIVE,
+}
+
+pub(crate) const STREAM_FORK_COUNT: HeaderName = HeaderName::from_static("stream-fork-count");
 
 /// The extensions of the protocol that the server supports (section 11), as a list.
 pub(crate) const STREAM_EXTENSIONS: HeaderName = HeaderName::from_static("stream-extensions");

@@ -50,9 +50,7 @@ use http::request::Parts;
 use streamkeeper::Streamkeeper;
 
 use fairness::budget::Budget;
-use read::compression::Compression;
-use read::message_offsets::OffsetCache;
-use read::page_cache::PageCache;
+use read::DerivedCache;
 use request::body::ArrivingPool;
 use write::live::LiveAppends;
 
@@ -62,10 +60,13 @@ pub use fairness::OthersFirst;
 #[doc(hidden)]
 pub use header::add_vary;
 pub use problem::Problem;
-pub use read::{FileCopy, FilePage, LiveReaderLimits, PagePiece, PagePieces};
+pub use read::live::readers::LiveReaderLimits;
+pub use read::page::{FilePage, PagePiece, PagePieces};
 pub use request::body::ConnectionBodies;
 #[doc(hidden)]
 pub use request::cors::CorsPolicy;
+#[doc(hidden)]
+pub use request::operation::{Closure, Operation};
 pub use request_context::{RequestContext, RequestId};
 pub use service::{Located, ResponseFuture, StreamService, not_found};
 pub use write::live::LiveAppended;
@@ -76,9 +77,7 @@ pub(crate) struct Api {
     pub(crate) keeper: Streamkeeper,
     pub(crate) options: HttpConfig,
     pub(crate) budget: Budget,
-    pub(crate) compression: Compression,
-    pub(crate) offset_cache: OffsetCache,
-    pub(crate) page_cache: Arc<PageCache>,
+    pub(crate) cache: Arc<DerivedCache>,
     /// Memory for bodies that are still arriving.
     pub(crate) arriving: Arc<ArrivingPool>,
     pub(crate) live_readers: LiveReaderLimits,

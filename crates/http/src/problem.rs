@@ -99,11 +99,6 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, code, detail.to_string())
     }
 
-    pub(crate) fn repeated_parameter(name: &str) -> Self {
-        let detail = format!("the parameter `{name}` is given more than once");
-        Self::invalid("repeated_parameter", detail)
-    }
-
     pub(crate) fn host_not_allowed(host: &str) -> Self {
         let detail = format!(
             "the host {host} is not allowed: without authentication, the server accepts only loopback names, IP \
@@ -135,11 +130,6 @@ impl Problem {
     fn authorizer_unavailable() -> Self {
         let detail = "the authorization service is unavailable, so the request was not processed";
         Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "authorizer_unavailable", detail)
-    }
-
-    pub(crate) fn too_many_readers(whose: &str, most: usize) -> Self {
-        let detail = format!("the {whose} has reached its limit of {most} live readers");
-        Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "too_many_readers", detail)
     }
 
     /// The stream is full. Clients may retry, because retention may free space.

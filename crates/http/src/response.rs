@@ -1,6 +1,4 @@
-//! The responses to reads: headers, caching and body of a page.
-
-mod segments;
+//! The parts that many responses have: positions, caching, and protection of browsers.
 
 use std::convert::Infallible;
 
@@ -10,22 +8,14 @@ use bytes::Bytes;
 use futures::stream;
 use http::StatusCode;
 use http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue,
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderMap, HeaderValue,
 };
 use http::request::Parts;
-use http_body::Frame;
-use http_body_util::StreamBody;
 use streamkeeper::{ContentType, Expiry, Metadata, Offset, Page, ReadFrom, StreamName};
-use streamkeeper_protocol::{ETag, blank, json};
-use streamkeeper_storage::Revision;
+use streamkeeper_protocol::ETag;
 
-use self::segments::JOINED_BYTES;
-use crate::fairness::budget::MemoryPermit;
 use crate::request::authorization::Authorization;
 use crate::{Api, CacheVisibility, header};
-
-/// Proxies that buffer would delay live data.
-pub(crate) const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The usual `max-age` and `stale-while-revalidate` of a page, in seconds.
 const FRESH_SECONDS: u64 = 60;
@@ -80,18 +70,17 @@ impl Caching {
     }
 }
 
-/// The entity tag of a page. It depends on the start and end of the page, on the closure of the
-/// stream, and on the revision from before the page was read.
-pub(crate) fn etag(page: &Page, revision: Revision) -> ETag {
-    ETag::new(page.id, page.start, page.next_offset, page.closed).revised(revision.get())
+/// A response with a JSON body, which caches do not store.
+pub(crate) fn json(status: StatusCode, body: Vec<u8>) -> Response {
+    let mut response = ReusedHeaders::default().response(status, body.into());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response.headers_mut().insert(CACHE_CONTROL, Caching::NoStore.header());
+    response
 }
 
 /// 200 with the number and the size of the messages that a request has removed.
 pub(crate) fn removed(messages: u64, bytes: u64) -> Response {
-    let mut response = empty(StatusCode::OK);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    *response.body_mut() = Body::from(format!("{{\"messages\":{messages},\"bytes\":{bytes}}}"));
-    response
+    json(StatusCode::OK, format!("{{\"messages\":{messages},\"bytes\":{bytes}}}").into())
 }
 
 /// The request's `HeaderMap`, cleared and reused for the response. The connection reuses it for its
@@ -121,30 +110,18 @@ pub(crate) fn empty(status: StatusCode) -> Response {
     ReusedHeaders::default().response(status, Body::empty())
 }
 
-/// 304, for a page that the client already has.
-pub(crate) fn not_modified(page: &Page) -> Response {
-    let mut response = empty(StatusCode::NOT_MODIFIED);
-    // Caches add it to a page that they have stored without it.
-    protect(response.headers_mut(), &page.content_type);
-    position(response.headers_mut(), page);
+/// 204 for a read that has no messages now.
+pub(crate) fn no_content() -> Response {
+    let mut response = empty(StatusCode::NO_CONTENT);
+    response.headers_mut().insert(CACHE_CONTROL, Caching::NoStore.header());
     response
 }
 
 /// A response to HEAD. It has no content length, because that would be the length of another
 /// response.
 pub(crate) fn head(status: StatusCode) -> Response {
-    let unknown = StreamBody::new(stream::empty::<Result<Frame<Bytes>, Infallible>>());
-    ReusedHeaders::default().response(status, Body::new(unknown))
-}
-
-/// 200 with the messages of a page.
-pub(crate) fn page(page: &Page, body: Body, reused: ReusedHeaders) -> Response {
-    let mut response = reused.response(StatusCode::OK, body);
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, header::content_type(&page.content_type));
-    protect(headers, &page.content_type);
-    position(headers, page);
-    response
+    let unknown = Body::from_stream(stream::empty::<Result<Bytes, Infallible>>());
+    ReusedHeaders::default().response(status, unknown)
 }
 
 /// Keeps browsers from running data of this type with the rights of the server's own pages.
@@ -152,48 +129,6 @@ pub(crate) fn protect(headers: &mut HeaderMap, content_type: &ContentType) {
     if is_active(content_type) {
         headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
     }
-}
-
-/// The messages of a page, together with the memory permit that was reserved for them.
-pub(crate) fn messages(page: &Page, permit: Option<MemoryPermit>) -> Body {
-    let is_json = page.content_type.is_json();
-    let stored = match permit {
-        Some(permit) => permit.attach_to(page.stored()),
-        None if page.size() <= JOINED_BYTES && (is_json || page.chunks.len() > 1) => {
-            return Body::from(joined(page, is_json));
-        }
-        None => page.stored(),
-    };
-    segments::body(framed(stored, is_json))
-}
-
-/// The messages of a page as they are sent, in pieces.
-pub(crate) fn pieces(page: &Page) -> Vec<Bytes> {
-    framed(page.stored(), page.content_type.is_json())
-}
-
-fn framed(stored: Vec<Bytes>, is_json: bool) -> Vec<Bytes> {
-    if is_json { json::wrap(&stored) } else { stored }
-}
-
-/// The messages in one piece: a copy costs less than passing on many pieces.
-fn joined(page: &Page, is_json: bool) -> Vec<u8> {
-    let mut body = Vec::with_capacity(page.size() + 2);
-    if is_json {
-        body.push(b'[');
-    }
-    for shared in &page.chunks {
-        body.extend_from_slice(shared.chunk.batch.payload());
-    }
-    if is_json {
-        if blank::has_left_out(&body) {
-            body = blank::without_left_out(&body.into()).into();
-        }
-        // Each message is stored with the comma that separates it from the next.
-        body.pop_if(|last| *last == b',');
-        body.push(b']');
-    }
-    body
 }
 
 /// Whether a browser might run the content of a stream of this type: documents with scripts, and
@@ -231,36 +166,6 @@ pub(crate) fn position(headers: &mut HeaderMap, page: &Page) {
 pub(crate) fn start(headers: &mut HeaderMap, from: ReadFrom, start: Offset) {
     if from.counts_back() {
         headers.insert(header::STREAM_START_OFFSET, header::offset(start));
-    }
-}
-
-/// Adds the current metadata of a stream. Only for HEAD, because it would make every small read
-/// slower.
-pub(crate) fn metadata(headers: &mut HeaderMap, metadata: &Metadata) {
-    headers.insert(header::STREAM_CREATED_AT, header::value(metadata.created_at.to_rfc3339()));
-    if let Some(count) = metadata.message_count {
-        headers.insert(header::STREAM_MESSAGE_COUNT, header::value(count));
-    }
-    headers.insert(header::STREAM_BYTES, header::value(metadata.bytes));
-}
-
-/// Adds the limits of a stream.
-pub(crate) fn limits(headers: &mut HeaderMap, metadata: &Metadata) {
-    if metadata.folded {
-        headers.insert(header::STREAM_FOLD, HeaderValue::from_static("key"));
-    }
-    if let Some(limit) = metadata.size_limit {
-        headers.insert(header::STREAM_MAX_BYTES, header::value(limit));
-    }
-    let retention = &metadata.retention;
-    if let Some(age) = retention.max_age {
-        headers.insert(header::STREAM_RETENTION_MAX_AGE, header::value(age));
-    }
-    if let Some(messages) = retention.max_messages {
-        headers.insert(header::STREAM_RETENTION_MAX_MESSAGES, header::value(messages));
-    }
-    if let Some(bytes) = retention.max_bytes {
-        headers.insert(header::STREAM_RETENTION_MAX_BYTES, header::value(bytes));
     }
 }
 

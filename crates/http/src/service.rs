@@ -21,9 +21,7 @@ use tower::Service;
 
 use self::mount::Mount;
 use crate::fairness::budget::Budget;
-use crate::read::compression::Compression;
-use crate::read::message_offsets::OffsetCache;
-use crate::read::page_cache::PageCache;
+use crate::read::DerivedCache;
 use crate::request::authorization::Authorization;
 use crate::request::body;
 use crate::request::cors::CorsPolicy;
@@ -64,25 +62,16 @@ pub struct StreamService {
 impl StreamService {
     /// Creates the service for the streams of a system. A router can nest it at any path.
     pub fn new(keeper: Streamkeeper, options: HttpConfig) -> Self {
-        let budget = Budget::new(options.outgoing_bytes, options.outgoing_patience);
-        let arriving = Arc::new(body::ArrivingPool::new(options.max_arriving_bytes));
-        let compression = Compression::new(options.compressed_page_bytes, &keeper);
-        let live_readers = LiveReaderLimits::new(&options);
-        let live_appends = Arc::new(LiveAppends::new(&options));
-        let page_cache = Arc::new(PageCache::new(options.outgoing_bytes, Some(&keeper)));
-        let offset_cache = OffsetCache::new(&keeper);
         let api = Api {
-            keeper,
-            options,
-            budget,
-            compression,
-            offset_cache,
-            page_cache,
-            arriving,
-            live_readers,
-            live_appends,
+            budget: Budget::new(options.outgoing_bytes, options.outgoing_patience),
+            cache: DerivedCache::new(options.cache_bytes(), &keeper),
+            arriving: Arc::new(body::ArrivingPool::new(options.max_arriving_bytes)),
+            live_readers: LiveReaderLimits::new(&options),
+            live_appends: Arc::new(LiveAppends::new(&options)),
             authorizer: None,
             names: None,
+            keeper,
+            options,
         };
         Self { api: Arc::new(api), mount: Mount::Nested }
     }
@@ -167,12 +156,11 @@ impl StreamService {
         if path.is_empty() { router } else { router.route_service(&path, self) }
     }
 
-    pub(crate) fn api(&self) -> &Arc<Api> {
-        &self.api
-    }
-
-    pub(crate) fn mount(&self) -> &Mount {
-        &self.mount
+    /// Changes the size of the cache of [`HttpConfig::cache_bytes`], and reports its use.
+    #[doc(hidden)]
+    pub fn set_cache_bytes(&self, bytes: u64) {
+        let used = self.api.cache.resize(bytes);
+        metrics::gauge!("streamkeeper_response_cache_bytes").set(used as f64);
     }
 
     /// Whether a path is the mount or below it.

@@ -19,8 +19,9 @@ use self::failure::Failure;
 use crate::request::authorization::Authorization;
 use crate::request::body::ReadBody;
 use crate::request::control_route::{ControlAction, ControlRoute};
-use crate::request::list_query::ListQuery;
-use crate::{Action, Api, Problem, Resource, response};
+use crate::request::query::Query;
+use crate::response::json;
+use crate::{Action, Api, Operation, Problem, Resource, response};
 
 /// Maximum size of a control request's body in bytes.
 const MAX_CONTROL_BODY_BYTES: usize = 1 << 20;
@@ -30,8 +31,6 @@ const MAX_CONTROL_BODY_BYTES: usize = 1 << 20;
 const JWKS_CACHING: HeaderValue = HeaderValue::from_static("public, max-age=300");
 
 const JWK_SET: HeaderValue = HeaderValue::from_static("application/jwk-set+json");
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
-const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 /// Handles a request for a control route. Its body is read first, so that the client receives a
 /// rejection.
@@ -180,7 +179,7 @@ impl Call<'_> {
 
     /// Parses the requested page of linked streams. Uses the same parameters as a listing.
     fn page(&self) -> Result<LinkPage, Failure> {
-        let query = ListQuery::parse(self.request.uri.query().unwrap_or_default())?;
+        let query = Query::parse(Operation::List, &self.request.uri)?;
         let after = query.after.map(|after| StreamName::new(&after)).transpose();
         let after = after.map_err(Problem::from)?;
         Ok(LinkPage { after, limit: query.limit.unwrap_or(MAX_LINKS_PAGE) })
@@ -200,15 +199,6 @@ impl Call<'_> {
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
-}
-
-fn json(status: StatusCode, body: Vec<u8>) -> Response {
-    let mut response = Response::new(Body::from(body));
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, JSON);
-    headers.insert(CACHE_CONTROL, NO_STORE);
-    response
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use streamkeeper::{REQUEST_OVERHEAD, Streamkeeper};
+use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_storage::Storage;
 
 use crate::config::ServerConfig;
@@ -58,8 +59,8 @@ fn fit(config: &ServerConfig, memory: u64) -> ServerConfig {
     limits.max_pending = limits.max_pending.min(largest.max(pending as usize));
     limits.max_pending_per_stream = limits.max_pending_per_stream.min(limits.max_pending);
     limits.max_outgoing = outgoing as usize;
-    let caches = Caches { room, tail: limits.tail_cache as u64, read: config.storage.read_cache };
-    let caches = caches.beside(0);
+    let caches = Caches { room, ..Caches::of(&config) }.beside(0);
+    let limits = &mut config.limits;
     (limits.tail_cache, config.storage.read_cache) = (caches.tail as usize, caches.read);
     let streams = (memory / STREAMS_PART / STREAM_BYTES).max(1);
     limits.max_awake_streams = limits.max_awake_streams.min(streams as usize);
@@ -69,7 +70,7 @@ fn fit(config: &ServerConfig, memory: u64) -> ServerConfig {
 }
 
 /// Numbers of bytes, lowered in proportion until their sum fits.
-fn shared(room: u64, wanted: [u64; 2]) -> [u64; 2] {
+fn shared<const N: usize>(room: u64, wanted: [u64; N]) -> [u64; N] {
     let sum = wanted.iter().fold(0, |sum: u64, bytes| sum.saturating_add(*bytes));
     let share = |bytes: u64| (u128::from(bytes) * u128::from(room) / u128::from(sum)) as u64;
     if sum > room { wanted.map(share) } else { wanted }
@@ -84,26 +85,42 @@ pub(crate) struct Caches {
     tail: u64,
     /// The cache of blocks that were read from storage.
     read: u64,
+    /// The cache of bytes that responses share.
+    derived: u64,
 }
 
 impl Caches {
     /// The cache sizes of a configuration.
     pub(crate) fn of(config: &ServerConfig) -> Self {
         let room = config.limits.memory.map_or(u64::MAX, |memory| memory / HELD_PART);
-        Self { room, tail: config.limits.tail_cache as u64, read: config.storage.read_cache }
+        let derived =
+            HttpConfig::default().outgoing_bytes(config.limits.max_outgoing).cache_bytes();
+        Self {
+            room,
+            tail: config.limits.tail_cache as u64,
+            read: config.storage.read_cache,
+            derived,
+        }
     }
 
     /// The cache sizes while requests and responses hold `held` bytes. Caches get at most half of
     /// the room, because requests may need all of it before the caches have shrunk.
     fn beside(self, held: u64) -> Self {
         let left = self.room.saturating_sub(held).min(self.room / 2);
-        let [tail, read] = shared(left, [self.tail, self.read]);
-        Self { tail, read, ..self }
+        let [tail, read, derived] = shared(left, [self.tail, self.read, self.derived]);
+        Self { tail, read, derived, ..self }
     }
 
     /// Adjusts the caches to the memory that requests and responses hold. Call it once a second.
-    pub(crate) fn resize(self, held: usize, keeper: &Streamkeeper, storage: &dyn Storage) {
-        let Self { tail, read, .. } = self.beside(held as u64);
+    pub(crate) fn resize(
+        self,
+        keeper: &Streamkeeper,
+        storage: &dyn Storage,
+        streams: &StreamService,
+    ) {
+        let held = keeper.pending_bytes() + streams.outgoing_bytes();
+        let Self { tail, read, derived, .. } = self.beside(held as u64);
+        streams.set_cache_bytes(derived);
         keeper.set_tail_cache_bytes(tail as usize);
         storage.set_cache_bytes(read);
     }
@@ -162,7 +179,8 @@ mod tests {
     fn held(config: &ServerConfig) -> (u64, u64) {
         let limits = &config.limits;
         let requests = limits.max_pending + limits.max_outgoing;
-        (requests as u64, limits.tail_cache as u64 + config.storage.read_cache)
+        let Caches { tail, read, derived, .. } = Caches::of(config);
+        (requests as u64, tail + read + derived)
     }
 
     #[test]
@@ -171,8 +189,10 @@ mod tests {
         let large = fit(&config, 4096 * MIB);
         assert_eq!((held(&large), large.storage.journal_segment_size), (held(&config), 64 * MIB));
         assert_eq!(large.limits.max_awake_streams, config.limits.max_awake_streams);
-        let small = fit(&config, 256 * MIB);
-        let (requests, caches) = held(&small);
+        let mut small = fit(&config, 256 * MIB);
+        small.limits.memory = Some(256 * MIB);
+        let Caches { tail, read, derived, .. } = Caches::of(&small).beside(0);
+        let (requests, caches) = (held(&small).0, tail + read + derived);
         assert!((84 * MIB..=86 * MIB).contains(&requests), "{requests}");
         assert!((42 * MIB..=43 * MIB).contains(&caches), "{caches}");
         assert_eq!(small.storage.journal_segment_size, 32 * MIB);
@@ -185,13 +205,13 @@ mod tests {
 
     #[test]
     fn caches_shrink_when_requests_need_memory() {
-        let caches = Caches { room: 100, tail: 30, read: 10 };
+        let caches = Caches { room: 100, tail: 30, read: 6, derived: 4 };
         assert_eq!(caches.beside(0), caches);
         assert_eq!(caches.beside(60), caches);
-        assert_eq!(caches.beside(80), Caches { tail: 15, read: 5, ..caches });
-        assert_eq!(caches.beside(200), Caches { tail: 0, read: 0, ..caches });
-        let large = Caches { tail: 300, read: 100, ..caches };
-        assert_eq!(large.beside(0), Caches { tail: 37, read: 12, ..caches });
+        assert_eq!(caches.beside(80), Caches { tail: 15, read: 3, derived: 2, ..caches });
+        assert_eq!(caches.beside(200), Caches { tail: 0, read: 0, derived: 0, ..caches });
+        let large = Caches { tail: 300, read: 100, derived: 0, ..caches };
+        assert_eq!(large.beside(0), Caches { tail: 37, read: 12, ..large });
     }
 
     #[test]

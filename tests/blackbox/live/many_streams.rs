@@ -282,6 +282,105 @@ async fn one_connection_has_a_limit_of_streams() {
 }
 
 #[tokio::test]
+async fn finished_streams_do_not_count_for_the_limit() {
+    let clock = streamkeeper_testkit::TestClock::following_tokio(1_800_000_000_000);
+    let keeper = streamkeeper::Streamkeeper::builder().clock(clock.clone()).start().await.unwrap();
+    let streams = streamkeeper_http::router(keeper.clone(), Default::default());
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let serving = axum::serve(listener, axum::Router::new().nest(MOUNT, streams));
+    let _server = spawn(async move { serving.await.unwrap() });
+    keeper.create("chat/open", CreateRequest::text()).await.unwrap();
+    let (mut id, mut seen) = (String::new(), BTreeMap::<String, Vec<Value>>::new());
+    for round in 0..5 {
+        for number in 0..250 {
+            let chat = CreateRequest::text().body("hi").closed();
+            keeper.create(format!("chat/{round}/{number}"), chat).await.unwrap();
+        }
+        keeper.append("chat/open", AppendRequest::text("x")).await.unwrap();
+        let mut reader = Reader::open(address, "offset=-1&prefix=chat/", &id).await;
+        let updates = reader.updates().await;
+        assert_eq!(updates.len(), 251, "round {round}");
+        for update in updates {
+            seen.entry(update["stream"].as_str().unwrap().into()).or_default().push(update);
+        }
+        id = reader.id;
+        assert!(id.len() <= 4096, "round {round}: {} bytes", id.len());
+        clock.advance(Duration::from_secs(60));
+    }
+    assert_eq!(seen.remove("chat/open").unwrap().len(), 5);
+    assert_eq!(seen.len(), 1250);
+    assert!(seen.values().all(|all| all.len() == 1 && all[0]["text"] == "hi"));
+
+    let mut reader = Reader::open(address, "offset=now&prefix=chat/", "").await;
+    assert_eq!(reader.updates().await, [] as [Value; 0]);
+    keeper.append("chat/open", AppendRequest::text("y")).await.unwrap();
+    assert_eq!(reader.next().await[0]["text"], "y");
+    let unread =
+        stream(address, "chat/open", "").send(&request("offset=-1&prefix=chat/", "")).await;
+    unread.expect_problem(400, "too_many_streams");
+}
+
+/// Deletes one of many streams and creates another again, between two connections.
+async fn deletions_are_reported_by(address: SocketAddr) {
+    let names: Vec<String> = (0..8).map(|number| format!("d/{number}")).collect();
+    for name in &names {
+        create(address, name).await.append("old").await;
+    }
+    let listed: String = names.iter().map(|name| format!("&stream={name}")).collect();
+    let mut ids = Vec::new();
+    for query in ["offset=-1&prefix=d/".to_owned(), format!("offset=-1{listed}")] {
+        let mut reader = Reader::open(address, &query, "").await;
+        reader.updates().await;
+        let unchanged = Reader::open(address, &query, &reader.id).await.event().await.unwrap();
+        assert_eq!(unchanged, json!({ "updates": [], "upToDate": true }));
+        ids.push((query, reader.id));
+    }
+    for name in &names[..2] {
+        stream(address, name, "").delete().await.expect(204);
+    }
+    create(address, &names[1]).await.append("new").await;
+    for (query, id) in ids {
+        let mut reader = Reader::open(address, &query, &id).await;
+        let mut event = reader.event().await.unwrap();
+        event["deleted"]["except"].as_array_mut().unwrap().sort_by_key(Value::to_string);
+        assert_eq!(event["deleted"], json!({ "count": 2, "of": 8, "except": names[2..] }));
+        let next = Reader::open(address, &query, &reader.id).await.event().await.unwrap();
+        assert_eq!(next.get("deleted"), None, "it is reported once");
+    }
+}
+
+#[tokio::test]
+async fn deletions_between_two_connections_are_reported() {
+    let server = Setup::default().start().await;
+    deletions_are_reported_by(server.address).await;
+}
+
+#[tokio::test]
+async fn a_reader_that_was_behind_learns_that_it_has_everything() {
+    let server = Setup::default().start().await;
+    let (open, closed) = (create(server.address, "a").await, create(server.address, "z").await);
+    closed.close().await;
+    let mut reader = Reader::open(server.address, "offset=-1", "").await;
+    reader.updates().await;
+    open.append("x".repeat(70_000)).await;
+    let mut reader = Reader::open(server.address, "offset=-1", &reader.id).await;
+    assert_eq!(reader.updates().await.len(), 1);
+}
+
+#[tokio::test]
+async fn streams_are_followed_by_name_where_listing_is_off() {
+    let server = start(&["--no-listing"]);
+    let address = address_of(&server);
+    let a = create(address, "a").await;
+    a.append("hi").await;
+    assert_eq!(Reader::open(address, "offset=-1&stream=a", "").await.next().await[0]["text"], "hi");
+    for query in ["offset=-1", "offset=-1&stream=a&prefix=b"] {
+        a.send(&request(query, "")).await.expect_problem(404, "stream_name_missing");
+    }
+}
+
+#[tokio::test]
 async fn a_malformed_request_is_refused() {
     let server = Setup::default().start().await;
     let any = stream(server.address, "a", "");
@@ -461,6 +560,7 @@ async fn a_node_of_a_cluster_follows_the_streams_of_all_nodes() {
     let [first, second] = ["n1", "n2"].map(|name| node(&servers, name));
     let (one, two) = (address_of(&first), address_of(&second));
     until_two_nodes_have_shards(one).await;
+    deletions_are_reported_by(one).await;
     let names: Vec<String> = (0..12).map(|number| format!("s/{number:02}")).collect();
     for name in &names {
         create(one, name).await.append("old;").await;

@@ -207,13 +207,13 @@ async fn idle_event_streams_get_comments_between_events_only() {
     stream.append("data: 1\n\n").await;
     let request = stream.get("offset=-1&live=raw&keep-alive=1");
     let mut reader = Reader::begin(&stream, &request).await;
-    reader.until("data: 1\n\n: keep-alive\n\n").await;
+    reader.until("data: 1\n\n: keep-alive\n").await;
     stream.append("data: ").await;
-    reader.until("data: 1\n\n: keep-alive\n\ndata: ").await;
+    reader.until("data: 1\n\n: keep-alive\ndata: ").await;
     tokio::time::sleep(Duration::from_millis(1500)).await;
     stream.append_and_close("2\n\n").await;
     assert!(reader.ends_properly().await);
-    assert_eq!(reader.text, "data: 1\n\n: keep-alive\n\ndata: 2\n\n");
+    assert_eq!(reader.text, "data: 1\n\n: keep-alive\ndata: 2\n\n");
     let text = Stream::create(server.address(), "text/plain").await;
     let refused = text.read("offset=-1&live=raw&keep-alive=1").await;
     refused.expect_problem(400, "invalid_raw_parameter");

@@ -178,3 +178,33 @@ async fn the_holder_of_a_signed_url_sees_what_its_filter_matches() {
     get(signed.replace("to=a", "to=b")).await.expect(401);
     get(signed.replace("where=to=a&", "")).await.expect(401);
 }
+
+/// Some clients read only one page.
+#[tokio::test]
+async fn a_selected_page_ends_no_earlier_than_a_plain_one() {
+    let server = start(&[]);
+    let url = |query: &str| format!("/v1/stream/rows?{query}");
+    let row = |key: u32| {
+        let value = serde_json::json!({ "text": "x".repeat(1000) });
+        let headers = serde_json::json!({ "operation": "upsert" });
+        serde_json::json!({ "type": key % 8, "key": key.to_string(), "value": value, "headers": headers })
+    };
+    let mut connection = Connection::open(address_of(&server)).await;
+    for (method, keys) in [("PUT", 0..6000), ("POST", 6000..12_000)] {
+        let body = Value::from_iter(keys.map(row)).to_string();
+        let write = Request::new(method, url("")).header("Content-Type", "application/json");
+        assert!(connection.send(&write.body(body)).await.status < 300);
+    }
+    for size in [1500, 40_000, 3 << 20, 64 << 20] {
+        let page = url(&format!("page-size={size}"));
+        let plain = connection.send(&Request::new("GET", &page)).await.expect(200);
+        let all = messages(&plain.text());
+        for (selection, without) in [("fold=key", 8), ("where=type!=7", 7)] {
+            let selected = Request::new("GET", format!("{page}&{selection}"));
+            let selected = messages(&connection.send(&selected).await.expect(200).text());
+            let expected: Vec<_> =
+                all.iter().filter(|row| row["type"] != without).cloned().collect();
+            assert!(selected.starts_with(&expected), "{size} {selection}: {} rows", selected.len());
+        }
+    }
+}

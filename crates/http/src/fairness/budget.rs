@@ -83,6 +83,37 @@ impl Budget {
     }
 }
 
+/// A kind of work, with its cost per byte.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Work {
+    /// Receiving a body, or sending a file.
+    Move = 1,
+    /// Copying data into a socket.
+    Send = 4,
+    /// Looking at each message.
+    Parse = 8,
+    Compress = 16,
+}
+
+/// Divides long work into turns of some 100 µs, between which other tasks run.
+#[derive(Debug, Default)]
+pub(crate) struct Pacer(usize);
+
+impl Pacer {
+    /// The cost of one turn.
+    const TURN: usize = 256 << 10;
+
+    /// Counts work, and pauses at the end of a turn.
+    pub(crate) async fn spend(&mut self, budget: &Budget, work: Work, bytes: usize) {
+        self.0 += bytes * work as usize;
+        if self.0 >= Self::TURN {
+            self.0 = 0;
+            // Boxed, so that it takes no memory in small requests.
+            Box::pin(budget.yield_now()).await;
+        }
+    }
+}
+
 /// Reserved memory, released on drop.
 #[derive(Debug)]
 pub(crate) struct MemoryPermit(OwnedSemaphorePermit);
@@ -105,9 +136,10 @@ impl MemoryPermit {
         Arc::new(self.0)
     }
 
-    /// Attaches the reservation to buffers. It is released when the last of them is sent or
-    /// dropped.
-    pub(crate) fn attach_to(self, pieces: impl IntoIterator<Item = Bytes>) -> Vec<Bytes> {
+    /// Attaches the reservation to buffers, and reduces it to their size. It is released when the
+    /// last of them is sent or dropped.
+    pub(crate) fn attach_to(mut self, pieces: Vec<Bytes>) -> Vec<Bytes> {
+        self.shrink(pieces.iter().map(|piece| piece.len() as u64).sum());
         let permit = self.share();
         pieces.into_iter().map(|bytes| attach_permit(bytes, Arc::clone(&permit))).collect()
     }
@@ -139,14 +171,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn memory_is_reserved_until_the_last_buffer_is_dropped() {
         let budget = Budget::new(100, Duration::from_millis(1));
-        let mut permit = budget.reserve(100).await.unwrap();
+        let permit = budget.reserve(100).await.unwrap();
         assert_eq!(budget.reserve(1).await.unwrap_err(), BudgetExhausted);
-        permit.shrink(60);
-        let other = budget.reserve(40).await.unwrap();
-        let buffers = permit.attach_to([Bytes::from_static(b"one"), Bytes::from_static(b"two")]);
+        let buffers =
+            permit.attach_to(vec![Bytes::from_static(b"one"), Bytes::from_static(b"two")]);
+        let other = budget.reserve(94).await.unwrap();
         let last = buffers[1].slice(2..);
         drop((buffers, other));
-        assert!(budget.reserve(41).await.is_err());
+        assert!(budget.reserve(95).await.is_err());
         drop(last);
         budget.reserve(100).await.unwrap();
     }

@@ -41,6 +41,15 @@ impl Problem {
         self.with_id(Some(&request_id))
     }
 
+    /// The error that aborts a body whose head is sent already.
+    pub(crate) fn abort(self) -> axum::Error {
+        let cause = self.cause.unwrap_or_else(|| self.detail.into_owned());
+        if self.status.is_server_error() && self.code != "shutting_down" {
+            tracing::warn!(cause, "response aborted before its end");
+        }
+        axum::Error::new(cause)
+    }
+
     fn with_id(self, request_id: Option<&str>) -> Response {
         let body = ProblemBody {
             r#type: "about:blank",

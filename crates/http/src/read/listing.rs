@@ -1,19 +1,14 @@
-//! GET at the mount point: lists the streams page by page, or follows them. An extension.
+//! GET at the mount point: lists the streams page by page. An extension.
 
 use axum::response::Response;
-use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use http::StatusCode;
 use serde::Serialize;
 use streamkeeper::StreamName;
 
 use crate::access::Denied;
-use crate::read::group;
-use crate::request::list_query::{ListQuery, MAX_LIMIT};
+use crate::request::query::{DEFAULT_LIMIT, MAX_LIMIT, Query};
 use crate::request::target::Target;
-use crate::response::Caching;
-use crate::{Api, Problem, header};
-
-/// Default number of names per page.
-const DEFAULT_LIMIT: usize = 100;
+use crate::{Api, Problem, header, response};
 
 /// Maximum number of names that a request checks for a caller with few permissions.
 const MAX_CHECKED_NAMES: usize = 10_000;
@@ -30,24 +25,12 @@ struct Entry<'a> {
     name: &'a str,
 }
 
-/// Maximum number of names for a request.
-pub(crate) fn limit(query: &ListQuery) -> usize {
-    query.limit.unwrap_or(DEFAULT_LIMIT)
-}
-
-/// Returns a page of names that start with `base`. The response omits this prefix.
-pub(crate) async fn handle(
-    api: &Api,
-    target: &Target,
-    query: ListQuery,
-) -> Result<Response, Problem> {
-    if let Some(query) = query.group {
-        return Box::pin(group::handle(api, target, query)).await;
-    }
+/// Returns a page of names. The response omits the prefix of the caller's names.
+pub(crate) async fn handle(api: &Api, target: &Target, query: Query) -> Result<Response, Problem> {
     let base = target.prefix.as_str();
-    let limit = limit(&query);
+    let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
     let after = query.after.map(|after| StreamName::new(&format!("{base}{after}"))).transpose()?;
-    let prefix = format!("{base}{}", query.prefix);
+    let prefix = format!("{base}{}", query.prefix.unwrap_or_default());
     let (names, is_last) = page(api, target, &prefix, after, limit).await?;
     let shown = |name: &StreamName| name.as_str().strip_prefix(base).map(str::to_owned);
     let names: Vec<String> = names.iter().filter_map(shown).collect();
@@ -55,11 +38,9 @@ pub(crate) async fn handle(
         streams: names.iter().map(|name| Entry { name }).collect(),
         next: names.last().map(String::as_str).filter(|_| !is_last),
     };
-    let mut response = Response::new(serde_json::to_vec(&listed).unwrap_or_default().into());
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert(CACHE_CONTROL, Caching::NoStore.header());
-    headers.insert(header::STREAM_EXTENSIONS, header::extensions(&api.options));
+    let mut response =
+        response::json(StatusCode::OK, serde_json::to_vec(&listed).unwrap_or_default());
+    response.headers_mut().insert(header::STREAM_EXTENSIONS, header::extensions(&api.options));
     Ok(response)
 }
 

@@ -27,6 +27,7 @@ pub(crate) use self::held_back::HeldBack;
 pub(crate) use self::order::Ticket;
 
 use self::pace::Pace;
+use crate::fairness::budget::{Pacer, Work};
 use crate::request::strict_headers;
 use crate::request::target::Target;
 use crate::{Api, Problem};
@@ -45,10 +46,6 @@ const GROWTH: usize = 2;
 /// Number of received bytes after which the buffer gets the full size of the body, because moving
 /// it later would take milliseconds. Reserved space takes no memory before it is written.
 const FULL_RESERVE_BYTES: usize = 512 << 10;
-
-/// Number of bytes of a body that are read in one turn if they arrive fast enough. This takes about
-/// 100 µs.
-const SHARE_BYTES: usize = 256 << 10;
 
 /// A body and the permit that it was read under.
 pub(crate) struct ReadBody {
@@ -186,8 +183,7 @@ where
     let mut arriving: Option<Arriving<'_>> = None;
     let mut first = Bytes::new();
     let mut joined = BytesMut::new();
-    // Bytes read since the last turn.
-    let mut taken = 0;
+    let mut pacer = Pacer::default();
     while !body.is_end_stream()
         && let Some(data) = next(api, body, &mut pace).await.map_err(Refused::Ended)?
     {
@@ -196,12 +192,7 @@ where
             return Err(Refused::InPart(Problem::body_too_large(limit)));
         }
         permit.grow(data.len()).map_err(overloaded)?;
-        taken += data.len();
-        if taken >= SHARE_BYTES {
-            taken = 0;
-            // Boxed, so that it takes no memory in small requests.
-            Box::pin(api.budget.yield_now()).await;
-        }
+        pacer.spend(&api.budget, Work::Move, data.len()).await;
         // Only bodies that arrive in several parts count against the limit for incomplete bodies.
         if !body.is_end_stream() {
             target.authorization.check_valid(api).map_err(Refused::Ended)?;

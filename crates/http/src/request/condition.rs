@@ -14,21 +14,15 @@ pub(crate) struct Conditions {
 }
 
 impl Conditions {
-    /// Reads the headers. Malformed entity tags match no page.
-    pub(crate) fn of(headers: &HeaderMap) -> Self {
+    /// Reads the headers. Malformed entity tags match no page. A live read ignores
+    /// `If-None-Match: *`, which would withhold the data that the client waits for.
+    pub(crate) fn of(headers: &HeaderMap, is_live: bool) -> Self {
         // Most reads have neither. Comparing the few names is faster than hashing these two.
         if !headers.keys().any(|name| name == IF_MATCH || name == IF_NONE_MATCH) {
             return Self { wanted: None, known: None };
         }
-        Self { wanted: headers.typed_get(), known: headers.typed_get() }
-    }
-
-    /// Reads the headers of a live read. `If-None-Match: *` is ignored: it would withhold the data
-    /// that the client waits for.
-    pub(crate) fn of_live(headers: &HeaderMap) -> Self {
-        let conditions = Self::of(headers);
-        let known = conditions.known.filter(|known| *known != IfNoneMatch::any());
-        Self { known, ..conditions }
+        let known = headers.typed_get().filter(|known| !is_live || *known != IfNoneMatch::any());
+        Self { wanted: headers.typed_get(), known }
     }
 
     /// Whether the client already has the page with this tag. Pages without a tag never match.

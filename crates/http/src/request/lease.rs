@@ -48,13 +48,18 @@ impl Lease {
             || self.0.as_ref().is_some_and(|terms| terms.authorization.is_revoked())
     }
 
-    /// Waits for the end: until the expiry, or at most `sse_lifetime` after a revocation.
+    /// The time at which an idle request checks its lease: at the expiry, or after `sse_lifetime`.
+    pub(crate) fn next_check(&self, now: Instant) -> Option<Instant> {
+        let Terms { expires_at, interval, .. } = self.0.as_deref()?;
+        Some(expires_at.map_or(now + *interval, |end| end.min(now + *interval)))
+    }
+
+    /// Waits for the end.
     pub(crate) async fn ended(&self) {
-        let Some(terms) = &self.0 else { return pending().await };
         while !self.has_ended() {
-            let check = Instant::now() + terms.interval;
+            let Some(check) = self.next_check(Instant::now()) else { return pending().await };
             // Boxed, so that waiting requests without a credential have no room for a timer.
-            Box::pin(sleep_until(terms.expires_at.map_or(check, |end| end.min(check)))).await;
+            Box::pin(sleep_until(check)).await;
         }
     }
 }

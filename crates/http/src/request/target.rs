@@ -1,19 +1,19 @@
 //! The stream that a request addresses, and its mount point.
 
-use http::header::HeaderMap;
+use http::header::{HeaderMap, HeaderValue};
 use http::request::Parts;
 use streamkeeper::StreamName;
 
 use crate::request::authorization::Authorization;
 use crate::request::control_route::ControlRoute;
-use crate::request::list_query::ListQuery;
 use crate::request::origin;
-use crate::{HttpConfig, Problem};
+use crate::request::query::Query;
+use crate::{HttpConfig, Operation, Problem};
 
 /// The resource that a request addresses.
 pub(crate) enum Destination {
     Stream(StreamName),
-    Listing(ListQuery),
+    Listing(Box<Query>),
     Control(ControlRoute),
 }
 
@@ -22,6 +22,7 @@ pub(crate) enum Destination {
 pub(crate) struct Target {
     /// The request. Its URI is the client's URL of the stream.
     pub(crate) request: Parts,
+    pub(crate) operation: Operation,
     /// The length of the mount point in the path.
     pub(crate) mount: usize,
     /// Prefix for the names that the client uses.
@@ -39,6 +40,20 @@ impl Target {
         } else {
             Ok(StreamName::new(&format!("{}{name}", self.prefix))?)
         }
+    }
+
+    /// Copies the head of a request that stays open out of the connection's read buffer, which it
+    /// would keep in memory. Only an authorizer looks at it later.
+    pub(crate) fn detached(mut self) -> Self {
+        let Parts { uri, headers, .. } = &mut self.request;
+        if !self.authorization.is_checked() {
+            (*uri, *headers) = Default::default();
+        }
+        *uri = uri.to_string().parse().unwrap_or_default();
+        for value in headers.values_mut() {
+            *value = HeaderValue::from_bytes(value.as_bytes()).unwrap_or_else(|_| value.clone());
+        }
+        self
     }
 
     /// The request's headers.

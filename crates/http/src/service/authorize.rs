@@ -1,24 +1,20 @@
 //! Authorizes requests. All routes go through this module.
 
-use http::Method;
-use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
-use http::request::Parts;
 use streamkeeper::StreamName;
 
 use crate::access::{Action, Resource};
-use crate::request::list_query::{GroupQuery, ListQuery};
 use crate::request::target::{Destination, Target};
-use crate::write::{post, put, trim};
-use crate::{Api, Problem};
+use crate::write::put;
+use crate::{Api, Closure, Operation, Problem};
 
 /// Whether a request is certainly allowed, as most are, so that the async [`check`] is not needed.
 pub(crate) fn allows(target: &Target, destination: &Destination) -> bool {
-    let Target { request, authorization, .. } = target;
+    let (Target { request, authorization, .. }, action) = (target, action(target.operation));
     match destination {
         _ if !authorization.is_checked() => true,
         // A creation can need several permissions.
-        Destination::Stream(name) if request.method != Method::PUT => {
-            authorization.allows(stream_action(request), Resource::Stream(name), request)
+        Destination::Stream(name) if action != Action::Create => {
+            authorization.allows(action, Resource::Stream(name), request)
         }
         _ => false,
     }
@@ -33,7 +29,7 @@ pub(crate) async fn check(
     let Target { request, authorization, .. } = target;
     match destination {
         Destination::Stream(name) => {
-            let action = stream_action(request);
+            let action = action(target.operation);
             authorization.authorize(action, Resource::Stream(name), request).await?;
             if action != Action::Create {
                 return Ok(());
@@ -42,12 +38,11 @@ pub(crate) async fn check(
             let Some(source) = put::fork_source(target, &api.options)? else { return Ok(()) };
             Ok(authorization.authorize(Action::Fork, Resource::Stream(&source), request).await?)
         }
-        Destination::Listing(ListQuery {
-            group: Some(GroupQuery { prefix: None, streams, .. }),
-            ..
-        }) => check_any(target, streams).await,
         Destination::Listing(query) => {
-            let prefix = format!("{}{}", target.prefix, query.prefix);
+            let Some(prefix) = &query.prefix else {
+                return check_any(target, &query.streams).await;
+            };
+            let prefix = format!("{}{prefix}", target.prefix);
             Ok(authorization
                 .authorize(Action::List, Resource::Streams { prefix: &prefix }, request)
                 .await?)
@@ -74,22 +69,17 @@ async fn check_any(target: &Target, streams: &[String]) -> Result<(), Problem> {
     refused.map_or(Ok(()), |denied| Err(denied.into()))
 }
 
-fn stream_action(request: &Parts) -> Action {
-    match request.method {
-        Method::GET => Action::Read,
-        Method::HEAD => Action::Inspect,
-        Method::PUT => Action::Create,
-        Method::POST if !post::is_closed(&request.headers) => Action::Append,
-        Method::POST if has_no_body(request) => Action::Close,
-        Method::POST => Action::AppendAndClose,
-        Method::DELETE => Action::Delete,
-        _ if trim::is_asked(&request.method, &request.headers) => Action::Delete,
-        _ => Action::Unknown,
+/// The action of an operation on one stream.
+fn action(operation: Operation) -> Action {
+    match operation {
+        Operation::Read | Operation::LongPoll | Operation::Sse | Operation::Raw => Action::Read,
+        Operation::Head => Action::Inspect,
+        Operation::Create { .. } => Action::Create,
+        Operation::Append { closure: Closure::None, .. } => Action::Append,
+        Operation::Append { closure: Closure::After, .. } => Action::AppendAndClose,
+        Operation::Append { closure: Closure::Only, .. } => Action::Close,
+        Operation::Trim | Operation::Erase | Operation::Delete => Action::Delete,
+        Operation::List | Operation::Follow => Action::List,
+        Operation::Preflight | Operation::Control | Operation::Unknown => Action::Unknown,
     }
-}
-
-/// Whether the headers exclude a body. Without a `Content-Length`, a body may follow.
-fn has_no_body(request: &Parts) -> bool {
-    let length = request.headers.get(CONTENT_LENGTH);
-    length.is_some_and(|length| length == "0") && !request.headers.contains_key(TRANSFER_ENCODING)
 }

@@ -1,10 +1,10 @@
-//! The path of every request: mount point, origin and host, sender, target, permission, and then
-//! the handler of its method.
+//! The path of every request: mount point, origin and host, sender, operation, permission, query,
+//! and then the handler of the operation.
 
 use std::sync::Arc;
 
 use axum::extract::OriginalUri;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use futures::FutureExt;
 use http::Method;
@@ -15,17 +15,17 @@ use streamkeeper::StreamName;
 
 use super::mount::{self, Mount};
 use super::{ResponseFuture, StreamService, authorize, not_found};
-use crate::read::{get, head, listing};
+use crate::read::live::group;
+use crate::read::{self, head, listing, page};
 use crate::request::authorization::Authorization;
 use crate::request::body::{self, Ticket};
 use crate::request::control_route::ControlRoute;
 use crate::request::cors::{self, CorsPolicy};
 use crate::request::host::{self, Addressing};
-use crate::request::list_query::ListQuery;
-use crate::request::read_query;
+use crate::request::query::Query;
 use crate::request::target::{Destination, Target};
-use crate::write::{delete, live, post, put, trim};
-use crate::{Api, HttpConfig, Problem, header, subscriptions};
+use crate::write::{live, post, put, remove};
+use crate::{Api, HttpConfig, Operation, Problem, subscriptions};
 
 /// The body of a request.
 pub(super) trait RequestBody:
@@ -68,116 +68,70 @@ fn serve<B: RequestBody>(api: Arc<Api>, mount: usize, request: http::Request<B>)
     let known = parts.extensions.remove::<Authorization>();
     let given = Addressing::of(&parts.headers);
     let origins = &api.options.allowed_origins;
-    let cors_policy = match CorsPolicy::of(&parts, given.origin, origins, api.authorizer.is_some())
-    {
-        Ok(cors_policy) => cors_policy,
-        Err(problem) => return refuse(api, CorsPolicy::NoOrigin, parts, body, problem),
+    let call = match CorsPolicy::of(&parts, given.origin, origins, api.authorizer.is_some()) {
+        Ok(cors) => Call { api, cors },
+        Err(problem) => {
+            return Call { api, cors: CorsPolicy::NoOrigin }.refuse(parts, body, problem);
+        }
     };
-    if let Err(problem) = admit(&api, &parts, given) {
-        return refuse(api, cors_policy, parts, body, problem);
+    if let Err(problem) = admit(&call.api, &parts, given) {
+        return call.refuse(parts, body, problem);
     }
     if parts.method == Method::OPTIONS {
-        let preflight = cors::preflight(&parts.headers, &api.options);
-        return finish_now(cors_policy, preflight);
+        let preflight = cors::preflight(&parts.headers, &call.api.options);
+        return call.now(Ok(preflight));
     }
-    let authorization = match known {
-        Some(authorization) => Ok(authorization),
-        None => Authorization::try_authenticate(api.authorizer.as_ref(), &parts),
-    };
-    match authorization {
-        Ok(authorization) => enter(api, cors_policy, mount, parts, body, authorization),
-        Err(authorizer) => ResponseFuture::later(async move {
-            let answer = match Authorization::authenticate(authorizer, &parts).await {
-                Ok(authorization) => enter(api, cors_policy, mount, parts, body, authorization),
-                Err(problem) => refuse(api, cors_policy, parts, body, problem),
-            };
-            let Ok(response) = answer.await;
-            response
+    let authorizer = call.api.authorizer.as_ref();
+    match known.map_or_else(|| Authorization::try_authenticate(authorizer, &parts), Ok) {
+        Ok(authorization) => call.enter(mount, parts, body, authorization),
+        Err(authorizer) => after(async move {
+            match Authorization::authenticate(authorizer, &parts).await {
+                Ok(authorization) => call.enter(mount, parts, body, authorization),
+                Err(problem) => call.refuse(parts, body, problem),
+            }
         }),
     }
 }
 
-/// Answers a request of an authenticated sender, if the sender may do it.
-fn enter<B: RequestBody>(
-    api: Arc<Api>,
-    cors_policy: CorsPolicy,
-    mount: usize,
-    request: Parts,
-    body: B,
-    authorization: Authorization,
-) -> ResponseFuture {
-    let (target, destination) = match route(&api, request, mount, authorization) {
-        Ok(target) => target,
-        Err((request, problem)) => return refuse(api, cors_policy, request, body, problem),
-    };
-    if authorize::allows(&target, &destination) {
-        return dispatch(api, cors_policy, target, destination, body);
-    }
-    ResponseFuture::later(async move {
-        let answer = match authorize::check(&api, &target, &destination).await {
-            Ok(()) => dispatch(api, cors_policy, target, destination, body),
-            Err(problem) => refuse(api, cors_policy, target.request, body, problem),
-        };
-        let Ok(response) = answer.await;
-        response
-    })
-}
-
-/// Finds the resource of a request. The stream name starts `mount` bytes into the path.
-///
-/// # Errors
-///
-/// The path does not exist. The error contains the request.
-#[expect(clippy::result_large_err, reason = "a request that is refused is the exception")]
+/// Classifies a request, and finds its resource. The stream name starts `mount` bytes into the
+/// path. The target is boxed, because it is passed through many functions.
 pub(super) fn route(
     api: &Api,
     request: Parts,
     mount: usize,
     authorization: Authorization,
-) -> Result<(Box<Target>, Destination), (Parts, Problem)> {
-    let prefix = match &api.names {
-        None => Some(String::new()),
-        Some(names) => names(&request),
-    };
-    let Some(prefix) = prefix else { return Err((request, Problem::nothing_here())) };
-    let prefix = prefix + authorization.name_prefix();
-    // Boxed, because it is passed through many functions.
-    let target = Box::new(Target { request, mount, prefix, authorization });
-    match destination(&target, &api.options) {
-        Ok(destination) => Ok((target, destination)),
-        Err(problem) => Err((target.request, problem)),
+) -> (Box<Target>, Result<Destination, Problem>) {
+    let prefix = api.names.as_ref().map_or(Some(String::new()), |names| names(&request));
+    let has_streams = prefix.is_some();
+    let prefix = prefix.unwrap_or_default() + authorization.name_prefix();
+    let operation = Operation::of(&request.method, &request.uri, &request.headers);
+    let mut target = Box::new(Target { request, operation, mount, prefix, authorization });
+    if !has_streams {
+        return (target, Err(Problem::nothing_here()));
     }
+    let destination = destination(&mut target, &api.options);
+    (target, destination)
 }
 
-fn destination(target: &Target, options: &HttpConfig) -> Result<Destination, Problem> {
-    let Parts { uri, method, .. } = &target.request;
+fn destination(target: &mut Target, options: &HttpConfig) -> Result<Destination, Problem> {
+    let uri = &target.request.uri;
     if let Some(route) = ControlRoute::of(uri, target.mount) {
+        target.operation = Operation::Control;
         // Subscriptions use full stream names and could match streams with other prefixes.
-        return if target.prefix.is_empty() {
-            Ok(Destination::Control(route))
-        } else {
-            Err(Problem::nothing_here())
-        };
+        let route = Some(route).filter(|_| target.prefix.is_empty());
+        return route.map(Destination::Control).ok_or_else(Problem::nothing_here);
     }
     let below = &uri.path()[target.mount..];
-    if matches!(below, "" | "/") && *method == Method::GET && options.listing {
-        return ListQuery::parse(uri.query().unwrap_or_default()).map(Destination::Listing);
-    }
-    check_selection(&target.request)?;
-    target.name(below.strip_prefix('/').unwrap_or(below)).map(Destination::Stream)
-}
-
-/// Refuses a selection of messages where a request would affect all of them. `GET`, `PATCH` and
-/// `DELETE` check their own query. Appends and creations select nothing, and may use a read's URL.
-fn check_selection(request: &Parts) -> Result<(), Problem> {
-    let Some(query) = request.uri.query() else { return Ok(()) };
-    match request.method {
-        Method::HEAD => read_query::check_filter(query),
-        Method::PUT if request.headers.contains_key(header::STREAM_FORKED_FROM) => {
-            read_query::refuse(query, &["where", "fold"], "a fork")
+    let at_mount = target.operation.at_mount();
+    if matches!(below, "" | "/") && matches!(at_mount, Operation::List | Operation::Follow) {
+        let query = Query::parse(at_mount, uri)?;
+        // Following streams by name lists nothing.
+        if options.listing || query.prefix.is_none() {
+            target.operation = at_mount;
+            return Ok(Destination::Listing(Box::new(query)));
         }
-        _ => Ok(()),
     }
+    target.name(below.strip_prefix('/').unwrap_or(below)).map(Destination::Stream)
 }
 
 /// Whether the request addresses this server.
@@ -186,154 +140,171 @@ pub(super) fn admit(api: &Api, request: &Parts, given: Addressing<'_>) -> Result
     host::addressed(&request.uri, request.version, given, allowed_hosts, public_url.as_deref())
 }
 
-/// Passes an allowed request to its handler.
-///
-/// Each kind of request has its own boxed future. A single future for all kinds would be as large
-/// as the largest, and would store the request once for every function that it passes through.
-fn dispatch<B: RequestBody>(
-    api: Arc<Api>,
-    cors_policy: CorsPolicy,
-    target: Box<Target>,
-    destination: Destination,
-    body: B,
-) -> ResponseFuture {
-    match destination {
-        Destination::Stream(name) => match target.request.method {
-            Method::PUT | Method::POST => dispatch_with_body(api, cors_policy, target, name, body),
-            _ => dispatch_without_body(api, cors_policy, target, name),
-        },
-        Destination::Listing(query) => list(api, cors_policy, target, query),
-        Destination::Control(route) => finish(cors_policy, async move {
-            let body = body::read(&api, &target, body, None).await;
-            subscriptions::answer(&api, &route, &target.request, &target.authorization, body).await
-        }),
-    }
+/// A request on its way to a response, which gets the headers for web pages.
+pub(super) struct Call {
+    pub(super) api: Arc<Api>,
+    pub(super) cors: CorsPolicy,
 }
 
-/// Passes on PUT and POST. The body is read before a refusal is sent, so that the client receives
-/// the response.
-fn dispatch_with_body<B: RequestBody>(
-    api: Arc<Api>,
-    cors_policy: CorsPolicy,
-    mut target: Box<Target>,
-    name: StreamName,
-    body: B,
-) -> ResponseFuture {
-    // Kept until the request is answered.
-    let ticket = Ticket::take_from(&mut target.request);
-    match target.request.method {
-        _ if live::is_asked(&target.request) => finish(cors_policy, async move {
-            let body = body.map_err(|error| error.to_string()).boxed_unsync();
-            live::handle(&api, target, name, body, ticket).await
-        }),
-        Method::PUT => finish(cors_policy, async move {
-            let body = body::read_in_turn(&api, &target, body, ticket.as_ref()).await;
-            api.respond(match body {
-                Ok(body) => put::handle(&api, target, name, body).await,
-                Err(problem) => Err(problem),
-            })
-        }),
-        _ => finish(cors_policy, async move {
-            // The early return keeps the result of reading out of this future. It then stays below
-            // 1 KiB, up to which the allocator of the binary has a fast path.
-            let body = match body::read_in_turn(&api, &target, body, ticket.as_ref()).await {
-                Ok(body) => body,
-                Err(problem) => return api.respond(Err(problem)),
-            };
-            api.respond(post::handle(&api, target, name, body).await)
-        }),
-    }
-}
-
-fn dispatch_without_body(
-    api: Arc<Api>,
-    cors_policy: CorsPolicy,
-    mut target: Box<Target>,
-    name: StreamName,
-) -> ResponseFuture {
-    // Kept until the request is answered.
-    let ticket = Ticket::take_from(&mut target.request);
-    match target.request.method {
-        Method::GET | Method::HEAD if ticket.is_some() => ResponseFuture::later(async move {
-            if let Some(ticket) = &ticket {
-                // If the wait times out, the read returns the data that is stored by then.
-                _ = ticket.wait(api.options.max_body_time).await;
+impl Call {
+    /// Answers a request of an authenticated sender, if the sender may do it.
+    fn enter<B: RequestBody>(
+        self,
+        mount: usize,
+        request: Parts,
+        body: B,
+        authorization: Authorization,
+    ) -> ResponseFuture {
+        let (target, destination) = match route(&self.api, request, mount, authorization) {
+            (target, Ok(destination)) => (target, destination),
+            (target, Err(problem)) => return self.refuse(target.request, body, problem),
+        };
+        if authorize::allows(&target, &destination) {
+            return self.dispatch(target, destination, body);
+        }
+        after(async move {
+            match authorize::check(&self.api, &target, &destination).await {
+                Ok(()) => self.dispatch(target, destination, body),
+                Err(problem) => self.refuse(target.request, body, problem),
             }
-            let answer = match target.authorization.check_valid(&api) {
-                Ok(()) => dispatch_without_body(api, cors_policy, target, name),
-                Err(problem) => finish_now(cors_policy, api.respond(Err(problem))),
-            };
-            let Ok(response) = answer.await;
-            response
-        }),
-        Method::GET => match get::try_now(&api, target, &name) {
-            Ok(answer) => finish_now(cors_policy, api.respond(answer)),
-            Err(read) => {
-                finish(cors_policy, async move { api.respond(get::handle(&api, name, read).await) })
+        })
+    }
+
+    /// Passes an allowed request to its handler.
+    ///
+    /// Each operation has its own boxed future. A single future for all of them would be as large
+    /// as the largest, and would store the request once for every function that it passes through.
+    fn dispatch<B: RequestBody>(
+        self,
+        target: Box<Target>,
+        destination: Destination,
+        body: B,
+    ) -> ResponseFuture {
+        let api = self.api;
+        match destination {
+            Destination::Stream(name) => {
+                match Query::parse(target.operation, &target.request.uri) {
+                    Ok(query) => Self { api, ..self }.of_stream(target, name, query, body),
+                    Err(problem) => Self { api, ..self }.refuse(target.request, body, problem),
+                }
             }
-        },
-        Method::HEAD => finish(cors_policy, async move {
-            let query = target.request.uri.query().unwrap_or_default();
-            api.respond(head::handle(&api, &name, query).await)
-        }),
-        Method::DELETE | Method::PATCH => finish(cors_policy, async move {
-            let ticket = ticket.as_ref();
-            let answer = async {
-                if let Some(ticket) = ticket.filter(|_| target.authorization.is_checked()) {
-                    ticket.wait(api.options.max_body_time).await?;
-                    target.authorization.check_valid(&api)?;
-                }
-                match target.request.method {
-                    Method::DELETE => delete::handle(&api, target, &name, ticket).await,
-                    _ => trim::handle(&api, target, &name, ticket).await,
-                }
-            };
-            api.respond(answer.await)
-        }),
-        _ => finish_now(cors_policy, Problem::method_not_allowed().into_response()),
+            Destination::Listing(query) => later(self.cors, async move {
+                api.respond(match target.operation {
+                    Operation::Follow => Box::pin(group::handle(&api, target, *query)).await,
+                    _ => listing::handle(&api, &target, *query).await,
+                })
+            }),
+            Destination::Control(route) => later(self.cors, async move {
+                let body = body::read(&api, &target, body, None).await;
+                subscriptions::answer(&api, &route, &target.request, &target.authorization, body)
+                    .await
+            }),
+        }
+    }
+
+    /// Passes on a request for one stream. The body of a write is read before a refusal is sent,
+    /// so that the client receives the response.
+    fn of_stream<B: RequestBody>(
+        self,
+        mut target: Box<Target>,
+        name: StreamName,
+        query: Query,
+        body: B,
+    ) -> ResponseFuture {
+        let Self { api, cors } = self;
+        // Kept until the request is answered.
+        let ticket = Ticket::take_from(&mut target.request);
+        match (target.operation, ticket) {
+            (operation, ticket) if operation.is_live_append() => later(cors, async move {
+                let body = body.map_err(|error| error.to_string()).boxed_unsync();
+                live::handle(&api, target, name, body, ticket).await
+            }),
+            (Operation::Create { .. }, ticket) => later(cors, async move {
+                api.respond(match body::read_in_turn(&api, &target, body, ticket.as_ref()).await {
+                    Ok(body) => put::handle(&api, target, name, body).await,
+                    Err(problem) => Err(problem),
+                })
+            }),
+            (Operation::Append { .. }, ticket) => later(cors, async move {
+                // The early return keeps the result of reading out of this future. It then stays
+                // below 1 KiB, up to which the allocator of the binary has a fast path.
+                let body = match body::read_in_turn(&api, &target, body, ticket.as_ref()).await {
+                    Ok(body) => body,
+                    Err(problem) => return api.respond(Err(problem)),
+                };
+                api.respond(post::handle(&api, target, name, body).await)
+            }),
+            (Operation::Unknown, _) => {
+                Self { api, cors }.now(Err(remove::unknown(&target.request)))
+            }
+            (_, Some(ticket)) => ResponseFuture::later(async move {
+                let ready = match ticket.wait(api.options.max_body_time).await {
+                    Ok(()) => target.authorization.check_valid(&api),
+                    Err(overloaded) => Err(overloaded.into()),
+                };
+                let Ok(response) = match ready {
+                    Ok(()) => Self { api, cors }.of_stream(target, name, query, body).await,
+                    Err(problem) => Self { api, cors }.now(Err(problem)).await,
+                };
+                response
+            }),
+            (Operation::Delete, None) => {
+                later(cors, async move { api.respond(remove::delete(&api, target, &name).await) })
+            }
+            (Operation::Trim | Operation::Erase, None) => {
+                later(
+                    cors,
+                    async move { api.respond(remove::patch(&api, target, &name, query).await) },
+                )
+            }
+            (Operation::Head, None) => {
+                later(cors, async move { api.respond(head::handle(&api, &name, &query).await) })
+            }
+            _ => match page::try_now(&api, target, &name, &query) {
+                Ok(answer) => Self { api, cors }.now(answer),
+                Err(target) => later(cors, async move {
+                    api.respond(read::handle(&api, target, &name, query).await)
+                }),
+            },
+        }
+    }
+
+    /// Refuses a request. Later requests of its connection do not wait for its body.
+    pub(super) fn refuse<B: RequestBody>(
+        self,
+        mut request: Parts,
+        body: B,
+        problem: Problem,
+    ) -> ResponseFuture {
+        drop(Ticket::take_from(&mut request));
+        if Operation::of(&request.method, &request.uri, &request.headers).is_live_append() {
+            // Its body may never end.
+            let refused = live::respond(&self.api, request.version, Err(problem));
+            return self.now(Ok(refused));
+        }
+        let Self { api, cors } = self;
+        later(cors, async move { api.respond(body::refuse(&api, &request, body, problem).await) })
+    }
+
+    fn now(self, answer: Result<Response, Problem>) -> ResponseFuture {
+        let mut response = self.api.respond(answer);
+        self.cors.add_headers(response.headers_mut());
+        ResponseFuture::ready(response)
     }
 }
 
-fn list(
-    api: Arc<Api>,
-    cors_policy: CorsPolicy,
-    target: Box<Target>,
-    query: ListQuery,
-) -> ResponseFuture {
-    finish(cors_policy, async move { api.respond(listing::handle(&api, &target, query).await) })
-}
-
-/// Refuses a request. Later requests of its connection do not wait for its body.
-pub(super) fn refuse<B: RequestBody>(
-    api: Arc<Api>,
-    cors_policy: CorsPolicy,
-    mut request: Parts,
-    body: B,
-    problem: Problem,
-) -> ResponseFuture {
-    drop(Ticket::take_from(&mut request));
-    if live::is_asked(&request) {
-        // Its body may never end.
-        return finish_now(cors_policy, live::refused(&api, &request, problem));
-    }
-    finish(
-        cors_policy,
-        async move { api.respond(body::refuse(&api, &request, body, problem).await) },
-    )
-}
-
-fn finish(
-    cors_policy: CorsPolicy,
+fn later(
+    cors: CorsPolicy,
     answer: impl Future<Output = Response> + Send + 'static,
 ) -> ResponseFuture {
     // An async block would store the future of the answer twice.
     ResponseFuture::later(answer.map(|mut response| {
-        cors_policy.add_headers(response.headers_mut());
+        cors.add_headers(response.headers_mut());
         response
     }))
 }
 
-fn finish_now(cors_policy: CorsPolicy, mut response: Response) -> ResponseFuture {
-    cors_policy.add_headers(response.headers_mut());
-    ResponseFuture::ready(response)
+/// Continues with a request after a step that has to wait.
+fn after(step: impl Future<Output = ResponseFuture> + Send + 'static) -> ResponseFuture {
+    ResponseFuture::later(step.flatten().map(|Ok(response)| response))
 }

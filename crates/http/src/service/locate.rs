@@ -10,13 +10,13 @@ use http_body::Body as _;
 use streamkeeper::StreamName;
 use streamkeeper::protocol::subscription::SubscriptionId;
 
-use super::dispatch;
-use crate::read::{group, listing};
+use super::dispatch::{self, Call};
+use crate::read::live::group;
 use crate::request::body::{self, HeldBack, Ticket};
 use crate::request::control_route::{ControlAction, ControlRoute};
-use crate::request::list_query::ListQuery;
+use crate::request::query::{DEFAULT_LIMIT, Query};
 use crate::request::target::Destination;
-use crate::{Problem, ResponseFuture, StreamService};
+use crate::{Operation, Problem, ResponseFuture, StreamService};
 
 /// The target of a request, as far as its head shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl StreamService {
     /// Determines the target of a request. Pass the request to [`serve`](Self::serve) afterwards
     /// with the returned extensions, so that its sender is authenticated only once.
     pub async fn locate(&self, request: Parts) -> (Parts, Located) {
-        let mount = self.mount().length(request.uri.path());
+        let mount = self.mount.length(request.uri.path());
         let Some(mount) = mount.filter(|_| request.method != Method::OPTIONS) else {
             return (request, Located::Nothing);
         };
@@ -53,14 +53,14 @@ impl StreamService {
             return (request, Located::Nothing);
         };
         let (target, destination) =
-            match dispatch::route(self.api(), request, mount, authorization.clone()) {
-                Ok(found) => found,
-                Err((request, _)) => return (request, Located::Nothing),
-            };
+            dispatch::route(&self.api, request, mount, authorization.clone());
         let located = match destination {
-            Destination::Stream(name) => Located::Stream(name),
-            Destination::Listing(query) => Located::Listing { limit: listing::limit(&query) },
-            Destination::Control(route) => self.locate_control(&target.request, &route),
+            Ok(Destination::Stream(name)) => Located::Stream(name),
+            Ok(Destination::Listing(query)) => {
+                Located::Listing { limit: query.limit.unwrap_or(DEFAULT_LIMIT) }
+            }
+            Ok(Destination::Control(route)) => self.locate_control(&target.request, &route),
+            Err(_) => Located::Nothing,
         };
         let mut request = target.request;
         request.extensions.insert(authorization);
@@ -70,8 +70,7 @@ impl StreamService {
     /// Whether a request for a [listing](Located::Listing) follows the streams instead. Its
     /// response is endless.
     pub fn follows_streams(request: &Parts) -> bool {
-        let query = ListQuery::parse(request.uri.query().unwrap_or_default());
-        query.is_ok_and(|query| query.group.is_some())
+        Operation::of(&Method::GET, &request.uri, &request.headers).at_mount() == Operation::Follow
     }
 
     /// Merges the responses of several servers to a request that [follows
@@ -87,11 +86,11 @@ impl StreamService {
     fn locate_control(&self, request: &Parts, route: &ControlRoute) -> Located {
         let is_listing = route.action == Some(ControlAction::Subscriptions)
             && request.method == Method::GET
-            && self.api().options.listing;
+            && self.api.options.listing;
         if is_listing {
-            let query = ListQuery::parse(request.uri.query().unwrap_or_default());
+            let query = Query::parse(Operation::List, &request.uri);
             return query.map_or(Located::Nothing, |query| Located::Subscriptions {
-                limit: listing::limit(&query),
+                limit: query.limit.unwrap_or(DEFAULT_LIMIT),
             });
         }
         SubscriptionId::from_path(route.id()).map_or(Located::Nothing, Located::Subscription)
@@ -107,7 +106,7 @@ impl StreamService {
         let Some(ticket) = ticket.filter(|_| body::producer(&parts).is_none()) else {
             return http::Request::from_parts(parts, body);
         };
-        let max_wait = self.api().options.max_body_time;
+        let max_wait = self.api.options.max_body_time;
         // After the timeout the request is sent anyway: the other server may refuse it.
         let turn = async move { _ = ticket.wait(max_wait).await };
         let body = if body.is_end_stream() {
@@ -125,7 +124,7 @@ impl StreamService {
         B: http_body::Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
     {
         let (parts, body) = request.into_parts();
-        dispatch::refuse(self.api().clone(), self.cors(&parts), parts, body, problem)
+        Call { api: self.api.clone(), cors: self.cors(&parts) }.refuse(parts, body, problem)
     }
 }
 

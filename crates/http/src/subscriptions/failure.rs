@@ -19,9 +19,9 @@ use streamkeeper::{
 };
 use streamkeeper_protocol::InvalidName;
 
-use super::json;
 use crate::Problem;
 use crate::problem::PROBLEM_JSON;
+use crate::response::json;
 
 /// Why a control request is refused.
 #[derive(Debug)]

@@ -6,12 +6,12 @@ use serde::Serialize;
 use streamkeeper::SubscriptionError;
 use streamkeeper::protocol::subscription::{Description, LinkPage, Status, SubscriptionId};
 
+use super::Call;
 use super::failure::Failure;
-use super::{Call, json};
-use crate::Problem;
 use crate::access::Denied;
-use crate::read::listing;
-use crate::request::list_query::{ListQuery, MAX_LIMIT};
+use crate::request::query::{DEFAULT_LIMIT, MAX_LIMIT, Query};
+use crate::response::json;
+use crate::{Operation, Problem};
 
 /// Maximum number of subscriptions that a request checks for a caller with few permissions.
 const MOST_LOOKED_AT: usize = 10_000;
@@ -50,10 +50,11 @@ impl From<Description> for Entry {
 impl Call<'_> {
     /// Returns a page of the subscriptions whose ids start with a prefix.
     pub(super) async fn list(&self) -> Result<Response, Failure> {
-        let query = ListQuery::parse(self.request.uri.query().unwrap_or_default())?;
+        let query = Query::parse(Operation::List, &self.request.uri)?;
         let after = query.after.as_deref().map(SubscriptionId::stored).transpose()?;
-        let limit = listing::limit(&query);
-        let (subscriptions, is_last) = self.entries(&query.prefix, after, limit).await?;
+        let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
+        let prefix = query.prefix.unwrap_or_default();
+        let (subscriptions, is_last) = self.entries(&prefix, after, limit).await?;
         let next = subscriptions.last().map(|entry| entry.id.clone()).filter(|_| !is_last);
         let listed = Listed { subscriptions, next };
         Ok(json(StatusCode::OK, serde_json::to_vec(&listed).unwrap_or_default()))

@@ -1,12 +1,13 @@
 //! PATCH with `Stream-Erase`: erase messages in place, our extension.
 
+use std::sync::Arc;
+
 use axum::response::Response;
 use http::StatusCode;
 use streamkeeper::{EraseError, EraseRequest, ReadFrom, StreamName, Streamkeeper};
+use streamkeeper_protocol::Filter;
 
-use super::parameters;
 use super::position::Position;
-use crate::request::read_query::ReadQuery;
 use crate::request::target::Target;
 use crate::{Action, Api, Denied, Problem, Resource, response};
 
@@ -17,27 +18,23 @@ const NAMED_FORKS: usize = 10;
 pub(super) struct Erasure {
     /// Single messages, and ranges without their ends.
     parts: Vec<(Position, Option<Position>)>,
-    query: ReadQuery,
 }
 
 impl Erasure {
     /// Parses the value of the header, a list such as `message:3, message:7..now`.
-    pub(super) fn of(value: &[u8], target: &Target) -> Result<Self, Problem> {
+    pub(super) fn of(list: &str) -> Result<Self, Problem> {
         let part = |text: &str| match text.split_once("..") {
             Some((from, until)) => Ok((Position::parse(from)?, Some(Position::parse(until)?))),
             None => Ok((single(text)?, None)),
         };
-        let list = std::str::from_utf8(value).unwrap_or_default();
-        let parts = list.split(',').map(part).collect::<Result<_, Problem>>()?;
-        parameters::only(&["where"], target, "an erasure")?;
-        let query = target.request.uri.query().unwrap_or_default();
-        Ok(Self { parts, query: ReadQuery::parse(query)? })
+        Ok(Self { parts: list.split(',').map(part).collect::<Result<_, Problem>>()? })
     }
 
     pub(super) async fn execute(
         self,
         keeper: &Streamkeeper,
         name: &StreamName,
+        filter: Option<Arc<Filter>>,
         target: &Target,
     ) -> Result<Response, Problem> {
         let mut request = EraseRequest::new();
@@ -50,8 +47,8 @@ impl Erasure {
                 None => request.message(resolve(from).await?),
             };
         }
-        if let Some(filter) = self.query.filter {
-            request = request.matching(*filter);
+        if let Some(filter) = filter {
+            request = request.matching(Arc::unwrap_or_clone(filter));
         }
         let erased = match keeper.erase(name, request.clone()).await {
             Err(EraseError::Shared { sources, .. }) => {

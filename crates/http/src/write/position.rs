@@ -3,7 +3,7 @@
 use streamkeeper::{ReadError, ReadFrom, StreamName, Streamkeeper};
 
 use crate::Problem;
-use crate::request::read_query;
+use crate::request::query;
 
 /// The position of a message.
 #[derive(Debug, Clone, Copy)]
@@ -16,7 +16,7 @@ pub(super) enum Position {
 impl Position {
     pub(super) fn parse(text: &str) -> Result<Self, Problem> {
         let text = text.trim();
-        match read_query::message(text) {
+        match query::message(text) {
             Some(number) => Ok(Self::Message(number)),
             None => {
                 let invalid = |error| Problem::invalid("invalid_offset", error);

@@ -3,7 +3,7 @@
 use http::Method;
 use http::request::Parts;
 use streamkeeper_auth::signed_url::{LIVE, VERSION};
-use streamkeeper_http::{Access, Action, Resource};
+use streamkeeper_http::{Access, Action, Resource, StreamService};
 
 use crate::config::routes::DEFAULT_BASE_PATHS;
 
@@ -74,8 +74,7 @@ pub(super) fn uncovered(access: &Access<'_>) -> Option<String> {
         }
         // A listing refuses `stream`, so such a URL has only one use.
         Action::List if matches!(resource, Resource::Streams { .. }) && !has("stream") => {
-            let follows =
-                parameters.into_iter().any(|(name, value)| name == "live" && value == "sse");
+            let follows = StreamService::follows_streams(request);
             let detail =
                 "the URL is signed either to list streams, or with live=sse to follow them";
             (follows != has(LIVE)).then(|| detail.to_owned())

@@ -42,6 +42,8 @@ pin_project! {
         // sufficient.
         is_counted: bool,
         share: usize,
+        // Whether each piece is sent immediately, because the next one is not written yet.
+        is_live: bool,
         // Number of bytes since other tasks have last run.
         since_pause: usize,
         pause: Option<OthersFirst>,
@@ -64,6 +66,7 @@ impl WatchedBody {
         report: RequestReport,
         is_http2: bool,
         has_tls: bool,
+        is_live: bool,
     ) -> Self {
         Self {
             body,
@@ -71,6 +74,7 @@ impl WatchedBody {
             report,
             is_counted: is_http2,
             share: if is_http2 || has_tls { SHARE } else { PLAIN_SHARE },
+            is_live,
             since_pause: 0,
             pause: None,
             rest: Bytes::new(),
@@ -121,7 +125,8 @@ impl http_body::Body for WatchedBody {
                 return Poll::Pending;
             }
             let mut is_waiting = false;
-            let gather = || gather(this.body, this.after, *this.share, &mut is_waiting, context);
+            let most = if *this.is_live { 0 } else { *this.share };
+            let gather = || gather(this.body, this.after, most, &mut is_waiting, context);
             let frame = this.report.enter(gather);
             if is_waiting || frame.is_pending() {
                 *this.pending_in_poll = poll;
@@ -169,8 +174,8 @@ impl http_body::Body for WatchedBody {
     }
 }
 
-/// Collects all available data of a body, so that the socket gets it in one call. Sets `is_waiting`
-/// if the body was polled until it had no more data.
+/// Collects up to `most` available bytes of a body, so that the socket gets them in one call. Sets
+/// `is_waiting` if the body was polled until it had no more data.
 fn gather(
     mut body: Pin<&mut Body>,
     after: &mut Option<Box<After>>,
@@ -191,8 +196,7 @@ fn gather(
         Some(Err(error)) => return Poll::Ready(Some(Err(error))),
         None => return Poll::Ready(None),
     };
-    // A live response announces no length, and each of its pieces is sent immediately.
-    if body.is_end_stream() || body.size_hint().lower() == 0 {
+    if body.is_end_stream() || data.len() >= most {
         return Poll::Ready(Some(Ok(Frame::data(data.into()))));
     }
     let mut gathered = Gathering::default();
@@ -240,7 +244,7 @@ mod tests {
         let activity = Arc::new(Activity::default());
         let request = OpenRequest::begin(&activity, is_http2, false);
         let body = Body::from(vec![7; length]);
-        (activity, WatchedBody::new(body, request, report(), is_http2, false))
+        (activity, WatchedBody::new(body, request, report(), is_http2, false, false))
     }
 
     #[tokio::test]
@@ -291,7 +295,7 @@ mod tests {
             let pieces = stream::iter(pieces.map(|piece| Ok::<_, Infallible>(Frame::data(piece))));
             let request = OpenRequest::begin(&activity, is_http2, false);
             let body = Body::new(StreamBody::new(pieces));
-            let mut body = WatchedBody::new(body, request, report(), is_http2, has_tls);
+            let mut body = WatchedBody::new(body, request, report(), is_http2, has_tls, false);
             let mut turns = 0;
             loop {
                 match futures::poll!(body.frame()) {
@@ -313,7 +317,7 @@ mod tests {
         let events = ["one", "two"].map(|event| Ok::<_, Infallible>(Frame::data(event.into())));
         let live = Body::new(StreamBody::new(stream::iter(events)));
         let request = OpenRequest::begin(&activity, false, true);
-        let mut body = WatchedBody::new(live, request, report(), false, false);
+        let mut body = WatchedBody::new(live, request, report(), false, false, true);
         for event in ["one", "two"] {
             let mut piece = body.frame().await.expect("a frame").expect("a frame");
             let data = piece.data_mut().expect("data");
@@ -333,8 +337,14 @@ mod tests {
             Poll::<Option<Result<Frame<Bytes>, Infallible>>>::Pending
         });
         let request = OpenRequest::begin(&activity, false, true);
-        let body =
-            WatchedBody::new(Body::new(StreamBody::new(nothing)), request, report(), false, false);
+        let body = WatchedBody::new(
+            Body::new(StreamBody::new(nothing)),
+            request,
+            report(),
+            false,
+            false,
+            true,
+        );
         let mut body = std::pin::pin!(body);
         for poll in 1..=2 {
             activity.begin_poll();

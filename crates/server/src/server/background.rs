@@ -40,8 +40,7 @@ impl Background {
             let Backend { keeper, storage, .. } = &health.backend;
             health.readiness.check_permits(keeper);
             observer.sample();
-            let held = keeper.pending_bytes() + streams.outgoing_bytes();
-            caches.resize(held, keeper, &**storage);
+            caches.resize(keeper, &**storage, &streams);
         }
     }
 

@@ -7,7 +7,7 @@ use http::StatusCode;
 use streamkeeper_observer::Counters;
 use streamkeeper_storage::Durations;
 
-use super::requests::Operation;
+use streamkeeper_http::Operation;
 
 /// Counters of responses. Each response needs a single addition.
 #[derive(Debug, Default)]
@@ -22,14 +22,14 @@ impl Traffic {
     /// Counts a response, and the time until its head was ready.
     pub(crate) fn answered(&self, operation: Operation, status: StatusCode, time: Duration) {
         match operation {
-            Operation::Create | Operation::Append | Operation::Delete => self.writes.record(time),
-            Operation::Read | Operation::Head => self.reads.record(time),
-            Operation::LongPoll | Operation::Sse | Operation::Raw => {
-                self.live_reads.fetch_add(1, Ordering::Relaxed);
-            }
             // Its duration is that of its writer.
-            Operation::LiveAppend => {}
-            Operation::Other => return,
+            _ if operation.is_live_append() => {}
+            _ if operation.is_live_read() => _ = self.live_reads.fetch_add(1, Ordering::Relaxed),
+            Operation::Create { .. } | Operation::Append { .. } | Operation::Delete => {
+                self.writes.record(time)
+            }
+            Operation::Read | Operation::Head => self.reads.record(time),
+            _ => return,
         }
         if status.is_server_error() {
             self.failures.fetch_add(1, Ordering::Relaxed);

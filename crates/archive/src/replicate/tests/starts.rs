@@ -55,10 +55,8 @@ async fn a_slow_restore_gets_what_a_faster_server_has_archived() {
     let (mut first, bucket) = (first, store.bucket("a"));
     fs::write(first.dir.path().join("keys/one"), "read last").unwrap();
     first.restart(store.bucket("a"), quick()).await.unwrap();
-    wait_for("the keys", async || {
-        Restore::find(&bucket, None).await.unwrap().cut.keys.is_some()
-    })
-    .await;
+    wait_for("the keys", async || Restore::find(&bucket, None).await.unwrap().cut.keys.is_some())
+        .await;
     first.stop().await;
 
     let dir = tempfile::tempdir().unwrap();

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use super::arriving::Pool;
 use super::order::Ticket;
 use super::queue::RequestQueue;
+use crate::Operation;
 
 /// The requests of one HTTP/2 connection: their order, and the memory for bodies that are still
 /// arriving.
@@ -58,7 +59,8 @@ impl ConnectionBodies {
 
     /// Records the arrival of a request. Call it before the first await, or else the order is lost.
     pub fn arrived<B: Body>(&self, request: &mut http::Request<B>) {
-        let ticket = Ticket::new(&self.queue, request.method(), request.uri());
+        let operation = Operation::of(request.method(), request.uri(), request.headers());
+        let ticket = Ticket::new(&self.queue, operation, request.uri().path());
         if ticket.is_some() || !request.body().is_end_stream() {
             request.extensions_mut().insert(Self { ticket, ..self.clone() });
         }

@@ -12,13 +12,13 @@ use std::task::Waker;
 use std::time::Duration;
 
 use http::request::Parts;
-use http::{Method, Uri};
 use parking_lot::Mutex;
 use streamkeeper::{StreamName, Unavailable};
 use tokio::time::timeout;
 
 use super::ConnectionBodies;
 use super::queue::{Kind, Number, RequestQueue};
+use crate::Operation;
 
 /// Maximum time for which a read waits for the writes before it. Clients do not expect a read to
 /// include a body that takes longer to arrive.
@@ -47,19 +47,21 @@ impl Ticket {
     /// Creates a ticket for a new request if it has to wait, or if others may have to wait for it.
     pub(super) fn new(
         queue: &Arc<Mutex<RequestQueue>>,
-        method: &Method,
-        uri: &Uri,
+        operation: Operation,
+        path: &str,
     ) -> Option<Self> {
-        let kind = match *method {
-            Method::GET | Method::HEAD => Kind::Read,
-            Method::DELETE => Kind::Delete,
+        let kind = match operation {
+            // Live reads also get data that is written later.
+            _ if operation.is_live_read() => return None,
+            Operation::Read | Operation::Head => Kind::Read,
+            Operation::Delete => Kind::Delete,
             _ => Kind::Write,
         };
-        // Most reads have nothing to wait for, and live reads also get data that is written later.
-        if kind == Kind::Read && (queue.lock().is_empty() || is_live(uri)) {
+        // Most reads have nothing to wait for.
+        if kind == Kind::Read && queue.lock().is_empty() {
             return None;
         }
-        let stream = stream_key(uri.path());
+        let stream = stream_key(path);
         let (number, is_ready) = queue.lock().push(stream, kind);
         let is_read = kind == Kind::Read;
         Some(Self(Arc::new(QueueEntry { queue: queue.clone(), number, is_ready, is_read })))
@@ -89,7 +91,9 @@ impl Ticket {
         let max_wait = if self.0.is_read { max_wait.min(MAX_READ_WAIT) } else { max_wait };
         let ready = poll_fn(|context| self.0.queue.lock().poll(self.0.number, context.waker()));
         // Boxed, because few requests have to wait.
-        Box::pin(timeout(max_wait, ready)).await.map_err(|_| Unavailable::Overloaded)
+        let is_ready = Box::pin(timeout(max_wait, ready)).await.is_ok();
+        // A read then returns the data that is stored by now.
+        if is_ready || self.0.is_read { Ok(()) } else { Err(Unavailable::Overloaded) }
     }
 
     /// Returns the guard that blocks the next write.
@@ -136,12 +140,10 @@ fn stream_key(path: &str) -> u64 {
     hasher.finish()
 }
 
-fn is_live(uri: &Uri) -> bool {
-    uri.query().is_some_and(|query| query.contains("live="))
-}
-
 #[cfg(test)]
 mod tests {
+    use http::Method;
+
     use super::*;
 
     #[test]
@@ -154,7 +156,10 @@ mod tests {
     #[test]
     fn only_reads_behind_writes_take_a_ticket() {
         let queue = Arc::default();
-        let take = |method, uri: &'static str| Ticket::new(&queue, &method, &uri.parse().unwrap());
+        let take = |method: Method, uri: &str| {
+            let uri: http::Uri = uri.parse().unwrap();
+            Ticket::new(&queue, Operation::of(&method, &uri, &Default::default()), uri.path())
+        };
         assert!(take(Method::GET, "/s/a").is_none());
         let write = take(Method::POST, "/s/a").unwrap();
         assert!(write.is_ready());

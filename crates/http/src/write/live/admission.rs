@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use http::request::Parts;
-use http::{HeaderValue, Method};
+use http::Method;
 use streamkeeper::server::ServerExt;
 use streamkeeper::{LiveAppendRequest, Offset, StreamName};
 use tokio::time::{Instant, timeout};
 
 use super::body::{PIECE_BYTES, expired};
-use crate::request::authorization::Authorization;
 use crate::request::lease::Lease;
 use crate::request::target::Target;
 use crate::{Action, Api, Denied, Problem, Reservation, Resource};
@@ -20,31 +18,36 @@ const RATE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The sender of a live append.
 pub(super) struct Admission {
-    authorization: Authorization,
     name: StreamName,
-    /// The request, if the authorizer looks at it.
-    request: Option<Box<Parts>>,
+    /// The request, if there is an authorizer.
+    target: Option<Box<Target>>,
 }
 
 impl Admission {
     pub(super) fn new(target: Target, name: StreamName) -> Self {
-        let Target { request, authorization, .. } = target;
-        let request = authorization.is_checked().then(|| Box::new(detached(request)));
-        Self { authorization, name, request }
+        Self {
+            name,
+            target: target.authorization.is_checked().then(|| Box::new(target.detached())),
+        }
     }
 
     pub(super) fn lease(&self, api: &Api) -> Lease {
-        Lease::new(api, &self.authorization)
+        self.target
+            .as_ref()
+            .map(|target| Lease::new(api, &target.authorization))
+            .unwrap_or_default()
     }
 
     /// Checks a piece of the body by its size. Waits if the sender is too fast.
     pub(super) async fn admit(&self, api: &Api, bytes: usize) -> Result<Reservation, Problem> {
-        let Some(request) = &self.request else { return Ok(None) };
+        let Some(Target { request, authorization, .. }) = self.target.as_deref() else {
+            return Ok(None);
+        };
         let action = match request.method {
             Method::PUT => Action::Create,
             _ => Action::Append,
         };
-        let admit = || self.authorization.admit_body(action, &self.name, request, bytes);
+        let admit = || authorization.admit_body(action, &self.name, request, bytes);
         let mut admitted = admit();
         let deadline = Instant::now() + RATE_PATIENCE * bytes.div_ceil(PIECE_BYTES).max(1) as u32;
         while let Err(Denied::TooMany { retry_after, .. }) = admitted
@@ -54,12 +57,12 @@ impl Admission {
             if timeout(retry_after, api.keeper.live_requests_end()).await.is_ok() {
                 break;
             }
-            self.authorization.check_valid(api).map_err(|_| expired())?;
+            authorization.check_valid(api).map_err(|_| expired())?;
             admitted = admit();
         }
         admitted?;
         let stream = Resource::Stream(&self.name);
-        Ok(self.authorization.reserve(Action::Append, stream, request, bytes).await?)
+        Ok(authorization.reserve(Action::Append, stream, request, bytes).await?)
     }
 }
 
@@ -77,17 +80,4 @@ pub(super) async fn limit_creator(
     } else {
         request.if_match(tail)
     }
-}
-
-/// Copies the head of a request out of the connection's read buffer, which it would keep in memory.
-fn detached(mut request: Parts) -> Parts {
-    if let Ok(uri) = request.uri.to_string().parse() {
-        request.uri = uri;
-    }
-    for value in request.headers.values_mut() {
-        if let Ok(copy) = HeaderValue::from_bytes(value.as_bytes()) {
-            *value = copy;
-        }
-    }
-    request
 }

@@ -12,9 +12,10 @@ use http_body::{Body, Frame};
 use http_body_util::BodyExt;
 use streamkeeper::server::ServerExt;
 use tokio::sync::SemaphorePermit;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::sleep;
 
 use crate::config::MAX_WAIT;
+use crate::fairness::budget::{Pacer, Work};
 use crate::request::body::Arriving;
 use crate::request::lease::Lease;
 use crate::{Api, Denied, Problem};
@@ -26,9 +27,6 @@ pub(super) const PIECE_BYTES: usize = 16 << 10;
 /// Incomplete messages of at most this size are not counted. The number of live appends limits
 /// them.
 const SMALL_BYTES: usize = 4096;
-
-/// Number of bytes after which other tasks run.
-const SHARE_BYTES: usize = 256 << 10;
 
 /// A body that arrives for a live append.
 pub(super) struct LiveBody<'a, B> {
@@ -46,7 +44,7 @@ pub(super) struct LiveBody<'a, B> {
     /// The error after the last piece.
     error: Option<Problem>,
     has_ended: bool,
-    since_yield: usize,
+    pacer: Pacer,
 }
 
 impl<'a, B> LiveBody<'a, B>
@@ -64,7 +62,7 @@ where
             unstored_piece: None,
             error: None,
             has_ended: false,
-            since_yield: 0,
+            pacer: Pacer::default(),
         }
     }
 
@@ -80,15 +78,12 @@ where
         if self.api.keeper.live_requests_end().now_or_never().is_some() {
             return Err(shutting_down());
         }
-        if self.since_yield >= SHARE_BYTES {
-            self.since_yield = 0;
-            self.api.budget.yield_now().await;
-        }
         if self.arrived.is_empty()
             && let Some(first) = self.data().await?
         {
             self.arrived.extend_from_slice(&first);
         }
+        self.pacer.spend(&self.api.budget, Work::Move, self.arrived.len()).await;
         // Also at the end of the body, which may close the stream.
         if self.lease.has_ended() {
             return Err(expired());
@@ -98,9 +93,7 @@ where
         }
         self.collect(&mut Context::from_waker(Waker::noop()));
         self.unstored_piece = self.large_piece.take();
-        let piece = std::mem::take(&mut self.arrived).into_boxed_slice();
-        self.since_yield += piece.len();
-        Ok(Some(piece.into()))
+        Ok(Some(std::mem::take(&mut self.arrived).into_boxed_slice().into()))
     }
 
     /// Collects the next piece while the last one is stored. Otherwise each chunk of an HTTP/1.1
@@ -148,22 +141,13 @@ where
     }
 
     async fn wait(&mut self) -> Result<Option<Result<Frame<Bytes>, B::Error>>, Problem> {
-        let deadline = match self.api.options.live_append_idle {
-            Duration::ZERO => None,
-            idle => Some(Instant::now() + idle.min(MAX_WAIT)),
-        };
-        let too_late = async {
-            match deadline {
-                Some(deadline) => sleep_until(deadline).await,
-                None => std::future::pending().await,
-            }
-        };
+        let idle = self.api.options.live_append_idle;
         tokio::select! {
             biased;
             frame = self.body.frame() => Ok(frame),
             () = self.api.keeper.live_requests_end() => Err(shutting_down()),
             () = self.lease.ended() => Err(expired()),
-            () = too_late => Err(idle_for(self.api.options.live_append_idle)),
+            () = sleep(idle.min(MAX_WAIT)), if !idle.is_zero() => Err(idle_for(idle)),
         }
     }
 

@@ -14,6 +14,7 @@ use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
+use streamkeeper_storage::StorageError;
 use tokio::time::sleep;
 
 use self::member::Member;
@@ -255,7 +256,6 @@ impl GroupFollower {
         self.members.values().map(|member| (member.id, member.position, member.is_complete))
     }
 
-    /// Notes that a stream has changed.
     /// Like [`positions`](Self::positions), but data after a restore has another id than its
     /// stream. So a position in lost data is never taken for one in the data that replaces it.
     pub fn branches(&self) -> impl Iterator<Item = (StreamId, u64, bool)> {
@@ -264,6 +264,24 @@ impl GroupFollower {
         })
     }
 
+    /// Returns the number of streams that may still have messages for the reader.
+    #[doc(hidden)]
+    pub fn unfinished(&self) -> usize {
+        self.members.values().filter(|member| !member.is_complete && !member.had_all).count()
+    }
+
+    /// Returns the streams in which [`resume`](Self::resume) has found a position, and those that
+    /// it could not read. Call it before [`next`](Self::next).
+    #[doc(hidden)]
+    pub fn continued(&self) -> impl Iterator<Item = &StreamName> {
+        let failed = self.updates.iter().filter_map(|(name, update)| match update {
+            GroupUpdate::Unavailable(Unavailable::Storage(StorageError::Fenced)) => None,
+            update => matches!(update, GroupUpdate::Unavailable(_)).then_some(name),
+        });
+        self.members.iter().filter(|(_, it)| it.is_resumed).map(|(name, _)| name).chain(failed)
+    }
+
+    /// Notes that a stream has changed.
     fn changed(&mut self, name: StreamName, exists: bool) {
         match self.members.get_mut(&name) {
             Some(member) => {

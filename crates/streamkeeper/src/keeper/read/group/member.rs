@@ -23,6 +23,10 @@ pub(super) struct Member {
     pub(super) has_changed: bool,
     /// Whether the end of the closed stream was returned.
     pub(super) is_complete: bool,
+    /// Whether the reader began at the end of the closed stream.
+    pub(super) had_all: bool,
+    /// Whether the reader had a position in the stream before.
+    pub(super) is_resumed: bool,
 }
 
 /// A stream that was found, and the position where its reader begins.
@@ -76,6 +80,8 @@ impl Streamkeeper {
             is_reading: false,
             has_changed: false,
             is_complete: false,
+            had_all: live.closed && position == live.tail,
+            is_resumed: resumed.is_some(),
         };
         Ok(Found { member, trimmed, has_news: live.tail > position || live.closed })
     }

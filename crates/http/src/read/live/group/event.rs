@@ -1,0 +1,210 @@
+//! The events of a reader of many streams. Each contains updates of one or more streams.
+
+use bytes::Bytes;
+use data_encoding::BASE64;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use streamkeeper::{Offset, Page};
+use streamkeeper_protocol::json;
+use streamkeeper_protocol::sse::SseEncoding;
+
+use super::event_id::Positions;
+use crate::read::live::sse::charset::{DataEncoding, to_char};
+
+/// A change of a stream that is not a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Status {
+    /// The stream is closed, and all its messages were sent.
+    Closed,
+    /// The stream was deleted or has expired.
+    Deleted,
+    /// The stream does not exist.
+    Missing,
+    /// The caller may not read the stream.
+    Forbidden,
+    /// Retention has dropped messages that were not sent.
+    Trimmed,
+    /// The stream cannot be read at the moment.
+    Unavailable,
+    /// The stream is one too many to be followed.
+    TooManyStreams,
+}
+
+/// An event.
+#[derive(Debug, Default)]
+pub(super) struct Event {
+    /// JSON objects, each on its own `data` line.
+    pub(super) updates: Vec<u8>,
+    pub(super) deleted: Option<Deleted>,
+    pub(super) is_up_to_date: bool,
+    /// The positions after the event.
+    pub(super) positions: Positions,
+}
+
+/// Streams that have ended since the event after which a connection continues.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Deleted {
+    pub(super) count: usize,
+    /// Number of streams in the id of that event.
+    pub(super) of: usize,
+    /// The streams that the reader has, and that continue.
+    pub(super) except: Vec<String>,
+}
+
+impl Event {
+    pub(super) fn is_empty(&self) -> bool {
+        self.updates.is_empty() && self.deleted.is_none()
+    }
+
+    /// Adds an update. `offset` is the position of the next message.
+    pub(super) fn add(
+        &mut self,
+        stream: &str,
+        offset: Option<Offset>,
+        messages: Option<&[u8]>,
+        status: Option<Status>,
+    ) {
+        let (offset, status) = (member("offset", offset), member("status", status));
+        let messages = messages.unwrap_or_default();
+        self.push(&[b"{\"stream\":", &text(stream), &offset, messages, &status, b"}"]);
+    }
+
+    /// Adds the parts of one or more encoded updates.
+    pub(super) fn push(&mut self, parts: &[&[u8]]) {
+        if !self.updates.is_empty() && parts.iter().any(|part| !part.is_empty()) {
+            self.updates.extend(b",\ndata:");
+        }
+        parts.iter().for_each(|part| self.updates.extend_from_slice(part));
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        let (deleted, id) = (member("deleted", self.deleted.as_ref()), self.positions.encode());
+        let end = format!(",\"upToDate\":{}}}\nid:{id}\n\n", self.is_up_to_date);
+        [b"data:{\"updates\":[", &self.updates[..], b"]", &deleted, end.as_bytes()].concat().into()
+    }
+
+    /// Parses an event of another node; `None` for comments and other events.
+    pub(super) fn decode(text: &[u8]) -> Option<Self> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Data<'a> {
+            #[serde(borrow)]
+            updates: Vec<&'a RawValue>,
+            deleted: Option<Deleted>,
+            up_to_date: bool,
+        }
+        let lines = std::str::from_utf8(text).ok()?.lines();
+        let positions =
+            Positions::decode(lines.clone().find_map(|line| line.strip_prefix("id:"))?)?;
+        let data: String = lines.filter_map(|line| line.strip_prefix("data:")).collect();
+        let Data { updates, deleted, up_to_date } = serde_json::from_str(&data).ok()?;
+        let mut event = Self { updates: Vec::new(), deleted, is_up_to_date: up_to_date, positions };
+        updates.iter().for_each(|update| event.push(&[update.get().as_bytes()]));
+        Some(event)
+    }
+}
+
+/// The member of an update that contains the messages of a rendered page, if it has any.
+///
+/// Text that is not whole, because an append ended within a character, is sent as base64. So
+/// nothing is held back or replaced.
+pub(super) fn messages(page: &Page) -> Vec<u8> {
+    let stored = page.stored();
+    match DataEncoding::of(&page.content_type) {
+        _ if stored.is_empty() => Vec::new(),
+        DataEncoding::Protocol(SseEncoding::Json) => {
+            [&b",\"messages\":"[..], &json::wrap_to_vec(&stored)].concat()
+        }
+        DataEncoding::Latin1 => {
+            member("text", Some(String::from_iter(stored.concat().iter().map(to_char))))
+        }
+        DataEncoding::Protocol(encoding) => {
+            let whole = stored.concat();
+            match std::str::from_utf8(&whole) {
+                Ok(whole) if encoding == SseEncoding::Text => member("text", Some(whole)),
+                _ => member("base64", Some(BASE64.encode(&whole))),
+            }
+        }
+    }
+}
+
+/// A member of an object that follows others, if it has a value.
+fn member(name: &str, value: Option<impl Serialize>) -> Vec<u8> {
+    value.map_or_else(Vec::new, |value| [b",\"", name.as_bytes(), b"\":", &text(value)].concat())
+}
+
+fn text(value: impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(&value).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use streamkeeper::{ContentType, SharedChunk, StreamId};
+    use streamkeeper_protocol::Batch as Messages;
+    use streamkeeper_storage::Chunk;
+
+    use super::*;
+
+    fn page(content_type: &str, payload: &'static [u8], closed: bool) -> Page {
+        let batch = Messages::one(Bytes::from_static(payload)).unwrap();
+        let chunk = Chunk { position: 0, batch };
+        Page {
+            id: StreamId::new(uuid::Uuid::nil()),
+            lineage: None,
+            content_type: ContentType::parse(content_type).unwrap(),
+            start: Offset::ZERO,
+            next_offset: Offset::new(chunk.end()),
+            chunks: vec![SharedChunk::new(chunk)],
+            up_to_date: true,
+            closed,
+        }
+    }
+
+    /// Decodes the data of an event like a browser.
+    fn data(event: &[u8]) -> Value {
+        let text = std::str::from_utf8(event).unwrap();
+        let lines = text.lines().filter_map(|line| line.strip_prefix("data:"));
+        serde_json::from_str(&lines.collect::<Vec<_>>().join("\n")).unwrap()
+    }
+
+    #[test]
+    fn one_event_has_the_updates_of_several_streams() {
+        let (mut batch, page) =
+            (Event::default(), page("application/json", b"{\"n\":1},[2],", false));
+        batch.add("a", Some(page.next_offset), Some(&messages(&page)), None);
+        batch.add("b \"\n", Some(Offset::new(7)), None, Some(Status::Trimmed));
+        batch.add("c", None, None, Some(Status::Missing));
+        batch.is_up_to_date = true;
+        let event = batch.encode();
+        assert_eq!(Event::decode(&event).unwrap().encode(), event);
+        assert!(event.ends_with(b"],\"upToDate\":true}\nid:AQ\n\n"), "{}", event.escape_ascii());
+        let expected = json!({ "updates": [
+            { "stream": "a", "offset": Offset::new(12), "messages": [{ "n": 1 }, [2]] },
+            { "stream": "b \"\n", "offset": Offset::new(7), "status": "trimmed" },
+            { "stream": "c", "status": "missing" },
+        ], "upToDate": true });
+        assert_eq!(data(&event), expected);
+        assert_eq!(data(&Event::default().encode()), json!({ "updates": [], "upToDate": false }));
+    }
+
+    #[test]
+    fn the_content_type_decides_the_form_of_messages() {
+        for (content_type, payload, expected) in [
+            ("text/plain", &b"a\r\n \"b\""[..], json!({ "text": "a\r\n \"b\"" })),
+            ("text/plain", b"caf\xc3", json!({ "base64": "Y2Fmww==" })),
+            ("text/plain; charset=latin1", b"caf\xe9", json!({ "text": "caf\u{e9}" })),
+            ("image/png", b"\x89PNG", json!({ "base64": "iVBORw==" })),
+        ] {
+            let (mut event, page) = (Event::default(), page(content_type, payload, true));
+            event.add("a", None, Some(&messages(&page)), Some(Status::Closed));
+            let mut update = data(&event.encode())["updates"][0].take();
+            assert_eq!(update["status"], "closed");
+            let members = expected.as_object().unwrap();
+            for (name, value) in members {
+                assert_eq!(update[name].take(), *value, "{content_type}");
+            }
+        }
+    }
+}

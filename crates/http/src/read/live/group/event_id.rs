@@ -1,0 +1,202 @@
+//! The event id of a reader of many streams: its position in each of them.
+//!
+//! ```text
+//! id        base64url of: version (1), then for each stream
+//! stream    5 last bytes of the incarnation's UUID, which are random; others after a restore
+//! position  varint (LEB128) of: position * 2, plus 1 if the end of the closed stream was sent
+//! ```
+//!
+//! An id may leave out finished streams. It then has a horizon, as the position of the stream
+//! `00000`: a closed stream that was created before this time, and is not in the id, is finished.
+//!
+//! 300 streams of up to 16 GiB each make 4 KiB. A proxy may refuse header lines above 8 KiB.
+
+use std::collections::BTreeMap;
+
+use data_encoding::BASE64URL_NOPAD;
+use streamkeeper::StreamId;
+
+use crate::Problem;
+
+/// Maximum number of unfinished streams of one connection. Their positions fit into an event id.
+pub(super) const MAX_STREAMS: usize = 300;
+
+/// The key of the horizon, whose position is in milliseconds since 1970.
+const HORIZON: Key = [0; KEY_BYTES];
+
+const VERSION: u8 = 1;
+
+/// Length of a stream's key in bytes. Two of 300 streams have the same one in 1 of 24 million
+/// cases.
+const KEY_BYTES: usize = 5;
+
+type Key = [u8; KEY_BYTES];
+
+/// The positions of an event id.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Positions(BTreeMap<Key, Position>);
+
+/// The position in one stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    pub(super) position: u64,
+    /// Whether the end of the closed stream was sent.
+    pub(super) is_complete: bool,
+}
+
+impl Positions {
+    pub(super) fn insert(&mut self, stream: StreamId, position: Position) {
+        self.0.insert(key(stream), position);
+    }
+
+    pub(super) fn get(&self, stream: StreamId) -> Option<Position> {
+        self.0.get(&key(stream)).copied()
+    }
+
+    pub(super) fn streams(&self) -> impl Iterator<Item = &Position> {
+        self.0.iter().filter(|(key, _)| **key != HORIZON).map(|(_, position)| position)
+    }
+
+    pub(super) fn horizon(&self) -> Option<u64> {
+        Some(self.0.get(&HORIZON)?.position)
+    }
+
+    /// Sets the horizon, unless it has an earlier one.
+    pub(super) fn add_horizon(&mut self, horizon: u64) {
+        let position = self.horizon().map_or(horizon, |known| known.min(horizon));
+        self.0.insert(HORIZON, Position { position, is_complete: false });
+    }
+
+    /// Adds the positions on another node. One that it has only kept may be outdated.
+    pub(super) fn merge(&mut self, other: &Self) {
+        for (key, position) in other.0.iter().filter(|(key, _)| **key != HORIZON) {
+            let known = self.0.entry(*key).or_insert(*position);
+            *known = *position.max(known);
+        }
+        other.horizon().inspect(|horizon| self.add_horizon(*horizon));
+    }
+
+    /// Adds the positions of streams that are only in `others`.
+    pub(super) fn add_missing(&mut self, others: &Self) {
+        for (key, position) in &others.0 {
+            self.0.entry(*key).or_insert(*position);
+        }
+    }
+
+    pub(super) fn encode(&self) -> String {
+        let mut bytes = vec![VERSION];
+        for (key, Position { position, is_complete }) in &self.0 {
+            bytes.extend(key);
+            write_varint(&mut bytes, 2 * position + u64::from(*is_complete));
+        }
+        BASE64URL_NOPAD.encode(&bytes)
+    }
+
+    pub(super) fn decode(text: &str) -> Option<Self> {
+        let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
+        let mut rest = bytes.strip_prefix(&[VERSION])?;
+        let mut positions = BTreeMap::new();
+        while let Some((key, after)) = rest.split_first_chunk::<KEY_BYTES>() {
+            let (value, after) = read_varint(after)?;
+            let position = Position { position: value / 2, is_complete: value % 2 == 1 };
+            positions.insert(*key, position);
+            rest = after;
+        }
+        rest.is_empty().then_some(Self(positions))
+    }
+}
+
+/// The creation time of a stream in milliseconds since 1970, with which its id begins.
+pub(super) fn created(stream: StreamId) -> u64 {
+    stream.as_uuid().as_u64_pair().0 >> 16
+}
+
+pub(super) fn check_count(streams: usize, most: usize) -> Result<(), Problem> {
+    if streams <= most {
+        return Ok(());
+    }
+    metrics::counter!("streamkeeper_live_reads_refused_total").increment(1);
+    let detail = format!(
+        "one connection follows at most {most} such streams, and these are more: use a longer prefix, or several \
+         connections"
+    );
+    Err(Problem::invalid("too_many_streams", detail))
+}
+
+fn key(stream: StreamId) -> Key {
+    let [.., a, b, c, d, e] = *stream.as_uuid().as_bytes();
+    [a, b, c, d, e]
+}
+
+fn write_varint(bytes: &mut Vec<u8>, mut value: u64) {
+    while value > 0x7f {
+        bytes.push(value.to_le_bytes()[0] | 0x80);
+        value >>= 7;
+    }
+    bytes.push(value.to_le_bytes()[0]);
+}
+
+/// Returns the value and the bytes after it.
+fn read_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    let length = bytes.iter().position(|byte| byte & 0x80 == 0)? + 1;
+    let (varint, rest) = bytes.split_at(length);
+    let add = |value: u64, byte: &u8| Some(value.checked_mul(0x80)? + u64::from(byte & 0x7f));
+    Some((varint.iter().rev().try_fold(0, add)?, rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn positions(count: u128, position: u64) -> Positions {
+        let mut positions = Positions::default();
+        for number in 1..=count {
+            let id = StreamId::new(Uuid::from_u128(number));
+            positions.insert(id, Position { position, is_complete: false });
+        }
+        positions
+    }
+
+    #[test]
+    fn the_positions_of_all_streams_fit_into_a_header() {
+        let most = u128::try_from(MAX_STREAMS).unwrap();
+        assert!(positions(most, (1 << 34) - 1).encode().len() <= 4096);
+        assert!(positions(most, 9_999_999_999_999_999).encode().len() <= 8000 - 1000);
+        assert_eq!(positions(0, 0).encode(), "AQ");
+    }
+
+    #[test]
+    fn only_whole_ids_are_accepted() {
+        let id = positions(2, 1000).encode();
+        assert!(Positions::decode(&id).is_some());
+        for wrong in ["", "A", "AA", "now", "-1", "AQ==", "AQ A", &id[..id.len() - 2], "\u{e9}"] {
+            assert_eq!(Positions::decode(wrong), None, "{wrong}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn an_id_is_read_as_it_was_written(
+            streams in prop::collection::btree_map(any::<u128>(), (0..u64::MAX / 2, any::<bool>()), 0..40),
+        ) {
+            let mut positions = Positions::default();
+            for (id, (position, is_complete)) in &streams {
+                let id = StreamId::new(Uuid::from_u128(*id));
+                positions.insert(id, Position { position: *position, is_complete: *is_complete });
+            }
+            let id = positions.encode();
+            prop_assert!(id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)));
+            prop_assert_eq!(Positions::decode(&id), Some(positions));
+        }
+
+        #[test]
+        fn any_text_is_safe(text in "[A-Za-z0-9_-]{0,60}|\\PC*") {
+            if let Some(positions) = Positions::decode(&text) {
+                prop_assert_eq!(Positions::decode(&positions.encode()), Some(positions));
+            }
+        }
+    }
+}

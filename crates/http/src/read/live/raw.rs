@@ -1,0 +1,173 @@
+//! GET with `live=raw`, an extension: the data of a stream as it was written, until the stream is
+//! closed.
+
+mod range;
+
+use std::sync::Arc;
+
+use axum::response::Response;
+use bytes::{Buf, Bytes};
+use http::header::{
+    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderMap,
+    HeaderValue, IF_RANGE, RANGE, UPGRADE,
+};
+use http::{StatusCode, Version};
+use streamkeeper::{Follower, Metadata, ReadError, ReadFrom, StreamName};
+
+use super::connection::{Connection, End, Source};
+use crate::fairness::budget::SMALL_BYTES;
+use crate::request::query::Query;
+use crate::request::target::Target;
+use crate::{Api, Problem, header, response};
+
+/// The value of `Stream-Live`.
+const RAW: HeaderValue = HeaderValue::from_static("raw");
+
+/// The comment that an idle event stream gets. It has no empty line, which some clients take for
+/// an event without data.
+const KEEP_ALIVE: Bytes = Bytes::from_static(b": keep-alive\n");
+
+/// The ends of text after which a new event begins.
+const EVENT_ENDS: [&[u8]; 3] = [b"\n\n", b"\r\r", b"\n\r\n"];
+
+pub(in crate::read) async fn handle(
+    api: &Arc<Api>,
+    target: Box<Target>,
+    name: &StreamName,
+    query: Query,
+) -> Result<Response, Problem> {
+    let stream = match api.keeper.metadata(name).await {
+        Err(ReadError::NotFound | ReadError::Gone) if query.missing_is_empty => {
+            return Ok(nothing());
+        }
+        stream => stream?,
+    };
+    if stream.closed && query.closed_is_empty {
+        let mut response = nothing();
+        let headers = response.headers_mut();
+        headers.insert(header::STREAM_CLOSED, header::TRUE);
+        headers.insert(header::STREAM_NEXT_OFFSET, header::offset(stream.next_offset));
+        return Ok(response);
+    }
+    check(&target, &query, &stream)?;
+    let connection = Connection::open(api, &target, Some(name), query.projection.clone())?;
+    let revision = connection.renderer.revision.of_raw_reads();
+    let mut follower = api.keeper.follow(name, query.from(), SMALL_BYTES).await?;
+    if follower.id() != stream.id {
+        // It was deleted and created again meanwhile.
+        return Err(ReadError::NotFound.into());
+    }
+    let start = follower.next_offset();
+    let erased = if revision == 0 { String::new() } else { format!(":r{revision}") };
+    let restored =
+        stream.next_offset.restore_tag().map(|tag| format!(":{tag}")).unwrap_or_default();
+    let etag = format!("\"{}:raw:{}{erased}{restored}\"", stream.id, start.position());
+    // Comments and lines change the length.
+    let is_stored = !stream.content_type.is_json() && query.keep_alive.is_none();
+    // A range needs the same beginning in each request.
+    let is_fixed = match query.from() {
+        ReadFrom::Start => stream.earliest_offset.position() == 0,
+        from => matches!(from, ReadFrom::At(_)),
+    };
+    let is_same = target.headers().get(IF_RANGE).is_none_or(|known| *known == etag);
+    let range = target.headers().get(RANGE).filter(|_| is_stored && is_fixed && is_same);
+    let first = range.and_then(|range| range::first(range.as_bytes()));
+    let available = stream.next_offset.position().saturating_sub(start.position());
+    let range = first.map(|first| range::from(first, available, stream.closed)).transpose()?;
+    let position = start.position() + first.unwrap_or(0);
+    if range.is_some()
+        && let Some(page) = follower.next().await?
+    {
+        let from = ReadFrom::At(page.offset(position));
+        follower = api.keeper.follow(name, from, SMALL_BYTES).await?;
+    }
+    // A read begins with a whole message, of which the client may have a part.
+    let skipped = position.saturating_sub(follower.next_offset().position());
+    let data = Data { follower, skipped, ending: [b'\n'; 3] };
+    let mut response = connection.respond(data, Ok(()), query.keep_alive, None);
+    let headers = response.headers_mut();
+    describe(headers, &stream, &etag);
+    headers.insert(header::STREAM_START_OFFSET, header::offset(start));
+    if stream.closed && is_stored {
+        headers.insert(CONTENT_LENGTH, (available - first.unwrap_or(0)).into());
+    }
+    if let Some(range) = range {
+        headers.insert(CONTENT_RANGE, header::value(range));
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+    }
+    Ok(response)
+}
+
+/// Checks that the data of a stream can be sent as the request asks.
+fn check(target: &Target, query: &Query, stream: &Metadata) -> Result<(), Problem> {
+    if query.keep_alive.is_some() && stream.content_type.essence() != "text/event-stream" {
+        let detail = "`keep-alive` adds comments, which only text/event-stream can contain";
+        return Err(Problem::invalid("invalid_raw_parameter", detail));
+    }
+    if target.request.version < Version::HTTP_11 && !stream.closed {
+        let detail = "live=raw needs HTTP/1.1, where the end of the data differs from a lost connection; behind nginx \
+                      set `proxy_http_version 1.1`";
+        let problem = Problem::new(StatusCode::UPGRADE_REQUIRED, "http_version_too_old", detail);
+        return Err(problem.with(UPGRADE, "HTTP/1.1"));
+    }
+    Ok(())
+}
+
+fn describe(headers: &mut HeaderMap, stream: &Metadata, etag: &str) {
+    if stream.content_type.is_json() {
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
+        headers.insert(ACCEPT_RANGES, HeaderValue::from_static("none"));
+    } else {
+        headers.insert(CONTENT_TYPE, header::content_type(&stream.content_type));
+        headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+        headers.insert(ETAG, header::value(etag));
+    }
+    response::protect(headers, &stream.content_type);
+    headers.insert(header::STREAM_LIVE, RAW);
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store, no-transform"));
+}
+
+/// 204: there is nothing to resume.
+fn nothing() -> Response {
+    let mut response = response::no_content();
+    response.headers_mut().insert(header::STREAM_LIVE, RAW);
+    response
+}
+
+/// The data of one stream.
+struct Data {
+    follower: Follower,
+    /// Number of bytes that the client already has.
+    skipped: u64,
+    /// The last bytes that were sent.
+    ending: [u8; 3],
+}
+
+impl Source for Data {
+    async fn advance(&mut self, to: &mut Connection) -> Result<(), End> {
+        let page = to.read(&mut self.follower).await?;
+        // Only small pages have several appends.
+        let mut data = match <[Bytes; 1]>::try_from(page.raw()) {
+            Ok([one]) => one,
+            Err(many) => many.concat().into(),
+        };
+        let skipped = self.skipped.min(data.len() as u64);
+        if !to.admit(data.len(), None) {
+            self.follower.unread(page);
+            return Ok(());
+        }
+        self.skipped -= skipped;
+        data.advance(skipped as usize);
+        for byte in &data[data.len().saturating_sub(3)..] {
+            self.ending = [self.ending[1], self.ending[2], *byte];
+        }
+        if !data.is_empty() {
+            to.send(data);
+        }
+        if page.closed { Err(End::Complete) } else { Ok(()) }
+    }
+
+    fn keep_alive(&self) -> Option<Bytes> {
+        EVENT_ENDS.iter().any(|end| self.ending.ends_with(end)).then_some(KEEP_ALIVE)
+    }
+}

@@ -1,0 +1,95 @@
+//! Encodes text that is not UTF-8 for server-sent events, which are always UTF-8: converts it, or
+//! uses base64.
+
+use bytes::Bytes;
+use streamkeeper::ContentType;
+use streamkeeper_protocol::Charset;
+use streamkeeper_protocol::sse::{SseEncoding, data_event};
+
+/// The encoding of stream data in events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::read) enum DataEncoding {
+    /// The encoding that the protocol defines for the content type.
+    Protocol(SseEncoding),
+    /// Text in ISO 8859-1 or windows-1252, converted to UTF-8.
+    Latin1,
+}
+
+/// The characters of windows-1252 from 0x80 to 0x9f. On the web, `charset=iso-8859-1` means
+/// windows-1252 (WHATWG Encoding).
+const WINDOWS_1252: [char; 32] = [
+    '\u{20ac}', '\u{81}', '\u{201a}', '\u{192}', '\u{201e}', '\u{2026}', '\u{2020}', '\u{2021}',
+    '\u{2c6}', '\u{2030}', '\u{160}', '\u{2039}', '\u{152}', '\u{8d}', '\u{17d}', '\u{8f}',
+    '\u{90}', '\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}', '\u{2022}', '\u{2013}', '\u{2014}',
+    '\u{2dc}', '\u{2122}', '\u{161}', '\u{203a}', '\u{153}', '\u{9d}', '\u{17e}', '\u{178}',
+];
+
+impl DataEncoding {
+    /// The encoding for a content type.
+    pub(in crate::read) fn of(content_type: &ContentType) -> Self {
+        let encoding = content_type.sse_encoding();
+        if encoding != SseEncoding::Text || content_type.as_static().is_some() {
+            return Self::Protocol(encoding);
+        }
+        match content_type.charset() {
+            None | Some(Charset::Utf8 | Charset::Ascii) => Self::Protocol(SseEncoding::Text),
+            Some(Charset::Latin1) => Self::Latin1,
+            // The server does not know this charset, but the reader may. So send the raw bytes in
+            // base64.
+            Some(Charset::Other(_)) => Self::Protocol(SseEncoding::Base64),
+        }
+    }
+
+    /// Encodes the chunks as one data event.
+    pub(super) fn event(self, chunks: &[Bytes]) -> Bytes {
+        match self {
+            Self::Protocol(encoding) => data_event(encoding, chunks),
+            Self::Latin1 => {
+                let text: String =
+                    chunks.iter().flat_map(|chunk| chunk.iter()).map(to_char).collect();
+                data_event(SseEncoding::Text, &[Bytes::from(text)])
+            }
+        }
+    }
+}
+
+pub(in crate::read) fn to_char(byte: &u8) -> char {
+    match byte {
+        0x80..=0x9f => WINDOWS_1252[usize::from(byte - 0x80)],
+        _ => char::from(*byte),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_charset_decides_how_text_is_carried() {
+        let text = DataEncoding::Protocol(SseEncoding::Text);
+        let base64 = DataEncoding::Protocol(SseEncoding::Base64);
+        for (content_type, expected) in [
+            ("text/plain", text),
+            ("text/plain; charset=UTF-8", text),
+            ("text/html;charset=\"utf-8\"", text),
+            ("text/plain; format=flowed", text),
+            ("text/plain; charset=ISO-8859-1", DataEncoding::Latin1),
+            ("text/plain; Charset=\"latin1\"; x=y", DataEncoding::Latin1),
+            ("text/plain; charset=windows-1252", DataEncoding::Latin1),
+            ("text/plain; charset=shift_jis", base64),
+            ("text/plain; charset=utf-16", base64),
+            ("application/octet-stream; charset=utf-8", base64),
+            ("application/json; charset=iso-8859-1", DataEncoding::Protocol(SseEncoding::Json)),
+        ] {
+            let parsed = ContentType::parse(content_type).unwrap();
+            assert_eq!(DataEncoding::of(&parsed), expected, "{content_type}");
+        }
+    }
+
+    #[test]
+    fn latin_text_is_converted() {
+        let event = DataEncoding::Latin1
+            .event(&[Bytes::from_static(b"caf\xe9 \x80"), Bytes::from_static(b"\xff")]);
+        assert_eq!(event, "event: data\ndata:caf\u{e9} \u{20ac}\u{ff}\n\n");
+    }
+}

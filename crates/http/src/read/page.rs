@@ -1,0 +1,251 @@
+//! Pages: the responses to catch-up reads (section 5.6) and to long-polls.
+
+mod accepted;
+mod body;
+mod gzip;
+mod kept;
+mod pieces;
+mod selected;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use http::StatusCode;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
+use streamkeeper::server::ServerExt;
+use streamkeeper::{Page, ReadFrom, StreamName};
+use streamkeeper_protocol::ETag;
+
+use self::accepted::GZIP;
+pub use self::body::FilePage;
+use self::gzip::Gzip;
+pub use self::pieces::{PagePiece, PagePieces};
+use super::render::Renderer;
+use crate::fairness::budget::SMALL_BYTES;
+use crate::request::authorization::Authorization;
+use crate::request::condition::Conditions;
+use crate::request::lease::Lease;
+use crate::request::query::Query;
+use crate::request::target::Target;
+use crate::response::{self, Caching, ReusedHeaders};
+use crate::{Api, Operation, Problem, header};
+
+/// Answers a catch-up read that need not wait: its page is small, in memory, and reaches the tail.
+///
+/// # Errors
+///
+/// It has to wait, so [`handle`] answers it.
+pub(crate) fn try_now(
+    api: &Arc<Api>,
+    target: Box<Target>,
+    name: &StreamName,
+    query: &Query,
+) -> Result<Result<Response, Problem>, Box<Target>> {
+    let renderer = Renderer::new(api, query.projection.clone());
+    if target.operation != Operation::Read || renderer.selects() || query.message.is_some() {
+        return Err(target);
+    }
+    let most = query.page_bytes.unwrap_or(u64::MAX).min(api.options.page_bytes).min(SMALL_BYTES);
+    match api.keeper.page_at_hand(name, query.from(), most) {
+        Some(Ok(page)) if page.size() as u64 <= SMALL_BYTES => {
+            let read = PageRead::new(renderer, target, query);
+            let open = read.small(page);
+            Ok(read.respond(open, Caching::NoStore))
+        }
+        Some(Err(error)) => Ok(Err(error.into())),
+        _ => Err(target),
+    }
+}
+
+/// Answers a catch-up read.
+pub(super) async fn handle(
+    api: &Arc<Api>,
+    target: Box<Target>,
+    name: &StreamName,
+    query: &Query,
+) -> Result<Response, Problem> {
+    let mut read = PageRead::new(Renderer::new(api, query.projection.clone()), target, query);
+    let open = read.open(name, query.from(), 0).await?;
+    let caching = if open.page.up_to_date {
+        // The next append changes the page.
+        Caching::NoStore
+    } else {
+        Caching::history(api, name, &read.authorization).await
+    };
+    read.respond(open, caching)
+}
+
+/// A request for a page, without its head, which would keep the connection's read buffer in memory.
+pub(super) struct PageRead {
+    pub(super) renderer: Renderer,
+    pub(super) authorization: Authorization,
+    /// Maximum number of message bytes.
+    pub(super) most: u64,
+    from: ReadFrom,
+    is_live: bool,
+    accepts_gzip: bool,
+    conditions: Conditions,
+    headers: ReusedHeaders,
+}
+
+/// A rendered page whose beginning and end are known.
+pub(super) struct OpenPage {
+    pub(super) page: Page,
+    /// The messages of a large page; `page` then has none.
+    pub(super) large: Option<Box<PagePieces>>,
+}
+
+impl PageRead {
+    pub(super) fn new(renderer: Renderer, target: Box<Target>, query: &Query) -> Self {
+        let (options, is_live) = (&renderer.api.options, target.operation.is_live_read());
+        let most = if is_live { options.live_page_bytes() } else { options.page_bytes };
+        Self {
+            most: most.min(query.page_bytes.unwrap_or(u64::MAX)),
+            from: query.from(),
+            is_live,
+            accepts_gzip: !is_live && accepted::is_accepted(target.headers()),
+            conditions: Conditions::of(target.headers(), is_live),
+            headers: if is_live {
+                ReusedHeaders::default()
+            } else {
+                ReusedHeaders::of(target.request)
+            },
+            authorization: target.authorization,
+            renderer,
+        }
+    }
+
+    /// Renders a page of at most [`SMALL_BYTES`], which was read whole.
+    pub(super) fn small(&self, page: Page) -> OpenPage {
+        OpenPage { page: self.renderer.page(page), large: None }
+    }
+
+    /// Opens a page whose first message is known to have at least `least` bytes.
+    pub(super) async fn open(
+        &mut self,
+        name: &StreamName,
+        from: ReadFrom,
+        mut least: u64,
+    ) -> Result<OpenPage, Problem> {
+        let api = self.renderer.api.clone();
+        while !self.renderer.selects() {
+            let mut reader = api.keeper.open_page(name, from, self.most).await?;
+            if reader.is_folded() {
+                self.renderer.projection.folds = !self.is_live;
+                break;
+            }
+            let wanted = pieces::memory_for(&api, &reader).max(least);
+            if wanted <= SMALL_BYTES {
+                let page = reader.whole().await?;
+                least = page.size() as u64;
+                if least <= SMALL_BYTES {
+                    return Ok(self.small(page));
+                }
+                // A message is larger than the page. It does not wait in memory for its permit.
+                continue;
+            }
+            // The blocks of compressed pages are cached instead.
+            let is_plain =
+                |page: &Page| !self.accepts_gzip || !self.may_compress(page, reader.left());
+            let expected = reader.to_tail().filter(is_plain);
+            if let Some(kept) = expected.as_ref().and_then(|page| kept::get(&self.renderer, page)) {
+                return Ok(self.large(kept));
+            }
+            let permit = api.budget.reserve(wanted).await?;
+            api.budget.yield_now().await;
+            let mut page = reader.begin(pieces::first_bytes(&reader)).await?;
+            least = pieces::memory_for(&api, &reader);
+            if least <= wanted {
+                page.chunks = pieces::read(&self.renderer, &page, &mut reader).await?;
+                let pieces = PagePieces::new(&self.renderer, page, Some(permit), Some(reader));
+                // The page begins earlier than expected if the offset is inside a message.
+                if expected.is_some_and(|expected| expected.start == pieces.page.start) {
+                    kept::loaded(&self.renderer, &pieces);
+                }
+                return Ok(self.large(pieces));
+            }
+        }
+        let pieces = Box::pin(selected::read(&self.renderer, name, from, self.most)).await?;
+        Ok(self.large(pieces))
+    }
+
+    fn large(&self, mut pieces: PagePieces) -> OpenPage {
+        pieces.lease = Lease::new(&self.renderer.api, &self.authorization);
+        OpenPage { page: pieces.page.clone(), large: Some(Box::new(pieces)) }
+    }
+
+    /// Whether a page of this size is compressed for clients that accept it.
+    fn may_compress(&self, page: &Page, bytes: u64) -> bool {
+        !self.is_live && gzip::may_apply(&self.renderer.api.options, &page.content_type, bytes)
+    }
+
+    /// 200 with the messages of a page, or 304.
+    pub(super) fn respond(self, open: OpenPage, caching: Caching) -> Result<Response, Problem> {
+        let OpenPage { page, large } = open;
+        let selected = large.as_ref().filter(|_| self.renderer.selects()).and_then(|it| it.length);
+        let bytes = selected.unwrap_or(page.next_offset.position() - page.start.position());
+        let may_compress = self.may_compress(&page, bytes);
+        let gzip = (may_compress && self.accepts_gzip).then(|| Gzip::new(&self.renderer, &page));
+        // The page of `offset=now` differs each time, so it has no entity tag (section 8).
+        let has_tag =
+            !matches!((self.from, self.is_live), (ReadFrom::Now, _) | (ReadFrom::Last(_), true));
+        let etag = has_tag.then(|| {
+            let etag = ETag::new(page.id, page.start, page.next_offset, page.closed);
+            let etag = etag.revised(self.renderer.revision.get());
+            if gzip.is_some() { etag.encoded(GZIP) } else { etag }
+        });
+        let mut response = self.headers.response(StatusCode::OK, Body::empty());
+        if self.conditions.check(etag.as_ref())? {
+            *response.status_mut() = StatusCode::NOT_MODIFIED;
+        } else {
+            response.headers_mut().insert(CONTENT_TYPE, header::content_type(&page.content_type));
+            if gzip.is_some() {
+                response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static(GZIP));
+            }
+            *response.body_mut() = match (large, gzip) {
+                (None, None) => joined(&page).into(),
+                (None, Some(gzip)) => gzip.whole(joined(&page)).into(),
+                (Some(large), None) => body::offer(large, response.extensions_mut()),
+                (Some(large), Some(gzip)) => body::compressed(large, gzip),
+            };
+        }
+        let headers = response.headers_mut();
+        // Also in 304: caches add it to a page that they have stored without it.
+        response::protect(headers, &page.content_type);
+        response::position(headers, &page);
+        response::caching(headers, caching, etag);
+        if may_compress && caching != Caching::NoStore {
+            header::add_vary(headers, "Accept-Encoding");
+        }
+        response::start(headers, self.from, page.start);
+        Ok(response)
+    }
+}
+
+impl OpenPage {
+    /// Whether the page is known to have no messages.
+    pub(super) fn is_empty(&self) -> bool {
+        self.large.as_ref().map_or(self.page.chunks.is_empty(), |large| large.is_empty())
+    }
+}
+
+/// The messages of a small page in one piece: a copy costs less than passing on many pieces.
+fn joined(page: &Page) -> Bytes {
+    let is_json = page.content_type.is_json();
+    if let ([only], false) = (&page.chunks[..], is_json) {
+        return only.chunk.batch.payload().clone();
+    }
+    let mut body = Vec::with_capacity(page.size() + 2);
+    body.extend(is_json.then_some(b'['));
+    for shared in &page.chunks {
+        body.extend_from_slice(shared.chunk.batch.payload());
+    }
+    if is_json {
+        // Each message is stored with the comma that separates it from the next.
+        body.pop_if(|last| *last == b',');
+        body.push(b']');
+    }
+    body.into()
+}

@@ -1,0 +1,235 @@
+//! The pieces of a large page. They are read from storage at the speed at which the connection
+//! sends them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use streamkeeper::{Page, PageReader, SharedChunk};
+use streamkeeper_storage::FilePart;
+
+use crate::fairness::budget::{MemoryPermit, Pacer, SMALL_BYTES, SharedPermit, Work};
+use crate::read::render::Renderer;
+use crate::request::authorization::lapsed;
+use crate::request::lease::Lease;
+use crate::{Api, Problem};
+
+/// Number of bytes per read.
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// Maximum size of the pieces in memory and in files that a connection gets.
+const MEMORY_SHARE_BYTES: usize = 64 << 10;
+const FILE_SHARE_BYTES: u64 = 256 << 10;
+
+/// A piece of a page.
+#[derive(Debug, Clone)]
+pub enum PagePiece {
+    /// Data in memory.
+    Memory(Bytes),
+    /// Data in a file.
+    File(FilePart),
+}
+
+/// The pieces of a page: data that was already read, parts of files, and the rest of the body.
+pub struct PagePieces {
+    pub(super) renderer: Renderer,
+    /// The page without its messages.
+    pub(super) page: Page,
+    /// The length of the body. It is unknown while unread messages may change on their way.
+    pub(super) length: Option<u64>,
+    /// The body is aborted when this ends.
+    pub(super) lease: Lease,
+    /// Data that was read but not sent.
+    pub(super) ready: VecDeque<PagePiece>,
+    pub(super) rest: Option<PageReader>,
+    /// The whole body in a file in memory, and the permits for both.
+    pub(super) copy: Option<(FilePart, SharedPermit)>,
+    /// Whether a JSON array was begun.
+    is_begun: bool,
+    sends_files: bool,
+    pacer: Pacer,
+}
+
+/// The memory that the next read of a page may need.
+pub(super) fn memory_for(api: &Api, reader: &PageReader) -> u64 {
+    reader.left().min(PIECE_BYTES.max(api.options.max_body_bytes as u64))
+}
+
+/// Number of bytes that are read before the head is sent. The rest of a page with several pieces
+/// may be sent from files.
+pub(super) fn first_bytes(reader: &PageReader) -> u64 {
+    if reader.left() > PIECE_BYTES { SMALL_BYTES } else { PIECE_BYTES }
+}
+
+/// Reads and renders the next piece of a page.
+pub(super) async fn read(
+    renderer: &Renderer,
+    page: &Page,
+    reader: &mut PageReader,
+) -> Result<Vec<Arc<SharedChunk>>, Problem> {
+    // A filter examines a chunk without a pause.
+    let most = if renderer.selects() { SMALL_BYTES } else { PIECE_BYTES };
+    let chunks = reader.next(most).await?.unwrap_or_default();
+    Ok(renderer.piece(page, reader, chunks).await)
+}
+
+impl PagePieces {
+    /// Begins with the rendered messages of `page`, which `permit` is for, and continues with those
+    /// that `rest` has.
+    pub(super) fn new(
+        renderer: &Renderer,
+        mut page: Page,
+        permit: Option<MemoryPermit>,
+        rest: Option<PageReader>,
+    ) -> Self {
+        let first = in_memory(std::mem::take(&mut page.chunks), permit);
+        let range = page.start.position()..page.next_offset.position();
+        let is_stored = rest.as_ref().is_some_and(|rest| renderer.is_identity(&page, rest, &range));
+        // An array has two brackets instead of the last comma.
+        let length = range.end - range.start + u64::from(page.content_type.is_json());
+        let mut pieces = Self {
+            renderer: renderer.clone(),
+            page,
+            length: is_stored.then_some(length),
+            lease: Lease::default(),
+            ready: VecDeque::new(),
+            rest,
+            copy: None,
+            is_begun: false,
+            sends_files: false,
+            pacer: Pacer::default(),
+        };
+        pieces.push(first);
+        if pieces.rest.is_none() {
+            pieces.length = Some(pieces.ready.iter().map(PagePiece::length).sum());
+        }
+        pieces
+    }
+
+    /// The length of the whole page in bytes, for `Content-Length`.
+    pub fn length(&self) -> u64 {
+        self.length.unwrap_or_default()
+    }
+
+    /// Whether the files are in memory, so that sending them never waits for a disk.
+    #[doc(hidden)]
+    pub fn is_in_memory(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    /// Whether the page is known to have no messages.
+    pub(super) fn is_empty(&self) -> bool {
+        self.length == Some(if self.page.content_type.is_json() { 2 } else { 0 })
+    }
+
+    /// Returns the next piece; `None` at the end. Not cancel safe.
+    ///
+    /// After an error the rest of the page cannot be read, so the connection must be closed.
+    pub async fn next(&mut self) -> Option<Result<PagePiece, axum::Error>> {
+        self.next_share().await.map_err(Problem::abort).transpose()
+    }
+
+    async fn next_share(&mut self) -> Result<Option<PagePiece>, Problem> {
+        while self.ready.is_empty() && self.rest.is_some() {
+            if !self.sends_files || !self.find_files() {
+                self.read_next().await?;
+            }
+        }
+        let (share, work) = match self.ready.front_mut() {
+            None => return Ok(None),
+            Some(_) if self.lease.has_ended() => return Err(lapsed()),
+            Some(PagePiece::File(part)) => {
+                (PagePiece::File(part.split_to(FILE_SHARE_BYTES)), Work::Move)
+            }
+            Some(PagePiece::Memory(bytes)) => {
+                (PagePiece::Memory(bytes.split_to(bytes.len().min(MEMORY_SHARE_BYTES))), Work::Send)
+            }
+        };
+        if self.ready[0].length() == 0 {
+            self.ready.pop_front();
+        }
+        let budget = &self.renderer.api.budget;
+        if budget.is_contended() {
+            self.pacer.spend(budget, work, share.length() as usize).await;
+        }
+        Ok(Some(share))
+    }
+
+    async fn read_next(&mut self) -> Result<(), Problem> {
+        let (Some(reader), api) = (&mut self.rest, &self.renderer.api) else { return Ok(()) };
+        let permit = api.budget.reserve(memory_for(api, reader)).await?;
+        // Give other tasks a turn even if the data is in memory, because a fast client could
+        // otherwise read all of it without a pause. Do it after the wait for memory, which ends for
+        // many responses at once.
+        api.budget.yield_now().await;
+        let chunks = read(&self.renderer, &self.page, reader).await?;
+        self.push(in_memory(chunks, Some(permit)));
+        Ok(())
+    }
+
+    /// Sends the page from files from now on, if its next unread data is in one.
+    pub(super) fn use_files(&mut self) -> bool {
+        if let Some((copy, _)) = &self.copy {
+            self.ready = [PagePiece::File(copy.clone())].into();
+        }
+        self.sends_files = self.copy.is_some() || self.find_files();
+        self.sends_files
+    }
+
+    fn find_files(&mut self) -> bool {
+        let parts = self.rest.as_mut().map(|reader| reader.next_in_files(PIECE_BYTES));
+        let Some(parts) = parts.filter(|parts| !parts.is_empty()) else { return false };
+        self.push(parts.into_iter().map(PagePiece::File).collect());
+        true
+    }
+
+    /// Adds messages. In stored JSON a comma follows each of them; the response is one array.
+    fn push(&mut self, mut pieces: Vec<PagePiece>) {
+        let text = |text: &'static str| PagePiece::Memory(text.into());
+        let is_json = self.page.content_type.is_json();
+        if let Some(last) = pieces.last_mut().filter(|_| is_json) {
+            match last {
+                PagePiece::Memory(bytes) => bytes.truncate(bytes.len() - 1),
+                PagePiece::File(part) => part.length -= 1,
+            }
+            self.ready.push_back(text(if self.is_begun { "," } else { "[" }));
+            self.is_begun = true;
+        }
+        self.ready.extend(pieces);
+        self.rest.take_if(|reader| reader.left() == 0);
+        if is_json && self.rest.is_none() {
+            self.ready.push_back(text(if self.is_begun { "]" } else { "[]" }));
+        }
+    }
+}
+
+/// The data of chunks, which holds its memory until it is sent.
+fn in_memory(chunks: Vec<Arc<SharedChunk>>, permit: Option<MemoryPermit>) -> Vec<PagePiece> {
+    let data: Vec<_> = chunks.iter().map(|shared| shared.chunk.batch.payload().clone()).collect();
+    let data = match permit {
+        Some(permit) => permit.attach_to(data),
+        None => data,
+    };
+    data.into_iter().map(PagePiece::Memory).collect()
+}
+
+impl PagePiece {
+    fn length(&self) -> u64 {
+        match self {
+            Self::Memory(bytes) => bytes.len() as u64,
+            Self::File(part) => part.length,
+        }
+    }
+
+    /// The data of a piece that is not sent from a file.
+    pub(super) fn data(&self) -> Bytes {
+        let Self::Memory(bytes) = self else { unreachable!("only `use_files` leads to files") };
+        bytes.clone()
+    }
+}
+
+impl std::fmt::Debug for PagePieces {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PagePieces").field("length", &self.length).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,244 @@
+//! Pages of some of the messages: those that a filter matches, or that a table needs.
+//!
+//! Such a page examines a bounded part of the stream in memory. It ends after that part, so readers
+//! see progress even if no message is selected. It never ends before a page of all messages would,
+//! because some clients read only one: the rest is filtered while it is sent, and not folded.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::OptionFuture;
+use streamkeeper::{Page, PageReader, ReadFrom, SharedChunk, StreamName};
+use streamkeeper_protocol::{Fold, json};
+use tokio::time::Instant;
+
+use super::pieces::PagePieces;
+use crate::Problem;
+use crate::fairness::budget::{Pacer, SMALL_BYTES, Work};
+use crate::read::cache::Kind;
+use crate::read::render::{self, Messages, Renderer};
+
+/// Maximum size of the part of a page that is in memory.
+const MAX_MEMORY_BYTES: u64 = 16 << 20;
+
+/// Number of usual pages that one page of selected messages may examine.
+const EXAMINED_PAGES: u64 = 4;
+
+/// Time after which the examination ends.
+const MAX_TIME: Duration = Duration::from_secs(1);
+
+/// Maximum number of bytes per read.
+const MAX_PIECE_BYTES: u64 = 1 << 20;
+
+/// The end of a page in which no change of a transaction is left out. Its writer may be waiting for
+/// it.
+const TRANSACTION_BYTES: u64 = 64 << 10;
+
+/// Minimum number of examined bytes after which a folded table is kept for other readers.
+const LEAST_KEPT_BYTES: u64 = 256 << 10;
+
+/// The selected messages of a part of a stream.
+#[derive(Clone)]
+struct Found {
+    /// The position after the part.
+    end: u64,
+    messages: Messages,
+}
+
+/// Opens a page of selected messages.
+pub(super) async fn read(
+    renderer: &Renderer,
+    name: &StreamName,
+    from: ReadFrom,
+    page_bytes: u64,
+) -> Result<PagePieces, Problem> {
+    let (api, in_memory) = (&renderer.api, page_bytes.min(MAX_MEMORY_BYTES));
+    // A page that is counted back must reach its end, or a client that pages backwards has a gap.
+    let is_whole = from.counts_back();
+    let examined = if is_whole { in_memory } else { page_bytes.saturating_mul(EXAMINED_PAGES) };
+    let mut reader = api.keeper.open_page(name, from, examined).await?;
+    // Twice the page, because the response is a copy.
+    let wanted = (reader.left() > SMALL_BYTES).then(|| 2 * reader.left().min(in_memory));
+    let permit =
+        OptionFuture::from(wanted.map(|bytes| api.budget.reserve(bytes))).await.transpose()?;
+    // The messages that were found and the next piece each have half of the memory.
+    let half = in_memory / 2;
+    let mut page = reader.begin(half.min(SMALL_BYTES)).await?;
+    renderer.check(&page.content_type)?;
+    let start = page.start.position();
+    let mut found = Found { end: start, messages: Messages::default() };
+    let key = renderer.key(&page, start, Kind::Table);
+    if let Some(known) = key.filter(|_| !is_whole).and_then(|key| api.cache.get::<Found>(&key))
+        && known.messages.data.len() as u64 <= half
+        && let Some(rest) = reader_at(renderer, name, &page, known.end, examined).await
+    {
+        (page, reader) = rest;
+        found = Found::clone(&known);
+    }
+    let known_end = found.end;
+    let mut search = Search { renderer, found, folded: 0, pacer: Pacer::default() };
+    search.run(&mut reader, half, is_whole).await?;
+    let sent = search.render(&page).await;
+    let Found { end, messages } = &search.found;
+    let (end, memory) = (*end, messages.data.capacity() + size_of_val(&messages.places[..]));
+    if let Some(key) = key.filter(|_| end - known_end >= LEAST_KEPT_BYTES) {
+        api.cache.insert(key, Arc::new(search.found), memory as u64);
+    }
+    let mut rest = None;
+    if end < page.next_offset.position() {
+        page = Page { next_offset: page.offset(end), up_to_date: false, closed: false, ..page };
+        let room = page_bytes.saturating_sub(end - start);
+        if room > 0
+            && let Some((longer, reader)) = reader_at(renderer, name, &page, end, room).await
+            && longer.next_offset.position() <= end + room
+        {
+            (page, rest) = (longer, Some(reader));
+        }
+    }
+    page.chunks.extend(sent.into_chunk().map(SharedChunk::new));
+    Ok(PagePieces::new(renderer, page, permit, rest))
+}
+
+/// Continues a page at a position, for at most `most` bytes. `None` if the stream has changed
+/// meanwhile.
+async fn reader_at(
+    renderer: &Renderer,
+    name: &StreamName,
+    page: &Page,
+    position: u64,
+    most: u64,
+) -> Option<(Page, PageReader)> {
+    let from = ReadFrom::At(page.offset(position));
+    let mut reader = renderer.api.keeper.open_page(name, from, most).await.ok()?;
+    let rest = reader.begin(1).await.ok()?;
+    let is_same = rest.id == page.id && rest.start.position() == position;
+    is_same.then_some((Page { start: page.start, ..rest }, reader))
+}
+
+/// The search for the messages of one page.
+struct Search<'a> {
+    renderer: &'a Renderer,
+    found: Found,
+    /// Number of messages that were folded together.
+    folded: usize,
+    pacer: Pacer,
+}
+
+impl Search<'_> {
+    /// Examines messages until `most` bytes are found, or all of them if the page `is_whole`.
+    async fn run(
+        &mut self,
+        reader: &mut PageReader,
+        most: u64,
+        is_whole: bool,
+    ) -> Result<(), Problem> {
+        let (began, budget) = (Instant::now(), &self.renderer.api.budget);
+        while let Some(chunks) = reader.next(most.min(MAX_PIECE_BYTES)).await? {
+            for message in chunks.iter().flat_map(|shared| render::messages(&shared.chunk)) {
+                self.pacer.spend(budget, Work::Parse, message.data.len()).await;
+                if self.renderer.includes(message.data) {
+                    self.found.messages.push(message, None);
+                }
+            }
+            self.found.end = chunks.last().map_or(self.found.end, |shared| shared.chunk.end());
+            // A piece may have only changes that were dropped, which take no turns.
+            budget.yield_now().await;
+            let mut is_full = !is_whole && self.found.messages.data.len() as u64 >= most;
+            if is_full {
+                self.fold().await;
+                // Folding must free half, or the same messages would be examined too often.
+                is_full = self.found.messages.data.len() as u64 > most / 2;
+            }
+            if is_full || (!is_whole && began.elapsed() >= MAX_TIME) {
+                break;
+            }
+        }
+        self.fold().await;
+        Ok(())
+    }
+
+    /// Leaves out the changes that later ones replace.
+    async fn fold(&mut self) {
+        let Found { end, messages } = &mut self.found;
+        if !self.renderer.projection.folds || self.folded == messages.places.len() {
+            return;
+        }
+        let awaited_from = end.saturating_sub(TRANSACTION_BYTES);
+        let (mut fold, mut needed) = (Fold::default(), Vec::new());
+        for message in messages.iter().rev() {
+            self.pacer.spend(&self.renderer.api.budget, Work::Parse, message.data.len()).await;
+            let is_awaited = message.end > awaited_from && json::has_transaction(message.data);
+            if fold.needs(message.data) || is_awaited {
+                needed.push(message);
+            }
+        }
+        let mut kept = Messages::default();
+        needed.into_iter().rev().for_each(|message| kept.push(message, None));
+        (self.folded, *messages) = (kept.places.len(), kept);
+    }
+
+    /// Returns the messages that were found, as they are sent.
+    async fn render(&mut self, page: &Page) -> Messages {
+        let mut sent = Messages::default();
+        for message in self.found.messages.iter() {
+            self.pacer.spend(&self.renderer.api.budget, Work::Parse, message.data.len()).await;
+            self.renderer.push(&mut sent, page, message);
+        }
+        sent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+    use axum::response::Response;
+    use http::Request;
+    use streamkeeper::{CreateRequest, Streamkeeper};
+    use tower::ServiceExt;
+
+    use super::*;
+    use crate::{HttpConfig, StreamService};
+
+    /// Searches 3 MiB for a message that is not there. Returns the response and the number of turns
+    /// that another task had meanwhile. Each of them moves the clock.
+    async fn search(step: Duration) -> (Response, usize) {
+        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let messages = vec![format!("{{\"text\":\"{}\"}}", "x".repeat(1012)); 3 << 10];
+        let body = format!("[{}]", messages.join(","));
+        keeper.create("log", CreateRequest::json().body(body)).await.unwrap();
+        let streams =
+            StreamService::new(keeper, HttpConfig::default().page_bytes(1 << 20)).at("/s");
+        let request = Request::get("/s/log?where=text=y").header("host", "localhost");
+        let request = request.body(Body::empty()).unwrap();
+        let mut turns = 0;
+        let others = async {
+            loop {
+                turns += 1;
+                tokio::time::advance(step).await;
+            }
+        };
+        let response = tokio::select! {
+            biased;
+            response = streams.oneshot(request) => response.unwrap(),
+            () = others => unreachable!("they never end"),
+        };
+        (response, turns)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn other_tasks_run_during_a_search() {
+        let (response, turns) = search(Duration::ZERO).await;
+        assert!(response.headers().contains_key("stream-up-to-date"), "{response:?}");
+        assert!(turns >= (3 << 20) / (64 << 10), "{turns} turns");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_search_reports_its_progress() {
+        let (response, _) = search(MAX_TIME / 4).await;
+        assert_eq!(response.status(), 200);
+        assert!(!response.headers().contains_key("stream-up-to-date"), "{response:?}");
+        let next = response.headers()["stream-next-offset"].to_str().unwrap();
+        let position: u64 = next[17..].parse().unwrap();
+        assert!(position > (1 << 20) - 1024, "{next} is before the end of a usual page");
+    }
+}
