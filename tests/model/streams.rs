@@ -282,9 +282,11 @@ impl Model {
         let table = &self.streams[owner];
         let Some((row, ..)) = role.change().filter(|_| table.is_folded) else { return Vec::new() };
         let is_needed_by = |id| {
-            let shared = self.shared(id, owner);
-            let at = shared.iter().position(|shared| *shared == index);
-            at.is_some_and(|at| role.is_needed(&self.roles(&shared[at + 1..])))
+            let all = &self.streams[id].messages;
+            let is_later = |other: &&usize| **other > index && self.messages[**other].1 == owner;
+            let later: Vec<usize> = all.iter().filter(is_later).copied().collect();
+            let is_reader = all.contains(&index) && !self.shared(id, owner).is_empty();
+            is_reader && role.is_needed(&self.roles(&later))
         };
         if !self.readable().any(is_needed_by) {
             return Vec::new();

@@ -60,6 +60,18 @@ async fn a_fork_gets_no_older_change_of_an_erased_row() {
 }
 
 #[tokio::test]
+async fn a_fork_gets_no_older_change_that_its_source_has_trimmed() {
+    let server = Shared::with(super::ERASING);
+    let (table, fork) = (folded(server.address()).await, Stream::fresh(server.address(), JSON));
+    set(&table, 0..3).await;
+    fork.send(&fork.put_fork(&table)).await.expect(201);
+    let trim = Request::new("PATCH", &table.path).header("Stream-Earliest-Offset", "now-1");
+    table.send(&trim).await.expect(200);
+    erase(&table, "now-1", "").await.expect(200);
+    assert_eq!([numbers(&table).await, numbers(&fork).await], [[0; 0], []]);
+}
+
+#[tokio::test]
 async fn a_table_with_its_history_returns_to_the_previous_change() {
     let server = Shared::with(super::ERASING);
     let table = Stream::create(server.address(), JSON).await;

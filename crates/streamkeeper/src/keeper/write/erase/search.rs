@@ -136,7 +136,8 @@ impl<'a> Search<'a> {
         Source { name, state, until }: &Source,
         found: &mut EraseReport,
     ) -> Result<(), EraseError> {
-        let first = first_own(state).max(self.live.earliest);
+        // Other streams may read earlier changes of a row that this one has trimmed.
+        let first = first_own(state).max(state.kept());
         let mut points = None;
         if state.config.folded {
             let heirs = self.keeper.heirs(state).await?;
@@ -206,13 +207,15 @@ impl<'a> Search<'a> {
         all: bool,
         visit: &mut Visitor<'_>,
     ) -> Result<u64, ReadError> {
+        let mut live = self.live.clone();
+        live.earliest = live.earliest.min(at);
         loop {
             at = if all { at } else { self.first_from(at) };
             if at >= end {
                 return Ok(end);
             }
-            let from = ReadFrom::At(self.live.offset(at));
-            let page = self.keeper.page(self.live, from, PAGE_BYTES.min(end - at)).await?;
+            let from = ReadFrom::At(live.offset(at));
+            let page = self.keeper.page(&live, from, PAGE_BYTES.min(end - at)).await?;
             for message in page.messages() {
                 let (start, next) = (message.start.position(), message.offset.position());
                 if !visit(start..next, &message.data) {
