@@ -1,17 +1,24 @@
 //! Fuzz targets: functions that pass arbitrary bytes to a parser, and panic if the result is wrong.
 //!
 //! `crates/fuzz/run` searches for inputs that fail, and keeps them in `inputs/TARGET`. `cargo test`
-//! runs the kept ones.
+//! runs the kept ones, and some random changes of them.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
     reason = "a panic is how a target reports a finding"
 )]
 
+mod archive;
+mod erasure;
+mod event_id;
 mod export;
+mod filter;
 mod journal;
 mod json;
+mod query;
 mod records;
+mod service;
+mod splitter;
 mod sse;
 mod state_protocol;
 #[cfg(test)]
@@ -22,10 +29,16 @@ pub type Target = fn(&[u8]);
 
 /// All targets by name.
 pub const TARGETS: &[(&str, Target)] = &[
+    ("archive", archive::decode),
+    ("erasure", erasure::erase),
+    ("event-id", event_id::resume),
     ("export", export::import_and_export),
+    ("filter", filter::parse_and_match),
     ("journal", journal::check_and_repair),
     ("json", json::frame),
+    ("query", query::read),
     ("records", records::decode),
+    ("splitter", splitter::split),
     ("sse", sse::follow),
     ("state-protocol", state_protocol::add_offsets),
 ];

@@ -1,25 +1,65 @@
-//! Each target passes with its stored inputs: seeds, and inputs that failed earlier.
+//! Each target passes with its stored inputs (seeds, and inputs that failed earlier), and with
+//! seeded changes of them. `STREAMKEEPER_FUZZ_CHANGES` is their number for each input.
 
 use std::fs;
 use std::panic::catch_unwind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 
 use crate::TARGETS;
 
+/// The kept inputs of a target, in the order of their names.
+fn kept(name: &str) -> Vec<(PathBuf, Vec<u8>)> {
+    let inputs = Path::new(env!("CARGO_MANIFEST_DIR")).join("inputs").join(name);
+    let kept = fs::read_dir(inputs).expect("each target has a folder of inputs");
+    let mut kept: Vec<_> = kept.map(|entry| entry.expect("an entry").path()).collect();
+    assert!(!kept.is_empty(), "{name} has no input");
+    kept.sort();
+    kept.into_iter().map(|path| (path.clone(), fs::read(path).expect("an input"))).collect()
+}
+
 #[test]
 fn every_kept_input_passes() {
-    let inputs = Path::new(env!("CARGO_MANIFEST_DIR")).join("inputs");
     let mut failed = Vec::new();
     for (name, target) in TARGETS {
-        let kept = fs::read_dir(inputs.join(name)).expect("each target has a folder of inputs");
-        let kept: Vec<_> = kept.map(|entry| entry.expect("an entry").path()).collect();
-        assert!(!kept.is_empty(), "{name} has no input");
-        for path in kept {
-            let input = fs::read(&path).expect("an input");
+        for (path, input) in kept(name) {
             if catch_unwind(|| target(&input)).is_err() {
                 failed.push(path);
             }
         }
     }
     assert!(failed.is_empty(), "the causes are above; these inputs fail: {failed:#?}");
+}
+
+/// Replaces a few bytes of an input by others of its own, or by a random one.
+fn change(input: &mut Vec<u8>, random: &mut SmallRng) {
+    let mut part = |most: usize| {
+        let start = random.random_range(0..=input.len());
+        start..input.len().min(start + random.random_range(0..=most))
+    };
+    let (replaced, copied) = (part(2), part(8));
+    let new = if random.random() { input[copied].to_vec() } else { vec![random.random()] };
+    input.splice(replaced, new);
+}
+
+#[test]
+fn changed_inputs_pass() {
+    let changes = std::env::var("STREAMKEEPER_FUZZ_CHANGES");
+    let changes = changes.map_or(40, |count| count.parse().expect("a number"));
+    let mut failed = Vec::new();
+    // These two write files for each input, which takes too long here.
+    for (name, target) in TARGETS.iter().filter(|(name, _)| !["export", "journal"].contains(name)) {
+        for (_, kept) in kept(name) {
+            let fails = |seed| {
+                let (mut input, mut random) = (kept.clone(), SmallRng::seed_from_u64(seed));
+                (0..=seed % 3).for_each(|_| change(&mut input, &mut random));
+                let is_failed = catch_unwind(|| target(&input)).is_err();
+                is_failed.then(|| format!("{name}: {}", input.escape_ascii()))
+            };
+            failed.extend((0..changes).find_map(fails));
+        }
+    }
+    assert!(failed.is_empty(), "the causes are above; these inputs fail:\n{}", failed.join("\n"));
 }

@@ -1,0 +1,54 @@
+//! The HTTP service with a known stream, for the targets that parse parts of a request. They check
+//! what a parsed text does, so they need no access to the private parsers.
+
+use axum::body::{Body, to_bytes};
+use http::request::Builder;
+use http::{Request, StatusCode};
+use serde_json::{Value, json};
+use streamkeeper::{CreateRequest, Streamkeeper};
+use streamkeeper_http::{HttpConfig, StreamService};
+use tower::ServiceExt;
+
+/// Number of messages of the stream `a`. Each takes 10 bytes.
+pub(crate) const MESSAGES: usize = 10;
+
+pub(crate) fn message(number: usize) -> Value {
+    json!({ "abc": number })
+}
+
+pub(crate) struct Service(StreamService);
+
+/// The status and the body of a response.
+pub(crate) type Answer = (StatusCode, String);
+
+/// Runs a check on a new service. `a` is closed, and time passes at once, so live reads end.
+pub(crate) fn with_service(check: impl AsyncFnOnce(&Service)) {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_time().start_paused(true).build().expect("a runtime").block_on(async {
+        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let body = Value::from_iter((0..MESSAGES).map(message)).to_string();
+        keeper.create("a", CreateRequest::json().body(body).closed()).await.unwrap();
+        check(&Service(StreamService::new(keeper, HttpConfig::default()).at("/s"))).await;
+    });
+}
+
+impl Service {
+    /// Sends a request; `None` if HTTP cannot express it. Asserts that a refusal blames the client
+    /// and has a code.
+    pub(crate) async fn send(&self, request: Builder) -> Option<Answer> {
+        let request = request.header("host", "localhost").body(Body::empty()).ok()?;
+        let response = self.0.clone().oneshot(request).await.unwrap();
+        let status = response.status();
+        let body = to_bytes(response.into_body(), usize::MAX).await.expect("a whole body");
+        let body = String::from_utf8(body.into()).expect("a text");
+        if !status.is_success() {
+            let problem: Value = serde_json::from_str(&body).expect("a problem");
+            assert!(status.is_client_error() && problem["code"].is_string(), "{body}");
+        }
+        Some((status, body))
+    }
+
+    pub(crate) async fn get(&self, target: &str) -> Option<Answer> {
+        self.send(Request::get(format!("/s/{target}"))).await
+    }
+}
