@@ -7,16 +7,12 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
-use streamkeeper_protocol::blank;
-use streamkeeper_storage::{Chunk, IoFailure, StorageError};
+use streamkeeper_storage::{IoFailure, StorageError};
 
 use super::condition::report_damage;
-use super::folding::Folding;
-use super::large_state::StateToFile;
-use super::slot::all_of;
-use super::{Engine, Filed, Installed, Part, Runs, pace};
-use crate::files::filed::{self, Cover, FiledReader, FiledWriter};
-use crate::files::journal::{self, Gathered, Segment, Spare};
+use super::{Engine, Erasures, pace};
+use crate::files::filed::{self, Cover};
+use crate::files::journal::{self, Segment, Spare};
 
 /// Maximum size in bytes of the segments that are compacted together. All of their messages are in
 /// memory at that time.
@@ -135,8 +131,12 @@ impl Engine {
         self.condition.set_damaged(None);
         let count = gathered.segments;
         let cover = Cover { first, last: first + count - 1, generation: 0 };
-        let filed = self.write_filed(cover, gathered)?;
-        self.install(cover, filed);
+        // No older segment contains a stream that was created in these segments, so it needs no
+        // tombstone.
+        let streams =
+            gathered.into_streams().map(|(id, part)| (id, !part.is_created, part.into_chunks()));
+        self.write_segment(cover, &[], streams, &Erasures::default(), Self::compaction_rate)?;
+        self.segments.write().retain(|number, _| !(cover.first..=cover.last).contains(number));
         group.drain(..count as usize).for_each(|segment| self.retire(segment));
         Ok(())
     }
@@ -182,66 +182,6 @@ impl Engine {
         } else {
             rate
         }
-    }
-
-    fn write_filed(&self, cover: Cover, gathered: Gathered) -> Result<Installed, StorageError> {
-        let failed = |error: io::Error| self.compaction_failed(&error);
-        let pace = |bytes| self.wrote_at(self.compaction_rate(bytes), bytes);
-        let mut writer =
-            FiledWriter::create(&*self.env, &self.filed_dir, cover, Some(&pace)).map_err(failed)?;
-        let mut installed = Vec::new();
-        for (id, part) in gathered.into_streams() {
-            let Some(stream) = self.index.get(id) else {
-                // No older segment contains a stream that was created in these segments, so it
-                // needs no tombstone.
-                if !part.is_created {
-                    writer.tombstone(id).map_err(failed)?;
-                }
-                continue;
-            };
-            let StateToFile { encoded, kept, producers } = self.state_to_file(&stream)?;
-            let chunks: Vec<Chunk> = part.into_chunks().collect();
-            let left_out = Folding::of(&encoded).map_or_else(Vec::new, |mut folding| {
-                chunks.iter().rev().for_each(|chunk| folding.examine(chunk));
-                folding.into_ranges()
-            });
-            for chunk in chunks {
-                let chunk = chunk.overwritten(&left_out, blank::leave_out).unwrap_or(chunk);
-                if let Some(needed) = chunk.slice(kept, u64::MAX, u64::MAX) {
-                    writer.add(&needed).map_err(failed)?;
-                }
-            }
-            let ended = writer.end_stream(id, &stream.name, &encoded);
-            let (runs, state) = ended.map_err(failed)?;
-            let state = producers.map(|producers| (state, producers));
-            installed.push(Part { id, kept, runs, state });
-        }
-        let file = writer.finish().map_err(|unfinished| failed(unfinished.error))?;
-        Ok((FiledReader { cover, file }, installed))
-    }
-
-    /// Makes reads use the new filed segment.
-    fn install(&self, cover: Cover, (reader, installed): Installed) {
-        let covered = cover.first..=cover.last;
-        let size = reader.file.len().unwrap_or(0);
-        self.filed.write().insert(cover, Filed::new(reader, size, Runs::of(&installed)));
-        for Part { id, runs, state, .. } in installed {
-            let garbage = match self.index.get(id) {
-                Some(stream) => stream.edit(|slot| {
-                    if let Some((state, producers)) = &state {
-                        slot.leave_producers((cover, *state), producers);
-                    }
-                    slot.drop_journal_refs(|segment| covered.contains(&segment));
-                    // Replaces the runs of an interrupted compaction.
-                    slot.filed.retain(|(at, _)| *at != cover);
-                    slot.insert_runs(slot.filed.len(), cover, &runs)
-                }),
-                // The stream has ended in the meantime.
-                None => all_of(cover, &runs),
-            };
-            self.count(&garbage);
-        }
-        self.segments.write().retain(|number, _| !covered.contains(number));
     }
 
     /// Removes the file of a compacted segment, or keeps it as the spare file.

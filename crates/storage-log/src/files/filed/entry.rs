@@ -16,7 +16,7 @@ use crate::codec::{Malformed, Reader, Writer, read_name};
 use crate::env::File;
 use crate::files::crc32c;
 use crate::files::frame::{self, Salt};
-use crate::files::magic;
+use crate::files::other_version;
 
 /// The salt follows the header, twice.
 pub(super) const SALT_COPY_BYTES: usize = 16;
@@ -134,7 +134,7 @@ pub(crate) fn unknown_version(file: &dyn File) -> io::Result<Option<u8>> {
         let (salt, crc) = copy.split_at(8);
         crc.starts_with(&crc32c::append(crc32c::of(header), salt).to_le_bytes())
     });
-    Ok(magic::other_version(header, MAGIC, is_intact))
+    Ok(other_version(header, MAGIC, is_intact))
 }
 
 /// Frames a copy of an encoded entry for its offset in the segment.
