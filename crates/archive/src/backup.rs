@@ -5,7 +5,7 @@
 //! the files are held at one moment, the journal is uploaded up to its end, and the manifest is
 //! written last. An interrupted backup leaves objects that the next one uses.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -121,10 +121,9 @@ async fn upload_filed(
     previous: Option<&Manifest>,
     note: &mut (dyn FnMut(u64, u64) + Send),
 ) -> Result<Vec<FiledObject>, ArchiveError> {
-    let stored = bucket.list(Name::Filed(FiledName::FIRST)).await?;
-    let stored: HashSet<(Name, u64)> = stored.into_iter().collect();
+    let stored = bucket.filed().await?;
     let known = previous.into_iter().flat_map(|manifest| &manifest.filed);
-    let known = known.filter(|filed| stored.contains(&(Name::Filed(filed.name), filed.size)));
+    let known = known.filter(|filed| stored.get(&Name::Filed(filed.name)) == Some(&filed.size));
     let known: HashMap<FiledName, FiledObject> = known.map(|filed| (filed.name, *filed)).collect();
     let mut all = Vec::new();
     for HeldFiled { first, last, generation, salt, file, .. } in segments {

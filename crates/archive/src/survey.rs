@@ -5,7 +5,7 @@ use streamkeeper_storage_log::{History, JournalPosition};
 
 use crate::ArchiveError;
 use crate::bucket::{Bucket, Creation};
-use crate::format::{ArchiveId, FiledName, LogObject, Manifest, Name, Part, Step};
+use crate::format::{ArchiveId, LogObject, Manifest, Name, Part, Step};
 use crate::head::{read_id, read_manifest, read_step};
 
 /// The newest intact objects of an archive, and its next free names.
@@ -50,7 +50,7 @@ impl Survey {
             (next(&manifests), next(&steps).max(after_manifest));
         found.has_data = !manifests.is_empty()
             || steps.iter().any(|(_, size)| *size > Step::MAX_CLAIM_BYTES)
-            || !bucket.list(Name::Filed(FiledName::FIRST)).await?.is_empty();
+            || !bucket.filed().await?.is_empty();
         found.steps = steps;
         match id {
             Ok(id) => found.id = Some(id),

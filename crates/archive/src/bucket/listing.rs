@@ -1,5 +1,6 @@
 //! Listing objects, and deleting many of them.
 
+use std::collections::HashMap;
 use std::future::ready;
 
 use futures::{StreamExt, TryStreamExt, stream};
@@ -7,7 +8,7 @@ use object_store::path::Path;
 use object_store::{Error, ObjectMeta};
 
 use super::{Bucket, StoreError};
-use crate::format::Name;
+use crate::format::{FiledName, Name};
 
 impl Bucket {
     /// Lists the objects of a folder from `first` on, with their sizes, in their order. Leaves out
@@ -20,6 +21,11 @@ impl Bucket {
     pub(crate) async fn numbers(&self, first: Name) -> Result<Vec<(u64, u64)>, StoreError> {
         let listed = self.list(first).await?.into_iter();
         Ok(listed.filter_map(|(name, size)| Some((name.number()?, size))).collect())
+    }
+
+    /// The sizes of all filed segments.
+    pub(crate) async fn filed(&self) -> Result<HashMap<Name, u64>, StoreError> {
+        self.list(Name::Filed(FiledName::FIRST)).await.map(HashMap::from_iter)
     }
 
     /// Like [`list`](Self::list), but only the objects before `end`, if there is one.

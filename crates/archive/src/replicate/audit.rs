@@ -62,8 +62,7 @@ impl Writer {
         filed: &[FiledObject],
         audited: &mut Audited,
     ) -> Result<Vec<FiledObject>, ArchiverError> {
-        let listed = self.bucket.list(Name::Filed(FiledName::FIRST)).await?;
-        let listed: HashMap<Name, u64> = listed.into_iter().collect();
+        let listed = self.bucket.filed().await?;
         let is_listed =
             |filed: &FiledObject| listed.get(&Name::Filed(filed.name)) == Some(&filed.size);
         audited.retain(|name, _| listed.contains_key(&Name::Filed(*name)));

@@ -2,7 +2,6 @@
 //!
 //! A segment is replaced only if the last manifest names it, and its object was read and compared.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use streamkeeper_storage_log::FiledFile;
@@ -14,7 +13,7 @@ use super::start::ArchiveRefusal;
 use super::writer::{Writer, blocking, cover};
 use crate::ArchiveError;
 use crate::bucket::{UploadSource, checksum_of};
-use crate::format::{FiledName, FiledObject, Name, Unreadable};
+use crate::format::{FiledObject, Name, Unreadable};
 use crate::tier::transfer::{is_intact, write_stub};
 
 /// A stub while it is written. Opening the log removes it.
@@ -92,8 +91,7 @@ impl Writer {
         if files.is_empty() {
             return Ok(());
         }
-        let stored = self.bucket.list(Name::Filed(FiledName::FIRST)).await?;
-        let stored: HashMap<Name, u64> = stored.into_iter().collect();
+        let stored = self.bucket.filed().await?;
         let files = named(files).await?;
         if files.iter().all(|(name, file)| stored.get(&Name::Filed(*name)) == Some(&file.size)) {
             return Ok(());

@@ -2,24 +2,21 @@
 
 use std::collections::HashSet;
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 
 use crc_fast::{CrcAlgorithm, Digest};
 use futures::{StreamExt, TryStreamExt, stream};
+use streamkeeper_storage::durable::{self, PRIVATE, SHARED};
 
 use crate::ArchiveError;
 use crate::bucket::{Bucket, PART_BYTES};
-use crate::format::{FiledObject, Keys, Manifest, Name, Unreadable};
+use crate::format::{FiledObject, Keys, Manifest, Name, StoredKey, Unreadable};
 
 /// Number of parts that are read at a time.
 pub(super) const PARALLEL: usize = 8;
-
-/// Permissions of a directory and a file that only their owner may read.
-const OWNER_DIR: u32 = 0o700;
-const OWNER_FILE: u32 = 0o600;
 
 /// The directory that is restored.
 pub(super) struct Files {
@@ -31,16 +28,13 @@ impl Files {
     /// of the manifest.
     pub(super) fn create(dir: &Path, manifest: &Manifest) -> Result<Self, ArchiveError> {
         let filed = dir.join("filed");
-        // As in a log that a server has created, only the owner may read the streams.
-        let mut private = fs::DirBuilder::new();
-        private.recursive(true).mode(OWNER_DIR);
-        private.create(&filed).map_err(ArchiveError::disk(&filed))?;
+        create_private(&filed).map_err(ArchiveError::disk(&filed))?;
         let names: HashSet<OsString> =
             manifest.filed.iter().map(|filed| filed.name.file().into()).collect();
         remove_except(dir, &["filed".into()].into()).map_err(ArchiveError::disk(dir))?;
         remove_except(&filed, &names).map_err(ArchiveError::disk(&filed))?;
         let journal = dir.join("journal");
-        private.create(&journal).map_err(ArchiveError::disk(&journal))?;
+        create_private(&journal).map_err(ArchiveError::disk(&journal))?;
         Ok(Self { dir: dir.to_owned() })
     }
 
@@ -90,36 +84,25 @@ impl Files {
     /// Writes the webhook keys. Only their owner may read them.
     pub(super) fn write_keys(&self, keys: &Keys) -> Result<(), ArchiveError> {
         let dir = self.dir.join("keys");
-        let write = || {
-            fs::create_dir_all(&dir)?;
-            fs::set_permissions(&dir, Permissions::from_mode(OWNER_DIR))?;
-            for file in &keys.files {
-                write_durably(&dir.join(&file.name), &file.content, OWNER_FILE)?;
-            }
-            File::open(&dir)?.sync_all()
-        };
-        write().map_err(ArchiveError::disk(&dir))
+        let write = |key: &StoredKey| durable::replace(&dir.join(&key.name), &key.content, PRIVATE);
+        let written = create_private(&dir).and_then(|()| keys.files.iter().try_for_each(write));
+        written.map_err(ArchiveError::disk(&dir))
     }
 
-    /// Writes the version of the format, and makes all names durable.
+    /// Makes all names durable, and writes the version of the format.
     pub(super) fn finish(&self, format: u64) -> Result<(), ArchiveError> {
         let path = self.dir.join("FORMAT");
-        let write = || {
-            write_durably(&path, format!("streamkeeper-log {format}\n").as_bytes(), 0o644)?;
-            for dir in ["filed", "journal", ""] {
-                File::open(self.dir.join(dir))?.sync_all()?;
-            }
-            Ok(())
-        };
-        write().map_err(ArchiveError::disk(&path))
+        let sync = |dir| File::open(self.dir.join(dir))?.sync_all();
+        let text = format!("streamkeeper-log {format}\n");
+        let synced = sync("filed").and_then(|()| sync("journal"));
+        let written = synced.and_then(|()| durable::replace(&path, text.as_bytes(), SHARED));
+        written.map_err(ArchiveError::disk(&path))
     }
 }
 
-fn write_durably(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    use std::os::unix::fs::OpenOptionsExt;
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
-    file.write_all(content)?;
-    file.sync_all()
+/// As in a log that a server has created, only the owner may read the streams and the keys.
+fn create_private(dir: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
 /// Removes everything in a directory but some names.
@@ -150,7 +133,7 @@ fn is_complete(path: &Path, filed: &FiledObject) -> io::Result<bool> {
 /// The checksum of a file.
 pub(super) fn checksum_of(mut file: File) -> io::Result<u64> {
     let mut digest = Digest::new(CrcAlgorithm::Crc64Nvme);
-    let mut buffer = vec![0; 1 << 20];
+    let mut buffer = vec![0; 64 << 10];
     loop {
         match file.read(&mut buffer)? {
             0 => return Ok(digest.finalize()),

@@ -8,6 +8,7 @@
 //! | variable | |
 //! |---|---|
 //! | `STREAMKEEPER_ARCHIVE_HISTORIES` | number of histories (default 4; `.ci/run` has 25) |
+//! | `STREAMKEEPER_ARCHIVE_THREADS` | number of histories that run at a time (default 1) |
 //! | `STREAMKEEPER_ARCHIVE_SEED` | seed of the first one (default 0) |
 //!
 //! The logs are real, so a seed gives the same actions, but not always the same compactions.
@@ -17,6 +18,10 @@ mod store;
 mod world;
 
 use std::collections::BTreeMap;
+use std::panic::catch_unwind;
+use std::thread;
+
+use parking_lot::Mutex;
 
 use self::world::World;
 
@@ -60,13 +65,22 @@ fn a_late_answer_may_report_what_a_take_over_has_given_up() {
 fn no_history_loses_what_was_reported_as_archived() {
     let first = variable("STREAMKEEPER_ARCHIVE_SEED", 0);
     let histories = variable("STREAMKEEPER_ARCHIVE_HISTORIES", 4);
-    let (mut outcomes, mut failed) = (BTreeMap::new(), Vec::new());
-    for seed in first..first + histories {
-        let history = std::panic::catch_unwind(|| run(seed)).inspect_err(|_| failed.push(seed));
-        for outcome in history.unwrap_or_default() {
-            *outcomes.entry(outcome).or_insert(0) += 1;
+    let (seeds, results) = (Mutex::new(first..first + histories), Mutex::default());
+    let work = || {
+        for seed in std::iter::from_fn(|| seeds.lock().next()) {
+            let history = catch_unwind(|| run(seed));
+            let (outcomes, failed): &mut (BTreeMap<_, u64>, Vec<_>) = &mut results.lock();
+            for outcome in history.inspect_err(|_| failed.push(seed)).unwrap_or_default() {
+                *outcomes.entry(outcome).or_default() += 1;
+            }
+            if seed % 500 == 499 {
+                eprintln!("seed {seed}: {} have failed", failed.len());
+            }
         }
-    }
+    };
+    let threads = variable("STREAMKEEPER_ARCHIVE_THREADS", 1);
+    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
+    let (outcomes, failed) = results.into_inner();
     eprintln!("{histories} histories: {outcomes:?}");
     assert!(failed.is_empty(), "these seeds fail: {failed:?}");
     for outcome in ["started", "Older", "Taken", "given up", "repaired", "stopped"] {
