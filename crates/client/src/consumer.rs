@@ -2,7 +2,6 @@
 
 #[cfg(feature = "ractor")]
 mod actor;
-mod backoff;
 mod builder;
 mod handler;
 mod offsets;

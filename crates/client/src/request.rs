@@ -5,11 +5,12 @@ mod redirect;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::batch::Joined;
 use crate::error::BufferedResponse;
 use crate::transport::{TransportBody, TransportError};
 use crate::{Client, RequestContext, RequestError, Value};
@@ -88,21 +89,8 @@ impl Client {
     }
 
     async fn attempt(&self, call: &Call) -> Result<BufferedResponse, Failed> {
-        let limit = call.timeout;
-        let whole = async {
-            let (head, body) = self.open_once(call).await?.into_parts();
-            let body = self.whole(call, body).await?;
-            Ok(BufferedResponse {
-                status: head.status,
-                headers: head.headers,
-                body,
-                in_doubt: false,
-            })
-        };
-        let response = match timeout(limit, whole).await {
-            Ok(response) => response?,
-            Err(_) => return Err(self.too_late(call, limit)),
-        };
+        let whole = async { self.whole(call, self.open_once(call).await?).await };
+        let response = in_time(call, whole).await?;
         let status = response.status;
         let transient = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
         if transient || status == StatusCode::UNAUTHORIZED {
@@ -121,11 +109,7 @@ impl Client {
     ) -> Result<Result<http::Response<TransportBody>, BufferedResponse>, RequestError> {
         let mut retries = Retries::default();
         loop {
-            let opened = match timeout(call.timeout, self.open_once(call)).await {
-                Ok(opened) => opened,
-                Err(_) => Err(self.too_late(call, call.timeout)),
-            };
-            let failed = match opened {
+            let failed = match in_time(call, self.open_once(call)).await {
                 Ok(response) if response.status().is_success() => return Ok(Ok(response)),
                 Ok(response) => match self.refused(call, response).await {
                     Ok(response) => return Ok(Err(response)),
@@ -143,15 +127,9 @@ impl Client {
         call: &Call,
         response: http::Response<TransportBody>,
     ) -> Result<BufferedResponse, Failed> {
-        let (head, body) = response.into_parts();
-        let body = match timeout(call.timeout, self.whole(call, body)).await {
-            Ok(body) => body?,
-            Err(_) => return Err(self.too_late(call, call.timeout)),
-        };
-        let response =
-            BufferedResponse { status: head.status, headers: head.headers, body, in_doubt: false };
+        let response = in_time(call, self.whole(call, response)).await?;
         let error = RequestError::from_response(call.context(), &response);
-        let is_final = !error.is_retryable() && head.status != StatusCode::UNAUTHORIZED;
+        let is_final = !error.is_retryable() && response.status != StatusCode::UNAUTHORIZED;
         if is_final {
             Ok(response)
         } else {
@@ -256,22 +234,21 @@ impl Client {
         body: TransportBody,
     ) -> Result<BufferedResponse, RequestError> {
         let request = self.request(call).await?.map(|_| body);
-        let received = async {
-            let response = self.0.transport.send_live(request).await;
-            let response = response.map_err(|error| Failed::network(call, error))?;
-            let (head, body) = response.into_parts();
-            let (status, headers) = (head.status, head.headers);
-            let body = self.whole(call, body).await?;
-            Ok(BufferedResponse { status, headers, body, in_doubt: false })
-        };
-        received.await.map_err(|failed: Failed| failed.error)
+        let response = self.0.transport.send_live(request).await;
+        let response = response.map_err(|error| Failed::network(call, error).error)?;
+        self.whole(call, response).await.map_err(|failed| failed.error)
     }
 
-    async fn whole(&self, call: &Call, mut body: TransportBody) -> Result<Bytes, Failed> {
-        let mut first = None;
-        let mut rest = BytesMut::new();
-        let mut length = 0_usize;
-        while let Some(chunk) = body.next().await {
+    /// Reads the body of a response.
+    async fn whole(
+        &self,
+        call: &Call,
+        response: http::Response<TransportBody>,
+    ) -> Result<BufferedResponse, Failed> {
+        let (head, mut chunks) = response.into_parts();
+        // A body of one chunk is not copied.
+        let (mut body, mut length) = (Joined::default(), 0_usize);
+        while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|error| Failed::network(call, error))?;
             length = length.saturating_add(chunk.len());
             if length > self.0.max_answer_bytes {
@@ -281,24 +258,22 @@ impl Client {
                     reason: format!("the body is larger than max_answer_bytes ({limit})"),
                 }));
             }
-            match first.take() {
-                None if rest.is_empty() => first = Some(chunk),
-                None => rest.extend_from_slice(&chunk),
-                Some(begin) => {
-                    let begin: Bytes = begin;
-                    rest.extend_from_slice(&begin);
-                    rest.extend_from_slice(&chunk);
-                }
-            }
+            body.push(chunk, false);
         }
-        Ok(first.unwrap_or_else(|| rest.freeze()))
+        let body = body.into_bytes();
+        Ok(BufferedResponse { status: head.status, headers: head.headers, body, in_doubt: false })
     }
+}
 
-    fn too_late(&self, call: &Call, limit: Duration) -> Failed {
-        let context = call.context();
-        let error = RequestError::Timeout { context, limit, outcome_unknown: true };
-        Failed { error, retry_after: None }
-    }
+/// Fails a step of a call that takes longer than the call's timeout.
+async fn in_time<T>(
+    call: &Call,
+    step: impl Future<Output = Result<T, Failed>>,
+) -> Result<T, Failed> {
+    timeout(call.timeout, step).await.unwrap_or_else(|_| {
+        let (context, limit) = (call.context(), call.timeout);
+        Err(Failed::finally(RequestError::Timeout { context, limit, outcome_unknown: true }))
+    })
 }
 
 impl Failed {

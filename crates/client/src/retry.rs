@@ -128,15 +128,25 @@ impl RetryPolicy {
         if self.max_retries.is_some_and(|max| retries >= max) {
             return None;
         }
-        let exponent = i32::try_from(retries).unwrap_or(i32::MAX);
-        let seconds = self.initial_delay.as_secs_f64() * self.multiplier.powi(exponent);
-        let ceiling = seconds.min(self.max_delay.as_secs_f64());
         let floor = retry_after.unwrap_or_default().min(self.max_retry_after);
-        let delay = Duration::from_secs_f64(ceiling * fraction).max(floor);
+        let delay = self.backoff(retries, fraction).max(floor);
         match self.max_elapsed {
             Some(max) if elapsed.saturating_add(delay) > max => None,
             _ => Some(delay),
         }
+    }
+
+    /// The delay before a retry, whatever the limits are. `fraction` is random in `0..1`.
+    pub(crate) fn backoff(&self, retries: u32, fraction: f64) -> Duration {
+        let exponent = i32::try_from(retries).unwrap_or(i32::MAX);
+        let seconds = self.initial_delay.as_secs_f64() * self.multiplier.powi(exponent);
+        let ceiling = seconds.min(self.max_delay.as_secs_f64());
+        Duration::try_from_secs_f64(ceiling * fraction).unwrap_or(self.max_delay)
+    }
+
+    /// Delays that double from `initial` up to `max`.
+    pub(crate) fn doubling(initial: Duration, max: Duration) -> Self {
+        Self::default().initial_delay(initial).max_delay(max).multiplier(2.0)
     }
 }
 
@@ -164,6 +174,15 @@ mod tests {
         assert_eq!(with(3 * SECOND), 3 * SECOND);
         assert_eq!(with(3600 * SECOND), 5 * SECOND);
         assert_eq!(with(Duration::ZERO), Duration::from_millis(50));
+    }
+
+    #[test]
+    fn pauses_double_up_to_the_maximum() {
+        let policy = RetryPolicy::doubling(SECOND, 30 * SECOND);
+        let pauses: Vec<_> = (0..7).map(|retries| policy.backoff(retries, 1.0).as_secs()).collect();
+        assert_eq!(pauses, [1, 2, 4, 8, 16, 30, 30]);
+        let endless = RetryPolicy::doubling(SECOND, Duration::MAX);
+        assert_eq!(endless.backoff(u32::MAX, 1.0), Duration::MAX);
     }
 
     #[test]

@@ -1,10 +1,6 @@
 //! The transport of requests: over HTTP, or directly to a service in the same process.
 
-#[cfg(feature = "tls-rustls")]
-mod any_certificate;
 mod http_transport;
-#[cfg(feature = "tls-rustls")]
-mod named_certificate;
 #[cfg(feature = "tls-rustls")]
 mod pem;
 mod proxy;
@@ -12,6 +8,8 @@ mod proxy;
 mod service;
 #[cfg(feature = "tls-rustls")]
 mod tls;
+#[cfg(feature = "tls-rustls")]
+mod verifier;
 
 use std::fmt;
 use std::sync::Arc;

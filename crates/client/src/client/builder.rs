@@ -51,13 +51,7 @@ impl ClientBuilder {
             http: HttpOptions {
                 connect_timeout: Duration::from_secs(10),
                 user_agent: concat!("streamkeeper-client/", env!("CARGO_PKG_VERSION")).to_owned(),
-                proxy: None,
-                no_proxy: false,
-                http2_only: false,
-                no_compression: false,
-                root_certificates: Vec::new(),
-                accept_any_certificate: false,
-                client_certificate: None,
+                ..HttpOptions::default()
             },
             transport: None,
             layer: None,

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::run::{self, Options};
 use super::{BatchHandler, Consumer, ConsumerExit, MemoryOffsets, OffsetStore};
-use crate::{Live, Stream, StreamOffset, task};
+use crate::{Live, RetryPolicy, Stream, StreamOffset, task};
 
 /// Options of a [`Consumer`].
 ///
@@ -51,7 +51,7 @@ impl ConsumerBuilder {
             from: StreamOffset::beginning(),
             live: Live::LongPoll,
             offsets: Arc::new(MemoryOffsets::default()),
-            backoff: (Duration::from_secs(1), Duration::from_secs(30)),
+            backoff: RetryPolicy::doubling(Duration::from_secs(1), Duration::from_secs(30)),
             skip_ahead: false,
         })
     }
@@ -77,7 +77,7 @@ impl ConsumerBuilder {
     /// The delay after an error: random between zero and `base`, which doubles after each error up
     /// to `max`. Defaults: 1 s and 30 s.
     pub fn backoff(mut self, base: Duration, max: Duration) -> Self {
-        self.0.backoff = (base, max);
+        self.0.backoff = RetryPolicy::doubling(base, max);
         self
     }
 

@@ -1,17 +1,15 @@
 //! The loop of a consumer: read, handle, store the offset; wait after errors.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::StreamExt;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::backoff::Backoff;
 use super::offsets::OffsetError;
 use super::{BatchHandler, ConsumerError, ConsumerExit, OffsetStore, OnError};
 use crate::transport::BoxError;
-use crate::{Live, Stream, StreamOffset, task};
+use crate::{Live, RetryPolicy, Stream, StreamOffset, task};
 
 /// The options from the builder.
 pub(super) struct Options {
@@ -19,7 +17,7 @@ pub(super) struct Options {
     pub(super) from: StreamOffset,
     pub(super) live: Live,
     pub(super) offsets: Arc<dyn OffsetStore>,
-    pub(super) backoff: (Duration, Duration),
+    pub(super) backoff: RetryPolicy,
     pub(super) skip_ahead: bool,
 }
 
@@ -29,14 +27,7 @@ pub(super) async fn supervised<H: BatchHandler>(
     handler: H,
     stopping: watch::Receiver<bool>,
 ) -> ConsumerExit {
-    let mut run = Run {
-        backoff: Backoff::new(options.backoff.0, options.backoff.1),
-        options,
-        handler,
-        stopping,
-        position: None,
-        handled: None,
-    };
+    let mut run = Run { failures: 0, options, handler, stopping, position: None, handled: None };
     task::catch(run.until_exit()).await.unwrap_or_else(ConsumerExit::Panicked)
 }
 
@@ -44,7 +35,8 @@ struct Run<H> {
     options: Options,
     handler: H,
     stopping: watch::Receiver<bool>,
-    backoff: Backoff,
+    /// Errors since the last handled batch.
+    failures: u32,
     /// The offset of the next read; `None` until it is loaded.
     position: Option<StreamOffset>,
     handled: Option<StreamOffset>,
@@ -67,7 +59,11 @@ impl<H: BatchHandler> Run<H> {
             if self.handler.handle_error(&error).await == OnError::Stop {
                 return ConsumerExit::Failed(error);
             }
-            let pause = self.backoff.next(self.options.stream.client.0.random.fraction());
+            let pause = self
+                .options
+                .backoff
+                .backoff(self.failures, self.options.stream.client.0.random.fraction());
+            self.failures = self.failures.saturating_add(1);
             tracing::warn!(stream = self.options.stream.url(), %error, ?pause, "consumer reconnects");
             let mut stopping = self.stopping.clone();
             tokio::select! {
@@ -104,7 +100,7 @@ impl<H: BatchHandler> Run<H> {
             }
             // Also after an empty batch, because it resolves `now` to an offset.
             self.position = Some(batch.next_offset.clone());
-            self.backoff.reset();
+            self.failures = 0;
             if batch.up_to_date {
                 let handled_result = self.handler.handle_up_to_date(&batch.next_offset).await;
                 handled_result.map_err(handler_error)?;

@@ -7,7 +7,7 @@ use http::header::{CONTENT_TYPE, DATE, RETRY_AFTER};
 use http::{HeaderMap, StatusCode};
 use streamkeeper_protocol::header_name;
 
-use crate::{StreamOffset, clock};
+use crate::{RequestContext, RequestError, StreamOffset, clock};
 
 /// Maximum length of a server message that is quoted in an error.
 const MAX_DETAIL_CHARS: usize = 300;
@@ -46,6 +46,15 @@ impl BufferedResponse {
 
     pub(crate) fn next_offset(&self) -> Option<StreamOffset> {
         self.offset(header_name::STREAM_NEXT_OFFSET)
+    }
+
+    /// The next offset of a response that must have one.
+    pub(crate) fn required_offset(
+        &self,
+        context: RequestContext,
+    ) -> Result<StreamOffset, RequestError> {
+        let reason = "it has no Stream-Next-Offset. Is the URL that of a stream?";
+        self.next_offset().ok_or_else(|| RequestError::Protocol { context, reason: reason.into() })
     }
 
     pub(crate) fn closed(&self) -> bool {

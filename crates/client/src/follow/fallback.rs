@@ -1,6 +1,8 @@
-//! The decision to switch from SSE to long-polling. Pure.
+//! Connections that end at once: the pause before the next one, and the switch to long-polling.
 
 use std::time::Duration;
+
+use crate::Client;
 
 /// Connections that end earlier count as short. They suggest a proxy that buffers responses or
 /// closes connections.
@@ -21,9 +23,11 @@ impl Fallback {
         self.short >= MAX_SHORT
     }
 
-    /// The number of consecutive short connections.
-    pub(crate) fn short_in_a_row(&self) -> u32 {
-        self.short
+    /// The pause before the next connection. There is none after a connection that has lasted.
+    pub(crate) fn pause(&self, Client(client): &Client) -> Duration {
+        let backoff =
+            || client.retry.delay(self.short, Duration::ZERO, None, client.random.fraction());
+        (self.short > 0).then(backoff).flatten().unwrap_or_default()
     }
 }
 

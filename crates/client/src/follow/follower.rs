@@ -1,6 +1,6 @@
 //! The loop behind [`Follow`](super::Follow): selects the next request and its offset.
 
-use tokio::time::{Duration, sleep};
+use tokio::time::sleep;
 
 use super::Live;
 use super::fallback::Fallback;
@@ -128,24 +128,12 @@ impl Follower {
             self.long_poll_instead("SSE connections end at once, perhaps because of a proxy");
             return Ok(None);
         }
-        sleep(self.pause()).await;
+        sleep(self.fallback.pause(&self.stream.client)).await;
         Ok(None)
     }
 
     fn long_poll_instead(&mut self, reason: &str) {
         tracing::warn!(stream = self.stream.url(), reason, "long-polling instead of SSE");
         self.phase = Phase::LongPoll;
-    }
-
-    /// The delay before the next connection: zero if the last one was not short.
-    fn pause(&self) -> Duration {
-        let client = &self.stream.client.0;
-        match self.fallback.short_in_a_row() {
-            0 => Duration::ZERO,
-            short => client
-                .retry
-                .delay(short, Duration::ZERO, None, client.random.fraction())
-                .unwrap_or_default(),
-        }
     }
 }

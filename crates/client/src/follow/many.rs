@@ -1,6 +1,5 @@
 //! Follows many streams on one connection. An extension of the protocol.
 
-mod parts;
 mod reader;
 mod update;
 

@@ -1,28 +1,20 @@
 //! Appending and closing.
 
+use std::collections::BTreeMap;
 use std::future::IntoFuture;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::Method;
-use streamkeeper_protocol::header_name;
+use streamkeeper_protocol::header_name::{
+    PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED, STREAM_SEQ,
+};
 
 use super::Stream;
 use crate::error::BufferedResponse;
-use crate::request::{Call, Repeatable};
-use crate::{AppendError, RequestError, StreamError, StreamOffset};
-
-/// The producer of an append, and its position in the producer's sequence (PROTOCOL.md section
-/// 5.2.1).
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct ProducerPosition {
-    id: String,
-    /// The epoch, which increases with each start of the producer.
-    epoch: u64,
-    /// The number of the append within the epoch, from 0.
-    seq: u64,
-}
+use crate::request::Repeatable;
+use crate::{AppendError, StreamError, StreamOffset};
 
 /// An append, sent when it is awaited.
 ///
@@ -50,10 +42,8 @@ pub struct Append {
     stream: Stream,
     data: Bytes,
     content_type: Option<String>,
-    stream_seq: Option<String>,
-    producer: Option<ProducerPosition>,
-    expected_end: Option<StreamOffset>,
-    close: bool,
+    /// The other options, as the headers that they are sent in.
+    headers: BTreeMap<&'static str, String>,
     repeat: bool,
 }
 
@@ -99,16 +89,12 @@ pub(crate) struct Attempts {
 
 impl Append {
     pub(super) fn new(stream: Stream, data: Bytes) -> Self {
-        Self {
-            stream,
-            data,
-            content_type: None,
-            stream_seq: None,
-            producer: None,
-            expected_end: None,
-            close: false,
-            repeat: false,
-        }
+        Self { stream, data, content_type: None, headers: BTreeMap::new(), repeat: false }
+    }
+
+    fn with(mut self, name: &'static str, value: impl ToString) -> Self {
+        self.headers.insert(name, value.to_string());
+        self
     }
 
     /// The content type. Default: that of the stream, which is requested once if unknown.
@@ -119,28 +105,24 @@ impl Append {
 
     /// A sequence number of the application (`Stream-Seq`). It is compared as text and must be
     /// greater than that of the last append.
-    pub fn seq(mut self, seq: impl Into<String>) -> Self {
-        self.stream_seq = Some(seq.into());
-        self
+    pub fn seq(self, seq: impl Into<String>) -> Self {
+        self.with(STREAM_SEQ, seq.into())
     }
 
     /// Identifies the producer and the append, so that the server can drop duplicates.
-    pub fn producer(mut self, id: impl Into<String>, epoch: u64, seq: u64) -> Self {
-        self.producer = Some(ProducerPosition { id: id.into(), epoch, seq });
-        self
+    pub fn producer(self, id: impl Into<String>, epoch: u64, seq: u64) -> Self {
+        self.with(PRODUCER_ID, id.into()).with(PRODUCER_EPOCH, epoch).with(PRODUCER_SEQ, seq)
     }
 
     /// Closes the stream after the data, in one step.
-    pub fn close(mut self) -> Self {
-        self.close = true;
-        self
+    pub fn close(self) -> Self {
+        self.with(STREAM_CLOSED, true)
     }
 
     /// Appends only if the stream ends at `offset` (`If-Match`). An extension that other servers
     /// may ignore.
-    pub fn if_ends_at(mut self, offset: impl Into<StreamOffset>) -> Self {
-        self.expected_end = Some(offset.into());
-        self
+    pub fn if_ends_at(self, offset: impl Into<StreamOffset>) -> Self {
+        self.with("if-match", format!("\"{}\"", offset.into()))
     }
 
     /// Allows a retry after an attempt that may have been executed. The data may then be written
@@ -148,34 +130,6 @@ impl Append {
     pub fn repeat(mut self) -> Self {
         self.repeat = true;
         self
-    }
-
-    fn call(&self, content_type: &str) -> Result<Call, RequestError> {
-        let mut call = self.stream.call(Method::POST);
-        call.body = self.data.clone();
-        // Closing without data is idempotent. A conditional append cannot succeed twice.
-        let idempotent = self.producer.is_some() || (self.close && self.data.is_empty());
-        if !(idempotent || self.repeat) {
-            call.repeatable = Repeatable::IfNotExecuted;
-        }
-        if !self.data.is_empty() {
-            call.header("content-type", content_type)?;
-        }
-        if let Some(seq) = &self.stream_seq {
-            call.header(header_name::STREAM_SEQ, seq)?;
-        }
-        if let Some(ProducerPosition { id, epoch, seq }) = &self.producer {
-            call.header(header_name::PRODUCER_ID, id)?;
-            call.header(header_name::PRODUCER_EPOCH, &epoch.to_string())?;
-            call.header(header_name::PRODUCER_SEQ, &seq.to_string())?;
-        }
-        if let Some(offset) = &self.expected_end {
-            call.header("if-match", &format!("\"{offset}\""))?;
-        }
-        if self.close {
-            call.header(header_name::STREAM_CLOSED, "true")?;
-        }
-        Ok(call)
     }
 
     async fn send(self) -> Result<Appended, AppendError> {
@@ -192,19 +146,30 @@ impl Append {
             (None, true) => "".into(),
             (None, false) => self.stream.content_type().await.map_err(AppendError::from)?,
         };
-        let call = self.call(&content_type)?;
+        let has = |name| self.headers.contains_key(name);
+        let (by_producer, only_closes) =
+            (has(PRODUCER_ID), has(STREAM_CLOSED) && self.data.is_empty());
+        let mut call = self.stream.call(Method::POST);
+        call.body = self.data.clone();
+        // Closing without data is idempotent. A conditional append cannot succeed twice.
+        if !(by_producer || only_closes || self.repeat) {
+            call.repeatable = Repeatable::IfNotExecuted;
+        }
+        if !self.data.is_empty() {
+            call.header("content-type", &content_type)?;
+        }
+        self.headers.iter().try_for_each(|(name, value)| call.header(name, value))?;
         let context = call.context();
-        let response = if self.close && self.data.is_empty() && self.producer.is_none() {
+        let response = if only_closes && !by_producer {
             self.stream.execute_bound(call).await?
         } else {
             self.stream.client.execute(&self.stream.bound(call)?).await?
         };
         *attempts = Attempts { in_doubt: response.in_doubt, incarnation: response.incarnation() };
         if response.status.is_success() {
-            return Ok(appended(&response, self.producer.is_some()));
+            return Ok(appended(&response, by_producer));
         }
-        let has_seq = self.stream_seq.is_some();
-        let error = AppendError::from_response(context, &response, &content_type, has_seq);
+        let error = AppendError::from_response(context, &response, &content_type, has(STREAM_SEQ));
         if matches!(
             error,
             AppendError::ContentTypeMismatch { .. }
@@ -224,8 +189,8 @@ fn appended(response: &BufferedResponse, by_producer: bool) -> Appended {
         next_offset: response.next_offset(),
         duplicate: by_producer && response.status == 204,
         closed: response.closed(),
-        producer_seq: response.number(header_name::PRODUCER_SEQ),
-        producer_epoch: response.number(header_name::PRODUCER_EPOCH),
+        producer_seq: response.number(PRODUCER_SEQ),
+        producer_epoch: response.number(PRODUCER_EPOCH),
     }
 }
 

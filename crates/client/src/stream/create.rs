@@ -1,5 +1,6 @@
 //! Creating and forking.
 
+use std::collections::BTreeMap;
 use std::future::IntoFuture;
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use http::{Method, StatusCode};
 use streamkeeper_protocol::header_name;
 
 use super::Stream;
-use crate::request::Call;
-use crate::{CreateError, RequestError, StreamOffset};
+use crate::{CreateError, StreamOffset};
+
+const CONTENT_TYPE: &str = "content-type";
 
 /// Retention limits: the server removes messages beyond them from the beginning of a stream. An
 /// extension: other servers ignore it.
@@ -65,17 +67,9 @@ pub struct RetentionLimits {
 #[must_use = "a creation is sent when it is awaited"]
 pub struct Create {
     stream: Stream,
-    content_type: Option<String>,
-    ttl: Option<Duration>,
-    expires_at: Option<String>,
-    retention: RetentionLimits,
-    max_bytes: Option<u64>,
-    folded: bool,
-    closed: bool,
+    /// The options, as the headers that they are sent in.
+    headers: BTreeMap<&'static str, String>,
     data: Bytes,
-    fork: Option<String>,
-    fork_offset: Option<StreamOffset>,
-    fork_sub_offset: Option<u64>,
 }
 
 /// A stream that was created or confirmed.
@@ -106,66 +100,55 @@ pub struct Created {
 
 impl Create {
     pub(super) fn new(stream: Stream) -> Self {
-        Self {
-            stream,
-            content_type: None,
-            ttl: None,
-            expires_at: None,
-            retention: RetentionLimits::default(),
-            max_bytes: None,
-            folded: false,
-            closed: false,
-            data: Bytes::new(),
-            fork: None,
-            fork_offset: None,
-            fork_sub_offset: None,
-        }
+        Self { stream, headers: BTreeMap::new(), data: Bytes::new() }
+    }
+
+    /// Sets or removes a header.
+    fn with(mut self, name: &'static str, value: Option<impl ToString>) -> Self {
+        self.headers.remove(name);
+        self.headers.extend(value.map(|value| (name, value.to_string())));
+        self
     }
 
     /// The content type. Default: the server's, `application/octet-stream`; of a fork, its
     /// source's.
-    pub fn content_type(mut self, content_type: impl Into<String>) -> Self {
-        self.content_type = Some(content_type.into());
-        self
+    pub fn content_type(self, content_type: impl Into<String>) -> Self {
+        self.with(CONTENT_TYPE, Some(content_type.into()))
     }
 
     /// Idle time after which the stream expires, rounded up to whole seconds. Reads and writes
     /// reset it.
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.ttl = Some(ttl);
-        self
+    pub fn ttl(self, ttl: Duration) -> Self {
+        self.with(header_name::STREAM_TTL, Some(whole_seconds(ttl)))
     }
 
     /// Time at which the stream expires, as RFC 3339 (`2030-01-31T12:00:00Z`).
-    pub fn expires_at(mut self, time: impl Into<String>) -> Self {
-        self.expires_at = Some(time.into());
-        self
+    pub fn expires_at(self, time: impl Into<String>) -> Self {
+        self.with(header_name::STREAM_EXPIRES_AT, Some(time.into()))
     }
 
     /// Sets the retention limits.
-    pub fn retention(mut self, limits: RetentionLimits) -> Self {
-        self.retention = limits;
-        self
+    pub fn retention(self, limits: RetentionLimits) -> Self {
+        self.with(header_name::STREAM_RETENTION_MAX_AGE, limits.max_age.map(decimal))
+            .with(header_name::STREAM_RETENTION_MAX_MESSAGES, limits.max_messages)
+            .with(header_name::STREAM_RETENTION_MAX_BYTES, limits.max_bytes)
     }
 
     /// Maximum size of the stream in bytes; the server refuses appends beyond it. An extension:
     /// other servers ignore it.
-    pub fn max_bytes(mut self, bytes: u64) -> Self {
-        self.max_bytes = Some(bytes);
-        self
+    pub fn max_bytes(self, bytes: u64) -> Self {
+        self.with(header_name::STREAM_MAX_BYTES, Some(bytes))
     }
 
     /// Makes a JSON stream a table that drops the changes that later ones replace. An extension:
     /// other servers ignore it.
-    pub fn folded(mut self) -> Self {
-        self.folded = true;
-        self
+    pub fn folded(self) -> Self {
+        self.with(header_name::STREAM_FOLD, Some("key"))
     }
 
     /// Creates the stream closed: nothing can be appended after `data`.
-    pub fn closed(mut self) -> Self {
-        self.closed = true;
-        self
+    pub fn closed(self) -> Self {
+        self.with(header_name::STREAM_CLOSED, Some(true))
     }
 
     /// The first data.
@@ -175,21 +158,18 @@ impl Create {
     }
 
     /// Begins with the data of `source`, a stream of the same server.
-    pub fn fork_from(mut self, source: &Stream) -> Self {
-        self.fork = Some(source.url_path().to_owned());
-        self
+    pub fn fork_from(self, source: &Stream) -> Self {
+        self.with(header_name::STREAM_FORKED_FROM, Some(source.url_path()))
     }
 
     /// Offset in the source at which the fork begins. Default: the end of the source.
-    pub fn fork_offset(mut self, offset: impl Into<StreamOffset>) -> Self {
-        self.fork_offset = Some(offset.into());
-        self
+    pub fn fork_offset(self, offset: impl Into<StreamOffset>) -> Self {
+        self.with(header_name::STREAM_FORK_OFFSET, Some(offset.into()))
     }
 
     /// Number of messages (of JSON) or bytes after the fork offset, which the fork also inherits.
-    pub fn fork_sub_offset(mut self, offset: u64) -> Self {
-        self.fork_sub_offset = Some(offset);
-        self
+    pub fn fork_sub_offset(self, offset: u64) -> Self {
+        self.with(header_name::STREAM_FORK_SUB_OFFSET, Some(offset))
     }
 
     /// Creates the stream, or accepts one of the same content type whatever its other
@@ -199,7 +179,7 @@ impl Create {
     ///
     /// A stream of another content type exists, or the request failed.
     pub async fn ensure(self) -> Result<Created, CreateError> {
-        let (stream, wanted) = (self.stream.clone(), self.content_type.clone());
+        let (stream, wanted) = (self.stream.clone(), self.headers.get(CONTENT_TYPE).cloned());
         let conflict = match self.await {
             Err(error @ CreateError::Conflict { .. }) => error,
             done => return done,
@@ -218,57 +198,18 @@ impl Create {
         }
     }
 
-    fn call(&self) -> Result<Call, RequestError> {
-        let mut call = self.stream.call(Method::PUT);
-        call.body = self.data.clone();
-        // A stream must not expire early.
-        let seconds = |age: Duration| {
-            age.as_secs().saturating_add(u64::from(age.subsec_nanos() > 0)).to_string()
-        };
-        let optional = [
-            ("content-type", self.content_type.clone()),
-            (header_name::STREAM_TTL, self.ttl.map(seconds)),
-            (header_name::STREAM_EXPIRES_AT, self.expires_at.clone()),
-            (header_name::STREAM_RETENTION_MAX_AGE, self.retention.max_age.map(decimal)),
-            (
-                header_name::STREAM_RETENTION_MAX_MESSAGES,
-                self.retention.max_messages.map(|max| max.to_string()),
-            ),
-            (
-                header_name::STREAM_RETENTION_MAX_BYTES,
-                self.retention.max_bytes.map(|max| max.to_string()),
-            ),
-            (header_name::STREAM_MAX_BYTES, self.max_bytes.map(|max| max.to_string())),
-            (header_name::STREAM_FOLD, self.folded.then(|| "key".to_owned())),
-            (header_name::STREAM_CLOSED, self.closed.then(|| "true".to_owned())),
-            (header_name::STREAM_FORKED_FROM, self.fork.clone()),
-            (
-                header_name::STREAM_FORK_OFFSET,
-                self.fork_offset.as_ref().map(|offset| offset.to_string()),
-            ),
-            (
-                header_name::STREAM_FORK_SUB_OFFSET,
-                self.fork_sub_offset.map(|offset| offset.to_string()),
-            ),
-        ];
-        for (name, value) in optional {
-            if let Some(value) = value {
-                call.header(name, &value)?;
-            }
-        }
-        Ok(call)
-    }
-
     async fn send(self) -> Result<Created, CreateError> {
-        let call = self.call()?;
+        let mut call = self.stream.call(Method::PUT);
+        call.body = self.data;
+        self.headers.iter().try_for_each(|(name, value)| call.header(name, value))?;
         let response = self.stream.client.execute(&call).await?;
         if !response.status.is_success() {
-            return Err(CreateError::from_response(call.context(), &response, self.fork.is_some()));
+            let forks = self.headers.contains_key(header_name::STREAM_FORKED_FROM);
+            return Err(CreateError::from_response(call.context(), &response, forks));
         }
-        let content_type = response.header("content-type").map(str::to_owned);
-        let content_type = content_type
-            .or(self.content_type)
-            .unwrap_or_else(|| "application/octet-stream".to_owned());
+        let sent =
+            self.headers.get(CONTENT_TYPE).map_or("application/octet-stream", String::as_str);
+        let content_type = response.header(CONTENT_TYPE).unwrap_or(sent).to_owned();
         self.stream.learn_content_type(Some(&content_type));
         Ok(Created {
             created: response.status == StatusCode::CREATED,
@@ -286,6 +227,11 @@ impl IntoFuture for Create {
     fn into_future(self) -> Self::IntoFuture {
         self.send().boxed()
     }
+}
+
+/// Rounds up, because a stream must not expire early.
+fn whole_seconds(time: Duration) -> u64 {
+    time.as_secs().saturating_add(u64::from(time.subsec_nanos() > 0))
 }
 
 /// Formats a time as seconds with up to three decimal places. Rounds up, so that nothing is removed

@@ -6,7 +6,7 @@ use http::Method;
 use streamkeeper_protocol::header_name;
 
 use super::{RetentionLimits, Stream};
-use crate::{RequestError, StreamError, StreamOffset};
+use crate::{StreamError, StreamOffset};
 
 /// The metadata of a stream (PROTOCOL.md section 5.5).
 ///
@@ -101,10 +101,7 @@ impl Stream {
         if !response.status.is_success() {
             return Err(StreamError::from_response(call.context(), &response));
         }
-        let next_offset = response.next_offset().ok_or_else(|| RequestError::Protocol {
-            context: call.context(),
-            reason: "it has no Stream-Next-Offset. Is the URL that of a stream?".to_owned(),
-        })?;
+        let next_offset = response.required_offset(call.context())?;
         let incarnation = response.incarnation();
         // The server also accepts an entity tag, which contains the incarnation.
         if self.incarnation().zip(incarnation.as_deref()).is_some_and(|(own, it)| !own.contains(it))

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use streamkeeper_protocol::header_name::{STREAM_CURSOR, STREAM_START_OFFSET, STREAM_UP_TO_DATE};
 
 use super::Stream;
 use crate::batch::{Joined, without_empty_array};
-use crate::error::BufferedResponse;
 use crate::request::Call;
-use crate::{DataBatch, ReadError, RequestError, StreamOffset};
+use crate::{DataBatch, ReadError, StreamOffset};
 
 /// A page, and whether the stream is JSON.
 pub(crate) struct ReadPage {
@@ -77,8 +77,7 @@ impl Stream {
         let offset = offset.into();
         let mut call = self.live_call("long-poll", &offset, None);
         call.parameters.push(("timeout", timeout.as_secs_f64().to_string()));
-        let response = self.client.execute(&call).await?;
-        Ok(self.page(&call, response, &offset)?.batch)
+        Ok(self.page(&call, &offset).await?.batch)
     }
 
     /// Reads all data from `offset` to the end of the stream into memory. Pages of JSON are joined
@@ -144,8 +143,7 @@ impl Stream {
     pub(crate) async fn read_page(&self, offset: &StreamOffset) -> Result<ReadPage, ReadError> {
         let mut call = self.call(Method::GET);
         call.parameters.push(("offset", offset.to_string()));
-        let response = self.client.execute(&call).await?;
-        self.page(&call, response, offset)
+        self.page(&call, offset).await
     }
 
     /// Waits for data after `offset`. The server limits the time.
@@ -155,8 +153,7 @@ impl Stream {
         cursor: Option<&str>,
     ) -> Result<ReadPage, ReadError> {
         let call = self.live_call("long-poll", offset, cursor);
-        let response = self.client.execute(&call).await?;
-        self.page(&call, response, offset)
+        self.page(&call, offset).await
     }
 
     pub(crate) fn live_call(
@@ -175,31 +172,22 @@ impl Stream {
         call
     }
 
-    fn page(
-        &self,
-        call: &Call,
-        response: BufferedResponse,
-        offset: &StreamOffset,
-    ) -> Result<ReadPage, ReadError> {
+    async fn page(&self, call: &Call, offset: &StreamOffset) -> Result<ReadPage, ReadError> {
+        let response = self.client.execute(call).await?;
         if !matches!(response.status, StatusCode::OK | StatusCode::NO_CONTENT) {
             return Err(ReadError::from_response(call.context(), &response, offset));
         }
-        let next_offset = response.next_offset().ok_or_else(|| RequestError::Protocol {
-            context: call.context(),
-            reason: "it has no Stream-Next-Offset. Is the URL that of a stream?".to_owned(),
-        })?;
+        let next_offset = response.required_offset(call.context())?;
         let json = response.is_json();
         if let (StatusCode::OK, Some(known)) = (response.status, response.header("content-type")) {
             self.learn_content_type(Some(known));
         }
         let batch = DataBatch {
-            start_offset: response.offset(streamkeeper_protocol::header_name::STREAM_START_OFFSET),
+            start_offset: response.offset(STREAM_START_OFFSET),
             next_offset,
-            up_to_date: response.flag(streamkeeper_protocol::header_name::STREAM_UP_TO_DATE),
+            up_to_date: response.flag(STREAM_UP_TO_DATE),
             closed: response.closed(),
-            cursor: response
-                .header(streamkeeper_protocol::header_name::STREAM_CURSOR)
-                .map(Into::into),
+            cursor: response.header(STREAM_CURSOR).map(Into::into),
             data: match response.status {
                 StatusCode::OK if json => without_empty_array(response.body),
                 StatusCode::OK => response.body,

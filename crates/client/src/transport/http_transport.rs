@@ -14,7 +14,7 @@ use crate::InvalidOption;
 const IDLE: Duration = Duration::from_secs(50);
 
 /// The connection options of the builder.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct HttpOptions {
     pub(crate) connect_timeout: Duration,
     pub(crate) user_agent: String,

@@ -6,8 +6,7 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 
-use super::any_certificate::AnyCertificate;
-use super::named_certificate::{NamedCertificates, is_authority};
+use super::verifier::{Trust, Verifier, is_authority};
 use super::{HttpOptions, pem};
 use crate::InvalidOption;
 
@@ -23,18 +22,19 @@ pub(crate) fn config(options: &HttpOptions) -> Result<ClientConfig, InvalidOptio
         let hint = "a .p12 or .pfx file must be converted first: `openssl pkcs12 -in FILE -nokeys -out NEW`";
         invalid(format!("it is not a certificate ({error}); {hint}"))
     })?;
-    let builder = match named.is_empty() {
-        _ if options.accept_any_certificate => {
-            let verifier = Arc::new(AnyCertificate(provider));
-            builder.dangerous().with_custom_certificate_verifier(verifier)
-        }
-        true => builder.with_root_certificates(roots),
-        false => {
+    let algorithms = provider.signature_verification_algorithms;
+    let builder = if options.accept_any_certificate || !named.is_empty() {
+        let trust = if options.accept_any_certificate {
+            Trust::Any
+        } else {
             let usual = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build();
-            let usual = usual.map_err(|error| invalid(error.to_string()))?;
-            let verifier = Arc::new(NamedCertificates { usual, named });
-            builder.dangerous().with_custom_certificate_verifier(verifier)
-        }
+            Trust::Named(usual.map_err(|error| invalid(error.to_string()))?, named)
+        };
+        builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier { trust, algorithms }))
+    } else {
+        builder.with_root_certificates(roots)
     };
     let mut config = match &options.client_certificate {
         None => builder.with_no_client_auth(),

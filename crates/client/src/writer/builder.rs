@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::driver::{self, OnSend, OnWriterError, Options};
+use super::driver::{self, Options};
 use super::machine::{BatchLimits, MAX_NUMBER};
 use super::{Unwritten, Writer, WriterError, positive};
 use crate::{InvalidOption, Stream};
@@ -38,34 +38,29 @@ use crate::{InvalidOption, Stream};
 /// ```
 #[must_use]
 pub struct WriterBuilder {
-    stream: Stream,
-    producer_id: String,
-    epoch: Option<u64>,
-    auto_claim: bool,
-    limits: BatchLimits,
-    linger: Duration,
-    max_unacknowledged_bytes: usize,
-    on_send: Option<Arc<OnSend>>,
-    on_error: Option<Arc<OnWriterError>>,
+    options: Options,
+    /// Whether the epoch was chosen. Otherwise the writer claims one.
+    has_epoch: bool,
 }
 
 impl WriterBuilder {
     pub(super) fn new(stream: Stream, producer_id: String) -> Self {
-        Self {
+        let options = Options {
             stream,
             producer_id,
-            epoch: None,
+            epoch: 0,
             auto_claim: false,
             limits: BatchLimits { max_items: 10_000, max_bytes: 1 << 20, max_in_flight: 5 },
             linger: Duration::from_millis(5),
             max_unacknowledged_bytes: 5 << 20,
             on_send: None,
             on_error: None,
-        }
+        };
+        Self { options, has_epoch: false }
     }
 
     pub(super) fn producer_id(&self) -> &str {
-        &self.producer_id
+        &self.options.producer_id
     }
 
     /// Epoch of the producer. Raise it at each start, so that an earlier instance that still runs
@@ -75,46 +70,46 @@ impl WriterBuilder {
     /// Default: the epoch after the last one that the server knows of the producer. The writer asks
     /// for it with its first batch, which takes one more request.
     pub fn epoch(mut self, epoch: u64) -> Self {
-        self.epoch = Some(epoch);
+        (self.options.epoch, self.has_epoch) = (epoch, true);
         self
     }
 
     /// If the server knows this epoch or a higher one, takes the one above it. Default: on without
     /// an [`epoch`](Self::epoch), off with one.
     pub fn auto_claim(mut self, claim: bool) -> Self {
-        self.auto_claim = claim;
+        self.options.auto_claim = claim;
         self
     }
 
     /// Maximum items of a batch. Default: 10,000, so that even batches of small items are usually
     /// limited by their bytes.
     pub fn max_batch_items(mut self, items: usize) -> Self {
-        self.limits.max_items = items;
+        self.options.limits.max_items = items;
         self
     }
 
     /// The size at which a batch is full. A larger item is a batch of its own. Default: 1 MiB.
     pub fn max_batch_bytes(mut self, bytes: usize) -> Self {
-        self.limits.max_bytes = bytes;
+        self.options.limits.max_bytes = bytes;
         self
     }
 
     /// Maximum unconfirmed batches. Default: 5.
     pub fn max_in_flight(mut self, batches: usize) -> Self {
-        self.limits.max_in_flight = batches;
+        self.options.limits.max_in_flight = batches;
         self
     }
 
     /// Maximum time that a batch waits for more items. Default: 5 ms.
     pub fn linger(mut self, linger: Duration) -> Self {
-        self.linger = linger;
+        self.options.linger = linger;
         self
     }
 
     /// Backpressure: [`Writer::append`] waits while this many bytes are unconfirmed. Default: 5
     /// MiB.
     pub fn max_unacknowledged_bytes(mut self, bytes: usize) -> Self {
-        self.max_unacknowledged_bytes = bytes;
+        self.options.max_unacknowledged_bytes = bytes;
         self
     }
 
@@ -126,7 +121,7 @@ impl WriterBuilder {
     where
         F: Fn(u64, u64, &[Bytes]) + Send + Sync + 'static,
     {
-        self.on_send = Some(Arc::new(on_send));
+        self.options.on_send = Some(Arc::new(on_send));
         self
     }
 
@@ -135,7 +130,7 @@ impl WriterBuilder {
     where
         F: Fn(&WriterError, Vec<Unwritten>) + Send + Sync + 'static,
     {
-        self.on_error = Some(Arc::new(on_error));
+        self.options.on_error = Some(Arc::new(on_error));
         self
     }
 
@@ -149,36 +144,27 @@ impl WriterBuilder {
     ///
     /// Outside of a tokio runtime.
     pub fn start(self) -> Result<Writer, InvalidOption> {
-        if self.producer_id.is_empty() {
+        if self.options.producer_id.is_empty() {
             return Err(InvalidOption::new("producer_id", "must not be empty"));
         }
-        if self.epoch.is_some_and(|epoch| epoch > MAX_NUMBER) {
+        if self.options.epoch > MAX_NUMBER {
             return Err(InvalidOption::new("epoch", "must be at most 2^53 - 1"));
         }
-        positive("max_batch_items", self.limits.max_items)?;
-        positive("max_batch_bytes", self.limits.max_bytes)?;
-        positive("max_in_flight", self.limits.max_in_flight)?;
-        positive("max_unacknowledged_bytes", self.max_unacknowledged_bytes)?;
-        Ok(driver::start(Options {
-            stream: self.stream,
-            producer_id: self.producer_id,
-            epoch: self.epoch.unwrap_or(0),
-            auto_claim: self.auto_claim || self.epoch.is_none(),
-            limits: self.limits,
-            linger: self.linger,
-            max_unacknowledged_bytes: self.max_unacknowledged_bytes,
-            on_send: self.on_send,
-            on_error: self.on_error,
-        }))
+        positive("max_batch_items", self.options.limits.max_items)?;
+        positive("max_batch_bytes", self.options.limits.max_bytes)?;
+        positive("max_in_flight", self.options.limits.max_in_flight)?;
+        positive("max_unacknowledged_bytes", self.options.max_unacknowledged_bytes)?;
+        let auto_claim = self.options.auto_claim || !self.has_epoch;
+        Ok(driver::start(Options { auto_claim, ..self.options }))
     }
 }
 
 impl std::fmt::Debug for WriterBuilder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("WriterBuilder")
-            .field("stream", &self.stream)
-            .field("producer_id", &self.producer_id)
-            .field("epoch", &self.epoch)
+            .field("stream", &self.options.stream)
+            .field("producer_id", &self.options.producer_id)
+            .field("epoch", &self.has_epoch.then_some(self.options.epoch))
             .finish_non_exhaustive()
     }
 }

@@ -1,7 +1,7 @@
 //! The loop behind [`FollowMany`](super::FollowMany): one connection after the other.
 
 use http::{Method, StatusCode};
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Instant, sleep};
 
 use super::StreamUpdates;
 use crate::follow::fallback::Fallback;
@@ -50,7 +50,7 @@ impl Reader {
                 let lived = opened.elapsed();
                 self.connection = None;
                 self.ends.connection_ended(lived);
-                sleep(self.pause()).await;
+                sleep(self.ends.pause(&self.client)).await;
                 continue;
             };
             // Others are not known, or about the connection.
@@ -98,17 +98,5 @@ impl Reader {
 
     fn broken(&self, reason: impl ToString) -> RequestError {
         RequestError::Protocol { context: self.call().context(), reason: reason.to_string() }
-    }
-
-    /// The delay before the next connection: zero if the last one was not short.
-    fn pause(&self) -> Duration {
-        let shared = &self.client.0;
-        match self.ends.short_in_a_row() {
-            0 => Duration::ZERO,
-            short => shared
-                .retry
-                .delay(short, Duration::ZERO, None, shared.random.fraction())
-                .unwrap_or_default(),
-        }
     }
 }

@@ -5,8 +5,9 @@ use std::fmt;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 
-use super::parts::parts;
 use crate::StreamOffset;
 use crate::sse::Event;
 
@@ -87,52 +88,55 @@ pub enum StreamStatus {
 pub(super) enum BrokenUpdate {
     #[error("an event is not valid JSON: {0}")]
     Json(#[from] serde_json::Error),
-    #[error("an event is not UTF-8")]
-    Text(#[from] std::str::Utf8Error),
     #[error("an event has data that is not base64: {0}")]
     Base64(#[from] base64::DecodeError),
-    #[error("an event has no {0}")]
-    Missing(&'static str),
+    #[error("an event has no id")]
+    NoId,
+}
+
+/// The data of an event.
+#[derive(Deserialize)]
+struct SentEvent {
+    updates: Vec<SentUpdate>,
+    #[serde(default, rename = "upToDate")]
+    up_to_date: bool,
+}
+
+#[derive(Deserialize)]
+struct SentUpdate {
+    stream: String,
+    offset: Option<String>,
+    status: Option<String>,
+    /// Not parsed, so that numbers keep their digits and objects their order.
+    messages: Option<Box<RawValue>>,
+    text: Option<String>,
+    base64: Option<String>,
 }
 
 impl StreamUpdates {
     pub(super) fn parse(event: &Event) -> Result<Self, BrokenUpdate> {
-        let id = event.id.as_deref().ok_or(BrokenUpdate::Missing("id"))?;
-        let (mut updates, mut up_to_date) = (None, false);
-        for member in parts(std::str::from_utf8(&event.data)?)?.chunks_exact(2) {
-            match member[0] {
-                "\"updates\"" => {
-                    let parsed = parts(member[1])?.into_iter().map(StreamUpdate::parse);
-                    updates = Some(parsed.collect::<Result<_, _>>()?);
-                }
-                "\"upToDate\"" => up_to_date = member[1] == "true",
-                _ => {}
-            }
-        }
-        let updates = updates.ok_or(BrokenUpdate::Missing("updates"))?;
-        Ok(Self { updates, next_offset: id.into(), up_to_date })
+        let next_offset = event.id.as_deref().ok_or(BrokenUpdate::NoId)?.into();
+        let SentEvent { updates, up_to_date } = serde_json::from_slice(&event.data)?;
+        let updates = updates.into_iter().map(StreamUpdate::of).collect::<Result<_, _>>()?;
+        Ok(Self { updates, next_offset, up_to_date })
     }
 }
 
 impl StreamUpdate {
-    fn parse(json: &str) -> Result<Self, BrokenUpdate> {
-        let (mut name, mut offset, mut status) = (None, None, None);
-        let (mut data, mut is_json) = (Bytes::new(), false);
-        let text = |json: &str| serde_json::from_str::<String>(json);
-        for member in parts(json)?.chunks_exact(2) {
-            let value = member[1];
-            match member[0] {
-                "\"stream\"" => name = Some(text(value)?),
-                "\"offset\"" => offset = Some(text(value)?.into()),
-                "\"status\"" => status = Some(text(value)?.into()),
-                "\"messages\"" => (data, is_json) = (value.to_owned().into(), true),
-                "\"text\"" => data = text(value)?.into(),
-                "\"base64\"" => data = STANDARD.decode(text(value)?)?.into(),
-                _ => {}
-            }
-        }
-        let stream = name.ok_or(BrokenUpdate::Missing("stream"))?;
-        Ok(Self { stream, offset, data, is_json, status })
+    fn of(sent: SentUpdate) -> Result<Self, BrokenUpdate> {
+        let SentUpdate { stream, offset, status, messages, text, base64 } = sent;
+        let is_json = messages.is_some();
+        let data = match messages.map(|array| Box::<str>::from(array).into_string()).or(text) {
+            Some(text) => text.into(),
+            None => STANDARD.decode(base64.unwrap_or_default())?.into(),
+        };
+        Ok(Self {
+            stream,
+            offset: offset.map(Into::into),
+            data,
+            is_json,
+            status: status.map(Into::into),
+        })
     }
 
     /// Parses the items of a JSON stream.

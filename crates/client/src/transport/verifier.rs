@@ -1,26 +1,33 @@
-//! Trust in a server certificate that the caller has specified, such as a self-signed one of
-//! `openssl req -x509`.
+//! Trust in server certificates that the usual rules refuse: those that the caller has named, such
+//! as a self-signed one of `openssl req -x509`, or all of them, for tests.
 
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
-/// A standard verifier that also accepts a server certificate marked as an authority, if the caller
-/// has specified it.
-///
-/// OpenSSL marks self-signed certificates so by default. The standard rules let an authority sign
-/// certificates, but not act as a server.
+/// The certificates that are accepted.
 #[derive(Debug)]
-pub(super) struct NamedCertificates {
-    pub(super) usual: Arc<WebPkiServerVerifier>,
-    pub(super) named: Vec<CertificateDer<'static>>,
+pub(super) enum Trust {
+    /// Every certificate.
+    Any,
+    /// Those that the usual verifier accepts, and the named ones even if they are marked as an
+    /// authority's, as OpenSSL marks self-signed ones. Their names and dates are still checked.
+    Named(Arc<WebPkiServerVerifier>, Vec<CertificateDer<'static>>),
 }
 
-impl ServerCertVerifier for NamedCertificates {
+/// Whatever is trusted, the server must prove that it has the key of its certificate.
+#[derive(Debug)]
+pub(super) struct Verifier {
+    pub(super) trust: Trust,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -29,16 +36,12 @@ impl ServerCertVerifier for NamedCertificates {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verified = self.usual.verify_server_cert(
-            end_entity,
-            intermediates,
-            server_name,
-            ocsp_response,
-            now,
-        );
-        match verified {
+        let Trust::Named(usual, named) = &self.trust else {
+            return Ok(ServerCertVerified::assertion());
+        };
+        match usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
             // The verifier has already checked the dates when it returns this error.
-            Err(error) if is_authority(&error) && self.named.contains(end_entity) => {
+            Err(error) if is_authority(&error) && named.contains(end_entity) => {
                 verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
                 Ok(ServerCertVerified::assertion())
             }
@@ -52,7 +55,7 @@ impl ServerCertVerifier for NamedCertificates {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, certificate, signature)
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -61,11 +64,11 @@ impl ServerCertVerifier for NamedCertificates {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, certificate, signature)
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }
 
