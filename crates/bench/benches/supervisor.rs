@@ -1,5 +1,6 @@
 //! The rate of starting children from several threads: one dynamic supervisor and four partitions,
 //! with actors and tasks.
+#![allow(deprecated, reason = "the partitions are measured for comparison")]
 
 use std::sync::Arc;
 

@@ -8,7 +8,8 @@ mod message;
 mod restarts;
 mod shutdown;
 
-use std::fmt;
+use std::fmt::{self, Display};
+use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use self::message::Message;
 use crate::handle::Handle;
 use crate::life_cycle;
 use crate::{
-    ChildCounts, ChildInfo, ChildRef, ChildSpec, ChildStartError, ExitReason, Key, Observer,
+    ChildCounts, ChildInfo, ChildRef, ChildSpec, ChildStartError, ExitReason, Observer,
     ShutdownReport,
 };
 
@@ -130,3 +131,9 @@ impl<K: Key> DynamicSupervisor<K> {
         self.handle.stopped().await
     }
 }
+
+/// The key of a child in a [`DynamicSupervisor`](crate::DynamicSupervisor). Implemented by every
+/// type with these traits.
+pub trait Key: Clone + Eq + Hash + Display + Send + Sync + 'static {}
+
+impl<K: Clone + Eq + Hash + Display + Send + Sync + 'static> Key for K {}

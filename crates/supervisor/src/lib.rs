@@ -7,7 +7,7 @@
 //! * [`Supervisor`]: a fixed list of children, started in order and stopped in reverse, with a
 //!   [`Strategy`] that selects the siblings to restart together.
 //! * [`DynamicSupervisor`]: children that are started and ended at any time, independent of each
-//!   other, identified by a key. [`PartitionedSupervisor`] combines several of them in one handle.
+//!   other, identified by a key.
 //!
 //! A child is a ractor actor or a tokio task ([`ChildSpec::task`]); restarts, shutdown and reports
 //! are the same for both.
@@ -105,7 +105,6 @@ mod exit_reason;
 mod handle;
 mod history;
 mod intensity;
-mod key;
 mod life_cycle;
 mod panics;
 mod parent;
@@ -123,13 +122,13 @@ pub use backoff::Backoff;
 pub use child_info::{ChildCounts, ChildInfo, ChildState};
 pub use child_ref::{ChildId, ChildRef};
 pub use child_spec::{ChildSpec, Shutdown, StartFn};
-pub use dynamic::{DynamicSupervisor, ForgetError, LiftError, TerminateError};
+pub use dynamic::{DynamicSupervisor, ForgetError, Key, LiftError, TerminateError};
 pub use event::{ChildEvent, NoObserver, Observer};
 pub use exit_reason::{ChildFailure, ExitReason};
 pub use intensity::{Intensity, RestartWindow};
-pub use key::Key;
 pub use panics::restart_after_panic;
 pub use parent::Parent;
+#[allow(deprecated, reason = "it is kept for the programs that use it")]
 pub use partitioned::{PartitionFlags, PartitionedSupervisor};
 pub use policy::{Incident, OnExhausted, RestartPolicy, StandardPolicy, Verdict};
 pub use restart::Restart;

@@ -1,4 +1,5 @@
 //! A partitioned dynamic supervisor: starts and exits use more than one thread.
+#![allow(deprecated, reason = "it is kept for the programs that use it")]
 
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -50,6 +51,7 @@ impl Default for PartitionFlags {
 /// of [`ChildEvent`](crate::ChildEvent) are comparable for one key as long as its partition lives.
 ///
 /// This is a handle: cheap to clone, and dropping it stops nothing.
+#[deprecated(since = "0.1.2", note = "use `DynamicSupervisor`")]
 pub struct PartitionedSupervisor<K: Key> {
     top: Supervisor,
     partitions: Arc<[Partition<K>]>,

@@ -1,7 +1,6 @@
 //! Handle to a static supervisor, which has a fixed, ordered list of children.
 
 mod actor;
-mod flags;
 mod message;
 mod shutdown;
 mod slots;
@@ -13,14 +12,14 @@ use std::time::Duration;
 
 use ractor::ActorCell;
 
-pub(crate) use self::flags::ShutdownOrder;
-pub use self::flags::SupervisorFlags;
 use self::message::Message;
 use self::slots::{Arguments, Slots};
 pub use self::strategy::Strategy;
 use crate::handle::Handle;
 use crate::life_cycle;
-use crate::{ChildInfo, ChildSpec, ChildStartError, ExitReason, Observer, ShutdownReport};
+use crate::{
+    ChildInfo, ChildSpec, ChildStartError, ExitReason, Intensity, Observer, ShutdownReport,
+};
 
 /// OTP's supervisor: starts its children in the order of the list and stops them in reverse.
 ///
@@ -95,4 +94,27 @@ impl Supervisor {
     pub async fn stopped(&self) -> ExitReason {
         self.handle.stopped().await
     }
+}
+
+/// OTP's supervisor flags.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct SupervisorFlags {
+    /// Selects the siblings that are restarted together with a child that ended.
+    pub strategy: Strategy,
+    /// The restart limit for all children together. Above it the supervisor escalates. Each child's
+    /// policy is asked first.
+    pub intensity: Intensity,
+    /// Determines the jitter of backoffs.
+    pub seed: u64,
+}
+
+/// The order in which a supervisor stops its children at shutdown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub(crate) enum ShutdownOrder {
+    /// One after the other, last of the list first, as in OTP: a child may depend on those before
+    /// it.
+    #[default]
+    Reverse,
+    /// All at once, for children that do not depend on each other.
+    Concurrent,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::flags::ShutdownOrder;
+use super::ShutdownOrder;
 use super::message::Message;
 use super::slots::{Phase, Slots};
 use crate::deadline::deadline_after;

@@ -1,4 +1,5 @@
 //! Partitioned dynamic supervisor: one handle, and partitions do not disturb each other.
+#![allow(deprecated, reason = "it must keep working")]
 
 use std::collections::HashSet;
 use std::num::NonZeroUsize;
