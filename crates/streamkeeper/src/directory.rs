@@ -35,14 +35,11 @@ use streamkeeper_supervisor::{ChildStartError, DynamicSupervisor, ShutdownReport
 
 pub(crate) use self::call::{CallError, Open};
 use self::expiry::Deadlines;
-pub(crate) use self::expiry::ExpiryQueue;
 use self::forks::Forks;
 use self::observer::SlotObserver;
-pub(crate) use self::passivation::Passivation;
 pub(crate) use self::policies::Policies;
 use self::slots::Slots;
 pub(crate) use self::slots::{SlotActivity, SlotSnapshot};
-pub(crate) use self::startup_scan::StartupScan;
 use crate::error::Unavailable;
 use crate::runtime::{Runtime, SupervisionEvent};
 use crate::stream::{CommitNotifier, HookFactory, Host, LastAccess, Message, StreamKey};

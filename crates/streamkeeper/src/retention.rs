@@ -11,8 +11,6 @@ mod queue;
 mod schedule;
 mod scheduler;
 mod stats;
-mod trim_report;
-mod worker;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,8 +30,7 @@ pub(crate) use self::schedule::CompactionSchedule;
 use self::schedule::DueSlot;
 pub(crate) use self::scheduler::Message as SchedulerMessage;
 use self::stats::RetentionStats;
-pub use self::stats::{RetentionFailure, RetentionStatus};
-pub use self::trim_report::TrimReport;
+pub use self::stats::{RetentionFailure, RetentionStatus, TrimReport};
 
 use self::scheduler::{Message, Scheduler};
 use crate::directory::Directory;

@@ -331,11 +331,6 @@ fn child_spec(
 /// Restarts a crashed subscription without a limit, with growing delays. A quarantine would need an
 /// operator to lift it, and the subscription's work must not be forgotten.
 fn policy() -> StandardPolicy {
-    let backoff = Backoff {
-        initial: Duration::from_millis(10),
-        max: Duration::from_secs(30),
-        factor: 2.0,
-        jitter: 0.5,
-    };
+    let backoff = Backoff::doubling(Duration::from_millis(10), Duration::from_secs(30));
     StandardPolicy::transient().intensity(10_000, Duration::from_secs(60)).backoff(backoff)
 }

@@ -21,7 +21,8 @@ mod end;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ractor::{Actor, ActorCell};
+use futures::FutureExt;
+use ractor::ActorCell;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_supervisor::{
@@ -31,7 +32,7 @@ use streamkeeper_supervisor::{
 
 use self::end::Released;
 pub(crate) use self::end::{Root, STORAGE_CHILD};
-use crate::directory::{Directory, ExpiryQueue, Passivation, Policies, StartupScan};
+use crate::directory::{Directory, Policies};
 use crate::retention::{CompactionSchedule, RetentionSystem, ScheduleHook};
 use crate::runtime::Runtime;
 use crate::stream::{HookFactory, Hooks};
@@ -80,9 +81,9 @@ impl System {
             self.stream_supervisor_spec(),
             self.subscription_supervisor_spec(),
             self.retention_supervisor_spec(),
-            self.worker_spec("startup_scan", || StartupScan),
-            self.worker_spec("passivation", || Passivation),
-            self.worker_spec("expiry_queue", || ExpiryQueue),
+            self.worker_spec("startup_scan", Directory::run_startup_scan),
+            self.worker_spec("passivation", Directory::run_passivation),
+            self.worker_spec("expiry_queue", Directory::run_expiry),
         ];
         let has_parent = parent.is_some();
         let started = Supervisor::start(flags, children, Arc::new(NoObserver), parent).await;
@@ -92,13 +93,13 @@ impl System {
         Ok(self.watch(started?, has_parent))
     }
 
-    /// Spec of a gen_server without persistent state: its work can wait until it has restarted.
-    fn worker_spec<A>(&self, id: &str, make: fn() -> A) -> ChildSpec
+    /// Spec of a task without persistent state: its work can wait until it has restarted.
+    fn worker_spec<F>(&self, id: &str, run: fn(Arc<Directory>) -> F) -> ChildSpec
     where
-        A: Actor<Arguments = Arc<Directory>>,
+        F: Future<Output = ()> + Send + 'static,
     {
         let directory = self.directory.clone();
-        ChildSpec::actor(id, StandardPolicy::permanent(), move || (make(), directory.clone()))
+        ChildSpec::task(id, StandardPolicy::permanent(), move |_| run(directory.clone()).map(Ok))
             .shutdown(Shutdown::BrutalKill)
     }
 

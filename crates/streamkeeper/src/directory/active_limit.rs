@@ -2,11 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 
-use parking_lot::RwLock;
-use ractor::ActorRef;
+use tokio::sync::Notify;
 use tokio::time::Instant;
-
-use super::passivation::Message;
 
 /// Counts actors and notifies passivation when there are too many.
 #[derive(Debug)]
@@ -16,9 +13,9 @@ pub(crate) struct ActiveLimit {
     /// Time of the last sweep over the actors: milliseconds since the start, plus one.
     now: AtomicU32,
     began: Instant,
-    /// Whether a notification was sent that the receiver has not processed yet.
+    /// Whether a notification was sent that passivation has not processed yet.
     notified: AtomicBool,
-    receiver: RwLock<Option<ActorRef<Message>>>,
+    pub(super) exceeded: Notify,
 }
 
 impl ActiveLimit {
@@ -29,13 +26,8 @@ impl ActiveLimit {
             now: AtomicU32::new(1),
             began: Instant::now(),
             notified: AtomicBool::new(false),
-            receiver: RwLock::new(None),
+            exceeded: Notify::new(),
         }
-    }
-
-    pub(crate) fn on_over_limit(&self, receiver: ActorRef<Message>) {
-        *self.receiver.write() = Some(receiver);
-        self.notified.store(false, Ordering::Release);
     }
 
     /// Time of the last sweep.
@@ -52,12 +44,8 @@ impl ActiveLimit {
 
     pub(crate) fn increment(&self) {
         let actors = self.actors.fetch_add(1, Ordering::Relaxed) + 1;
-        if actors > self.limit
-            && !self.notified.swap(true, Ordering::AcqRel)
-            && let Some(receiver) = &*self.receiver.read()
-        {
-            // If the receiver has just ended, it is restarted and registers again.
-            let _ = receiver.cast(Message::OverLimit);
+        if actors > self.limit && !self.notified.swap(true, Ordering::AcqRel) {
+            self.exceeded.notify_one();
         }
     }
 

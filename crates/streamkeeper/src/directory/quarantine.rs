@@ -1,15 +1,15 @@
 //! The end of a quarantine: half-open after a timeout, or lifted by an operator.
 
 use streamkeeper_protocol::StreamName;
-use streamkeeper_supervisor::LiftError;
+use streamkeeper_supervisor::{Backoff, LiftError};
 
 use super::{CallError, Directory, Open};
 use crate::error::Unavailable;
 use crate::runtime::SupervisionEvent;
 use crate::stream::StreamKey;
 
-/// Maximum number of times that the quarantine time doubles.
-const MOST_DOUBLINGS: u32 = 6;
+/// The factor up to which the quarantine time doubles.
+const MOST_GROWTH: u32 = 64;
 
 impl Directory {
     /// Restarts a stream that is quarantined or [delayed](Self::delayed); `false` for others.
@@ -52,7 +52,7 @@ impl Directory {
             return;
         }
         let Some(directory) = self.myself.upgrade() else { return };
-        let wait = time.saturating_mul(1 << trips.min(MOST_DOUBLINGS));
+        let wait = Backoff::doubling(time, time.saturating_mul(MOST_GROWTH)).full(trips);
         self.slots.release_at(&key, self.runtime.clock.now().plus(wait));
         self.runtime.tasks.spawn("quarantine_release", async move {
             tokio::select! {

@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use dashmap::DashMap;
 use dashmap::mapref::entry::Entry;
-use ractor::ActorRef;
 use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_supervisor::ExitReason;
 use tokio::time::Instant;
@@ -24,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::snapshot::{SlotActivity, SlotSnapshot};
 use super::active_limit::ActiveLimit;
-use super::passivation;
 use crate::runtime::Seeded;
 use crate::stream::{Handle, StreamKey};
 
@@ -85,7 +83,7 @@ impl SlotState {
     }
 }
 
-/// Opens when it is dropped, and wakes its waiters in order of arrival.
+/// Dropping the gate wakes its waiters in order of arrival.
 #[derive(Debug, Default)]
 pub(super) struct Gate(CancellationToken);
 
@@ -109,9 +107,9 @@ impl Slots {
         Self { slots, generations: AtomicU64::new(0), active: ActiveLimit::new(limit) }
     }
 
-    /// Sets the receiver of notifications that there are more actors than the limit.
-    pub(crate) fn on_over_limit(&self, receiver: ActorRef<passivation::Message>) {
-        self.active.on_over_limit(receiver);
+    /// Waits until there are more actors than the limit. Cancellation safe.
+    pub(crate) async fn over_limit(&self) {
+        self.active.exceeded.notified().await;
     }
 
     /// Calls `each` for every actor that was idle for at least `time`. `each` must not block: it

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_storage::StorageError;
 
@@ -18,39 +17,13 @@ const LOADS_AT_ONCE: usize = 32;
 /// Delay after a storage failure.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The process that scans once. It is restarted with the stream supervisor.
-pub(crate) struct StartupScan;
-
-/// The only message: starts the scan.
-pub(crate) struct Begin;
-
-impl Actor for StartupScan {
-    type Msg = Begin;
-    type State = Arc<Directory>;
-    type Arguments = Arc<Directory>;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<Begin>,
-        directory: Arc<Directory>,
-    ) -> Result<Arc<Directory>, ActorProcessingErr> {
-        // Do not scan here, so that the system can start before the scan is done.
-        myself.cast(Begin)?;
-        Ok(directory)
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Begin>,
-        _: Begin,
-        directory: &mut Arc<Directory>,
-    ) -> Result<(), ActorProcessingErr> {
-        directory.scan(&|_| true).await;
-        Ok(())
-    }
-}
-
 impl Directory {
+    /// The process that scans once. It stays, so that it is restarted with the stream supervisor.
+    pub(crate) async fn run_startup_scan(self: Arc<Self>) {
+        self.scan(&|_| true).await;
+        std::future::pending().await
+    }
+
     /// Scans the streams that are `wanted`.
     pub(super) async fn scan(self: &Arc<Self>, wanted: &(dyn Fn(&StreamName) -> bool + Sync)) {
         let mut after: Option<StreamName> = None;

@@ -21,7 +21,7 @@ use crate::{Clock, ForkSources, StartError, SteadyClock, SubscribedStreams, Webh
 
 /// The configuration of a system. Created by [`Streamkeeper::builder`].
 pub struct Builder {
-    storage: Source,
+    storage: StorageChoice,
     fork_sources: Option<Arc<dyn ForkSources>>,
     parent: Option<ActorCell>,
     clock: Arc<dyn Clock>,
@@ -33,14 +33,14 @@ pub struct Builder {
 }
 
 /// The origin of the storage.
-enum Source {
+enum StorageChoice {
     Memory,
     Given(Arc<dyn Storage>),
     #[cfg(feature = "log")]
     Log(PathBuf),
 }
 
-impl Source {
+impl StorageChoice {
     async fn open(self) -> Result<Arc<dyn Storage>, StartError> {
         match self {
             Self::Memory => Ok(Arc::new(MemoryStorage::new())),
@@ -85,7 +85,7 @@ async fn open_log(dir: PathBuf) -> Result<Arc<dyn Storage>, StartError> {
 impl Builder {
     pub(super) fn new() -> Self {
         Self {
-            storage: Source::Memory,
+            storage: StorageChoice::Memory,
             fork_sources: None,
             parent: None,
             clock: Arc::new(SteadyClock::default()),
@@ -120,7 +120,7 @@ impl Builder {
     /// At its end, the system drops its reference. It [closes](Storage::close) the storage only if
     /// that was the last one.
     pub fn shared_storage(self, storage: Arc<dyn Storage>) -> Self {
-        Self { storage: Source::Given(storage), ..self }
+        Self { storage: StorageChoice::Given(storage), ..self }
     }
 
     /// Stores the streams durably, in a log in this directory. The directory is created if it does
@@ -146,7 +146,7 @@ impl Builder {
     /// [`LogStorage`](crate::storage_log::LogStorage) to [`storage`](Self::storage).
     #[cfg(feature = "log")]
     pub fn log(self, dir: impl AsRef<Path>) -> Self {
-        Self { storage: Source::Log(dir.as_ref().to_path_buf()), ..self }
+        Self { storage: StorageChoice::Log(dir.as_ref().to_path_buf()), ..self }
     }
 
     /// Sets the service that resolves the sources of forks, for a system that serves only some of

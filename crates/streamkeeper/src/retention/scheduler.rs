@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_supervisor::ChildStartError;
+use streamkeeper_supervisor::{ChildFailure, ChildSpec, ChildStartError, Shutdown, StandardPolicy};
 use tokio::sync::oneshot;
 
 use super::queue::Queue;
 use super::stats::Figures;
-use super::{RetentionStatus, RetentionSystem, worker};
+use super::{RetentionStatus, RetentionSystem, compact};
 
 /// The minimum interval: below it the scheduler would be permanently busy.
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
@@ -102,7 +102,7 @@ impl State {
     async fn start_workers(&mut self) {
         let Some(workers) = self.retention.workers() else { return };
         while let Some(name) = self.queue.next() {
-            let spec = worker::spec(&self.retention, &name);
+            let spec = worker_spec(&self.retention, &name);
             let Err(error) = workers.start_child(name.clone(), spec).await else { continue };
             if !matches!(error, ChildStartError::ShuttingDown) {
                 self.retention.failed(&name, &error.to_string());
@@ -128,4 +128,16 @@ impl State {
             last_failure,
         }
     }
+}
+
+/// A worker compacts one stream. It is never restarted: the stream stays due, so the next check
+/// starts another one. It can be killed at any time, because the truncation is one atomic step in
+/// the stream's actor.
+fn worker_spec(retention: &Arc<RetentionSystem>, name: &StreamName) -> ChildSpec {
+    let (retention, stream) = (retention.clone(), name.clone());
+    let spec = ChildSpec::task(name.to_string(), StandardPolicy::temporary(), move |_| {
+        let (retention, stream) = (retention.clone(), stream.clone());
+        async move { compact(&retention, &stream).await.map_err(ChildFailure::new) }
+    });
+    spec.shutdown(Shutdown::BrutalKill)
 }

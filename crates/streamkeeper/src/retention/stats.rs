@@ -4,10 +4,24 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::Serialize;
-use streamkeeper_protocol::{StreamName, Timestamp};
+use streamkeeper_protocol::{Offset, StreamName, Timestamp};
 
 use crate::runtime::seconds;
 use crate::stream::Dropped;
+
+/// The messages that a [trim](crate::Streamkeeper::trim) has removed, and those that are left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TrimReport {
+    /// Number of removed messages. Does not include messages that a fork has inherited.
+    pub messages: u64,
+    /// Size of the removed messages in bytes.
+    pub bytes: u64,
+    /// The offset of the oldest message that is left.
+    pub earliest_offset: Offset,
+    /// The offset after the last message.
+    pub next_offset: Offset,
+}
 
 /// The state of retention, and its counters since the start of the system.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -1,6 +1,13 @@
-//! Reproducible hashing.
+//! Hashes and random numbers that the system's seed determines, so that a run can be repeated.
 
 use std::hash::{BuildHasher, DefaultHasher, Hasher};
+
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{RngCore, SeedableRng};
+use streamkeeper_protocol::Timestamp;
+use streamkeeper_protocol::stream::StreamId;
+use uuid::Builder;
 
 /// Hashes with the system's seed as the key. With the same seed, maps iterate in the same order,
 /// which decides, for example, which of many streams go dormant. Clients that do not know the seed
@@ -15,6 +22,28 @@ impl BuildHasher for Seeded {
         let mut hasher = DefaultHasher::new();
         hasher.write_u64(self.0);
         hasher
+    }
+}
+
+/// A seeded generator, shared by all processes.
+#[derive(Debug)]
+pub(super) struct Rng(Mutex<StdRng>);
+
+impl Rng {
+    pub(super) fn new(seed: u64) -> Self {
+        Self(Mutex::new(StdRng::seed_from_u64(seed)))
+    }
+
+    pub(super) fn next_u64(&self) -> u64 {
+        self.0.lock().next_u64()
+    }
+
+    /// Creates an id that sorts by its creation time (UUID version 7).
+    pub(super) fn next_id(&self, now: Timestamp) -> StreamId {
+        let mut random = [0; 10];
+        self.0.lock().fill_bytes(&mut random);
+        let millis = u64::try_from(now.as_millis()).unwrap_or(0);
+        StreamId::new(Builder::from_unix_timestamp_millis(millis, &random).into_uuid())
     }
 }
 

@@ -18,12 +18,7 @@ use super::view::{Incarnation, View};
 use crate::runtime::SupervisionEvent;
 
 /// Delay before reloading a stream after a failed write.
-const BACKOFF: Backoff = Backoff {
-    initial: Duration::from_millis(10),
-    max: Duration::from_secs(1),
-    factor: 2.0,
-    jitter: 0.5,
-};
+const BACKOFF: Backoff = Backoff::doubling(Duration::from_millis(10), Duration::from_secs(1));
 
 /// Whether the failure may end without a restart: storage rejected the record or is unavailable.
 pub(crate) fn is_passing(error: &StorageError) -> bool {

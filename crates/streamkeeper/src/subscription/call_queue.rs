@@ -19,12 +19,8 @@ use tokio::sync::oneshot;
 const FAILURES_TO_OPEN: u32 = 5;
 
 /// Time for which the circuit of a host stays open, by the number of consecutive openings.
-const OPEN: Backoff = Backoff {
-    initial: Duration::from_secs(1),
-    max: Duration::from_secs(60),
-    factor: 2.0,
-    jitter: 0.2,
-};
+const OPEN: Backoff =
+    Backoff { jitter: 0.2, ..Backoff::doubling(Duration::from_secs(1), Duration::from_secs(60)) };
 
 /// Maximum number of remembered hosts with failing calls.
 const MAX_FAILING_HOSTS: usize = 10_000;

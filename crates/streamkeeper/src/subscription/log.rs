@@ -60,14 +60,11 @@ impl EventLog {
         let name = id.stream_name();
         let Some(stored) = storage.load(&name).await? else { return Ok(None) };
         let mut log = Self {
-            name,
-            life: stored.id,
             version: stored.version,
             earliest: stored.earliest,
             tail: stored.tail,
             messages: stored.messages,
-            snapshot: 0,
-            restored_generation: None,
+            ..Self::new(id, stored.id)
         };
         let mut state = None;
         let mut from = log.earliest;
@@ -117,7 +114,7 @@ impl EventLog {
             0 => Record::Created {
                 id: self.life,
                 config: StreamConfig {
-                    content_type: json(),
+                    content_type: ContentType::json(),
                     expiry: Expiry::Never,
                     retention: Retention::default(),
                     size_limit: None,
@@ -160,10 +157,6 @@ impl EventLog {
         self.version += 1;
         Entry { name: self.name.clone(), id: self.life, follows, record }
     }
-}
-
-fn json() -> ContentType {
-    ContentType::parse("application/json").unwrap_or_default()
 }
 
 fn corrupt(id: &SubscriptionId, why: &dyn std::fmt::Display) -> StorageError {

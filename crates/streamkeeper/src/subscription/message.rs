@@ -150,56 +150,40 @@ pub(crate) enum Denial {
     Rejected(AckRejection),
 }
 
+/// Evaluates an expression with the reply of a request, whatever its type.
+macro_rules! with_reply {
+    ($request:expr, |$reply:ident| $body:expr) => {
+        match $request {
+            Request::Create { reply: $reply, .. } => $body,
+            Request::Describe { reply: $reply, .. } => $body,
+            Request::Backlog { reply: $reply, .. } => $body,
+            Request::Delete { reply: $reply, .. } => $body,
+            Request::AddStreams { reply: $reply, .. } => $body,
+            Request::RemoveStream { reply: $reply, .. } => $body,
+            Request::Claim { reply: $reply, .. } => $body,
+            Request::Ack { reply: $reply, .. } => $body,
+            Request::Release { reply: $reply, .. } => $body,
+        }
+    };
+}
+
 impl Request {
     /// Marks the request as taken by the actor.
     pub(crate) fn taken(&mut self) {
-        match self {
-            Self::Create { reply, .. } => reply.taken(),
-            Self::Describe { reply, .. } => reply.taken(),
-            Self::Backlog { reply } => reply.taken(),
-            Self::Delete { reply } => reply.taken(),
-            Self::AddStreams { reply, .. } => reply.taken(),
-            Self::RemoveStream { reply, .. } => reply.taken(),
-            Self::Claim { reply, .. } => reply.taken(),
-            Self::Ack { reply, .. } => reply.taken(),
-            Self::Release { reply, .. } => reply.taken(),
-        }
+        with_reply!(self, |reply| reply.taken());
     }
 
     /// Answers with an error without processing the request.
     pub(crate) fn reject(self, why: &Unavailable) {
-        fn send<T, R>(reply: Reply<T, R>, why: &Unavailable) {
-            reply.send(Err(Refusal::Unavailable(why.clone())));
-        }
-        match self {
-            Self::Create { reply, .. } => send(reply, why),
-            Self::Describe { reply, .. } => send(reply, why),
-            Self::Backlog { reply } => send(reply, why),
-            Self::Delete { reply } => send(reply, why),
-            Self::AddStreams { reply, .. } => send(reply, why),
-            Self::RemoveStream { reply, .. } => send(reply, why),
-            Self::Claim { reply, .. } => send(reply, why),
-            Self::Ack { reply, .. } => send(reply, why),
-            Self::Release { reply, .. } => send(reply, why),
-        }
+        with_reply!(self, |reply| reply.send(Err(Refusal::Unavailable(why.clone()))));
     }
 
     /// Answers that the subscription does not exist. Returns the request if it is a creation.
     pub(crate) fn not_found(self) -> Option<Self> {
-        fn send<T, R>(reply: Reply<T, R>) {
-            reply.send(Err(Refusal::NotFound));
+        if matches!(self, Self::Create { .. }) {
+            return Some(self);
         }
-        match self {
-            Self::Describe { reply, .. } => send(reply),
-            Self::Backlog { reply } => send(reply),
-            Self::Delete { reply } => send(reply),
-            Self::AddStreams { reply, .. } => send(reply),
-            Self::RemoveStream { reply, .. } => send(reply),
-            Self::Claim { reply, .. } => send(reply),
-            Self::Ack { reply, .. } => send(reply),
-            Self::Release { reply, .. } => send(reply),
-            create @ Self::Create { .. } => return Some(create),
-        }
+        with_reply!(self, |reply| reply.send(Err(Refusal::NotFound)));
         None
     }
 }

@@ -106,7 +106,7 @@ async fn a_delete_and_a_creation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_that_wait() {
+async fn cancelling_a_live_read_is_harmless() {
     let storage = Scripted::new();
     let keeper = keeper(&storage).await;
     let s = name("s");

@@ -140,7 +140,7 @@ async fn a_fork_whose_creation_was_not_acknowledged_keeps_its_source() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_is_repeated_until_it_holds() {
+async fn fork_release_is_retried_until_durable() {
     for fault in [
         Fault::Refuse(StorageError::Unavailable("injected".into())),
         Fault::Panic,

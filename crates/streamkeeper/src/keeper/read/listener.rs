@@ -22,12 +22,8 @@ pub const LISTENER_PAGE_BYTES: u64 = 256 << 10;
 
 /// The backoff before an unavailable stream is tried again: 20 ms doubling to 5 s, half of it
 /// random.
-pub const LISTENER_BACKOFF: Backoff = Backoff {
-    initial: Duration::from_millis(20),
-    max: Duration::from_secs(5),
-    factor: 2.0,
-    jitter: 0.5,
-};
+pub const LISTENER_BACKOFF: Backoff =
+    Backoff::doubling(Duration::from_millis(20), Duration::from_secs(5));
 
 /// Follows one stream at a time and reports its messages and status as a [`Stream`] of [`Update`]s.
 ///

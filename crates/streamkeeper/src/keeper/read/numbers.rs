@@ -32,7 +32,7 @@ impl From<NumberedOffset> for ReadFrom {
 
 /// The messages that one incarnation contributes to a stream: `number` messages are before them.
 #[derive(Debug, Clone, Copy)]
-struct Part {
+struct Contribution {
     id: StreamId,
     begin: u64,
     end: u64,
@@ -153,14 +153,15 @@ impl Streamkeeper {
     }
 
     /// The incarnations whose messages a stream has, in order. The last one is the stream itself.
-    async fn parts(&self, live: &Live) -> Result<Vec<Part>, ReadError> {
+    async fn parts(&self, live: &Live) -> Result<Vec<Contribution>, ReadError> {
         let lineage = live.lineage.as_deref().unwrap_or_default();
         let ends = match live.inherited.get() {
             Some(known) => known,
             None => {
                 let (mut ends, mut begin, mut number) = (Vec::new(), 0, 0);
                 for ancestor in lineage {
-                    let part = Part { id: ancestor.id, begin, end: ancestor.until, number: 0 };
+                    let part =
+                        Contribution { id: ancestor.id, begin, end: ancestor.until, number: 0 };
                     number += self.count(None, part, ancestor.until).await?.ok_or_else(|| {
                         let id = ancestor.id;
                         StorageError::Corrupt(format!(
@@ -175,10 +176,10 @@ impl Streamkeeper {
         };
         let (mut parts, mut begin, mut number) = (Vec::with_capacity(lineage.len() + 1), 0, 0);
         for (ancestor, end) in lineage.iter().zip(ends) {
-            parts.push(Part { id: ancestor.id, begin, end: ancestor.until, number });
+            parts.push(Contribution { id: ancestor.id, begin, end: ancestor.until, number });
             (begin, number) = (ancestor.until, *end);
         }
-        parts.push(Part { id: live.id, begin, end: live.tail, number });
+        parts.push(Contribution { id: live.id, begin, end: live.tail, number });
         Ok(parts)
     }
 
@@ -187,7 +188,7 @@ impl Streamkeeper {
         &self,
         name: &StreamName,
         live: &Live,
-        parts: &[Part],
+        parts: &[Contribution],
         position: u64,
     ) -> Result<u64, ReadError> {
         let own = parts[parts.len() - 1];
@@ -209,7 +210,7 @@ impl Streamkeeper {
     async fn count(
         &self,
         name: Option<&StreamName>,
-        part: Part,
+        part: Contribution,
         until: u64,
     ) -> Result<Option<u64>, ReadError> {
         let known = self.numbered_before(name, part, until).await?;
@@ -229,7 +230,7 @@ impl Streamkeeper {
     async fn numbered_before(
         &self,
         name: Option<&StreamName>,
-        part: Part,
+        part: Contribution,
         position: u64,
     ) -> Result<Option<Numbered>, ReadError> {
         let known = self.system.runtime.storage.numbered_before(name, part.id, position).await?;
@@ -245,7 +246,7 @@ impl Streamkeeper {
     async fn search(
         &self,
         name: Option<&StreamName>,
-        part: Part,
+        part: Contribution,
         mut search: NumberSearch,
         wanted: u64,
     ) -> Result<Option<u64>, ReadError> {
@@ -279,7 +280,7 @@ impl Streamkeeper {
     async fn numbered(
         &self,
         name: Option<&StreamName>,
-        part: Part,
+        part: Contribution,
         from: Numbered,
         until: u64,
         max_bytes: u64,

@@ -1,6 +1,5 @@
 //! Appends that are stored while they are written, an extension.
 
-mod error;
 mod writer;
 
 use std::convert::Infallible;
@@ -9,10 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use streamkeeper_protocol::stream::{Ancestor, Append, AppendRejection, Incarnation, StreamId};
-use streamkeeper_protocol::{Batch, ContentType, IfMatch, MessageSplitter, Offset, StreamName};
+use streamkeeper_protocol::{
+    Batch, ContentType, IfMatch, MessageSplitter, MessageTooLarge, Offset, StreamName,
+};
 use tokio::time::{Instant, sleep, timeout_at};
 
-pub use self::error::LiveAppendError;
 pub use self::writer::LiveWriter;
 use super::framing;
 use crate::error::{ReadError, Unavailable};
@@ -317,5 +317,32 @@ fn unreadable(error: ReadError) -> LiveAppendError {
         ReadError::Gone => rejected(AppendRejection::Gone),
         ReadError::Unavailable(why) => AppendError::from(why).into(),
         _ => rejected(AppendRejection::NotFound),
+    }
+}
+
+/// The reason why a live append ended. Messages that were stored before stay.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LiveAppendError {
+    /// A message could not be stored.
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    /// A message is larger than allowed.
+    #[error(transparent)]
+    MessageTooLarge(#[from] MessageTooLarge),
+    /// The append was [finished](crate::LiveAppend::finish) before; nothing was stored.
+    #[error("the live append is finished; start another one")]
+    Finished,
+}
+
+impl LiveAppendError {
+    /// Whether another live append from the stream's tail may succeed later.
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::Append(error) if error.is_retryable())
+    }
+
+    /// Whether the last message may have been stored despite the error. Compare the stream's tail.
+    pub fn outcome_unknown(&self) -> bool {
+        matches!(self, Self::Append(error) if error.outcome_unknown())
     }
 }
