@@ -43,14 +43,14 @@ pub struct ServerTls {
 }
 
 struct Inner {
-    source: Source,
+    source: CertificateSource,
     client_ca: Option<PathBuf>,
     config: RwLock<Arc<rustls::ServerConfig>>,
     watched: WatchedFiles,
 }
 
 /// The source of the certificate.
-enum Source {
+enum CertificateSource {
     Files {
         cert: PathBuf,
         key: PathBuf,
@@ -108,18 +108,22 @@ impl ServerTls {
     pub fn open(config: &ServerConfig) -> Result<Option<Self>, TlsError> {
         let ServerConfig { tls, .. } = config;
         let source = match (&tls.tls_cert, &tls.tls_key) {
-            (Some(cert), Some(key)) => Source::Files { cert: cert.clone(), key: key.clone() },
+            (Some(cert), Some(key)) => {
+                CertificateSource::Files { cert: cert.clone(), key: key.clone() }
+            }
             #[cfg(feature = "acme")]
-            _ if tls.has_acme() => Source::Acme(Acme::new(&tls.acme, &config.storage.data_dir)),
+            _ if tls.has_acme() => {
+                CertificateSource::Acme(Acme::new(&tls.acme, &config.storage.data_dir))
+            }
             _ if tls.tls_self_signed => self_signed()?,
             _ => return Ok(None),
         };
         let client_ca = tls.tls_client_ca.clone();
         let files = match &source {
-            Source::Files { cert, key } => vec![cert.clone(), key.clone()],
-            Source::SelfSigned { .. } => Vec::new(),
+            CertificateSource::Files { cert, key } => vec![cert.clone(), key.clone()],
+            CertificateSource::SelfSigned { .. } => Vec::new(),
             #[cfg(feature = "acme")]
-            Source::Acme(acme) => vec![acme.certificate()],
+            CertificateSource::Acme(acme) => vec![acme.certificate()],
         };
         let watched = WatchedFiles::new(files.iter().chain(&client_ca).map(PathBuf::as_path));
         let config = RwLock::new(Arc::new(read(&source, client_ca.as_deref())?));
@@ -136,7 +140,7 @@ impl ServerTls {
     pub(crate) async fn refresh(&self, always: bool) -> Result<bool, String> {
         let changed = self.inner.watched.changed().await;
         #[cfg(feature = "acme")]
-        if let (true, Source::Acme(acme)) = (always, &self.inner.source) {
+        if let (true, CertificateSource::Acme(acme)) = (always, &self.inner.source) {
             acme.try_again();
         }
         if !changed && !always {
@@ -172,7 +176,7 @@ impl fmt::Debug for ServerTls {
 /// Renews the certificate if an authority issues it. Never returns.
 pub(crate) async fn keep_valid(tls: Option<&ServerTls>) {
     #[cfg(feature = "acme")]
-    if let Some(Source::Acme(acme)) = tls.map(|tls| &tls.inner.source) {
+    if let Some(CertificateSource::Acme(acme)) = tls.map(|tls| &tls.inner.source) {
         acme.run().await;
     }
     #[cfg(not(feature = "acme"))]
@@ -180,16 +184,19 @@ pub(crate) async fn keep_valid(tls: Option<&ServerTls>) {
     std::future::pending().await
 }
 
-fn self_signed() -> Result<Source, TlsError> {
+fn self_signed() -> Result<CertificateSource, TlsError> {
     let made = rcgen::generate_simple_self_signed(SELF.map(str::to_owned))?;
     tracing::warn!(
         "--tls-self-signed is for development: clients must be configured to accept the self-signed certificate"
     );
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-    Ok(Source::SelfSigned { chain: vec![made.cert.der().clone()], key: key.into() })
+    Ok(CertificateSource::SelfSigned { chain: vec![made.cert.der().clone()], key: key.into() })
 }
 
-fn read(source: &Source, client_ca: Option<&Path>) -> Result<rustls::ServerConfig, TlsError> {
+fn read(
+    source: &CertificateSource,
+    client_ca: Option<&Path>,
+) -> Result<rustls::ServerConfig, TlsError> {
     let provider = Arc::new(default_provider());
     let builder = rustls::ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()?;
@@ -202,20 +209,20 @@ fn read(source: &Source, client_ca: Option<&Path>) -> Result<rustls::ServerConfi
         }
     };
     let mut config = match source {
-        Source::Files { cert, key } => {
+        CertificateSource::Files { cert, key } => {
             let chain = certificates(cert).map_err(TlsError::in_file("--tls-cert"))?;
             let key = private_key(key).map_err(TlsError::in_file("--tls-key"))?;
             builder.with_single_cert(chain, key)?
         }
-        Source::SelfSigned { chain, key } => {
+        CertificateSource::SelfSigned { chain, key } => {
             builder.with_single_cert(chain.clone(), key.clone_key())?
         }
         #[cfg(feature = "acme")]
-        Source::Acme(acme) => builder.with_cert_resolver(Arc::new(acme.resolver())),
+        CertificateSource::Acme(acme) => builder.with_cert_resolver(Arc::new(acme.resolver())),
     };
     config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
     #[cfg(feature = "acme")]
-    if matches!(source, Source::Acme(_)) {
+    if matches!(source, CertificateSource::Acme(_)) {
         config.alpn_protocols.push(ACME_PROTOCOL.to_vec());
     }
     config.ticketer = Ticketer::new().map_err(|_| TlsError::NoRandomness)?;

@@ -54,7 +54,7 @@ fn producers(state: &ObserverState, of: &StreamDetails) -> Markup {
     }
 }
 
-/// Renders the source, the stream below it, and its forks below that.
+/// Renders the fork tree.
 fn forks(root: &str, name: &StreamName, of: &StreamDetails) -> Markup {
     let link =
         |name: &StreamName| html! { a href={ (root) "streams/" (format::path(name)) } { (name) } };

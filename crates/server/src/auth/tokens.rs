@@ -34,13 +34,13 @@ pub(super) struct Tokens {
     policy: TokenPolicy,
     /// The grants of every valid token, with placeholders.
     grants: Vec<AccessGrant>,
-    source: Source,
+    source: KeySource,
     keys: RwLock<Arc<TokenKeys>>,
     token_cache: Arc<TokenCache>,
     fetches: Fetches,
 }
 
-enum Source {
+enum KeySource {
     File { path: PathBuf, watched: WatchedFiles },
     Url { url: String, fetcher: Fetcher },
 }
@@ -93,16 +93,16 @@ impl Tokens {
             let fetcher = Fetcher::new(UrlPolicy { allow_localhost: true });
             let fetcher = fetcher.map_err(|error| AuthError::Jwks(error.to_string()))?;
             fetcher.check(jwks).map_err(|error| AuthError::Jwks(format!("{jwks}: {error}")))?;
-            (Source::Url { url: jwks.clone(), fetcher }, TokenKeys::default())
+            (KeySource::Url { url: jwks.clone(), fetcher }, TokenKeys::default())
         } else {
             let path = PathBuf::from(jwks);
             let watched = WatchedFiles::new([path.as_path()]);
             let failed = |error: String| AuthError::Jwks(format!("{jwks}: {error}"));
             let bytes = std::fs::read(&path).map_err(|error| failed(error.to_string()))?;
             let keys = TokenKeys::parse(&bytes).map_err(|error| failed(error.to_string()))?;
-            (Source::File { path, watched }, keys)
+            (KeySource::File { path, watched }, keys)
         };
-        let is_known = matches!(source, Source::File { .. });
+        let is_known = matches!(source, KeySource::File { .. });
         let (state, _) = watch::channel(FetchState { is_running: false, ended: 0, is_known });
         let fetches = Fetches { requested: Notify::new(), last: Mutex::new(None), state };
         Ok(Some(Self {
@@ -159,7 +159,7 @@ impl Tokens {
 
     /// Waits for the running fetch, or starts one if the last one is long enough ago.
     async fn wait_for_keys(&self) {
-        let Source::Url { .. } = self.source else { return };
+        let KeySource::Url { .. } = self.source else { return };
         let mut state = self.fetches.state.subscribe();
         let FetchState { is_running, ended, .. } = *state.borrow_and_update();
         if !is_running && !self.request_fetch() {
@@ -184,7 +184,7 @@ impl Tokens {
     /// Fetches the keys regularly and on request. Never returns. Runs once, so there is only one
     /// fetch at a time.
     pub(super) async fn run(&self) {
-        let Source::Url { url, fetcher } = &self.source else {
+        let KeySource::Url { url, fetcher } = &self.source else {
             return std::future::pending().await;
         };
         loop {
@@ -226,7 +226,7 @@ impl Tokens {
 
     /// Reloads the file if it has changed, or if `always` is set.
     pub(super) async fn refresh(&self, always: bool) -> Result<bool, String> {
-        let Source::File { path, watched } = &self.source else { return Ok(false) };
+        let KeySource::File { path, watched } = &self.source else { return Ok(false) };
         if !watched.changed().await && !always {
             return Ok(false);
         }

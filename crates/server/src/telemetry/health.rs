@@ -9,9 +9,9 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::request::Parts;
-use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 use streamkeeper::server::ServerExt;
 use streamkeeper::{Streamkeeper, Unavailable};
@@ -157,12 +157,8 @@ impl Health {
         let (warnings, cluster) = (self.warnings(), self.cluster());
         let report = Report { status, reasons, warnings, cluster };
         let body = serde_json::to_vec(&report).unwrap_or_default();
-        let mut response = Response::new(Body::from(body));
-        *response.status_mut() = code;
-        let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        response
+        let headers = [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")];
+        (code, headers, body).into_response()
     }
 }
 
