@@ -11,7 +11,8 @@ use http::{Method, StatusCode};
 use streamkeeper_protocol::header_name;
 
 use super::Stream;
-use crate::{CreateError, StreamOffset};
+use crate::request::Call;
+use crate::{CreateError, RequestError, StreamOffset};
 
 const CONTENT_TYPE: &str = "content-type";
 
@@ -198,10 +199,15 @@ impl Create {
         }
     }
 
-    async fn send(self) -> Result<Created, CreateError> {
+    fn call(&self) -> Result<Call, RequestError> {
         let mut call = self.stream.call(Method::PUT);
-        call.body = self.data;
+        call.body = self.data.clone();
         self.headers.iter().try_for_each(|(name, value)| call.header(name, value))?;
+        Ok(call)
+    }
+
+    async fn send(self) -> Result<Created, CreateError> {
+        let call = self.call()?;
         let response = self.stream.client.execute(&call).await?;
         if !response.status.is_success() {
             let forks = self.headers.contains_key(header_name::STREAM_FORKED_FROM);
