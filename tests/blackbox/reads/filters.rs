@@ -190,7 +190,7 @@ async fn a_selected_page_ends_no_earlier_than_a_plain_one() {
         serde_json::json!({ "type": key % 8, "key": key.to_string(), "value": value, "headers": headers })
     };
     let mut connection = Connection::open(address_of(&server)).await;
-    for (method, keys) in [("PUT", 0..6000), ("POST", 6000..12_000)] {
+    for (method, keys) in [("PUT", 0..10_000), ("POST", 10_000..20_000)] {
         let body = Value::from_iter(keys.map(row)).to_string();
         let write = Request::new(method, url("")).header("Content-Type", "application/json");
         assert!(connection.send(&write.body(body)).await.status < 300);

@@ -65,7 +65,7 @@ async fn a_large_json_page_is_one_array() {
 async fn messages_of_a_large_json_page_are_sent_together() {
     let server = Shared::with(PATIENT);
     let stream = Stream::create(server.address(), "application/json").await;
-    for i in 0..100 {
+    for i in 0..400 {
         stream.append(format!("\"{i} {}\"", "y".repeat(3000))).await;
     }
     let mut connection = Connection::open(server.address()).await;
@@ -75,7 +75,7 @@ async fn messages_of_a_large_json_page_are_sent_together() {
     while connection.chunk().await.expect("the body has an end").is_some() {
         chunks += 1;
     }
-    assert!(chunks < 20, "{chunks} chunks for 100 messages");
+    assert!(chunks < 80, "{chunks} chunks for 400 messages");
 }
 
 /// Large pieces in the log's files are sent directly from there, the rest from memory.

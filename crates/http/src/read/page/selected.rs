@@ -61,15 +61,13 @@ pub(super) async fn read(
     let wanted = (reader.left() > SMALL_BYTES).then(|| 2 * reader.left().min(in_memory));
     let permit =
         OptionFuture::from(wanted.map(|bytes| api.budget.reserve(bytes))).await.transpose()?;
-    // The messages that were found and the next piece each have half of the memory.
-    let half = in_memory / 2;
-    let mut page = reader.begin(half.min(SMALL_BYTES)).await?;
+    let mut page = reader.begin(in_memory.min(SMALL_BYTES)).await?;
     renderer.check(&page.content_type)?;
     let start = page.start.position();
     let mut found = Found { end: start, messages: Messages::default() };
     let key = renderer.key(&page, start, Kind::Table);
     if let Some(known) = key.filter(|_| !is_whole).and_then(|key| api.cache.get::<Found>(&key))
-        && known.messages.data.len() as u64 <= half
+        && known.messages.data.len() as u64 <= in_memory
         && let Some(rest) = reader_at(renderer, name, &page, known.end, examined).await
     {
         (page, reader) = rest;
@@ -77,7 +75,7 @@ pub(super) async fn read(
     }
     let known_end = found.end;
     let mut search = Search { renderer, found, folded: 0, pacer: Pacer::default() };
-    search.run(&mut reader, half, is_whole).await?;
+    search.run(&mut reader, in_memory as usize, is_whole).await?;
     let sent = search.render(&page).await;
     let Found { end, messages } = &search.found;
     let (end, memory) = (*end, messages.data.capacity() + size_of_val(&messages.places[..]));
@@ -129,27 +127,31 @@ impl Search<'_> {
     async fn run(
         &mut self,
         reader: &mut PageReader,
-        most: u64,
+        most: usize,
         is_whole: bool,
     ) -> Result<(), Problem> {
         let (began, budget) = (Instant::now(), &self.renderer.api.budget);
-        while let Some(chunks) = reader.next(most.min(MAX_PIECE_BYTES)).await? {
+        while let Some(chunks) = reader.next(MAX_PIECE_BYTES.min(most as u64)).await? {
             for message in chunks.iter().flat_map(|shared| render::messages(&shared.chunk)) {
                 self.pacer.spend(budget, Work::Parse, message.data.len()).await;
-                if self.renderer.includes(message.data) {
-                    self.found.messages.push(message, None);
+                if !self.renderer.includes(message.data) {
+                    continue;
                 }
+                let (size, found) = (message.data.len() + 1, self.found.messages.data.len());
+                if !is_whole && found > 0 && found + size > most {
+                    self.found.end = message.end - size as u64;
+                    self.fold().await;
+                    // Folding must free half, or the same messages would be examined too often.
+                    if self.found.messages.data.len() + size > most / 2 {
+                        return Ok(());
+                    }
+                }
+                self.found.messages.push(message, None);
             }
             self.found.end = chunks.last().map_or(self.found.end, |shared| shared.chunk.end());
             // A piece may have only changes that were dropped, which take no turns.
             budget.yield_now().await;
-            let mut is_full = !is_whole && self.found.messages.data.len() as u64 >= most;
-            if is_full {
-                self.fold().await;
-                // Folding must free half, or the same messages would be examined too often.
-                is_full = self.found.messages.data.len() as u64 > most / 2;
-            }
-            if is_full || (!is_whole && began.elapsed() >= MAX_TIME) {
+            if !is_whole && began.elapsed() >= MAX_TIME {
                 break;
             }
         }
