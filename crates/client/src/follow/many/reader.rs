@@ -1,5 +1,7 @@
 //! The loop behind [`FollowMany`](super::FollowMany): one connection after the other.
 
+use std::collections::BTreeSet;
+
 use http::{Method, StatusCode};
 use tokio::time::{Instant, sleep};
 
@@ -22,6 +24,8 @@ pub(super) struct Reader {
     ends: Fallback,
     /// Whether the last returned updates were up to date, so that empty ones need not be returned.
     was_up_to_date: bool,
+    /// The streams whose data was returned.
+    known: BTreeSet<String>,
 }
 
 impl Reader {
@@ -34,6 +38,7 @@ impl Reader {
             connection: None,
             ends: Fallback::default(),
             was_up_to_date: false,
+            known: BTreeSet::new(),
         }
     }
 
@@ -57,9 +62,11 @@ impl Reader {
             if event.kind != "message" {
                 continue;
             }
-            let updates = StreamUpdates::parse(&event).map_err(|error| self.broken(error))?;
+            let mut updates = StreamUpdates::parse(&event).map_err(|error| self.broken(error))?;
             self.position = updates.next_offset.clone();
-            if !updates.updates.is_empty() || updates.up_to_date && !self.was_up_to_date {
+            updates.name_deleted(&mut self.known);
+            let has_news = !updates.updates.is_empty() || updates.deleted_except.is_some();
+            if has_news || updates.up_to_date && !self.was_up_to_date {
                 self.was_up_to_date = updates.up_to_date;
                 return Ok(Some(updates));
             }

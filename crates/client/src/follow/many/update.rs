@@ -1,5 +1,6 @@
 //! Updates of streams, and how they are parsed from an event. Pure.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use base64::Engine;
@@ -43,6 +44,11 @@ pub struct StreamUpdates {
     pub next_offset: StreamOffset,
     /// Whether the end of all streams was reached.
     pub up_to_date: bool,
+    /// `Some` if streams were deleted while there was no connection: the paths of those that
+    /// continue. The server cannot name the others. Those for which this reader has returned an
+    /// update get [`StreamStatus::Deleted`]; a program that continues at a stored position drops
+    /// the rest itself.
+    pub deleted_except: Option<Vec<String>>,
 }
 
 /// New data of a stream, a change of its status, or both.
@@ -100,6 +106,12 @@ struct SentEvent {
     updates: Vec<SentUpdate>,
     #[serde(default, rename = "upToDate")]
     up_to_date: bool,
+    deleted: Option<SentDeletion>,
+}
+
+#[derive(Deserialize)]
+struct SentDeletion {
+    except: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -116,9 +128,28 @@ struct SentUpdate {
 impl StreamUpdates {
     pub(super) fn parse(event: &Event) -> Result<Self, BrokenUpdate> {
         let next_offset = event.id.as_deref().ok_or(BrokenUpdate::NoId)?.into();
-        let SentEvent { updates, up_to_date } = serde_json::from_slice(&event.data)?;
+        let SentEvent { updates, up_to_date, deleted } = serde_json::from_slice(&event.data)?;
         let updates = updates.into_iter().map(StreamUpdate::of).collect::<Result<_, _>>()?;
-        Ok(Self { updates, next_offset, up_to_date })
+        Ok(Self { updates, next_offset, up_to_date, deleted_except: deleted.map(|it| it.except) })
+    }
+
+    /// Names the deleted streams among the `known` ones, and brings these up to date.
+    pub(super) fn name_deleted(&mut self, known: &mut BTreeSet<String>) {
+        if let Some(continued) = &self.deleted_except {
+            let continued: BTreeSet<_> = continued.iter().collect();
+            let gone = known.iter().filter(|stream| !continued.contains(stream)).map(|stream| {
+                let (stream, status) = (stream.clone(), Some(StreamStatus::Deleted));
+                StreamUpdate { stream, offset: None, data: Bytes::new(), is_json: false, status }
+            });
+            self.updates.splice(..0, gone);
+        }
+        for StreamUpdate { stream, offset, status, .. } in &self.updates {
+            if *status == Some(StreamStatus::Deleted) {
+                known.remove(stream);
+            } else if offset.is_some() && !known.contains(stream) {
+                known.insert(stream.clone());
+            }
+        }
     }
 }
 
@@ -204,6 +235,23 @@ mod tests {
         assert!(a.is_json && a.status == Some(StreamStatus::Closed));
         assert!(!b.is_json && b.stream == "b \"" && b.offset == Some("8".into()));
         assert_eq!(d.status, Some(StreamStatus::Other("asleep".into())));
+    }
+
+    #[test]
+    fn known_streams_that_do_not_continue_are_reported_as_deleted() {
+        let mut known = BTreeSet::new();
+        let mut news = |event| {
+            let mut parsed = parse(event).unwrap();
+            parsed.name_deleted(&mut known);
+            let news = parsed.updates.iter().map(|it| format!("{} {:?}", it.stream, it.status));
+            news.collect::<Vec<_>>()
+        };
+        news(r#"{"updates":[{"stream":"a","offset":"1"},{"stream":"b","offset":"1"}]}"#);
+        let again = r#"{"updates":[{"stream":"a","offset":"1"}],"deleted":{"except":["b"]}}"#;
+        assert_eq!(news(again), ["a Some(Deleted)", "a None"]);
+        let all = news(r#"{"updates":[],"deleted":{"except":[]}}"#);
+        assert_eq!(all, ["a Some(Deleted)", "b Some(Deleted)"]);
+        assert!(news(r#"{"updates":[],"deleted":{"except":[]}}"#).is_empty());
     }
 
     #[test]
