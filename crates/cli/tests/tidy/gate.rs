@@ -29,10 +29,15 @@ fn every_slow_suite_is_in_the_gate() {
 /// A filter that matches no test would pass.
 #[test]
 fn every_campaign_of_the_gate_exists() {
-    let files = sources("crates").into_iter().filter(|file| file.contains("/src/"));
-    let code: String = files.map(|file| read(&file)).collect();
+    let mut files = sources("crates");
+    files.retain(|file| file.contains("/src/"));
+    let code: String = files.iter().map(|file| read(file)).collect();
     let campaigns = after("campaign");
     assert!(campaigns.len() > 3, "only {campaigns:?} were found");
-    let gone = campaigns.iter().filter(|name| !code.contains(&format!("fn {name}()")));
+    let exists = |name: &str| match name.strip_suffix("::") {
+        Some(path) => files.iter().any(|file| file.ends_with(&(path.replace("::", "/") + ".rs"))),
+        None => code.contains(&format!("fn {name}()")),
+    };
+    let gone = campaigns.iter().filter(|name| !exists(name));
     report(gone.map(|name| format!(".ci/run names the test {name}, which is gone")).collect());
 }

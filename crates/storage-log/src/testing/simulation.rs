@@ -12,7 +12,8 @@
 //! ```
 //!
 //! A failing run prints its seed, its last operations and the disk. `scripts` cuts the power at
-//! every call of short histories. `named` contains the histories of fixed bugs.
+//! some calls of short histories, and with `STREAMKEEPER_SIM_STRIDE=1` at every call. `named`
+//! contains the histories of fixed bugs.
 
 mod ahead;
 mod busy;

@@ -79,6 +79,6 @@ pub(super) fn observe(
     Err(text + &world.env.dump())
 }
 
-fn from_env(name: &str) -> Option<u64> {
+pub(super) fn from_env(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }

@@ -1,15 +1,18 @@
-//! Short scripts, with a power loss at every call, and another one at every call of the recovery.
+//! Short scripts, with a power loss at a call, and another one at every call of the recovery.
 
 use streamkeeper_protocol::stream::{Record, StreamId};
 use uuid::Uuid;
 
-use super::hunt::observe;
+use super::hunt::{from_env, observe};
 use super::power::End;
 use super::stats::Stats;
 use super::world::World;
 
 /// Number of disks, each with different losses, for every power loss.
 const DISKS: u64 = 2;
+
+/// Distance between the calls of a script that are cut, unless `STREAMKEEPER_SIM_STRIDE` sets it.
+const STRIDE: u64 = 7;
 
 #[test]
 fn creating_and_appending() {
@@ -145,14 +148,15 @@ fn truncating() {
     });
 }
 
-/// Runs a script with a power loss at each of its calls, and at each call of the recoveries.
+/// Runs a script with a power loss at its calls, and at each call of the recoveries.
 fn exhaust(what: &str, script: fn(&mut World)) {
     let mut stats = Stats::default();
     let mut whole = World::new(0);
     whole.open_and_check();
     script(&mut whole);
     let calls = whole.env.syscalls();
-    for at in 1..=calls + 1 {
+    let stride = from_env("STREAMKEEPER_SIM_STRIDE").unwrap_or(STRIDE);
+    for at in (1..=calls + 1).filter(|at| at.is_multiple_of(stride)) {
         for end in [End::PowerLoss, End::Kill] {
             for disk in 0..DISKS {
                 let mut again = 0;
@@ -170,7 +174,8 @@ fn exhaust(what: &str, script: fn(&mut World)) {
             }
         }
     }
-    assert!(stats.power_losses > calls && stats.kills > calls, "{what}: {stats}");
+    let cuts = calls / stride;
+    assert!(stats.power_losses > cuts && stats.kills > cuts, "{what}: {stats}");
 }
 
 /// The calls at which the power fails.
