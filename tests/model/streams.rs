@@ -281,7 +281,7 @@ impl Model {
         let (Message { role, .. }, owner) = self.messages[index];
         let table = &self.streams[owner];
         let Some((row, ..)) = role.change().filter(|_| table.is_folded) else { return Vec::new() };
-        let is_needed_by = |id| {
+        let is_needed_by = |id: Id| {
             let all = &self.streams[id].messages;
             let is_later = |other: &&usize| **other > index && self.messages[**other].1 == owner;
             let later: Vec<usize> = all.iter().filter(is_later).copied().collect();
