@@ -52,7 +52,10 @@ test(`${count} streams are shown page by page`, async (t) => {
   await interactive(t, page, `${server.admin}streams/many/000007`, () => page.getByText("hello", { exact: true }).waitFor())
   await sound(page)
   const home = await open(server.url)
-  await interactive(t, home, server.url, () => home.getByRole("link", { name: "many/000000" }).click())
+  await interactive(t, home, server.url, async () => {
+    await home.getByRole("link", { name: "many/", exact: true }).click()
+    await home.getByRole("link", { name: "many/000000" }).click()
+  })
   await sound(home)
 })
 

@@ -110,8 +110,12 @@ pub(in crate::matrix) async fn tenants(seed: u64) -> Site {
         let seen = format!("{:?} {}", answer.headers, answer.text);
         cell.require("no prefix is shown", !seen.contains(&cell.id), &seen);
         if !cell.row.is_api() {
-            let home = Call::new("GET", "/").header("accept", "text/html").bearer(key);
-            let home = cell.send(&home).await.text;
+            let mut home = String::new();
+            // The first page shows the folder, the second its streams.
+            for page in ["/", &cell.fill("/?prefix={N}/")] {
+                let page = Call::new("GET", page).header("accept", "text/html").bearer(key);
+                home += &cell.send(&page).await.text;
+            }
             let lists = home.contains(&cell.fill(">{N}/a<")) && !home.contains(">cell");
             cell.require("the start page lists own names", lists, &home);
         }

@@ -18,8 +18,11 @@ use crate::{Wish, format, sign_in};
 /// The stream of the commands to try.
 const EXAMPLE: &str = "hello";
 
-/// The number of streams listed on a page.
+/// The number of rows from which a page is full, and of names that are listed at once.
 const ROWS: usize = 50;
+
+/// The maximum number of listings for a page. Each skips a large folder.
+const LISTINGS: usize = 10;
 
 /// Shows the page. Programs that do not accept HTML get text.
 pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Response {
@@ -52,7 +55,7 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
 /// `GET /streams?name=NAME`: redirects from the form to a stream.
 pub(super) async fn go(request: Request) -> Response {
     let (request, _) = request.into_parts();
-    let name = parameter(&request, "name");
+    let name = parameter(&request, "name").or_else(|| parameter(&request, "prefix"));
     let name = name.map(|name| StreamName::new(name.trim().trim_start_matches('/')));
     // Relative, so that it works below any path of a proxy.
     let up = if request.uri.path().ends_with('/') { "../" } else { "" };
@@ -94,9 +97,20 @@ fn text(site: &Site) -> String {
 struct Streams {
     /// The names begin with this text.
     prefix: String,
-    /// `None` if the visitor may not read the stream, or if it was deleted meanwhile.
-    rows: Vec<(StreamName, Option<Metadata>)>,
+    rows: Vec<Row>,
     next: Option<StreamName>,
+}
+
+enum Row {
+    /// The common start of several names, up to a slash.
+    Folder(String),
+    /// No metadata if the visitor may not read the stream, or if it was deleted meanwhile.
+    Stream(StreamName, Option<Box<Metadata>>),
+}
+
+/// The start of a name up to the first slash after `skip` bytes.
+fn folder(name: &StreamName, skip: usize) -> Option<&str> {
+    Some(&name.as_str()[..=skip + name.as_str().get(skip..)?.find('/')?])
 }
 
 /// Returns the requested part of the list; `None` if the visitor may not see names.
@@ -105,15 +119,34 @@ async fn listing(site: &Site, request: &Parts, tenant: &str) -> Option<Streams> 
     let full = |name: &str| format!("{tenant}{name}");
     let shown = |name: &StreamName| StreamName::new(name.as_str().strip_prefix(tenant)?).ok();
     let prefix = parameter(request, "prefix").unwrap_or_default();
-    let after = parameter(request, "after").and_then(|after| StreamName::new(&full(&after)).ok());
-    let listing = site.keeper.list(&full(&prefix), after.as_ref(), ROWS).await.ok()?;
-    let mut rows = Vec::with_capacity(listing.names.len());
-    for name in listing.names {
-        let may_read = site.gate.admit(request, Wish::Read(&name)).await.is_ok();
-        let metadata = if may_read { site.keeper.metadata(&name).await.ok() } else { None };
-        rows.extend(shown(&name).map(|name| (name, metadata)));
+    let start = full(&prefix);
+    let mut next =
+        parameter(request, "after").and_then(|after| StreamName::new(&full(&after)).ok());
+    let mut rows = Vec::new();
+    for _ in 0..LISTINGS {
+        let listing = site.keeper.list(&start, next.as_ref(), ROWS).await.ok()?;
+        next = listing.next;
+        let skip = start.len();
+        for names in listing
+            .names
+            .chunk_by(|a, b| folder(a, skip).is_some_and(|a| Some(a) == folder(b, skip)))
+        {
+            let name = &names[0];
+            if let Some(folder) = folder(name, skip).filter(|_| names.len() > 1) {
+                rows.push(Row::Folder(folder[tenant.len()..].to_owned()));
+                let end = StreamName::new(&format!("{folder}{}", char::MAX)).ok();
+                next = next.and_then(|next| Some(next).max(end));
+            } else {
+                let may_read = site.gate.admit(request, Wish::Read(name)).await.is_ok();
+                let found = if may_read { site.keeper.metadata(name).await.ok() } else { None };
+                rows.extend(shown(name).map(|name| Row::Stream(name, found.map(Box::new))));
+            }
+        }
+        if next.is_none() || rows.len() >= ROWS {
+            break;
+        }
     }
-    Some(Streams { prefix, rows, next: listing.next.as_ref().and_then(shown) })
+    Some(Streams { prefix, rows, next: next.as_ref().and_then(shown) })
 }
 
 fn content(site: &Site, request: &Parts, streams: Option<&Streams>, is_open: bool) -> Markup {
@@ -126,16 +159,20 @@ fn content(site: &Site, request: &Parts, streams: Option<&Streams>, is_open: boo
                 "A stream is an append-only log with a URL. Writers append, readers catch up from any offset and then follow live. "
                 "Acknowledged data survives crashes."
             }
-            form.go action="streams" method="get" {
-                label for="name" { "Open a stream" }
-                div.row {
-                    input id="name" name="name" placeholder="chat/1" required autocomplete="off" spellcheck="false";
-                    button type="submit" { "Open" }
-                }
-            }
         }
         @if is_new { (commands(site, request, is_open)) }
-        @if let Some(streams) = streams { (table(site, streams)) }
+        section id="list" {
+            h2 { "Streams" }
+            form.search action="./" method="get" role="search" {
+                label for="prefix" { @if streams.is_some() { "Name, or its beginning" } @else { "Name" } }
+                div.row {
+                    input id="prefix" name="prefix" value=[streams.map(|list| &list.prefix)] placeholder="chat/1" autocomplete="off" spellcheck="false";
+                    @if streams.is_some() { button type="submit" { "Search" } }
+                    button formaction="streams" { "Open" }
+                }
+            }
+            @if let Some(streams) = streams { (table(site, streams)) }
+        }
         @if !is_new { (commands(site, request, is_open)) }
         footer.muted {
             "Streamkeeper " (env!("CARGO_PKG_VERSION")) ". Health: "
@@ -173,40 +210,31 @@ fn commands(site: &Site, request: &Parts, is_open: bool) -> Markup {
 fn table(site: &Site, streams: &Streams) -> Markup {
     let Streams { prefix, rows, next } = streams;
     let now = site.keeper.now();
-    let link = |after: &StreamName| {
+    let link = |prefix: &str, after: Option<&StreamName>| {
         let mut query = form_urlencoded::Serializer::new(String::new());
-        let query = query.append_pair("prefix", prefix).append_pair("after", after.as_str());
-        format!("./?{}", query.finish())
+        let query = query.append_pair("prefix", prefix);
+        format!("./?{}", query.extend_pairs(after.map(|name| ("after", name.as_str()))).finish())
     };
-    let columns = [
-        Column::text("Name"),
-        Column::number("Messages"),
-        Column::number("Size"),
-        Column::number("Created"),
-    ];
-    let row = |(name, stream): &(StreamName, Option<Metadata>)| {
+    let [name, kind] = ["Name", "Type"].map(Column::text);
+    let [messages, size, created] = ["Messages", "Size", "Created"].map(Column::number);
+    let row = |row: &Row| {
+        let (title, stream) = match row {
+            Row::Folder(name) => (html! { a.folder href=(link(name, None)) { (name) } }, None),
+            Row::Stream(name, stream) => {
+                (html! { a href={ "streams/" (format::path(name)) } { (name) } }, stream.as_deref())
+            }
+        };
         vec![
-            html! { a href={ "streams/" (format::path(name)) } { (name) } },
+            html! { (title) @if stream.is_some_and(|stream| stream.closed) { " " span.badge.muted { "closed" } } },
+            html! { @if let Some(stream) = stream { (stream.content_type) } },
             html! { @if let Some(stream) = stream { (layout::message_count(stream.message_count)) @if stream.folded { " written" } } },
             html! { @if let Some(stream) = stream { (format::bytes(stream.bytes)) } },
             html! { @if let Some(stream) = stream { (format::duration(now.since(stream.created_at))) " ago" } },
         ]
     };
     html! {
-        section id="list" {
-            h2 { "Streams" }
-            form.search action="./" method="get" role="search" {
-                label for="prefix" { "Names that begin with" }
-                div.row {
-                    input id="prefix" name="prefix" value=(prefix) autocomplete="off" spellcheck="false";
-                    button type="submit" { "Search" }
-                }
-            }
-            @if rows.is_empty() { p.muted { "No streams found." } }
-            @else {
-                (table::render("Streams", &columns, rows.iter().map(row).collect()))
-            }
-            @if let Some(next) = next { nav.pages aria-label="Pages" { a href=(link(next)) { "Next" } } }
-        }
+        @if rows.is_empty() { p.muted { "No streams found." } }
+        @else { (table::render("Streams", &[name, kind, messages, size, created], rows.iter().map(row).collect())) }
+        @if next.is_some() { nav.pages aria-label="Pages" { a href=(link(prefix, next.as_ref())) { "Next" } } }
     }
 }
