@@ -180,7 +180,7 @@ impl ObserverState {
             label.refresh {
                 "Refresh "
                 select id="every" {
-                    option value="1" { "each second" }
+                    option value="1" { "every 1 s" }
                     option value="2" selected { "every 2 s" }
                     option value="5" { "every 5 s" }
                     option value="15" { "every 15 s" }
