@@ -222,8 +222,12 @@ async fn expire(cell: &Cell<'_>) {
     for seconds in [2, 5, 12] {
         let end = SystemClock.now().plus(Duration::from_secs(seconds));
         let open = cell.open(cell.sign(cell.anonymous(), true, end)).await;
-        let answer = open.answer().await;
+        let mut answer = open.answer().await;
         if answer.status != 401 || answer.headers.contains_key("stream-next-offset") {
+            if matches!(cell.row.life, Life::Events | Life::Group) {
+                let event = "event: expired\ndata:{\"code\":\"credential_expired\"}\n\n";
+                cell.require("the reason", answer.shows(event).await, &answer);
+            }
             return ended(cell, Open::Reading(Box::new(answer)), 204).await;
         }
     }

@@ -46,6 +46,7 @@ pub(in crate::matrix) async fn rate(seed: u64) -> Site {
         }
         cell.refused("rate", &answer, 429, "rate_limited");
         cell.check("policy", &*answer.header("ratelimit-policy"), r#""requests";q=1;w=1"#);
+        cell.require("remainder", answer.header("ratelimit").contains("r=0"), &answer);
         if cell.row.is_api() {
             readable(&cell, &answer);
         }

@@ -132,12 +132,12 @@ impl View<'_> {
         let url = format!("{}{}/{}", self.root, self.site.streams, format::path(name));
         html! {
             div.stream data-url=(url) data-type=(kind) data-mode=(mode) data-offset=(self.start())
-                data-query=(self.credentials()) data-earliest=(stream.earliest_offset.position()) data-recent[self.parameter("offset").is_none()]
+                data-query=(self.query_without(OWN)) data-earliest=(stream.earliest_offset.position()) data-recent[self.parameter("offset").is_none()]
                 data-folded[stream.folded] id="stream" {
                 div.title {
                     h1 { (name) }
                     p.status role="status" id="status" { "Connecting" }
-                    a.button id="newest" href=(self.newest()) { "Newest" }
+                    a.button id="newest" href={ "?" (self.query_without(&["offset"])) } { "Newest" }
                 }
                 dl.facts {
                     div { dt { "Type" } dd { (kind) } }
@@ -279,32 +279,22 @@ impl View<'_> {
         parameter(self.request, name)
     }
 
-    /// Returns a link to this page with another value of one parameter.
-    fn link(&self, name: &str, value: &str) -> String {
-        let query = self.request.uri.query().unwrap_or_default();
-        let kept = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key != name);
-        let mut link = form_urlencoded::Serializer::new(String::new());
-        format!("?{}", link.extend_pairs(kept).append_pair(name, value).finish())
-    }
-
-    /// Returns the query parameters that are passed on to the stream: a signature or a token.
-    fn credentials(&self) -> String {
+    /// Returns the query of this page without some parameters.
+    fn query_without(&self, names: &[&str]) -> String {
         let query = self.request.uri.query().unwrap_or_default();
         let kept =
-            form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| !OWN.contains(&&**key));
+            form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| !names.contains(&&**key));
         form_urlencoded::Serializer::new(String::new()).extend_pairs(kept).finish()
     }
 
-    /// Returns a link to this page that begins with the newest messages.
-    fn newest(&self) -> String {
-        let query = self.request.uri.query().unwrap_or_default();
-        let kept = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key != "offset");
-        let mut link = form_urlencoded::Serializer::new(String::new());
-        format!("?{}", link.extend_pairs(kept).finish())
+    /// Returns a link to this page with another value of one parameter.
+    fn link(&self, name: &str, value: &str) -> String {
+        let link = format!("?{}", self.query_without(&[name]));
+        form_urlencoded::Serializer::for_suffix(link, 1).append_pair(name, value).finish()
     }
 
     fn raw_query(&self) -> String {
-        match self.credentials() {
+        match self.query_without(OWN) {
             query if query.is_empty() => query,
             query => format!("?{query}"),
         }

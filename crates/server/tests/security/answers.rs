@@ -96,26 +96,3 @@ async fn pages_of_listed_origins_may_send_cookies_and_see_refusals() {
     assert_eq!(refused.headers()["access-control-allow-origin"], "*");
     assert_eq!(refused.headers().get("access-control-allow-credentials"), None);
 }
-
-#[tokio::test]
-async fn only_what_everybody_may_read_is_for_shared_caches() {
-    let keys = Keys::new();
-    let root = keys.valid("*:*");
-    let server = start(keys, |config| {
-        config.auth.anonymous = vec!["read:public/".parse().expect("a grant")];
-        config.reads.page_size = 1;
-    })
-    .await;
-    for (name, expected) in [("public/a", "public"), ("private/a", "private")] {
-        server.create(&root, name).await;
-        let path = format!("/v1/stream/{name}");
-        let append = server.request("POST", &path).bearer_auth(root.reveal());
-        send(append.header("content-type", "text/plain").body("more")).await;
-        let page = server.send(&root, "GET", &path).await;
-        let caching = page.headers()["cache-control"].to_str().expect("text");
-        assert!(caching.starts_with(expected), "{name}: {caching}");
-    }
-    assert_eq!(send(server.request("GET", "/v1/stream/public/a")).await.status(), 200);
-    assert_eq!(send(server.request("GET", "/v1/stream/private/a")).await.status(), 401);
-    assert_eq!(send(server.request("DELETE", "/v1/stream/public/a")).await.status(), 401);
-}

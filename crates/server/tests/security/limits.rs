@@ -8,38 +8,6 @@ use tokio::net::TcpStream;
 use crate::security::kit::{Keys, code, send, start};
 
 #[tokio::test]
-async fn requests_beyond_the_rate_get_429_and_are_told_when_to_come_again() {
-    let keys = Keys::new();
-    let (one, other) = (keys.valid("read:*"), keys.valid("read:*"));
-    let server = start(keys, |config| config.limits.max_request_rate = Some(5)).await;
-    let mut limited = None;
-    // This burst exceeds five requests per second on any machine.
-    while limited.is_none() {
-        // Like a request from a web page, which must be able to read the response.
-        let head = || server.request("HEAD", "/v1/stream/x").header("origin", "http://localhost");
-        let burst = (0..50).map(|_| send(head().bearer_auth(one.reveal())));
-        let answers = futures::future::join_all(burst).await;
-        limited = answers.into_iter().find(|answer| answer.status() == 429);
-    }
-    let limited = limited.expect("an answer");
-    for header in ["retry-after", "ratelimit", "ratelimit-policy", "access-control-allow-origin"] {
-        assert!(limited.headers().contains_key(header), "{header}");
-    }
-    assert_eq!(limited.headers()["ratelimit-policy"], "\"requests\";q=5;w=1");
-    let mut code_of_one = String::new();
-    while code_of_one != "rate_limited" {
-        let burst = (0..50).map(|_| server.send(&one, "GET", "/v1/stream/x"));
-        for answer in futures::future::join_all(burst).await {
-            if answer.status() == 429 {
-                code_of_one = code(answer).await;
-            }
-        }
-    }
-    // Another principal with the same address has its own limit.
-    assert_eq!(server.send(&other, "GET", "/v1/stream/x").await.status(), 404);
-}
-
-#[tokio::test]
 async fn a_rate_without_authentication_leaves_everything_allowed() {
     let server = start(Keys::new(), |config| {
         config.auth.keys = None;

@@ -100,6 +100,18 @@ async fn a_reader_may_change_the_parameters_that_shape_the_response() {
 }
 
 #[tokio::test]
+async fn the_signature_of_a_page_opens_no_other_stream() {
+    // `/streams/x/a` is the stream `a` here, and `/v1/stream/x/a` the stream `x/a`.
+    let keys = Keys::new();
+    let root = keys.valid("*:*");
+    let server = start(keys, |config| config.routes.base_path.push("/streams/x".to_owned())).await;
+    server.create(&root, "a").await;
+    let url = signed(&root, "GET", "/streams/x/a", future());
+    assert_eq!(status(&server, "GET", &url, &[]).await, 200);
+    assert_eq!(status(&server, "GET", &url.replace("/streams/", "/v1/stream/"), &[]).await, 401);
+}
+
+#[tokio::test]
 async fn signatures_of_earlier_releases_allow_what_they_were_made_for() {
     let (server, root) = prepared().await;
     let sign =

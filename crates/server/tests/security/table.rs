@@ -1,12 +1,12 @@
-//! Tests the table in `docs/security.md`: each route with each kind of credential, which is
-//! allowed, denied, expired or malformed.
+//! Tests the table in `docs/security.md` with client certificates and tokens of an issuer. The
+//! request matrix tests keys, signed URLs and cookies.
 
-use reqwest::{RequestBuilder, Response};
+use reqwest::RequestBuilder;
 use streamkeeper_auth::{AccessGrant, Grants, Secret};
 
 use crate::security::authority::Authority;
 use crate::security::issuer::Issuer;
-use crate::security::kit::{Keys, Running, fresh, future, past, send, signed, start, start_secure};
+use crate::security::kit::{Keys, Running, fresh, future, past, send, start, start_secure};
 
 /// A request, the grants that it needs, and the status that it then gets. `T` is replaced by a
 /// unique name.
@@ -83,14 +83,6 @@ impl Row {
     }
 }
 
-/// A way to send a credential.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Header,
-    Url,
-    Cookie,
-}
-
 /// A request of a row, with its own unique name.
 struct Case<'a> {
     row: &'a Row,
@@ -118,44 +110,6 @@ impl Case<'_> {
             "" => request,
             body => request.body(self.named(body)),
         }
-    }
-
-    /// Sends the request with a credential. `None` if the method does not allow this kind.
-    async fn send(&self, kind: Kind, secret: &Secret, is_expired: bool) -> Option<Response> {
-        let path = self.path();
-        let ends = if is_expired { past() } else { future() };
-        let reads = matches!(self.row.method, "GET" | "HEAD");
-        let request = match kind {
-            Kind::Header => self.request(&path).bearer_auth(secret.reveal()),
-            Kind::Url => {
-                let method = if self.row.method == "HEAD" { "GET" } else { self.row.method };
-                let headers = self.row.headers.iter();
-                let pins =
-                    headers.map(|(name, value)| format!("ds-header-{name}={}", self.named(value)));
-                let pins = pins.collect::<Vec<_>>().join("&");
-                let path = if pins.is_empty() { path } else { format!("{path}?{pins}") };
-                self.request(&signed(secret, method, &path, ends))
-            }
-            Kind::Cookie if !reads => return None,
-            Kind::Cookie => {
-                let cookie = format!("streamkeeper_token={}", secret.reveal());
-                self.request(&path).header("cookie", cookie)
-            }
-        };
-        Some(send(request).await)
-    }
-
-    async fn malformed(&self, kind: Kind) -> Response {
-        let path = self.path();
-        let joint = if path.contains('?') { '&' } else { '?' };
-        send(match kind {
-            Kind::Header => self.request(&path).header("authorization", "Bearer sk_nonsense"),
-            Kind::Url => {
-                self.request(&format!("{path}{joint}ds-key=x&ds-expires=y&ds-signature=z"))
-            }
-            Kind::Cookie => self.request(&path).header("cookie", "streamkeeper_token=nonsense"),
-        })
-        .await
     }
 }
 
@@ -213,7 +167,7 @@ fn the_table_is_the_one_of_the_document() {
 }
 
 #[tokio::test]
-async fn each_route_with_each_kind_of_credential() {
+async fn each_route_with_certificates_and_tokens() {
     let keys = Keys::new();
     let root = keys.valid("*:*");
     let authority = Authority::new();
@@ -221,39 +175,6 @@ async fn each_route_with_each_kind_of_credential() {
     let server = start_secure(keys, &authority, |config| issuer.apply(config)).await;
     let mut wrong = Vec::new();
     for row in ROWS {
-        for kind in [Kind::Header, Kind::Url, Kind::Cookie] {
-            let case = prepared(&server, &root, row).await;
-            let grants = case.named(row.grants);
-            let enough = server.keys.valid(&grants);
-            let ended = server.keys.expired(&grants);
-            // All permissions, but for other streams.
-            let mut denied = vec![server.keys.valid("*:elsewhere/ *:T")];
-            denied.extend(lacking(&grants).iter().map(|set| server.keys.valid(&set.to_string())));
-            server.reread().await;
-
-            let mut check = |what: &str, answer: Option<Response>, expected: u16| {
-                let Some(answer) = answer else { return };
-                let status = answer.status().as_u16();
-                let epoch = answer.headers().contains_key("producer-epoch");
-                if status != expected || epoch {
-                    let (method, path) = (row.method, row.path);
-                    wrong.push(format!("{method} {path} by {kind:?}, {what}: {status}"));
-                }
-            };
-            check("nothing", Some(send(case.request(&case.path())).await), 401);
-            let by_cookie_only = kind == Kind::Cookie && !matches!(row.method, "GET" | "HEAD");
-            if !by_cookie_only {
-                check("malformed", Some(case.malformed(kind).await), 401);
-            }
-            check("expired", case.send(kind, &ended, true).await, 401);
-            for secret in &denied {
-                check("denied", case.send(kind, secret, false).await, 403);
-            }
-            // A signature does not cover the streams in a body.
-            let is_uncovered = kind == Kind::Url && row.body.contains("T/");
-            let allowed = if is_uncovered { 403 } else { row.allowed };
-            check("allowed", case.send(kind, &enough, false).await, allowed);
-        }
         wrong.extend(by_certificate(&server, &authority, &root, row).await);
         wrong.extend(by_token(&server, &issuer, &root, row).await);
     }
