@@ -215,7 +215,11 @@ impl StreamService {
         resource: Resource<'_>,
     ) -> Result<(), Problem> {
         self.addressed(request)?;
-        Ok(self.sender(request).await?.authorize(action, resource, request).await?)
+        let mut sender = self.sender(request).await?;
+        // The page of an identified visitor needs `Read`. Other actions only select what it shows.
+        sender.is_filter =
+            action != Action::Read && request.extensions.get::<Authorization>().is_some();
+        Ok(sender.authorize(action, resource, request).await?)
     }
 }
 

@@ -77,7 +77,7 @@ impl Call<'_> {
             (ControlAction::Subscription, &Method::GET | &Method::HEAD) => {
                 let page = self.page()?;
                 let description = self.subscriptions.get_page(&self.id()?, page).await?;
-                self.authorization.check_subscription(&description, self.request).await?;
+                self.check_page(&description).await?;
                 Ok(self.describe(StatusCode::OK, &description))
             }
             (ControlAction::Subscription, &Method::DELETE) => {
@@ -128,11 +128,19 @@ impl Call<'_> {
         let mut page = self.authorization.is_checked().then(LinkPage::default);
         while let Some(asked) = page {
             let description = self.subscriptions.get_page(&self.id()?, asked).await?;
-            self.authorization.check_subscription(&description, self.request).await?;
+            self.check_page(&description).await?;
             page =
                 description.next.map(|next| LinkPage { after: Some(next), ..LinkPage::default() });
         }
         Ok(())
+    }
+
+    /// Authorizes one page of a subscription. A hidden subscription looks like a missing one.
+    async fn check_page(&self, page: &Description) -> Result<(), Failure> {
+        match self.authorization.check_subscription(page, self.request).await {
+            Err(hidden) if hidden.status() == StatusCode::NOT_FOUND => Err(Failure::not_found()),
+            checked => Ok(checked?),
+        }
     }
 
     async fn create(&self, body: &[u8]) -> Result<Response, Failure> {

@@ -16,8 +16,8 @@ use crate::{Api, CacheVisibility, HttpConfig, Problem};
 pub(crate) struct Authorization {
     authorizer: Option<Arc<dyn Authorizer>>,
     caller: Caller,
-    /// Whether its questions only select the entries of a listing.
-    is_filter: bool,
+    /// Whether its questions only select the entries of a listing, or the parts of a web page.
+    pub(crate) is_filter: bool,
 }
 
 impl std::fmt::Debug for Authorization {

@@ -86,7 +86,7 @@ impl Failure {
         Self::refused(StatusCode::CONFLICT, "too_many_streams", detail)
     }
 
-    fn not_found() -> Self {
+    pub(super) fn not_found() -> Self {
         let detail = "the subscription does not exist";
         Self::refused(StatusCode::NOT_FOUND, "subscription_not_found", detail)
     }
