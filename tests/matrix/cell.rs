@@ -12,7 +12,8 @@ use super::requests::{JSON, Life, MESSAGE, Needs, Row, STORED, SUBSCRIPTION};
 use super::site::Site;
 
 /// A message that is written while a request is open.
-pub(super) const LATE: &str = "{\"type\":\"row\",\"key\":\"4\",\"value\":\"belated\",\"headers\":{\"operation\":\"insert\"}}\n";
+pub(super) const LATE: &str =
+    r#"{"type":"row","key":"4","value":"belated","headers":{"operation":"insert"}}"#;
 
 /// The part of a cell that is known before the server starts.
 pub(super) struct Case {

@@ -3,6 +3,9 @@
 //! In its texts, `{B}` is a base path and `{F}` the other one, `{N}` is the folder of a cell's
 //! streams, and `{S}` the id of its subscription. The stream `{N}/a` has the messages [`STORED`].
 
+use http::{HeaderMap, HeaderName};
+use streamkeeper_http::{Closure, Operation};
+
 /// The messages of `{N}/a`: two rows of a table.
 pub(super) const STORED: &str = concat!(
     r#"[{"type":"row","key":"1","value":"first","headers":{"operation":"insert"}},"#,
@@ -86,60 +89,104 @@ const APPEND: Needs = Needs::Grants("append:{N}/a");
 const DELETE: Needs = Needs::Grants("delete:{N}/a");
 const SUBSCRIBE: Needs = Needs::Grants("subscribe,read:{N}/ append:{N}-wake");
 
-/// All rows.
-pub(super) fn all() -> Vec<Row> {
-    [reads(), writes(), subscriptions(), others()].concat()
+/// Lists the rows of each operation. Does not compile unless every operation has one, and panics if
+/// the server takes a row for another operation.
+macro_rules! by_operation {
+    ($($operation:pat => $rows:expr,)*) => {{
+        let arm = |operation| match operation { $($operation => stringify!($operation),)* };
+        let mut all = Vec::new();
+        $(
+            let rows: &[Row] = &$rows;
+            assert!(!rows.is_empty(), "{} has no row", stringify!($operation));
+            for row in rows {
+                assert_eq!(arm(row.operation()), stringify!($operation), "{row:?}");
+            }
+            all.extend(rows);
+        )*
+        all
+    }};
 }
 
-fn reads() -> Vec<Row> {
+/// All rows.
+pub(super) fn all() -> Vec<Row> {
+    const PRODUCER: &[Header] =
+        &[JSON, ("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
+    const FORK: Header = ("stream-forked-from", "{F}/{N}/a");
+    const AT_START: Header = ("stream-fork-offset", "0000000000000000_0000000000000000");
+    let needs = |grants, row| Row { needs: Needs::Grants(grants), ..row };
     let read = |target| row("GET", target, READ, 200).shows("first").label("read");
     let poll = |target| read(target).live(Life::LongPoll, "long_poll").cached(Caching::History);
     let events = |target| read(target).live(Life::Events, "sse");
     let group = |target| read(target).live(Life::Group, "sse");
-    vec![
-        read("{B}/{N}/a"),
-        read("{B}/{N}/a?offset=-1&page-size=1").cached(Caching::History),
-        read("{B}/{N}/a?offset=now-2"),
-        read("{B}/{N}/a?offset=message:0"),
-        read("{B}/{N}/a?offset=-1&where=type=row"),
-        read("{B}/{N}/a?offset=-1&fold=key"),
-        poll("{B}/{N}/a?offset=-1&live=long-poll"),
-        poll("{B}/{N}/a?offset=-1&live=true&where=type=row"),
-        events("{B}/{N}/a?offset=-1&live=sse"),
-        events("{B}/{N}/a?offset=-1&live=sse&where=type=row"),
-        events("{B}/{N}/a?offset=-1&live=sse&fold=key"),
-        read("{B}/{N}/a?offset=-1&live=raw").live(Life::Raw, "raw"),
-        group("{B}/?offset=-1&live=sse&stream={N}/a"),
-        Row { needs: LIST, ..group("{B}/?offset=-1&live=sse&prefix={N}/") },
-        row("HEAD", "{B}/{N}/a", READ, 200).label("head"),
-        row("GET", "{B}/?prefix={N}/", LIST, 200).shows("/a").label("read"),
-    ]
-}
-
-fn writes() -> Vec<Row> {
-    let create = row("PUT", "{B}/{N}/new", CREATE, 201).label("create").stores();
-    let append = row("POST", "{B}/{N}/a", APPEND, 204).label("append");
-    let patch = row("PATCH", "{B}/{N}/a", DELETE, 200);
-    let needs = |grants, row| Row { needs: Needs::Grants(grants), ..row };
-    const PRODUCER: &[Header] =
-        &[JSON, ("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
-    vec![
-        create.repeated(200),
-        create.with(&[JSON], MESSAGE).repeated(200),
-        create.with(&[JSON, LIVE], MESSAGE).live(Life::LiveAppend, "live_append").repeated(409),
-        needs("create:{N}/new read,fork:{N}/a", create)
-            .with(&[("stream-forked-from", "{F}/{N}/a")], "")
-            .repeated(200),
-        append.with(&[JSON], MESSAGE).stores(),
-        Row { status: 200, ..append }.with(PRODUCER, MESSAGE).stores().repeated(204),
-        append.with(&[JSON, LIVE], MESSAGE).live(Life::LiveAppend, "live_append").stores(),
-        needs("close:{N}/a", append).with(&[CLOSE], ""),
-        needs("append,close:{N}/a", append).with(&[JSON, CLOSE], MESSAGE).stores(),
-        patch.with(&[("stream-earliest-offset", "message:1")], ""),
-        patch.with(&[("stream-erase", "message:1")], "").shows(r#""messages":1"#),
-        patch.with(&[("stream-erase", "deleted")], ""),
-        row("DELETE", "{B}/{N}/a", DELETE, 204).label("delete"),
-    ]
+    let create = row("PUT", "{B}/{N}/new", CREATE, 201).label("create").stores().repeated(200);
+    let fork = needs("create:{N}/new read,fork:{N}/a", create);
+    let append = row("POST", "{B}/{N}/a", APPEND, 204).label("append").stores();
+    let last = needs("append,close:{N}/a", append);
+    let live = |row: Row, headers| row.with(headers, MESSAGE).live(Life::LiveAppend, "live_append");
+    let patch = |headers| row("PATCH", "{B}/{N}/a", DELETE, 200).with(headers, "");
+    let protocol = by_operation! {
+        Operation::Preflight => [row("OPTIONS", "{B}/{N}/a", Needs::Nothing, 204)],
+        Operation::Head => [row("HEAD", "{B}/{N}/a", READ, 200).label("head")],
+        Operation::Read => [
+            read("{B}/{N}/a"),
+            read("{B}/{N}/a?offset=-1&page-size=1").cached(Caching::History),
+            read("{B}/{N}/a?offset=now-2"),
+            read("{B}/{N}/a?offset=message:0"),
+            read("{B}/{N}/a?offset=-1&where=type=row"),
+            read("{B}/{N}/a?offset=-1&fold=key"),
+        ],
+        Operation::LongPoll => [
+            poll("{B}/{N}/a?offset=-1&live=long-poll"),
+            poll("{B}/{N}/a?offset=-1&live=true&where=type=row"),
+        ],
+        Operation::Sse => [
+            events("{B}/{N}/a?offset=-1&live=sse"),
+            events("{B}/{N}/a?offset=-1&l%69ve=%73se&where=type=row"),
+            events("{B}/{N}/a?offset=-1&live=sse&fold=key"),
+        ],
+        Operation::Raw => [read("{B}/{N}/a?offset=-1&live=raw").live(Life::Raw, "raw")],
+        Operation::List => [row("GET", "{B}/?prefix={N}/", LIST, 200).shows("/a").label("read")],
+        Operation::Follow => [
+            group("{B}/?offset=-1&live=sse&stream={N}/a"),
+            Row { needs: LIST, ..group("{B}/?offset=-1&live=sse&prefix={N}/") },
+        ],
+        Operation::Create { is_fork: false, is_live: false } => [
+            create,
+            create.with(&[JSON], MESSAGE),
+        ],
+        Operation::Create { is_fork: false, is_live: true } => [
+            live(create, &[JSON, LIVE]).repeated(409),
+        ],
+        Operation::Create { is_fork: true, is_live: false } => [fork.with(&[FORK], "")],
+        Operation::Create { is_fork: true, is_live: true } => [
+            live(fork, &[JSON, LIVE, FORK, AT_START]).repeated(409),
+        ],
+        Operation::Append { closure: Closure::None, is_live: false } => [
+            append.with(&[JSON], MESSAGE),
+            Row { status: 200, ..append }.with(PRODUCER, MESSAGE).repeated(204),
+        ],
+        Operation::Append { closure: Closure::None, is_live: true } => [
+            live(append, &[JSON, LIVE]),
+        ],
+        Operation::Append { closure: Closure::After, is_live: false } => [
+            last.with(&[JSON, CLOSE], MESSAGE),
+        ],
+        Operation::Append { closure: Closure::After, is_live: true } => [
+            live(last, &[JSON, LIVE, CLOSE]),
+        ],
+        Operation::Append { closure: Closure::Only, is_live: _ } => [
+            Row { stores: false, ..needs("close:{N}/a", append) }.with(&[CLOSE], ""),
+        ],
+        Operation::Trim => [patch(&[("stream-earliest-offset", "message:1")])],
+        Operation::Erase => [
+            patch(&[("stream-erase", "message:1")]).shows(r#""messages":1"#),
+            patch(&[("stream-erase", "deleted")]),
+        ],
+        Operation::Delete => [row("DELETE", "{B}/{N}/a", DELETE, 204).label("delete")],
+        Operation::Control => subscriptions(),
+        Operation::Unknown => [row("PATCH", "{B}/{N}/a", Needs::AnyKey, 405)],
+    };
+    [protocol, beside_streams()].concat()
 }
 
 fn subscriptions() -> Vec<Row> {
@@ -172,10 +219,8 @@ fn subscriptions() -> Vec<Row> {
     ]
 }
 
-fn others() -> Vec<Row> {
+fn beside_streams() -> Vec<Row> {
     vec![
-        row("OPTIONS", "{B}/{N}/a", Needs::Nothing, 204),
-        row("PATCH", "{B}/{N}/a", Needs::AnyKey, 405),
         row("GET", "/streams/{N}/a", READ, 200).with(&[HTML], "").shows("2 messages").label("read"),
         row("GET", "/healthz", Needs::Nothing, 200).label("read"),
         row("HEAD", "/healthz", Needs::Nothing, 200).label("head"),
@@ -227,6 +272,22 @@ impl Row {
 
     fn repeated(self, status: u16) -> Self {
         Self { repeated: Some(status), ..self }
+    }
+
+    /// The operation as which the server classifies it.
+    fn operation(&self) -> Operation {
+        let pairs = self.headers.iter();
+        let mut headers: HeaderMap = pairs
+            .map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap()))
+            .collect();
+        headers.insert("content-length", self.body.len().into());
+        let uri: http::Uri = self.target["{B}".len()..].replace(['{', '}'], "").parse().unwrap();
+        let operation = Operation::of(&self.method.parse().unwrap(), &uri, &headers);
+        match uri.path() {
+            _ if self.is_control() => Operation::Control,
+            "/" => operation.at_mount(),
+            _ => operation,
+        }
     }
 
     /// Whether it belongs to the protocol, and not to a web page or a health check.
