@@ -9,7 +9,7 @@ use std::time::Duration;
 use streamkeeper_client::{Client, RetryPolicy};
 use streamkeeper_conformance::{NatsServers, Server, binary, is_ci, nats};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_storage_jetstream::shard_of;
+use streamkeeper_storage_jetstream::{JetStreamOptions, NatsOptions, shard_of};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, DEADLINE, Request, Stream, until};
 use tokio::time::{Instant, sleep};
@@ -44,6 +44,13 @@ impl World {
         let servers = servers.map_or(1, |count| count.parse().expect("a number of servers"));
         let nats = NatsServers::start(servers).expect("NATS starts");
         Some(Self { nats, replicas: servers, lease })
+    }
+
+    /// The options with which the nodes open their storage.
+    pub(crate) fn options(&self) -> JetStreamOptions {
+        let nats = NatsOptions { servers: self.nats.urls(), ..NatsOptions::default() };
+        let (shards, replicas) = (SHARDS as u32, self.replicas as u32);
+        JetStreamOptions { nats, shards, replicas, ..JetStreamOptions::default() }
     }
 
     pub(crate) fn node(&self, name: &str) -> Node {

@@ -10,12 +10,15 @@ mod cut_off;
 mod fork_storm;
 mod forks;
 mod kit;
+mod moves;
 mod names;
 mod nats;
 mod operators;
+mod quotas;
 mod redirect;
 mod subscriptions;
 mod tls;
+mod upgrades;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

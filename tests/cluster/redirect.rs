@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use streamkeeper_conformance::binary;
-use streamkeeper_testkit::{Request, Stream};
+use streamkeeper_testkit::{Connection, Request, Stream};
 
 use crate::cluster::ONE;
 use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
@@ -55,4 +55,36 @@ async fn only_requests_without_credentials_are_redirected() {
     there.send(&of_page).await.expect(200);
     there.send(&there.get("offset=-1")).await.expect(307);
     far.send(&Request::new("DELETE", &far.path)).await.expect(401);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn live_appends_and_web_pages_are_forwarded_to_the_owner() {
+    let _one = ONE.lock().await;
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let [first, second] = ["n1", "n2"].map(|name| world.node_with(name, &["--cluster-redirect"]));
+    first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
+    let far = second.fresh("a", "text/plain").await;
+    let here = by(&first, &far);
+    for (request, status) in [(here.put(), 201), (here.post(""), 204)] {
+        here.send(&request).await.expect(307);
+        let live = request.header("Stream-Append", "live");
+        let mut connection = Connection::open(here.address).await;
+        connection.write(&live.encode_chunked(&[b"one\n", b"two\n"])).await;
+        connection.response(live.method()).await.expect(status);
+    }
+    assert_eq!(far.text().await, "one\ntwo\n".repeat(2));
+
+    let path = far.path.replace("/v1/stream", "/streams");
+    let page = |path: &str| Request::new("GET", path).header("Accept", "text/html");
+    let tail = far.tail().await.to_string();
+    for node in [&here, &far] {
+        assert!(node.send(&page(&path)).await.expect(200).text().contains(&tail));
+        assert!(
+            node.send(&page("/streams/none")).await.expect(404).text().contains("No such stream")
+        );
+        let home = node.send(&page("/")).await.expect(200).text();
+        assert!(!home.contains(&path["/streams/".len()..]), "one node does not know all streams");
+    }
+    let data = far.send(&Request::new("GET", &path)).await.expect(200);
+    assert!(data.header("vary").unwrap().contains("Accept"), "a cache must keep it from browsers");
 }

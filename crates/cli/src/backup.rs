@@ -1,5 +1,6 @@
 //! `streamkeeper backup`: copies a log, even while a server uses it.
 
+mod of_cluster;
 mod upload;
 
 use std::env;
@@ -20,6 +21,7 @@ use tokio::sync::mpsc;
 use url::{Host, Url};
 
 pub(crate) use self::upload::open;
+use crate::cluster::NatsFlags;
 use crate::durable;
 use crate::log::Location;
 use crate::progress;
@@ -46,9 +48,12 @@ const CHUNKS: usize = 16;
 /// directory from it. Credentials come from the environment, such as AWS_ACCESS_KEY_ID.
 ///
 /// The URL of a server is that of --admin-listen, such as http://127.0.0.1:4438.
+///
+/// The backup of a cluster, nats://HOST, is a data directory, too. `log export` and `log import`
+/// bring it into a cluster again.
 #[derive(Debug, Args)]
 pub(crate) struct Backup {
-    /// Data directory, or URL of a server's admin listener
+    /// Data directory, URL of a server's admin listener, or URLs of NATS
     #[arg(value_name = "DIR|URL")]
     source: PathBuf,
 
@@ -63,6 +68,9 @@ pub(crate) struct Backup {
     /// token itself in STREAM_AUTH, unless STREAM_URL names another host or port
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
+
+    #[command(flatten)]
+    nats: NatsFlags,
 }
 
 impl Backup {
@@ -86,11 +94,7 @@ impl Backup {
                 let (copied, linked) = (ByteSize::b(copied_bytes), ByteSize::b(linked_bytes));
                 note(format_args!("{}: {copied} copied, {linked} linked", target.display()));
             }
-            Location::Server(url) => {
-                let url = admin_base(url);
-                let authorization = authorization_of_operator(&url, self.token_file.as_ref())?;
-                verbs::block_on(download(&url, authorization, target))?;
-            }
+            Location::Server(url) => self.fetch(url, target)?,
         }
         if self.unchecked {
             return Ok(());
@@ -114,21 +118,35 @@ impl Backup {
         Ok(())
     }
 
+    /// Copies the streams of a server or a cluster into a new directory.
+    fn fetch(&self, url: &str, target: &Path) -> Result<(), Failure> {
+        if fs::symlink_metadata(target).is_ok() {
+            let target = target.display();
+            return Err(Failure::general(format!(
+                "{target}: is there already; a backup makes a new directory"
+            )));
+        }
+        if let Some(nats) = self.nats.of(&self.source) {
+            return of_cluster::copy(&nats, target);
+        }
+        let url = admin_base(url);
+        let authorization = authorization_of_operator(&url, self.token_file.as_ref())?;
+        verbs::block_on(download(&url, authorization, target))
+    }
+
     /// Sends a log to object storage. That of a server is first downloaded to a temporary
     /// directory.
     fn send(&self, bucket: &Bucket) -> Result<(), Failure> {
         let url = match Location::of(&self.source) {
             Location::Directory(dir) => return upload::upload(dir, bucket),
-            Location::Server(url) => admin_base(url),
+            Location::Server(url) => url,
         };
-        let authorization = authorization_of_operator(&url, self.token_file.as_ref())?;
         // Other users of the machine must not read the streams.
         let private = env::temp_dir().join(format!("streamkeeper-backup-{}", process::id()));
         let failed = |error| Failure::general(format!("{}: {error}", private.display()));
         fs::DirBuilder::new().mode(0o700).create(&private).map_err(failed)?;
         let copy = private.join("log");
-        let sent = verbs::block_on(download(&url, authorization, &copy))
-            .and_then(|()| upload::upload(&copy, bucket));
+        let sent = self.fetch(url, &copy).and_then(|()| upload::upload(&copy, bucket));
         let removed = fs::remove_dir_all(&private).map_err(failed);
         sent.and(removed)
     }
@@ -136,12 +154,6 @@ impl Backup {
 
 /// Downloads a backup into a directory. After an error the directory does not exist.
 async fn download(url: &str, authorization: Option<String>, target: &Path) -> Result<(), Failure> {
-    if fs::symlink_metadata(target).is_ok() {
-        let target = target.display();
-        return Err(Failure::general(format!(
-            "{target}: is there already; a backup makes a new directory"
-        )));
-    }
     // An error means that a provider is already installed.
     drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
     let url = format!("{url}/v1/admin/backup");

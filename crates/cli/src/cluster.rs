@@ -1,14 +1,25 @@
-//! `streamkeeper cluster`: shows the nodes of a cluster and drains them.
+//! `streamkeeper cluster`: shows the nodes of a cluster and drains them. Also the export and the
+//! import of a cluster, for `log` and `backup`.
 //!
 //! A build without the feature `cluster` has `cluster/unsupported.rs` in place of
 //! `cluster/nodes.rs`.
 
+#[cfg(feature = "cluster")]
+mod export;
+#[cfg(feature = "cluster")]
+mod import;
 #[cfg_attr(not(feature = "cluster"), path = "cluster/unsupported.rs")]
 mod nodes;
+
+use std::path::Path;
 
 use clap::{Args, Subcommand};
 use streamkeeper_server::config::NatsConfig;
 
+#[cfg(not(feature = "cluster"))]
+pub(crate) use self::nodes::{export, import};
+#[cfg(feature = "cluster")]
+pub(crate) use self::{export::export, import::import};
 use crate::verbs::exit::Failure;
 
 /// Show the nodes of a cluster, and drain them
@@ -48,4 +59,27 @@ impl ClusterCommand {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.map_err(Failure::general)?.block_on(nodes::run(self.action, &self.nats))
     }
+}
+
+/// The server's flags for NATS, for a command that has the URLs as an argument.
+#[derive(Debug, Args)]
+#[command(mut_arg("nats", |flag| flag.hide(true)))]
+pub(crate) struct NatsFlags {
+    #[command(flatten)]
+    config: NatsConfig,
+}
+
+impl NatsFlags {
+    /// The settings for an argument; `None` unless it has URLs of NATS.
+    pub(crate) fn of(&self, argument: &Path) -> Option<NatsConfig> {
+        let is_nats = |urls: &&str| urls.starts_with("nats://") || urls.starts_with("tls://");
+        let nats = argument.to_str().filter(is_nats)?.to_owned();
+        Some(NatsConfig { nats, ..self.config.clone() })
+    }
+}
+
+/// A failure of a cluster. It does not show the URLs, which may have a password.
+#[cfg(feature = "cluster")]
+fn failed(nats: &NatsConfig, error: &dyn std::fmt::Display) -> Failure {
+    Failure::general(format!("cluster {}: {error}", nats.cluster_name))
 }

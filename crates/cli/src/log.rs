@@ -22,6 +22,9 @@ pub(crate) use check::Check;
 pub(crate) use export::Export;
 pub(crate) use import::Import;
 
+const ONLY_FOR_CLUSTERS: &str =
+    "--webhook-keys needs a URL of NATS; a directory has them in keys/webhook-keys.json";
+
 /// Check, repair, export and import stored streams
 ///
 /// No server may use the directory. Commands that accept a URL then work as clients of a running

@@ -17,13 +17,16 @@ use futures::future::try_join_all;
 use http::Request;
 use http::header::CONTENT_TYPE;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::membership::state::Location;
 use crate::node::Node;
 use crate::peers::arrival::Arrival;
 use crate::peers::relay::ForwardError;
-use crate::peers::wire::{Envelope, PATH, Question, SIGNATURE, ShardReport, Unanswered, read};
+use crate::peers::wire::{
+    Envelope, PATH, Question, SIGNATURE, ShardReport, Unanswered, answered, read,
+};
 
 /// Maximum time that a request waits for shards to get owners.
 pub(crate) const OWNER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -78,6 +81,18 @@ impl Node {
         Ok(reports)
     }
 
+    /// Asks the other nodes for the usage of quotas. Their answers cover all their shards.
+    pub(crate) async fn usage_of_others(&self, question: Value) -> Result<Vec<Value>, Unanswered> {
+        let question = &Question::Usage(question);
+        let reports = self.ask_all(|node| async move {
+            if node == self.name {
+                return Ok(self.with_terms(async { Value::Null }).await);
+            }
+            self.ask(&node, None, question).await
+        });
+        Ok(reports.await?.into_iter().skip(1).map(|report| report.streams).collect())
+    }
+
     /// Reports the result of some work, for the shards that this node certainly owned all the time.
     pub(crate) async fn with_terms<T>(&self, work: impl Future<Output = T>) -> ShardReport<T> {
         let mut report = ShardReport { terms: self.terms(), streams: work.await };
@@ -119,6 +134,10 @@ impl Node {
         match question {
             Question::Fork(question) => self.answer_forks(question).await,
             Question::Tails(question) => self.answer_tails(question).await,
+            Question::Usage(question) => match self.usage.get() {
+                Some(answer) => answered(&self.with_terms(answer(question)).await),
+                None => answered(&self.with_terms(async { Value::Null }).await),
+            },
         }
     }
 }

@@ -58,6 +58,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
+use serde_json::Value;
 use streamkeeper::Streamkeeper;
 use streamkeeper_supervisor::{
     ChildFailure, ChildSpec, ChildStartError, Intensity, NoObserver, StandardPolicy, Strategy,
@@ -68,6 +69,8 @@ use tokio::time::Instant;
 pub use membership::assignment::assign;
 pub use membership::bucket::{Agreed, BucketError, ClusterBucket, Sighting};
 pub use membership::roster::Member;
+#[doc(hidden)]
+pub use node::UsageAnswerer;
 pub use peers::arrival::Arrival;
 pub use peers::relay::TrustError;
 pub use storage::{ClusterStorage, InCluster};
@@ -246,6 +249,18 @@ impl Cluster {
         self.leave(patience / 2).await;
         self.node.keeper.shutdown(patience / 2).await;
         self.stop(STOP_TIMEOUT).await;
+    }
+
+    /// Sets the function that answers [`usage_of_others`](Self::usage_of_others) on this node.
+    #[doc(hidden)]
+    pub fn answer_usage(&self, answer: UsageAnswerer) {
+        self.node.usage.get_or_init(|| answer);
+    }
+
+    /// Asks the other nodes about the usage of quotas; `None` unless all of them answer.
+    #[doc(hidden)]
+    pub async fn usage_of_others(&self, question: Value) -> Option<Vec<Value>> {
+        self.node.usage_of_others(question).await.ok()
     }
 
     /// The cluster as this node sees it now.

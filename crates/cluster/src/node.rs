@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use serde_json::Value;
 use streamkeeper::{StreamName, Streamkeeper, TailFeed};
 use streamkeeper_storage_jetstream::{JetStreamStorage, shard_of};
 use streamkeeper_supervisor::{ChildFailure, TaskContext, TaskScope};
@@ -36,6 +37,10 @@ const PROOF_PAUSE: Duration = Duration::from_millis(50);
 /// Interval at which the plan is checked when no change is reported: only the passage of time can
 /// change it then.
 const TICK: Duration = Duration::from_millis(250);
+
+/// Answers a question about the usage of quotas.
+#[doc(hidden)]
+pub type UsageAnswerer = Box<dyn Fn(Value) -> BoxFuture<'static, Value> + Send + Sync>;
 
 /// The shards of a node's storage.
 pub(crate) struct Shards {
@@ -88,6 +93,8 @@ pub(crate) struct Node {
     /// The feeds to other nodes, by the name of the node, each with its id.
     pub(crate) feeds: Mutex<BTreeMap<String, (u64, Arc<TailFeed>)>>,
     pub(crate) relay: Relay,
+    /// Answers the questions of other nodes about quotas.
+    pub(crate) usage: OnceLock<UsageAnswerer>,
     state: Mutex<State>,
     clock: LeaseClock,
     /// Counts the changes of the state.
@@ -118,6 +125,7 @@ impl Node {
             bucket,
             feeds: Mutex::default(),
             relay,
+            usage: OnceLock::new(),
             state: Mutex::new(State::new(name, url, lease, rand::random())),
             clock: LeaseClock::default(),
             changes: watch::Sender::new(0),
@@ -283,8 +291,14 @@ impl Node {
         if notifies {
             self.bucket.notify().await;
         }
-        let Contents { members, drained, markers: found } = self.bucket.read(revision).await?;
+        let Contents { members, versions, unreadable, drained, markers: found } =
+            self.bucket.read(revision).await?;
         self.state(|state, now| {
+            // The format may change while this node is paused.
+            if let Some(reason) = unreadable.filter(|_| state.refuse_data(now)) {
+                tracing::error!("this node serves no shards any more: {reason}");
+            }
+            state.roster.versions = versions;
             state.roster.drain(drained);
             members
                 .into_iter()

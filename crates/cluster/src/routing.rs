@@ -1,7 +1,6 @@
 //! Routes the requests of clients to the nodes that can answer them.
 
 pub(crate) mod group;
-pub(crate) mod guarded_body;
 pub(crate) mod listing;
 pub(crate) mod router;
 pub(crate) mod service;

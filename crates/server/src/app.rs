@@ -123,17 +123,19 @@ fn serve(
     request: Request<Incoming>,
 ) -> ResponseFuture {
     let streams = &base.streams;
-    if let Some(node) = node {
-        let (node, streams) = (node.clone(), streams.clone());
-        let answer = async move {
-            let request = streams.in_turn(request.map(Body::new)).await;
-            node.serve(&streams, request).await
-        };
-        return answer.boxed().into();
-    }
     let may_be_page = matches!(base.shared_with, Some(SharedRoutes::Pages))
         && matches!(*request.method(), Method::GET | Method::HEAD);
-    let answer = streams.serve(request);
+    let answer = match node {
+        Some(node) => {
+            let (node, streams) = (node.clone(), streams.clone());
+            let answer = async move {
+                let request = streams.in_turn(request.map(Body::new)).await;
+                node.serve(&streams, request).await
+            };
+            answer.boxed().into()
+        }
+        None => streams.serve(request),
+    };
     if !may_be_page {
         return answer;
     }

@@ -36,6 +36,7 @@ pub(crate) use self::rate::network;
 use self::sender::{Proof, Sender};
 use self::token_cache::TokenCache;
 use self::tokens::{NoPrincipal, Tokens};
+use crate::cluster::ClusterNode;
 use crate::config::{LimitConfig, ServerConfig};
 use crate::reload_report::ReloadReport;
 
@@ -78,7 +79,7 @@ struct Inner {
     byte_rate: RwLock<Option<Arc<RateLimit>>>,
     /// Whether a rate limit is set, so that client addresses are needed.
     is_limiting: Arc<AtomicBool>,
-    quotas: Option<Quotas>,
+    quotas: Option<Arc<Quotas>>,
     anonymous: Arc<Principal>,
     conceal: bool,
     /// Whether a URL that is signed for a stream or its web page is valid for both.
@@ -168,6 +169,13 @@ impl Gatekeeper {
     pub(crate) fn count_in(&self, storage: &Arc<dyn Storage>, keeper: &Streamkeeper) {
         if let Some(quotas) = &self.inner.quotas {
             quotas.count_in(storage.clone(), keeper.subscriptions());
+        }
+    }
+
+    /// Makes the quotas hold for all nodes of a cluster together.
+    pub(crate) fn share_quotas(&self, node: &Arc<dyn ClusterNode>) {
+        if let Some(quotas) = &self.inner.quotas {
+            quotas.share(node);
         }
     }
 

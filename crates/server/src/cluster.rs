@@ -14,11 +14,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::extract::State;
+use axum::middleware::Next;
 use axum::response::Response;
 use futures::future::BoxFuture;
+use http::request::Parts;
 use http::{HeaderMap, Request};
 use serde::Serialize;
-use streamkeeper::{Builder, Streamkeeper};
+use serde_json::Value;
+use streamkeeper::{Builder, StreamName, Streamkeeper};
 use streamkeeper_http::StreamService;
 use streamkeeper_storage::Storage;
 
@@ -31,6 +35,9 @@ use crate::config::ServerConfig;
     reason = "a build without the cluster has no public items here"
 )]
 pub use self::jetstream::*;
+
+/// The name of the shared value with the signing keys of webhooks.
+pub(crate) const WEBHOOK_KEYS: &str = "webhook-keys";
 
 /// A connection to the storage that the servers of a cluster share.
 pub(crate) trait SharedStorage: Send + Sync {
@@ -72,6 +79,9 @@ pub(crate) struct SharedValue {
     pub(crate) revision: u64,
 }
 
+/// Answers a question about the usage of quotas.
+pub(crate) type UsageAnswerer = Box<dyn Fn(Value) -> BoxFuture<'static, Value> + Send + Sync>;
+
 /// This server as a node of its cluster.
 pub(crate) trait ClusterNode: Send + Sync {
     /// Answers a request for a stream, on this node or through the owner of the stream.
@@ -81,11 +91,24 @@ pub(crate) trait ClusterNode: Send + Sync {
         request: Request<Body>,
     ) -> BoxFuture<'a, Response>;
 
+    /// Gets the response to a read from the owner of a stream; `None` if this node must answer.
+    fn forward<'a>(
+        &'a self,
+        name: &'a StreamName,
+        parts: &'a mut Parts,
+    ) -> BoxFuture<'a, Option<Response>>;
+
     /// Whether another node sent the request, for this node itself.
     fn is_internal(&self, path: &str, headers: &HeaderMap) -> bool;
 
     /// Answers an internal request.
     fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response>;
+
+    /// Sets the function that answers the questions of other nodes about the usage of quotas.
+    fn answer_usage(&self, answer: UsageAnswerer);
+
+    /// Asks the other nodes about the usage of quotas; `None` unless all of them answer.
+    fn usage_of_others(&self, question: Value) -> BoxFuture<'_, Option<Vec<Value>>>;
 
     /// The cluster as this node sees it now.
     fn status(&self) -> ClusterReport;
@@ -99,6 +122,22 @@ pub(crate) trait ClusterNode: Send + Sync {
 
     /// Stops the node, and notifies the other nodes.
     fn stop(&self, timeout: Duration) -> BoxFuture<'_, ()>;
+}
+
+/// Lets the owner of a stream render its web page, `/streams/NAME`.
+pub(crate) async fn page_of_owner(
+    State(node): State<Arc<dyn ClusterNode>>,
+    request: Request<Body>,
+    here: Next,
+) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let name = parts.uri.path().strip_prefix("/streams/").filter(|_| parts.method.is_safe());
+    if let Some(Ok(name)) = name.map(StreamName::from_path)
+        && let Some(page) = node.forward(&name, &mut parts).await
+    {
+        return page;
+    }
+    here.run(Request::from_parts(parts, body)).await
 }
 
 /// The cluster as seen by one node. `/readyz` shows it in this form.

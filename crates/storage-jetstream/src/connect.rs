@@ -13,6 +13,7 @@ use futures::TryStreamExt;
 use tokio::time::{Instant, sleep};
 
 use crate::format::names::ClusterNames;
+use crate::format::{FORMAT_KEY, IMPORTING, check_format};
 use crate::nats::errors::Meaning;
 use crate::nats::link::NatsLink;
 use crate::nats::options::{ConnectError, JetStreamOptions};
@@ -29,8 +30,26 @@ const ATTEMPTS: usize = 50;
 const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Opens a connection; also returns the number of shards.
-pub(crate) async fn open(options: &JetStreamOptions) -> Result<(Source, u32), ConnectError> {
+/// A connection to the storage of a cluster.
+pub(crate) struct Connected {
+    pub(crate) source: Source,
+    pub(crate) bucket: kv::Store,
+    pub(crate) shards: u32,
+}
+
+/// Parses the value of the key [`SHARDS`]. Text after the number keeps out the releases that do not
+/// check the format.
+pub(crate) fn shard_count(value: &[u8]) -> Option<u32> {
+    let count = std::str::from_utf8(value).ok()?.split(' ').next()?.parse().ok();
+    count.filter(|count| (1..=MAX_SHARDS).contains(count))
+}
+
+/// Opens a connection. Refuses data of an unknown format, and an incomplete import unless the
+/// caller `imports`.
+pub(crate) async fn open(
+    options: &JetStreamOptions,
+    imports: bool,
+) -> Result<Connected, ConnectError> {
     let names = ClusterNames::new(&options.prefix).ok_or_else(|| {
         let prefix = &options.prefix;
         let text = "a prefix is 1 to 32 ASCII letters, digits, `-` and `_`";
@@ -41,7 +60,7 @@ pub(crate) async fn open(options: &JetStreamOptions) -> Result<(Source, u32), Co
     }
     let link = NatsLink::connect(&options.nats, "streamkeeper").await?;
     let jetstream = jetstream::new(link.client.clone());
-    let shards = agree(&jetstream, &names, options).await?;
+    let (bucket, shards) = agree(&jetstream, &names, options, imports).await?;
     let checks = futures::stream::iter((0..shards).map(Ok));
     checks
         .try_for_each_concurrent(AT_ONCE, |shard| {
@@ -53,16 +72,17 @@ pub(crate) async fn open(options: &JetStreamOptions) -> Result<(Source, u32), Co
         shards,
         "connected to JetStream. Whether its servers sync each write is unknown: see `sync_interval` in docs/cluster.md"
     );
-    Ok((Source { link: Arc::new(link), names }, shards))
+    Ok(Connected { source: Source { link: Arc::new(link), names }, bucket, shards })
 }
 
-/// The number of shards: the one in the cluster's bucket, or the one in the options if this is the
-/// first node.
+/// Opens the cluster's bucket, and checks the format. Also returns the number of shards: the one in
+/// the bucket, or the one in the options if this is the first node.
 async fn agree(
     jetstream: &Context,
     names: &ClusterNames,
     options: &JetStreamOptions,
-) -> Result<u32, ConnectError> {
+    imports: bool,
+) -> Result<(kv::Store, u32), ConnectError> {
     let name = names.bucket();
     let what = format!("the bucket {name}");
     let failed = |reason: String| ConnectError::JetStream { what: what.clone(), reason };
@@ -98,15 +118,21 @@ async fn agree(
             })?
         }
     };
+    match patiently(PATIENCE, || bucket.get(FORMAT_KEY), |_| true).await {
+        Ok(Some(format)) if imports && format == IMPORTING => {}
+        Ok(Some(format)) => check_format(&format).map_err(ConnectError::Format)?,
+        // The key may stay absent, which means the same: JetStream may be full.
+        Ok(None) => drop(bucket.create(FORMAT_KEY, "1".into()).await),
+        Err(error) => return Err(failed(reason(&error))),
+    }
     for _ in 0..ATTEMPTS {
         if let Ok(Some(value)) = bucket.get(SHARDS).await {
-            let count = std::str::from_utf8(&value).ok().and_then(|count| count.parse().ok());
-            let count = count.filter(|count| (1..=MAX_SHARDS).contains(count));
-            return count.ok_or_else(|| failed(format!("the key {SHARDS} holds {value:?}")));
+            let invalid = || failed(format!("the key {SHARDS} holds {value:?}"));
+            return Ok((bucket, shard_count(&value).ok_or_else(invalid)?));
         }
         // Fails if another node is first. Then the key is soon available on every server.
         if bucket.create(SHARDS, options.shards.to_string().into()).await.is_ok() {
-            return Ok(options.shards);
+            return Ok((bucket, options.shards));
         }
         sleep(Duration::from_millis(100)).await;
     }

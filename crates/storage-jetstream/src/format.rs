@@ -4,3 +4,30 @@ pub(crate) mod group;
 pub(crate) mod label;
 pub(crate) mod limits;
 pub(crate) mod names;
+
+/// The key in the bucket that has the version of the format. `FORMAT.md` lists the versions.
+#[doc(hidden)]
+pub const FORMAT_KEY: &str = "format";
+/// The latest version that this release reads.
+pub(crate) const LATEST: u32 = 2;
+/// The value of [`FORMAT_KEY`] while an import is incomplete.
+pub(crate) const IMPORTING: &str = "importing";
+
+/// Checks the value of [`FORMAT_KEY`].
+///
+/// # Errors
+///
+/// The reason why this release must not serve the data.
+#[doc(hidden)]
+pub fn check_format(value: &[u8]) -> Result<(), String> {
+    match &*String::from_utf8_lossy(value) {
+        known if known.parse().is_ok_and(|version| (1..=LATEST).contains(&version)) => Ok(()),
+        IMPORTING => Err("an import into the cluster is incomplete: wait for it, or repeat \
+                          `streamkeeper log import`"
+            .to_owned()),
+        newer => Err(format!(
+            "the data of the cluster has format {newer:?}, and this streamkeeper reads format \
+             {LATEST} at most: use the newer streamkeeper"
+        )),
+    }
+}

@@ -7,8 +7,10 @@
 //! stream PREFIX-7                    a shard; the shard of a stream is a hash of its name
 //!   subject PREFIX.7.<id>            one incarnation of a stream: groups of records, oldest first
 //!   subject PREFIX.7._owner          announcements of the shard's owners
-//! bucket PREFIX, key `shards`        the number of shards
+//! bucket PREFIX                      the number of shards, and the version of the format
 //! ```
+//!
+//! `FORMAT.md` has the details.
 //!
 //! * **One writer.** A new owner announces itself on the shard, which takes a sequence number.
 //!   Every write contains the sequence number that it expects to follow, so writes of the previous
@@ -33,13 +35,17 @@ mod replicas;
 mod storage;
 mod streams;
 mod task;
+mod transfer;
 mod write;
 
 pub use connect::patiently;
 pub use format::names::shard_of;
+pub use format::{FORMAT_KEY, check_format};
 pub use nats::NatsOptions;
 pub use nats::direct::direct_get;
 pub use nats::link::NatsLink;
 pub use nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
 pub use replicas::{ShardReplicas, replicas};
 pub use storage::JetStreamStorage;
+#[doc(hidden)]
+pub use transfer::{JetStreamImport, JetStreamSnapshot};

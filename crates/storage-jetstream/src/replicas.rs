@@ -7,7 +7,7 @@ use async_nats::jetstream::context::ContextBuilder;
 use async_nats::jetstream::stream::Info;
 use futures::{StreamExt, stream};
 
-use crate::connect::SHARDS;
+use crate::connect::{SHARDS, shard_count};
 use crate::format::names::ClusterNames;
 
 /// Maximum time to wait for a response from JetStream. A shard without a leader does not respond.
@@ -30,8 +30,7 @@ pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas
     let jetstream = ContextBuilder::new().timeout(PATIENCE).build(client.clone());
     let names = ClusterNames::new(prefix)?;
     let bucket = jetstream.get_key_value(names.bucket()).await.ok()?;
-    let count = bucket.get(SHARDS).await.ok()??;
-    let count: u32 = std::str::from_utf8(&count).ok()?.parse().ok()?;
+    let count = shard_count(&bucket.get(SHARDS).await.ok()??)?;
     let found = stream::iter(0..count).map(async |shard| {
         let stream = jetstream.get_stream(names.stream(shard)).await.ok();
         ShardReplicas::of(stream.as_ref().map(|stream| stream.cached_info()))

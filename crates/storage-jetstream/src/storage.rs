@@ -1,34 +1,31 @@
 //! [`JetStreamStorage`]: the shards that this node owns, as one [`Storage`].
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::StreamExt;
 use futures::future::join_all;
+use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
-use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{Numbered, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Numbered, Record, StreamId, StreamState};
+use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
 };
 use tokio::sync::{Mutex as TurnMutex, broadcast, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::connect;
-use crate::format::limits::BATCH_MESSAGES;
+use crate::connect::{self, Connected};
 use crate::format::names::{parse_subject, shard_of};
 use crate::nats::NatsOptions;
 use crate::nats::answer::number;
 use crate::nats::link::NatsLink;
 use crate::nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
 use crate::streams::Streams;
-use crate::streams::blocks::Cache;
 use crate::streams::fetch::Source;
-use crate::streams::index::{Index, Life};
-use crate::streams::inherited::Ancestors;
-use crate::streams::sweep::{self, Sweeper};
+use crate::streams::index::Life;
+use crate::streams::sweep;
 use crate::streams::takeover;
 use crate::task::{self, Background};
 use crate::write::publish::{Failure, OWNER_HEADER};
@@ -38,6 +35,8 @@ use crate::write::shard::Writer;
 /// Maximum time to retry a takeover.
 const PATIENCE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(50);
+/// Number of shards that are taken over concurrently.
+const AT_ONCE: usize = 16;
 
 /// A storage in NATS JetStream, replicated on several machines. Acknowledged data is on a majority
 /// of them.
@@ -111,15 +110,12 @@ impl JetStreamStorage {
     ///
     /// See [`ConnectError`].
     pub async fn connect(options: JetStreamOptions) -> Result<Self, ConnectError> {
-        let (source, shards) = connect::open(&options).await?;
-        let streams = Arc::new(Streams {
-            source,
-            index: Index::new(options.max_awake),
-            cache: Cache::new(options.cache_bytes),
-            sweeper: Sweeper::default(),
-            ancestors: Ancestors::default(),
-            batch_messages: AtomicUsize::new(BATCH_MESSAGES),
-        });
+        let Connected { source, shards, .. } = connect::open(&options, false).await?;
+        Ok(Self::start(source, shards, options))
+    }
+
+    pub(crate) fn start(source: Source, shards: u32, options: JetStreamOptions) -> Self {
+        let streams = Arc::new(Streams::new(source, &options));
         let node = Arc::new(Node {
             streams: streams.clone(),
             shards: (0..shards).map(|_| Shard::default()).collect(),
@@ -134,12 +130,25 @@ impl JetStreamStorage {
             let node = node.clone();
             move || listen(node.clone())
         });
-        Ok(Self { node, nats: options.nats, _background: [sweeper, listener] })
+        Self { node, nats: options.nats, _background: [sweeper, listener] }
     }
 
     /// The number of shards, which was fixed when the cluster was created.
     pub fn shard_count(&self) -> u32 {
         self.node.shards.len() as u32
+    }
+
+    /// Takes over all shards, see [`acquire`](Self::acquire).
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer within 20 s.
+    #[doc(hidden)]
+    pub async fn acquire_all(&self, node: &str) -> Result<(), AcquireError> {
+        let shards = futures::stream::iter((0..self.shard_count()).map(Ok));
+        shards
+            .try_for_each_concurrent(AT_ONCE, |shard| self.acquire(shard, node).map_ok(drop))
+            .await
     }
 
     /// Takes over a shard. From now on the previous owner can no longer write. `node` is the name
@@ -308,7 +317,7 @@ async fn scan(
     deadline: Instant,
 ) -> Result<Vec<Arc<Life>>, takeover::Failure> {
     loop {
-        match takeover::scan(source, shard, term).await {
+        match takeover::scan(source, shard, term, true).await {
             Err(error) if Instant::now() < deadline => {
                 tracing::debug!(shard, %error, "its streams are not listed yet");
             }
@@ -342,6 +351,15 @@ impl Node {
     fn owner_of(&self, name: &StreamName) -> Result<Arc<Owned>, StorageError> {
         let shard = shard_of(name, self.shards.len() as u32);
         self.owned(shard).ok_or(StorageError::Fenced)
+    }
+
+    fn submit(&self, entry: Entry, imported: Option<Box<StreamState>>) -> Commit {
+        let (completer, commit) = Commit::pending();
+        match self.owner_of(&entry.name) {
+            Ok(owned) => owned.queue.push(Request::Commit(entry, imported, completer)),
+            Err(error) => return Commit::ready(Err(error)),
+        }
+        commit
     }
 
     /// Checks a result of "not found" for a name: it is only valid if the node owned the shard the
@@ -403,14 +421,13 @@ impl Storage for JetStreamStorage {
     }
 
     fn commit(&self, entry: Entry) -> Commit {
-        match self.node.owner_of(&entry.name) {
-            Ok(owned) => {
-                let (completer, commit) = Commit::pending();
-                owned.queue.push(Request::Commit(entry, completer));
-                commit
-            }
-            Err(error) => Commit::ready(Err(error)),
-        }
+        self.node.submit(entry, None)
+    }
+
+    fn import(&self, name: StreamName, state: StreamState, batch: Option<Batch>) -> Commit {
+        let at = state.appended_at;
+        let record = Record::Appended { batch, producer: None, seq: None, closes: false, at };
+        self.node.submit(Entry { name, id: state.id, follows: 0, record }, Some(Box::new(state)))
     }
 
     async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {

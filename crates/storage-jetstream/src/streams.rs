@@ -14,7 +14,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::{Chunk, Range, StorageError};
 
-use crate::format::limits::Limits;
+use crate::format::limits::{BATCH_MESSAGES, Limits};
+use crate::nats::options::JetStreamOptions;
 use crate::streams::blocks::{Block, Cache};
 use crate::streams::fetch::Source;
 use crate::streams::index::{Index, Life};
@@ -38,6 +39,17 @@ pub(crate) struct Streams {
 }
 
 impl Streams {
+    pub(crate) fn new(source: Source, options: &JetStreamOptions) -> Self {
+        Self {
+            source,
+            index: Index::new(options.max_awake),
+            cache: Cache::new(options.cache_bytes),
+            sweeper: Sweeper::default(),
+            ancestors: Ancestors::default(),
+            batch_messages: AtomicUsize::new(BATCH_MESSAGES),
+        }
+    }
+
     /// The current size limits of JetStream.
     pub(crate) fn limits(&self) -> Limits {
         let messages = self.batch_messages.load(Ordering::Relaxed);
@@ -60,6 +72,10 @@ impl Streams {
         };
         let mut state: Option<StreamState> = None;
         for located in groups {
+            // JetStream may have later groups than the index.
+            if located.sequence > held.last && state.is_some() {
+                break;
+            }
             if let Some(written) = located.group.state {
                 state = Some(written);
                 continue;

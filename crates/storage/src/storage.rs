@@ -1,8 +1,8 @@
 //! The contract between streams and storage backends.
 
 use async_trait::async_trait;
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::{Batch, StreamName};
 
 use crate::{Chunk, Commit, Eraser, FilePart, StorageError, StorageHealth, StorageStats};
 
@@ -119,6 +119,19 @@ pub trait Storage: Send + Sync + 'static {
 
     /// Accepts one record. Does not block; the returned commit reports the outcome.
     fn commit(&self, entry: Entry) -> Commit;
+
+    /// Accepts a part of a stream that comes from another storage, with its id and its positions:
+    /// messages that end at the tail of `state`, and the state after them. Does not block.
+    ///
+    /// The first part creates the stream. Each later one follows without a gap, once the one before
+    /// is durable. No system of streams may use the backend meanwhile. By default a backend refuses
+    /// with [`StorageError::NotReady`].
+    fn import(&self, name: StreamName, state: StreamState, messages: Option<Batch>) -> Commit {
+        match self.wrapped() {
+            Some(wrapped) => wrapped.import(name, state, messages),
+            None => Commit::ready(Err(StorageError::NotReady("it cannot import streams".into()))),
+        }
+    }
 
     /// Reads a bounded page of messages, in order and without gaps; empty if there are none.
     ///

@@ -1,11 +1,37 @@
 //! `streamkeeper cluster` in a build without it.
 
+use std::io::{self, Write};
+use std::path::Path;
+
 use streamkeeper_server::config::NatsConfig;
+use streamkeeper_storage_log::{ExportReport, ImportReport};
 
 use super::Action;
 use crate::verbs::exit::Failure;
 
+fn refuse<T>(what: &str) -> Result<T, Failure> {
+    let needs = "needs a build with the feature `cluster`";
+    Err(Failure::general(format!("this build has no cluster support; {what} {needs}")))
+}
+
 pub(super) async fn run(_: Action, _: &NatsConfig) -> Result<(), Failure> {
-    let reason = "this build has no cluster support; `streamkeeper cluster` needs a build with the feature `cluster`";
-    Err(Failure::general(reason))
+    refuse("`streamkeeper cluster`")
+}
+
+pub(crate) async fn export(
+    _: &NatsConfig,
+    _: &str,
+    _: Option<&Path>,
+    _: &mut dyn Write,
+) -> Result<ExportReport, Failure> {
+    refuse("a URL of NATS")
+}
+
+pub(crate) async fn import<R>(
+    _: &NatsConfig,
+    _: Option<&Path>,
+    _: &Path,
+    _: impl Fn() -> io::Result<R>,
+) -> Result<ImportReport, Failure> {
+    refuse("a URL of NATS")
 }

@@ -9,7 +9,8 @@ use bytesize::ByteSize;
 use clap::{Args, ValueEnum};
 use streamkeeper_storage_log::{ExportError, ExportReport, ExportTarget};
 
-use super::{Location, ended, refused, remote_export};
+use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_export};
+use crate::cluster::{self, NatsFlags};
 use crate::durable;
 use crate::progress;
 use crate::terminal::output::{counted, for_shell, note};
@@ -26,10 +27,14 @@ use crate::verbs::exit::Failure;
 /// closure. Forks become independent streams, and producers and offsets start again. Reading
 /// restarts the TTL of a stream. The server must support listing.
 ///
+/// An export of nats://HOST is as complete as that of a directory. The cluster may be running: the
+/// export has everything that was acknowledged before it began.
+///
 /// The last line contains a checksum, which detects truncated files.
 #[derive(Debug, Args)]
 pub(crate) struct Export {
-    /// Directory of a log that no server uses, or URL of a server, such as http://localhost:4437
+    /// Directory of a log that no server uses, URL of a server, such as http://localhost:4437, or
+    /// URLs of NATS
     #[arg(value_name = "DIR|URL")]
     source: PathBuf,
 
@@ -52,8 +57,15 @@ pub(crate) struct Export {
     #[arg(long = "for", value_name = "RELEASE")]
     release: Option<Older>,
 
+    /// For a cluster: also write the keys that sign its webhooks to this file
+    #[arg(long, value_name = "FILE")]
+    webhook_keys: Option<PathBuf>,
+
     #[command(flatten)]
     access: Access,
+
+    #[command(flatten)]
+    nats: NatsFlags,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -139,9 +151,19 @@ impl Export {
             Some(Older::V0_1_1) => ExportTarget::V0_1_1,
             None => ExportTarget::Current,
         };
-        match Location::of(&self.source) {
-            Location::Directory(dir) => write_log(release, dir, &self.prefix, &mut output),
-            Location::Server(url) => {
+        match (self.nats.of(&self.source), Location::of(&self.source)) {
+            (Some(_), _) if self.release.is_some() => {
+                Err(Failure::usage("--for needs a directory: make one with `streamkeeper backup`"))
+            }
+            (Some(nats), _) => {
+                let keys = self.webhook_keys.as_deref();
+                let export = cluster::export(&nats, &self.prefix, keys, &mut output);
+                let ExportReport { streams, bytes, ancestors } = verbs::block_on(export)?;
+                Ok(Summary { streams, bytes, ancestors })
+            }
+            _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),
+            (_, Location::Directory(dir)) => write_log(release, dir, &self.prefix, &mut output),
+            (_, Location::Server(url)) => {
                 let client = self.access.client(url)?;
                 verbs::block_on(remote_export::write(&client, &self.prefix, &mut output))
             }

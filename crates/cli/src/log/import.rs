@@ -1,18 +1,20 @@
 //! `log import`: reads streams from the input, and prints a summary.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Seek, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use bytesize::ByteSize;
 use clap::Args;
+use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage_log::lines::OF_SERVER;
 use streamkeeper_storage_log::{ImportError, ImportReport};
 
 use super::text::Text;
-use super::{Location, ended, refused, remote_import};
+use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_import};
+use crate::cluster::{self, NatsFlags};
 use crate::progress;
 use crate::terminal::output::{counted, note};
 use crate::verbs;
@@ -28,6 +30,10 @@ use crate::verbs::exit::Failure;
 /// not changed. The whole file is checked before anything is written. It needs an export of a URL,
 /// or of a directory without forks.
 ///
+/// An import into nats://HOST fills an empty cluster whose nodes are stopped, and keeps offsets,
+/// producers, forks and subscriptions. No node starts until it is complete; repeat it if it was
+/// interrupted. It needs an export of a directory or of a cluster.
+///
 /// With --replace, a stream on a server is deleted only after the server has accepted a trial copy
 /// of each replacement. Streams with forks are not replaced.
 ///
@@ -38,8 +44,8 @@ pub(crate) struct Import {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Directory of the log, or URL of a server, such as http://localhost:4437. The directory is
-    /// created if necessary. An existing one must be empty, except for lost+found
+    /// Directory of the log, URL of a server, such as http://localhost:4437, or URLs of NATS. The
+    /// directory is created if necessary. An existing one must be empty, except for lost+found
     #[arg(value_name = "DIR|URL")]
     target: PathBuf,
 
@@ -48,23 +54,45 @@ pub(crate) struct Import {
     #[arg(long)]
     replace: bool,
 
+    /// For a cluster: file with the keys that sign its webhooks, such as DIR/keys/webhook-keys.json
+    #[arg(long, value_name = "FILE")]
+    webhook_keys: Option<PathBuf>,
+
     #[command(flatten)]
     access: Access,
+
+    #[command(flatten)]
+    nats: NatsFlags,
 }
 
 impl Import {
     /// Imports from a file or from standard input.
     pub(crate) fn run(self) -> ExitCode {
-        ended(match Location::of(&self.target) {
-            Location::Directory(dir) => self.to_directory(dir),
-            Location::Server(url) => self.to_server(url),
+        ended(match (self.nats.of(&self.target), Location::of(&self.target)) {
+            (Some(_), _) if self.replace => Err(Failure::usage(
+                "--replace does not work with a cluster: import under another --cluster-name",
+            )),
+            (Some(nats), _) => self.to_cluster(&nats),
+            _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),
+            (_, Location::Directory(dir)) => self.to_directory(dir),
+            (_, Location::Server(url)) => self.to_server(url),
         })
     }
 
-    fn to_server(&self, url: &str) -> Result<(), Failure> {
-        let client = self.access.client(url)?;
+    fn to_cluster(&self, nats: &NatsConfig) -> Result<(), Failure> {
+        let file = self.open_seekable()?;
+        let input = || (&file).rewind().map(|()| BufReader::new(Text::new(BufReader::new(&file))));
+        let import = cluster::import(nats, self.webhook_keys.as_deref(), &self.file, input);
+        let ImportReport { streams, bytes, .. } = verbs::block_on(import)?;
+        let (streams, bytes) = (counted(streams, "stream"), ByteSize::b(bytes));
+        let name = &nats.cluster_name;
+        note(format_args!("imported {streams}, {bytes} of messages, into cluster {name}"));
+        Ok(())
+    }
+
+    /// Opens the export so that it can be read several times, which a pipe does not allow.
+    fn open_seekable(&self) -> Result<File, Failure> {
         let mut file = self.open()?;
-        // The export is read several times, which a pipe does not allow.
         if self.reads_stdin() || !file.metadata()?.is_file() {
             let copy = tempfile::tempfile()
                 .and_then(|mut copy| io::copy(&mut file, &mut copy).map(|_| copy));
@@ -76,6 +104,11 @@ impl Import {
                 ))
             })?;
         }
+        Ok(file)
+    }
+
+    fn to_server(&self, url: &str) -> Result<(), Failure> {
+        let (client, file) = (self.access.client(url)?, self.open_seekable()?);
         let summary =
             verbs::block_on(remote_import::write(&client, &self.file, &file, self.replace))?;
         let (streams, bytes) = (counted(summary.streams, "stream"), ByteSize::b(summary.bytes));

@@ -3,6 +3,7 @@
 //! ```text
 //! node.NAME     the last heartbeat of a node
 //! drain.NAME    an operator wants the node to have no shards
+//! format        the version of the stored data
 //! secret        signs the requests that nodes forward
 //! webhook-keys  sign webhooks and the tokens of workers
 //! ```
@@ -19,12 +20,14 @@ use async_nats::jetstream::{ErrorCode, kv};
 use async_nats::{Message, Subscriber};
 use bytes::Bytes;
 use futures::future::join_all;
+use serde_json::{Value, json};
 use streamkeeper_storage_jetstream::{
-    ConnectError, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, patiently, replicas,
+    ConnectError, FORMAT_KEY, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, check_format,
+    patiently, replicas,
 };
 use tokio::time::sleep;
 
-use crate::membership::roster::Member;
+use crate::membership::roster::{Member, VERSION};
 
 /// Prefixes of the keys that change while the cluster runs.
 const NODE: &str = "node.";
@@ -100,6 +103,10 @@ impl std::fmt::Debug for Agreed {
 pub(crate) struct Contents {
     /// The last heartbeats, oldest first. `None`: the node has left.
     pub(crate) members: Vec<(String, Option<Member>)>,
+    /// The version of each node.
+    pub(crate) versions: BTreeMap<String, u64>,
+    /// The reason why this node must not serve the stored data.
+    pub(crate) unreadable: Option<String>,
     /// The nodes that an operator has drained.
     pub(crate) drained: BTreeSet<String>,
     /// The revisions of markers that deletions have left.
@@ -241,8 +248,9 @@ impl ClusterBucket {
         node: &str,
         member: &Member,
     ) -> Result<u64, BucketError> {
-        let value = serde_json::to_vec(member).map_err(failed("a heartbeat"))?;
-        let put = self.store.put(format!("{NODE}{node}"), value.into()).await;
+        let mut heartbeat = json!(member);
+        heartbeat["version"] = VERSION.into();
+        let put = self.store.put(format!("{NODE}{node}"), heartbeat.to_string().into()).await;
         put.map_err(failed("a heartbeat"))
     }
 
@@ -380,8 +388,12 @@ impl Contents {
             self.markers.push(revision(message));
         }
         if let Some(node) = key.strip_prefix(NODE) {
-            let member = is_there.then(|| serde_json::from_slice(&message.payload).ok()).flatten();
-            self.members.push((node.to_owned(), member));
+            // The marker of a deletion is empty.
+            let heartbeat: Value = serde_json::from_slice(&message.payload).unwrap_or_default();
+            self.versions.insert(node.to_owned(), heartbeat["version"].as_u64().unwrap_or(1));
+            self.members.push((node.to_owned(), serde_json::from_value(heartbeat).ok()));
+        } else if key == FORMAT_KEY && is_there {
+            self.unreadable = check_format(&message.payload).err();
         } else if let Some(node) = key.strip_prefix(DRAIN) {
             if is_there {
                 self.drained.insert(node.to_owned())

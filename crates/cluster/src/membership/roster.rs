@@ -8,6 +8,10 @@ use tokio::time::Instant;
 
 use crate::membership::assignment::assign;
 
+/// The version of the requests that this node understands, which its heartbeats have beside the
+/// fields of [`Member`]. Heartbeats without one have version 1.
+pub(crate) const VERSION: u64 = 2;
+
 /// A heartbeat: the state that a node reports to the others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
@@ -29,6 +33,8 @@ pub(crate) struct Roster {
     lease: Duration,
     members: BTreeMap<String, (Member, Instant)>,
     drained: BTreeSet<String>,
+    /// The [`VERSION`] of each member.
+    pub(crate) versions: BTreeMap<String, u64>,
     /// The time at which this node last read the heartbeats of the others. Silence after that time
     /// is not counted.
     last_read: Option<Instant>,
@@ -45,7 +51,8 @@ pub(crate) struct Owner {
 impl Roster {
     /// Creates a roster without members. A member that is silent for `lease` is considered dead.
     pub(crate) fn new(lease: Duration) -> Self {
-        Self { lease, members: BTreeMap::new(), drained: BTreeSet::new(), last_read: None }
+        let (members, drained, versions) = Default::default();
+        Self { lease, members, drained, versions, last_read: None }
     }
 
     /// Records a heartbeat, which may be a repeated one; `None`: the member has left.
@@ -81,6 +88,12 @@ impl Roster {
             move |last_heard: &Instant| now.saturating_duration_since(*last_heard) < self.lease;
         let live = self.members.iter().filter(move |(_, (_, last_heard))| lives(last_heard));
         live.map(|(node, (member, _))| (node.as_str(), member))
+    }
+
+    /// A live member that is older than a version.
+    pub(crate) fn older_than(&self, version: u64, now: Instant) -> Option<&str> {
+        let is_older = |node: &&str| self.versions.get(*node).is_some_and(|has| *has < version);
+        self.live(now).map(|(node, _)| node).find(is_older)
     }
 
     /// The node that serves a shard. If several claim it, the one with the latest term.

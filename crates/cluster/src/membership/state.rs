@@ -169,6 +169,13 @@ impl State {
         self.valid_until.is_some_and(|until| now < until + ago)
     }
 
+    /// Gives up all shards for good. Returns `false` if the node is leaving already.
+    pub(crate) fn refuse_data(&mut self, now: Instant) -> bool {
+        let is_new = !self.member.leaving;
+        self.set_leaving(now);
+        is_new
+    }
+
     pub(crate) fn set_leaving(&mut self, now: Instant) {
         self.member.leaving = true;
         self.update_member(now);

@@ -32,6 +32,8 @@ pub(crate) enum Question {
     Fork(ForkQuestion),
     /// About the streams that subscriptions follow.
     Tails(TailQuestion),
+    /// About the usage of quotas. Only the server knows the form of the question and its answer.
+    Usage(serde_json::Value),
 }
 
 /// A request as it is sent.

@@ -11,21 +11,22 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
+use http_body::Body as _;
+use http_body_util::BodyExt;
 use streamkeeper::StreamName;
 use streamkeeper::protocol::header_name;
 use streamkeeper_http::{Located, Problem, StreamService};
+use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::{Instant, sleep};
 
 use crate::Cluster;
+use crate::internal::OWNER_TIMEOUT;
 use crate::membership::roster::Owner;
 use crate::membership::state::Route;
 use crate::peers::arrival::Arrival;
 use crate::peers::relay::{ForwardError, MAX_HOPS};
-use crate::routing::guarded_body::GuardedBody;
 use crate::routing::listing::Listing;
 
-/// Maximum time for which a request waits until a node takes over its shard.
-const OWNER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause before an unreachable node is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -46,6 +47,9 @@ impl Cluster {
     ) -> Response {
         let (parts, body) = request.into_parts();
         let (parts, located) = streams.locate(parts).await;
+        if let Some(problem) = self.check_versions(&parts, &located) {
+            return refuse(streams, parts, body, problem).await;
+        }
         let name = match located {
             Located::Stream(name) => name,
             Located::Subscription(id) => id.stream_name(),
@@ -66,6 +70,40 @@ impl Cluster {
         self.serve_stream(streams, &name, parts, body, arrival).await
     }
 
+    /// Refuses a request that a live node would get wrong, because it is too old.
+    fn check_versions(&self, parts: &Parts, located: &Located) -> Option<Problem> {
+        let query = parts.uri.query()?;
+        let old =
+            self.node.state(|state, now| state.roster.older_than(2, now).map(str::to_owned))?;
+        // Version 1 ignores filters, except when it reads one stream.
+        let is_ignored = match located {
+            Located::Stream(_) => !matches!(parts.method, Method::GET | Method::HEAD),
+            other => matches!(other, Located::Listing { .. }),
+        };
+        let mut names = form_urlencoded::parse(query.as_bytes()).map(|(name, _)| name);
+        let name = names.find(|name| is_ignored && ["where", "fold"].contains(&&**name))?;
+        let detail = format!(
+            "node {old} is older than 0.1.2 and would ignore `{name}` in this request, so nothing was done: \
+             finish the upgrade of the cluster"
+        );
+        Some(Problem::custom(StatusCode::SERVICE_UNAVAILABLE, "node_too_old", detail))
+    }
+
+    /// Gets the response to a read from the owner of a stream. Returns `None` if that is this node,
+    /// or cannot be reached. For routes of the server that need the stream's owner.
+    #[doc(hidden)]
+    pub async fn forward(
+        &self,
+        name: &StreamName,
+        parts: &Parts,
+        arrival: &Arrival,
+    ) -> Option<Response> {
+        let route = self.node.route(name, Instant::now() + OWNER_TIMEOUT).await;
+        let Route::There(owner) = route.filter(|_| arrival.hops < MAX_HOPS)? else { return None };
+        let silence = self.node.silence(&owner.node);
+        self.node.relay.send(&owner.url, parts, Body::empty(), arrival, silence).await.ok()
+    }
+
     async fn serve_stream(
         &self,
         streams: &StreamService,
@@ -78,6 +116,9 @@ impl Cluster {
         let deadline = Instant::now() + OWNER_TIMEOUT;
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
         let is_live = is_read && parts.uri.query().is_some_and(|query| query.contains("live="));
+        let is_live_append = !is_read && parts.headers.contains_key(header_name::STREAM_APPEND);
+        // A client cannot send the body of a live append again.
+        let redirects = self.redirect && arrival.hops == 0 && !is_live_append;
         loop {
             let owner = match self.node.route(name, deadline).await {
                 None => return refuse(streams, parts, body, Problem::no_owner()).await,
@@ -93,13 +134,12 @@ impl Cluster {
                     if moved && Instant::now() < deadline {
                         continue;
                     }
-                    return response.map(|body| GuardedBody::body(body, guard));
+                    return response.map(|body| guarded(body, guard));
                 }
                 Some(Route::Here(guard)) => {
                     // A live append lasts as long as its writer. It fails when the shard is handed
                     // over, and continues on the next node.
-                    let is_live = parts.headers.contains_key(header_name::STREAM_APPEND);
-                    let guard = (!is_live).then_some(guard);
+                    let guard = (!is_live_append).then_some(guard);
                     let Ok(response) = streams.serve(Request::from_parts(parts, body)).await;
                     drop(guard);
                     return response;
@@ -114,7 +154,7 @@ impl Cluster {
                 sleep(RETRY_PAUSE).await;
                 continue;
             }
-            if self.redirect && arrival.hops == 0 && may_follow(streams, &parts).await {
+            if redirects && may_follow(streams, &parts).await {
                 return redirect(streams, &owner, parts, body).await;
             }
             metrics::counter!("streamkeeper_cluster_relayed_total").increment(1);
@@ -143,6 +183,13 @@ impl Cluster {
             sleep(RETRY_PAUSE).await;
         }
     }
+}
+
+/// A body that delays the handover of its shard until it is sent.
+fn guarded(body: Body, guard: Option<OwnedRwLockReadGuard<()>>) -> Body {
+    let Some(guard) = guard.filter(|_| !body.is_end_stream()) else { return body };
+    // The closure owns the guard. Unlike other adapters, this one keeps the size of the body.
+    Body::new(body.map_err(move |error| (error, &guard).0))
 }
 
 async fn refuse(streams: &StreamService, parts: Parts, body: Body, problem: Problem) -> Response {

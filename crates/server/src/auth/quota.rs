@@ -4,6 +4,7 @@
 //! whether or not they store something. The sum is never too low, so a request that fits needs no
 //! access to the storage. One that does not fit waits for a new count before it is refused.
 
+mod cluster;
 mod usage;
 
 use std::sync::{Arc, OnceLock};
@@ -18,7 +19,9 @@ use streamkeeper_storage::{Storage, StorageError};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use self::cluster::Elsewhere;
 use self::usage::{Usage, key};
+use crate::cluster::ClusterNode;
 use crate::config::StreamQuota;
 
 /// Time between two counts that no request waits for.
@@ -35,6 +38,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct Quotas {
     quotas: Vec<Quota>,
     counted: OnceLock<Counted>,
+    /// This server as a node, if the quotas hold for a cluster.
+    node: OnceLock<Arc<dyn ClusterNode>>,
     /// Notified when a request waits for a count.
     wanted: Notify,
     /// The time at which the last finished count began.
@@ -64,15 +69,19 @@ struct Quota {
     used: Mutex<Usage>,
     /// The time of the next count. `None`: as soon as possible.
     due_at: Mutex<Option<Instant>>,
+    /// The usage on the other nodes of a cluster.
+    elsewhere: Mutex<Elsewhere>,
+    /// Held by the request that may have to ask them.
+    turn: tokio::sync::Mutex<()>,
 }
 
 impl Quotas {
     /// `None` if nothing is limited.
-    pub(crate) fn new(limits: &[StreamQuota]) -> Option<Self> {
+    pub(crate) fn new(limits: &[StreamQuota]) -> Option<Arc<Self>> {
         let quota = |limit: &StreamQuota| Quota { limit: limit.clone(), ..Quota::default() };
         let is_limiting = |limit: &&StreamQuota| **limit != StreamQuota::default();
         let quotas: Vec<Quota> = limits.iter().filter(is_limiting).map(quota).collect();
-        (!quotas.is_empty()).then(|| Self { quotas, ..Self::default() })
+        (!quotas.is_empty()).then(|| Arc::new(Self { quotas, ..Self::default() }))
     }
 
     /// Sets the storage and the subscriptions to count.
@@ -88,14 +97,10 @@ impl Quotas {
         bytes: usize,
     ) -> Result<Reservation, Denied> {
         let Some((name, more)) = needed(access, bytes) else { return Ok(None) };
-        let mut admitted = self.admit(name, &more);
+        let mut admitted = self.admit_everywhere(name, &more).await;
         if admitted.is_err() && !self.is_repeated(access).await {
-            let of = self.quotas.iter().filter(|quota| name.starts_with(&quota.limit.prefix));
-            of.for_each(|quota| *quota.due_at.lock() = None);
-            let (now, mut counts) = (Some(Instant::now()), self.counted_at.subscribe());
-            self.wanted.notify_one();
-            _ = timeout(COUNT_PATIENCE, counts.wait_for(|begun| *begun >= now)).await;
-            admitted = self.admit(name, &more);
+            tokio::join!(self.recount(name), self.ask_others(name, true));
+            admitted = self.admit_everywhere(name, &more).await;
         }
         match admitted {
             Ok(reservation) => Ok(reservation),
@@ -112,20 +117,29 @@ impl Quotas {
         }
     }
 
+    /// The quotas that apply to a name.
+    fn of(&self, name: &str) -> impl Iterator<Item = &Quota> {
+        self.quotas.iter().filter(move |quota| name.starts_with(&quota.limit.prefix))
+    }
+
+    /// Waits for a new count of the quotas of a name.
+    async fn recount(&self, name: &str) {
+        self.of(name).for_each(|quota| *quota.due_at.lock() = None);
+        let (now, mut counts) = (Some(Instant::now()), self.counted_at.subscribe());
+        self.wanted.notify_one();
+        _ = timeout(COUNT_PATIENCE, counts.wait_for(|begun| *begun >= now)).await;
+    }
+
     /// Adds to the usage, or returns the quota and the name of the limit that would be exceeded.
     fn admit(&self, name: &str, more: &Usage) -> Result<Reservation, (&Quota, &'static str)> {
         // Held to the end, so that concurrent requests cannot take the same room.
         let writes = self.writes.lock();
-        let of = || self.quotas.iter().filter(|quota| name.starts_with(&quota.limit.prefix));
-        for quota in of() {
-            quota
-                .used
-                .lock()
-                .exceeded(more, &quota.limit)
-                .map_or(Ok(()), |what| Err((quota, what)))?;
+        for quota in self.of(name) {
+            let room = quota.elsewhere.lock().room(&quota.limit);
+            quota.used.lock().exceeded(more, room).map_or(Ok(()), |what| Err((quota, what)))?;
         }
-        of().for_each(|quota| quota.used.lock().add(more, &quota.limit));
-        Ok(of().next().map(|_| Box::new(writes.subscribe()) as _))
+        self.of(name).for_each(|quota| quota.used.lock().add(more, &quota.limit));
+        Ok(self.of(name).next().map(|_| Box::new(writes.subscribe()) as _))
     }
 
     /// Whether a request stores nothing, because its stream exists or its producer is further.
@@ -147,8 +161,13 @@ impl Quotas {
     /// Counts periodically. Never returns.
     pub(crate) async fn run(&self) {
         let Some(counted) = self.counted.get() else { return std::future::pending().await };
+        let mut shards = None;
         loop {
             let begun = Instant::now();
+            // The usage moves with the shards.
+            if std::mem::replace(&mut shards, self.shards()) != shards {
+                self.quotas.iter().for_each(|quota| *quota.due_at.lock() = None);
+            }
             let due = self.quotas.iter().filter(|quota| quota.begin_count(begun));
             let due: Vec<&Quota> = due.collect();
             // The count would miss the writes that were admitted before it, and are not stored yet.

@@ -1,15 +1,18 @@
 //! Runs this server on NATS JetStream, either as a node of a cluster or standalone.
 
+use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
+use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::{TryFutureExt, TryStreamExt};
+use http::request::Parts;
 use http::{HeaderMap, Request};
-use streamkeeper::{Builder, Streamkeeper};
+use serde_json::Value;
+use streamkeeper::{Builder, StreamName, Streamkeeper};
 use streamkeeper_cluster::{
     Agreed, Arrival, Cluster, ClusterOptions, ClusterStatus, ClusterStorage, InCluster, NodeStatus,
 };
@@ -17,10 +20,14 @@ pub use streamkeeper_cluster::{BucketError, ClusterBucket, Member, Sighting};
 use streamkeeper_http::StreamService;
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_jetstream::{
-    ConnectError, JetStreamOptions, JetStreamStorage, NatsOptions,
+    ConnectError, JetStreamImport, JetStreamOptions, JetStreamSnapshot, JetStreamStorage,
+    NatsOptions,
 };
+use streamkeeper_webhook::{KeyOptions, Keyring};
 
-use super::{ClusterNode, ClusterReport, NodeReport, SharedStorage, SharedValue};
+use super::{
+    ClusterNode, ClusterReport, NodeReport, SharedStorage, SharedValue, UsageAnswerer, WEBHOOK_KEYS,
+};
 use crate::ServerStartError;
 use crate::auth::{ClientCertificate, Peer};
 use crate::config::{NatsConfig, ServerConfig};
@@ -31,9 +38,6 @@ use crate::watched::WatchedFiles;
 const LIST_TIME: Duration = Duration::from_millis(200);
 /// Time in which each live node sends a heartbeat.
 const HEARTBEAT_TIME: Duration = Duration::from_millis(2500);
-
-/// Number of shards that are taken over concurrently.
-const AT_ONCE: usize = 16;
 
 /// A connection to JetStream.
 struct Connection {
@@ -67,33 +71,26 @@ pub(crate) async fn open(
     let storage = match config.cluster.node_name {
         Some(_) => OpenStorage::Node(ClusterStorage::new(storage)),
         None => {
-            take_over(config, &storage, &bucket).await?;
+            if let Some(node) = running_node(&bucket).await.map_err(|error| failed(&error))? {
+                let name = &config.cluster.nats.cluster_name;
+                let needed = "so --node-name is needed to join it, or another --cluster-name";
+                return Err(failed(&format!("node {node} is running in {name}, {needed}")));
+            }
+            storage.acquire_all("a server on its own").await.map_err(|error| failed(&error))?;
             OpenStorage::Standalone(storage)
         }
     };
     Ok(Arc::new(Connection { storage, bucket }))
 }
 
-/// Takes over all shards for a standalone server. Fails if a node of a cluster is running.
-async fn take_over(
-    config: &ServerConfig,
-    storage: &JetStreamStorage,
-    bucket: &ClusterBucket,
-) -> Result<(), ServerStartError> {
+/// The name of a running node, if there is one.
+async fn running_node(bucket: &ClusterBucket) -> Result<Option<String>, BucketError> {
     // The list also contains nodes that were killed.
-    if !bucket.sightings(LIST_TIME).await.map_err(|error| failed(&error))?.is_empty() {
-        let seen = bucket.sightings(HEARTBEAT_TIME).await.map_err(|error| failed(&error))?;
-        if let Some((node, _)) = seen.iter().find(|(_, sighting)| sighting.lives) {
-            let name = &config.cluster.nats.cluster_name;
-            let needed = "so --node-name is needed to join it, or another --cluster-name";
-            return Err(failed(&format!("node {node} is running in {name}, {needed}")));
-        }
+    if bucket.sightings(LIST_TIME).await?.is_empty() {
+        return Ok(None);
     }
-    let shards = futures::stream::iter((0..storage.shard_count()).map(Ok));
-    let taken = shards.try_for_each_concurrent(AT_ONCE, |shard| {
-        storage.acquire(shard, "a server on its own").map_ok(drop)
-    });
-    taken.await.map_err(|error| failed(&error))
+    let seen = bucket.sightings(HEARTBEAT_TIME).await?;
+    Ok(seen.into_iter().find(|(_, sighting)| sighting.lives).map(|(node, _)| node))
 }
 
 /// Checks the PEM files for NATS, because its client does not report what is wrong with one.
@@ -207,7 +204,40 @@ struct Node {
     ca: WatchedFiles,
 }
 
+impl Node {
+    /// The origin of a request.
+    fn arrival(&self, parts: &mut Parts) -> Arrival {
+        match self.cluster.arrival(parts) {
+            // Apply limits and credentials of the client, not of the node that forwards its
+            // request.
+            Some(arrival) => {
+                arrival.client.map(|client| parts.extensions.insert(Peer(client)));
+                let names = arrival.certificate.clone();
+                names.map(|names| parts.extensions.insert(ClientCertificate(names)));
+                arrival
+            }
+            None => {
+                let client = parts.extensions.get::<Peer>().map(|peer| peer.0);
+                let certificate = parts.extensions.get::<ClientCertificate>();
+                let certificate = certificate.map(|names| names.0.clone());
+                Arrival { hops: 0, client, certificate }
+            }
+        }
+    }
+}
+
 impl ClusterNode for Node {
+    fn forward<'a>(
+        &'a self,
+        name: &'a StreamName,
+        parts: &'a mut Parts,
+    ) -> BoxFuture<'a, Option<Response>> {
+        Box::pin(async move {
+            let arrival = self.arrival(parts);
+            self.cluster.forward(name, parts, &arrival).await
+        })
+    }
+
     fn serve<'a>(
         &'a self,
         streams: &'a StreamService,
@@ -215,22 +245,7 @@ impl ClusterNode for Node {
     ) -> BoxFuture<'a, Response> {
         Box::pin(async move {
             let (mut parts, body) = request.into_parts();
-            let arrival = match self.cluster.arrival(&mut parts) {
-                // Apply limits and credentials of the client, not of the node that forwards its
-                // request.
-                Some(arrival) => {
-                    arrival.client.map(|client| parts.extensions.insert(Peer(client)));
-                    let names = arrival.certificate.clone();
-                    names.map(|names| parts.extensions.insert(ClientCertificate(names)));
-                    arrival
-                }
-                None => {
-                    let client = parts.extensions.get::<Peer>().map(|peer| peer.0);
-                    let certificate = parts.extensions.get::<ClientCertificate>();
-                    let certificate = certificate.map(|names| names.0.clone());
-                    Arrival { hops: 0, client, certificate }
-                }
-            };
+            let arrival = self.arrival(&mut parts);
             self.cluster.serve(streams, Request::from_parts(parts, body), arrival).await
         })
     }
@@ -241,6 +256,14 @@ impl ClusterNode for Node {
 
     fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response> {
         Box::pin(async move { self.cluster.answer(request).await })
+    }
+
+    fn answer_usage(&self, answer: UsageAnswerer) {
+        self.cluster.answer_usage(answer);
+    }
+
+    fn usage_of_others(&self, question: Value) -> BoxFuture<'_, Option<Vec<Value>>> {
+        Box::pin(self.cluster.usage_of_others(question))
     }
 
     fn status(&self) -> ClusterReport {
@@ -283,4 +306,38 @@ impl ClusterNode for Node {
 pub async fn bucket(config: &NatsConfig) -> Result<ClusterBucket, BucketError> {
     let JetStreamOptions { nats, prefix, .. } = options(config);
     ClusterBucket::connect(&nats, prefix).await
+}
+
+/// Takes a snapshot of a cluster for `streamkeeper log export`. Also returns its webhook keys.
+#[doc(hidden)]
+pub async fn snapshot(
+    config: &NatsConfig,
+) -> Result<(JetStreamSnapshot, Option<Bytes>), Box<dyn Error + Send + Sync>> {
+    check_files(config)?;
+    // Fails if there is no such cluster, which the snapshot would create.
+    bucket(config).await?;
+    let snapshot = JetStreamSnapshot::take(options(config)).await?;
+    let keys = snapshot.value(WEBHOOK_KEYS).await?;
+    Ok((snapshot, keys))
+}
+
+/// Begins `streamkeeper log import`, with the content of a file of webhook keys.
+#[doc(hidden)]
+pub async fn begin_import(
+    config: &NatsConfig,
+    keys: Option<Vec<u8>>,
+) -> Result<JetStreamImport, Box<dyn Error + Send + Sync>> {
+    check_files(config)?;
+    if keys.as_ref().is_some_and(|keys| Keyring::shared(keys, KeyOptions::default()).is_err()) {
+        return Err("the file of --webhook-keys has no webhook keys; nothing was imported".into());
+    }
+    let mut import = JetStreamImport::connect(options(config)).await?;
+    if let Some(node) = running_node(&ClusterBucket::of(&import.storage).await?).await? {
+        return Err(format!("node {node} is running: stop all nodes; nothing was imported").into());
+    }
+    import.begin().await?;
+    if let Some(keys) = keys {
+        import.set_value(WEBHOOK_KEYS, keys).await?;
+    }
+    Ok(import)
 }

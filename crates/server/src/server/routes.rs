@@ -12,6 +12,7 @@ use streamkeeper_observer::Pages;
 use crate::app::{App, BasePath, SharedRoutes};
 use crate::auth::Gatekeeper;
 use crate::backend::Backend;
+use crate::cluster::page_of_owner;
 use crate::config::ServerConfig;
 use crate::config::routes::DEFAULT_BASE_PATHS;
 use crate::operators::{StreamGate, method_not_allowed};
@@ -51,9 +52,10 @@ impl ClientRoutes {
         base_paths.sort_by_key(|path| Reverse(path.len()));
         base_paths.dedup();
         let has = |wanted: &str| base_paths.iter().any(|path| path == wanted);
-        // Pages show the streams of this node only.
-        let has_pages = !config.web.no_pages && backend.node.is_none();
-        let has_pages = has_pages && has(PAGE_STREAMS) && !has("");
+        if let Some((gatekeeper, node)) = gatekeeper.as_ref().zip(backend.node.as_ref()) {
+            gatekeeper.share_quotas(node);
+        }
+        let has_pages = !config.web.no_pages && has(PAGE_STREAMS) && !has("");
         Self { http, gatekeeper, added: Router::new(), base_paths, has_default_paths, has_pages }
     }
 
@@ -98,8 +100,13 @@ impl ClientRoutes {
         let routes = health.layer(middleware::from_fn(health::one_host)).merge(self.added);
         // Routes of the program take precedence over the pages.
         let routes = if self.has_pages {
-            let gate = StreamGate::new(streams.clone(), &self.http);
-            let pages = Pages::new(keeper, gate).router();
+            // A node could list only its own streams.
+            let mut http = self.http;
+            http.listing &= node.is_none();
+            let mut pages = Pages::new(keeper, StreamGate::new(streams.clone(), &http)).router();
+            if let Some(node) = node.clone() {
+                pages = pages.layer(middleware::from_fn_with_state(node, page_of_owner));
+            }
             routes.fallback_service(pages.fallback(streamkeeper_http::not_found))
         } else {
             routes.fallback(streamkeeper_http::not_found)

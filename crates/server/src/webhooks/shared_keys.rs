@@ -6,10 +6,7 @@ use std::time::Duration;
 use streamkeeper::{Clock, SystemClock};
 use streamkeeper_webhook::{Keyring, SignedWebhooks};
 
-use crate::cluster::{SharedStorage, SharedValue};
-
-/// The name of the shared value.
-const NAME: &str = "webhook-keys";
+use crate::cluster::{SharedStorage, SharedValue, WEBHOOK_KEYS};
 
 /// Interval at which the stored keys are checked. A new key is published for five minutes before
 /// its first use.
@@ -24,7 +21,7 @@ pub(crate) struct SharedKeys {
 /// Loads the shared keys. The first server generates them.
 pub(super) async fn load(storage: &dyn SharedStorage) -> Result<SharedValue, String> {
     let initial = Keyring::draw_shared(SystemClock.now()).map_err(|error| error.to_string())?;
-    storage.shared_value(NAME, initial).await
+    storage.shared_value(WEBHOOK_KEYS, initial).await
 }
 
 impl SharedKeys {
@@ -40,7 +37,7 @@ impl SharedKeys {
         let successor = keyring.successor(SystemClock.now()).map_err(|error| error.to_string())?;
         if let Some(successor) = successor {
             // If another server has replaced them first, its keys are loaded at the next check.
-            self.storage.replace_value(NAME, successor.clone(), &stored).await?;
+            self.storage.replace_value(WEBHOOK_KEYS, successor.clone(), &stored).await?;
             keyring.take_up(&successor).map_err(|error| error.to_string())?;
             tracing::info!("a new webhook signing key becomes active soon");
         }

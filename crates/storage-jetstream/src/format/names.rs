@@ -68,6 +68,11 @@ impl ClusterNames {
         format!("{}-tail.{shard}.>", self.0)
     }
 
+    /// The subject on which snapshots answer as long as they need the data.
+    pub(crate) fn snapshots(&self) -> String {
+        format!("{}-snapshots", self.0)
+    }
+
     /// The subjects on which it repeats the announcements of the owners of all shards.
     pub(crate) fn owners(&self) -> String {
         format!("{}-tail.*.{OWNER}", self.0)

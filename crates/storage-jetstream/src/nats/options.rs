@@ -76,6 +76,9 @@ pub enum ConnectError {
     /// Several replicas are configured, but the NATS server has no cluster.
     #[error("JetStream cannot keep {0} replicas: each needs a NATS server of its own")]
     Replicas(u32),
+    /// The data has the format of a newer release, or its import is incomplete.
+    #[error("{0}")]
+    Format(String),
     /// An existing stream has a setting with which it would lose records.
     #[error("the JetStream stream {stream} must not have {what}: records would be lost")]
     Unsafe {

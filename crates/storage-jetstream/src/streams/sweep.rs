@@ -13,8 +13,9 @@ use futures::stream;
 use parking_lot::Mutex;
 use streamkeeper_storage::StorageError;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
+use crate::nats::answer::ANSWER;
 use crate::streams::Streams;
 use crate::streams::index::Life;
 
@@ -79,6 +80,11 @@ async fn sweep(streams: &Streams, life: &Arc<Life>) -> Result<(), StorageError> 
         // The last state must stay, even if no message before it does.
         Some(source.locate(life, state.kept()).await?.min(held.base))
     };
+    // A snapshot that begins after this question already has the record that frees the data.
+    let ask = || source.link.client.request(source.names.snapshots(), "".into());
+    while matches!(timeout(ANSWER, ask()).await, Ok(Ok(_))) {
+        sleep(PAUSE).await;
+    }
     let failed = |error: &dyn std::fmt::Display| StorageError::Unavailable(error.to_string());
     let jetstream = jetstream::new(source.link.client.clone());
     let stream = jetstream.get_stream_no_info(source.names.stream(life.shard)).await;

@@ -35,11 +35,13 @@ static SCANS: Semaphore = Semaphore::const_new(4);
 static REPEATED: Semaphore = Semaphore::const_new(1);
 const ENDED: &str = "the answer ended early";
 
-/// Lists the streams of a shard, ended ones included, as of the announcement `term`.
+/// Lists the streams of a shard, ended ones included, as of the sequence number `term` or later.
+/// Only the owner that has announced itself there `repairs` incomplete groups.
 pub(crate) async fn scan(
     source: &Source,
     shard: u32,
     term: u64,
+    repairs: bool,
 ) -> Result<Vec<Arc<Life>>, Failure> {
     let _scan = SCANS.acquire().await;
     // JetStream may have no leader to answer, or may choose a dead server for it. It reports
@@ -71,7 +73,7 @@ pub(crate) async fn scan(
         return Err("the server that answered lags behind".into());
     }
     for incomplete in parts.into_values() {
-        let life = incomplete.repair(source, shard, term).await?;
+        let life = incomplete.skip(source, shard, repairs.then_some(term)).await?;
         lives.insert(life.id, life);
     }
     Ok(lives.into_values().collect())
@@ -101,8 +103,8 @@ enum Last {
     Part(IncompleteGroup),
 }
 
-/// A stream whose last group is incomplete: a NATS server without a cluster had no space for the
-/// rest.
+/// A stream whose last group is incomplete: it is being written, or a NATS server without a cluster
+/// had no space for the rest.
 struct IncompleteGroup {
     id: StreamId,
     name: StreamName,
@@ -132,17 +134,26 @@ fn life(shard: u32, id: StreamId, label: Label, last: u64) -> Arc<Life> {
 }
 
 impl IncompleteGroup {
-    /// Drops the incomplete group. Returns the stream as it was before. The announcement of the new
-    /// owner follows the group, so no writer can complete it any more.
-    async fn repair(self, source: &Source, shard: u32, term: u64) -> Result<Arc<Life>, Failure> {
+    /// Returns the stream as it was before the incomplete group. A new owner passes its term, and
+    /// drops the group: its announcement follows the group, so no writer can complete it any more.
+    async fn skip(
+        self,
+        source: &Source,
+        shard: u32,
+        term: Option<u64>,
+    ) -> Result<Arc<Life>, Failure> {
         let Self { id, name, mut parts } = self;
-        if !source.is_last(shard, id, *parts.end(), term).await {
+        if let Some(term) = term
+            && !source.is_last(shard, id, *parts.end(), term).await
+        {
             return Err("the server that answered knows only a part of a group".into());
         }
         loop {
-            tracing::warn!(shard, %name, "dropping an incomplete group of records");
-            if !source.drop_messages(shard, parts.clone()).await {
-                return Err("the beginning of a group cannot be dropped".into());
+            if term.is_some() {
+                tracing::warn!(shard, %name, "dropping an incomplete group of records");
+                if !source.drop_messages(shard, parts.clone()).await {
+                    return Err("the beginning of a group cannot be dropped".into());
+                }
             }
             let Some((label, last)) = source.last_until(shard, id, *parts.start()).await? else {
                 // The stream was never created. Ended streams are purged.

@@ -4,6 +4,7 @@ use std::collections::{HashMap, VecDeque};
 
 use parking_lot::Mutex;
 use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::{Completer, Entry, StorageError};
 use tokio::sync::{Notify, oneshot};
 
@@ -16,7 +17,8 @@ pub(crate) type Barrier = oneshot::Sender<Result<(), StorageError>>;
 /// A request. Requests are processed in order.
 #[expect(clippy::large_enum_variant, reason = "most are commits, and a box would be an allocation")]
 pub(crate) enum Request {
-    Commit(Entry, Completer),
+    /// A record. One that is imported comes with the state after it.
+    Commit(Entry, Option<Box<StreamState>>, Completer),
     Barrier(Barrier),
     /// Requests proof that a message of this term was stored. It may be a message without content.
     Proof(Barrier),
@@ -26,7 +28,7 @@ impl Request {
     /// The name of the stream that the request writes to.
     fn committed(&self) -> Option<&StreamName> {
         match self {
-            Self::Commit(entry, _) => Some(&entry.name),
+            Self::Commit(entry, ..) => Some(&entry.name),
             Self::Barrier(_) | Self::Proof(_) => None,
         }
     }
@@ -34,7 +36,7 @@ impl Request {
     /// Reports that the request was not carried out.
     pub(crate) fn refuse(self, why: StorageError) {
         match self {
-            Self::Commit(_, completer) => completer.complete(Err(why)),
+            Self::Commit(.., completer) => completer.complete(Err(why)),
             // A caller that has stopped waiting needs no answer.
             Self::Barrier(passed) | Self::Proof(passed) => drop(passed.send(Err(why))),
         }
@@ -153,7 +155,7 @@ impl State {
         let (mut requests, mut bytes) = (Vec::new(), 0);
         while requests.len() < MAX_COMMITS && (requests.is_empty() || bytes < most) {
             let Some(request) = self.requests.pop_front() else { break };
-            if let Request::Commit(entry, _) = &request {
+            if let Request::Commit(entry, ..) = &request {
                 bytes += entry.record.batch().map_or(0, |batch| batch.size());
                 self.taken.push(entry.name.clone());
             }
@@ -190,7 +192,7 @@ mod tests {
     fn commit(name: &StreamName) -> Request {
         let id = StreamId::new(uuid::Uuid::nil());
         let entry = Entry { name: name.clone(), id, follows: 1, record: Record::Deleted };
-        Request::Commit(entry, Commit::pending().0)
+        Request::Commit(entry, None, Commit::pending().0)
     }
 
     #[tokio::test]

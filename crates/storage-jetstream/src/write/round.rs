@@ -88,6 +88,32 @@ impl Round {
         }
     }
 
+    /// Adds a part of an imported stream, with the state after it.
+    pub(crate) fn import(
+        &mut self,
+        shard: u32,
+        index: &Index,
+        entry: Entry,
+        state: StreamState,
+        completer: Completer,
+    ) {
+        let Entry { name, id, record, .. } = entry;
+        let known = index.by_name(&name);
+        let is_taken = self.names.insert(name.clone(), id).is_some()
+            || known.as_ref().is_some_and(|life| life.id != id);
+        let position = state.tail.checked_sub(record.batch().map_or(0, |batch| batch.size()));
+        let Some(position) = position.filter(|_| !is_taken) else {
+            return completer.complete(Err(StorageError::Conflict));
+        };
+        let (is_new, at) = (known.is_none(), self.streams.len());
+        let life = known.unwrap_or_else(|| Life::new(id, name, shard, LifeState::default()));
+        // The state does not follow from the records, so it must be written.
+        life.set(LifeState { credit: 0, ..life.held() });
+        self.add(life, Some(state), position, is_new);
+        self.streams[at].records.push(record);
+        self.streams[at].completers.push(completer);
+    }
+
     fn check(&mut self, shard: u32, index: &Index, entry: &Entry) -> Result<usize, StorageError> {
         let size = entry.record.batch().map_or(0, |batch| batch.size());
         let limit = self.limits.record_bytes();

@@ -66,8 +66,8 @@ impl Writer {
     async fn gather(&self, requests: Vec<Request>) -> Round {
         let mut round = Round::new(self.streams.limits());
         let commits = requests.iter().filter_map(|request| match request {
-            Request::Commit(entry, _) => Some(entry.id),
-            Request::Barrier(_) | Request::Proof(_) => None,
+            Request::Commit(entry, None, _) => Some(entry.id),
+            _ => None,
         });
         let ids: HashSet<_> = commits.collect();
         let lives = ids.into_iter().filter_map(|id| self.streams.index.by_id(id));
@@ -82,7 +82,10 @@ impl Writer {
         }
         for request in requests {
             match request {
-                Request::Commit(entry, completer) => {
+                Request::Commit(entry, Some(state), completer) => {
+                    round.import(self.shard, &self.streams.index, entry, *state, completer);
+                }
+                Request::Commit(entry, None, completer) => {
                     match failed.iter().find(|(id, _)| *id == entry.id) {
                         Some((_, error)) => completer.complete(Err(error.clone())),
                         None => round.commit(self.shard, &self.streams.index, entry, completer),

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::RwLock;
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, FilePart, Range, Revision, Storage, StorageError, StorageHealth,
     StorageProblemKind, StorageStats,
@@ -58,6 +58,11 @@ impl Storage for AttachedStorage {
 
     fn commit(&self, entry: Entry) -> Commit {
         let commit = self.with(|storage| storage.commit(entry));
+        commit.unwrap_or_else(|| Commit::ready(Err(StorageError::Fenced)))
+    }
+
+    fn import(&self, name: StreamName, state: StreamState, messages: Option<Batch>) -> Commit {
+        let commit = self.with(|storage| storage.import(name, state, messages));
         commit.unwrap_or_else(|| Commit::ready(Err(StorageError::Fenced)))
     }
 

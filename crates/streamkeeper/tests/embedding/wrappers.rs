@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use streamkeeper::protocol::stream::{Numbered, RestoreId, StreamState};
+use streamkeeper::protocol::stream::{Numbered, Record, RestoreId, StreamConfig, StreamState};
+use streamkeeper::protocol::{Batch, Timestamp};
 use streamkeeper::storage::{
     Chunk, Commit, Entry, Eraser, FilePart, Range, Storage, StorageError, StorageHealth,
     StorageStats, async_trait,
@@ -80,6 +81,11 @@ impl Storage for Spy {
         Ok(self.called("load_without_producers"))
     }
 
+    fn import(&self, _: StreamName, _: StreamState, _: Option<Batch>) -> Commit {
+        self.called::<()>("import");
+        Commit::ready(Ok(()))
+    }
+
     fn find_in_files(&self, _: &Range) -> Vec<FilePart> {
         self.called("find_in_files")
     }
@@ -152,8 +158,13 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.last_restore();
     wrapper.name_of(id);
     wrapper.close().await;
+    let (config, at, mut state) = (StreamConfig::default(), Timestamp::from_millis(1), None);
+    let created = Record::Created { id, config, origin: None, batch: None, closed: false, at };
+    StreamState::fold(&mut state, &created);
+    wrapper.import(s, state.unwrap(), None).await.unwrap();
     let expected = "load_without_producers find_in_files numbered_before scheduled is_unscheduled \
-                    eraser health stats set_cache_bytes set_idle last_restore name_of close";
+                    eraser health stats set_cache_bytes set_idle last_restore name_of close \
+                    import";
     assert_eq!(calls.lock().unwrap().join(" "), expected);
 }
 

@@ -13,6 +13,18 @@ use crate::config::StreamQuota;
 /// Number of names per storage request.
 const PAGE: usize = 1000;
 
+/// The names of the resources that quotas limit.
+pub(super) const KINDS: [&str; 5] = ["streams", "forks", "bytes", "producers", "subscriptions"];
+
+/// A number for each of the [`KINDS`].
+pub(super) type Totals = [u64; KINDS.len()];
+
+/// The limits of a quota; `u64::MAX` where it has none.
+pub(super) fn limits(of: &StreamQuota) -> Totals {
+    [of.streams, of.forks, of.bytes, of.producers, of.subscriptions]
+        .map(|it| it.unwrap_or(u64::MAX))
+}
+
 /// The resources that quotas limit. Producers and subscriptions are sets, because they occur
 /// repeatedly but count once.
 #[derive(Debug, Default)]
@@ -34,23 +46,19 @@ pub(super) fn key(of: &impl Hash) -> u64 {
 }
 
 impl Usage {
+    pub(super) fn totals(&self) -> Totals {
+        let (producers, subscriptions) = (self.producers.len(), self.subscriptions.len());
+        [self.streams, self.forks, self.bytes, producers as u64, subscriptions as u64]
+    }
+
     /// Returns the name of the limit that `more` would exceed.
-    pub(super) fn exceeded(&self, more: &Self, limit: &StreamQuota) -> Option<&'static str> {
-        let sum = |used: u64, more: u64| if more == 0 { 0 } else { used.saturating_add(more) };
-        let union = |used: &HashSet<u64>, more: &HashSet<u64>| match more.difference(used).count() {
-            0 => 0,
-            new => (used.len() + new) as u64,
-        };
-        let after = [
-            ("streams", sum(self.streams, more.streams), limit.streams),
-            ("forks", sum(self.forks, more.forks), limit.forks),
-            ("bytes", sum(self.bytes, more.bytes), limit.bytes),
-            ("producers", union(&self.producers, &more.producers), limit.producers),
-            ("subscriptions", union(&self.subscriptions, &more.subscriptions), limit.subscriptions),
-        ];
-        let exceeded =
-            |&(_, after, limit): &(_, u64, Option<u64>)| limit.is_some_and(|most| after > most);
-        after.iter().find(|kind| exceeded(kind)).map(|(what, ..)| *what)
+    pub(super) fn exceeded(&self, more: &Self, limits: Totals) -> Option<&'static str> {
+        let producers = more.producers.difference(&self.producers).count() as u64;
+        let subscriptions = more.subscriptions.difference(&self.subscriptions).count() as u64;
+        let (used, new) =
+            (self.totals(), [more.streams, more.forks, more.bytes, producers, subscriptions]);
+        let exceeds = |at: &usize| new[*at] > 0 && used[*at].saturating_add(new[*at]) > limits[*at];
+        (0..KINDS.len()).find(exceeds).map(|at| KINDS[at])
     }
 
     /// Adds admitted resources. Sets without a limit are not stored.
@@ -163,15 +171,15 @@ mod tests {
         let stream = Usage { streams: 1, ..Usage::default() };
         let mut used = Usage::default();
         for id in [1, 1, 2, 2, 1] {
-            assert_eq!(used.exceeded(&producer(id), &limit), None);
+            assert_eq!(used.exceeded(&producer(id), limits(&limit)), None);
             used.add(&producer(id), &limit);
         }
-        assert_eq!(used.exceeded(&producer(3), &limit), Some("producers"));
-        assert_eq!(used.exceeded(&stream, &limit), None);
+        assert_eq!(used.exceeded(&producer(3), limits(&limit)), Some("producers"));
+        assert_eq!(used.exceeded(&stream, limits(&limit)), None);
         used.begin_count();
         used.add(&stream, &limit);
         used.end_count(Usage { streams: 1, ..producer(1) }, &limit);
-        assert_eq!(used.exceeded(&producer(3), &limit), None);
-        assert_eq!(used.exceeded(&stream, &limit), Some("streams"));
+        assert_eq!(used.exceeded(&producer(3), limits(&limit)), None);
+        assert_eq!(used.exceeded(&stream, limits(&limit)), Some("streams"));
     }
 }

@@ -94,7 +94,9 @@ impl From<Refusal> for Problem {
                 conflict("log_level_fixed", detail.to_owned())
             }
             Refusal::NotOnDisk => {
-                conflict("not_on_disk", "the streams are in memory (--storage memory)".to_owned())
+                let detail = "this server has no log on its disk. With --storage jetstream, use \
+                              `streamkeeper backup nats://HOST DIR`; --storage memory has no backup";
+                conflict("not_on_disk", detail.to_owned())
             }
             Refusal::BackupRuns => {
                 conflict("backup_runs", "another backup is being made; try again later".to_owned())

@@ -118,7 +118,10 @@ pub enum EraseError {
         forks: Vec<StreamName>,
     },
     /// The storage has no [`Eraser`].
-    #[error("this storage cannot erase single messages; trim or delete the stream instead")]
+    #[error(
+        "this storage cannot erase messages. A trim or a deletion makes them unreadable, but their \
+         bytes may stay in its files"
+    )]
     Unsupported,
 }
 

@@ -1,0 +1,259 @@
+//! Exports a cluster while it runs: writes a snapshot in the format of a log's export.
+//!
+//! Only [`export`] knows of JetStream. The rest works with any storage that does not change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::path::Path;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::stream::{StreamId, StreamState};
+use streamkeeper_server::config::NatsConfig;
+use streamkeeper_storage::{Chunk, Range, Storage, StorageError, durable};
+use streamkeeper_storage_log::ExportReport;
+use streamkeeper_storage_log::lines::{ExportWriter, Exported, LINE_BYTES};
+
+use crate::progress;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
+
+/// Number of streams that are read concurrently.
+const AT_ONCE: usize = 32;
+/// Number of names that are listed at once.
+const NAMES: usize = 4096;
+
+/// The streams to export, without their states: there may be millions.
+type Outlines = BTreeMap<StreamId, Outline>;
+
+#[derive(Debug)]
+struct Outline {
+    name: StreamName,
+    version: u64,
+    /// The positions of the messages that the stream stores itself.
+    span: (u64, u64),
+    /// Whether it needs version 2 of the export.
+    is_newer: bool,
+    /// For a fork: its source, and the last stream whose data it inherits.
+    origin: Option<(StreamId, Option<StreamId>)>,
+    forks: BTreeSet<StreamId>,
+}
+
+/// Writes the streams with a prefix, and the sources of their forks. Writes the webhook keys to
+/// the file `keys`, if the cluster has any.
+pub(crate) async fn export(
+    nats: &NatsConfig,
+    prefix: &str,
+    keys: Option<&Path>,
+    output: &mut dyn Write,
+) -> Result<ExportReport, Failure> {
+    let taken = streamkeeper_server::cluster::snapshot(nats).await;
+    let (snapshot, stored_keys) = taken.map_err(|error| super::failed(nats, &error))?;
+    if let Some((file, keys)) = keys.zip(stored_keys) {
+        let written = durable::replace(file, &keys, durable::PRIVATE);
+        written.map_err(|error| Failure::general(format!("{}: {error}", file.display())))?;
+    }
+    let mut outlines = outlines(&snapshot).await?;
+    for name in leave_out_orphans(&mut outlines) {
+        note(format_args!(
+            "left out, because it was created or deleted during the export: `{name}`"
+        ));
+    }
+    let ancestors = choose(&mut outlines, prefix);
+    let bytes = write(&snapshot, &outlines, output).await?;
+    Ok(ExportReport { streams: outlines.len() as u64, bytes, ancestors })
+}
+
+async fn outlines(storage: &dyn Storage) -> Result<Outlines, Failure> {
+    let (mut outlines, mut after) = (Outlines::new(), None);
+    let bar = progress::streams();
+    loop {
+        let names = storage.list("", after.as_ref(), NAMES).await.map_err(Failure::general)?;
+        after = names.last().cloned();
+        bar.inc_length(names.len() as u64);
+        let loads = stream::iter(names).map(async |name| {
+            let state = load(storage, &name).await?;
+            bar.inc(1);
+            Ok::<_, Failure>((state.id, Outline::of(name, &state)))
+        });
+        outlines.extend(loads.buffered(AT_ONCE).try_collect::<Vec<_>>().await?);
+        if after.is_none() {
+            bar.finish_and_clear();
+            return Ok(outlines);
+        }
+    }
+}
+
+impl Outline {
+    fn of(name: StreamName, state: &StreamState) -> Self {
+        let origin = state.origin.as_deref();
+        Self {
+            name,
+            version: state.version,
+            span: (state.kept().max(origin.map_or(0, |origin| origin.point())), state.tail),
+            is_newer: state.config.folded || state.restore_points().next().is_some(),
+            origin: origin.map(|it| (it.source_id, it.lineage.last().map(|ancestor| ancestor.id))),
+            forks: state.forks.keys().copied().collect(),
+        }
+    }
+}
+
+/// The stream that keeps the inherited data of a fork, and the reference that it must have. That is
+/// the source, unless an export by prefix has left it out because it has none of the data.
+fn holder(outlines: &Outlines, fork: StreamId) -> Option<(StreamId, StreamId)> {
+    let (source, ancestor) = outlines.get(&fork)?.origin?;
+    if outlines.contains_key(&source) { Some((source, fork)) } else { Some((ancestor?, source)) }
+}
+
+/// Removes the forks whose source lacks their reference, and returns their names.
+///
+/// A reference is written before its fork, and released after the fork has ended. So such a fork
+/// was created or deleted after the source's shard was seen, and an export need not have it. With
+/// it, a restored source could get other data at the positions that the fork inherits.
+fn leave_out_orphans(outlines: &mut Outlines) -> Vec<StreamName> {
+    let mut names = Vec::new();
+    loop {
+        let is_orphan = |id: &StreamId| {
+            holder(outlines, *id).is_some_and(|(holder, reference)| {
+                !outlines.get(&holder).is_some_and(|holder| holder.forks.contains(&reference))
+            })
+        };
+        let orphans: Vec<StreamId> = outlines.keys().copied().filter(is_orphan).collect();
+        if orphans.is_empty() {
+            return names;
+        }
+        names.extend(orphans.iter().filter_map(|id| Some(outlines.remove(id)?.name)));
+    }
+}
+
+/// Keeps the streams with a prefix, and their sources. Returns the names of the latter.
+fn choose(outlines: &mut Outlines, prefix: &str) -> Vec<String> {
+    let has_prefix = |outline: &Outline| outline.name.as_str().starts_with(prefix);
+    let mut sources = BTreeSet::new();
+    for (id, _) in outlines.iter().filter(|(_, outline)| has_prefix(outline)) {
+        let mut fork = *id;
+        while let Some((source, _)) = holder(outlines, fork).filter(|it| sources.insert(it.0)) {
+            fork = source;
+        }
+    }
+    outlines.retain(|id, outline| has_prefix(outline) || sources.contains(id));
+    outlines.values().filter(|it| !has_prefix(it)).map(|it| it.name.to_string()).collect()
+}
+
+/// Writes the streams. Returns the size of their messages.
+async fn write(
+    storage: &dyn Storage,
+    outlines: &Outlines,
+    output: &mut dyn Write,
+) -> Result<u64, Failure> {
+    let total = outlines.values().map(|Outline { span: (from, until), .. }| until - from).sum();
+    let version = if outlines.values().any(|outline| outline.is_newer) { 2 } else { 1 };
+    let mut writer = ExportWriter::new(output, version, outlines.len() as u64, total)?;
+    // Most streams are small, so their first pages are read ahead.
+    let ahead = stream::iter(outlines).map(async |(id, outline)| {
+        let state = load(storage, &outline.name).await?;
+        if (state.id, state.version) != (*id, outline.version) {
+            return Err(unreadable(&outline.name, &StorageError::Conflict));
+        }
+        Ok((outline, state, page(storage, *id, outline, outline.span.0).await?))
+    });
+    let (mut ahead, bar, mut done) = (ahead.buffered(AT_ONCE), progress::bytes(), 0);
+    while let Some((outline, state, mut chunks)) = ahead.try_next().await? {
+        let (id, name) = (state.id, outline.name.clone());
+        writer.stream(&Exported { name, state, damaged: None, gaps: Vec::new() })?;
+        while let Some(end) = chunks.last().map(Chunk::end) {
+            for chunk in &chunks {
+                writer.messages(chunk)?;
+                done += chunk.batch.size();
+            }
+            progress::show(&bar, done, total);
+            chunks = page(storage, id, outline, end).await?;
+        }
+    }
+    bar.finish_and_clear();
+    writer.finish()?;
+    Ok(total)
+}
+
+async fn load(storage: &dyn Storage, name: &StreamName) -> Result<StreamState, Failure> {
+    let state = storage.load(name).await.and_then(|state| state.ok_or(StorageError::NotFound));
+    state.map_err(|error| unreadable(name, &error))
+}
+
+/// Reads the messages that begin exactly at a position; none at the tail.
+async fn page(
+    storage: &dyn Storage,
+    id: StreamId,
+    Outline { name, span: (_, until), .. }: &Outline,
+    from: u64,
+) -> Result<Vec<Chunk>, Failure> {
+    let range =
+        Range { name: Some(name.clone()), id, from, until: *until, max_bytes: LINE_BYTES as u64 };
+    let chunks = storage.read(range).await.map_err(|error| unreadable(name, &error))?;
+    if chunks.first().map_or(*until, |chunk| chunk.position) != from {
+        return Err(unreadable(name, &StorageError::NotFound));
+    }
+    Ok(chunks)
+}
+
+fn unreadable(name: &StreamName, error: &StorageError) -> Failure {
+    Failure::general(format!(
+        "stream `{name}`: {error}. The export is incomplete. A node may have purged the data \
+         meanwhile, because it is older than 0.1.2 or did not reach this process: try again"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(name: char) -> StreamId {
+        serde_json::from_value(format!("{:032x}", u32::from(name)).into()).expect("an id")
+    }
+
+    /// Streams named by a letter: each with its source and last ancestor, and with its forks.
+    fn streams(all: &[(char, &str, &str)]) -> Outlines {
+        let outline = |(name, origin, forks): &(char, &str, &str)| {
+            let mut origin = origin.chars().map(id);
+            let outline = Outline {
+                name: StreamName::new(&name.to_string()).expect("a name"),
+                version: 1,
+                span: (0, 0),
+                is_newer: false,
+                origin: origin.next().map(|source| (source, origin.next())),
+                forks: forks.chars().map(id).collect(),
+            };
+            (id(*name), outline)
+        };
+        all.iter().map(outline).collect()
+    }
+
+    #[test]
+    fn a_fork_is_exported_only_if_its_source_keeps_its_data() {
+        for (all, kept) in [
+            (&[('a', "", "b"), ('b', "aa", "")][..], "ab"),
+            // The source was seen before the fork was created. The fork of the fork goes, too.
+            (&[('a', "", ""), ('b', "aa", "c"), ('c', "bb", "")], "a"),
+            (&[('b', "aa", "")], ""),
+            (&[('a', "", ""), ('c', "ba", "")], "a"),
+            // A reference without a fork does no harm.
+            (&[('a', "", "b")], "a"),
+            // An earlier export by prefix has left out a source that has none of the data.
+            (&[('a', "", "b"), ('c', "ba", "")], "ac"),
+            (&[('b', "a", "")], "b"),
+        ] {
+            let mut outlines = streams(all);
+            let left_out = leave_out_orphans(&mut outlines);
+            let names: String = outlines.values().map(|outline| outline.name.as_str()).collect();
+            assert_eq!((&*names, left_out.len()), (kept, all.len() - kept.len()), "{all:?}");
+        }
+    }
+
+    #[test]
+    fn a_prefix_includes_the_sources_of_its_forks() {
+        let mut outlines =
+            streams(&[('a', "", "b"), ('b', "aa", "c"), ('c', "bb", ""), ('d', "", "")]);
+        assert_eq!(choose(&mut outlines, "c"), ["a", "b"]);
+        assert_eq!(outlines.len(), 3);
+    }
+}

@@ -1,0 +1,126 @@
+//! Quotas of a cluster: each node counts its own shards, and asks the others for their usage.
+//!
+//! A write is first added here, and then checked against the answers. So two nodes cannot take the
+//! same room. Far from the limit, a node asks only now and then.
+
+use std::array;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, from_value, json};
+use streamkeeper_http::Reservation;
+use tokio::time::{Instant, timeout};
+
+use super::usage::{KINDS, Totals, Usage, limits};
+use super::{COUNT_PATIENCE, Quota, Quotas};
+use crate::cluster::ClusterNode;
+use crate::config::StreamQuota;
+
+/// Time for which the answers of the other nodes are used.
+const VALIDITY: Duration = Duration::from_secs(1);
+
+/// The usage of a quota on the other nodes.
+#[derive(Default)]
+pub(super) struct Elsewhere {
+    totals: Totals,
+    /// The usage that this node may reach without asking again, and until when.
+    allowance: Option<(Totals, Instant)>,
+}
+
+impl Elsewhere {
+    /// The limits, without the part that the other nodes use.
+    pub(super) fn room(&self, limit: &StreamQuota) -> Totals {
+        let limits = limits(limit);
+        array::from_fn(|at| limits[at].saturating_sub(self.totals[at]))
+    }
+
+    fn allows(&self, kind: usize, used: u64) -> bool {
+        self.allowance.is_some_and(|(most, until)| used <= most[kind] && Instant::now() < until)
+    }
+}
+
+impl Quotas {
+    /// Answers the other nodes, and includes their usage from now on.
+    pub(crate) fn share(self: &Arc<Self>, node: &Arc<dyn ClusterNode>) {
+        self.node.get_or_init(|| node.clone());
+        let quotas = Arc::downgrade(self);
+        node.answer_usage(Box::new(move |question| {
+            let asked = quotas.upgrade().zip(from_value::<(String, bool)>(question).ok());
+            Box::pin(async move {
+                let Some((quotas, (name, recounts))) = asked else { return Value::Null };
+                if recounts {
+                    quotas.recount(&name).await;
+                }
+                let used = |it: &Quota| (it.limit.to_string(), json!(it.used.lock().totals()));
+                quotas.of(&name).map(used).collect()
+            })
+        }));
+    }
+
+    /// The shards of this node.
+    pub(super) fn shards(&self) -> Option<Vec<u32>> {
+        let status = self.node.get()?.status();
+        status.nodes.into_iter().find(|node| node.name == status.node).map(|node| node.shards)
+    }
+
+    /// Like [`admit`](Self::admit), for the usage of all nodes.
+    pub(super) async fn admit_everywhere(
+        &self,
+        name: &str,
+        more: &Usage,
+    ) -> Result<Reservation, (&Quota, &'static str)> {
+        let Some(first) = self.node.get().and_then(|_| self.of(name).next()) else {
+            return self.admit(name, more);
+        };
+        // Requests that were added together could refuse each other.
+        let _turn = first.turn.lock().await;
+        let before: Vec<Totals> = self.of(name).map(|it| it.used.lock().totals()).collect();
+        let reservation = self.admit(name, more)?;
+        let mut doubtful = Vec::new();
+        for (quota, before) in self.of(name).zip(before) {
+            let (used, limits) = (quota.used.lock().totals(), limits(&quota.limit));
+            let grown =
+                (0..KINDS.len()).filter(|at| used[*at] > before[*at] && limits[*at] < u64::MAX);
+            let beyond = grown.filter(|at| !quota.elsewhere.lock().allows(*at, used[*at]));
+            doubtful.extend(beyond.map(|at| (quota, at, used[at])));
+        }
+        if !doubtful.is_empty() {
+            self.ask_others(name, false).await;
+        }
+        let exceeds = |(it, at, used): &&(&Quota, usize, u64)| {
+            *used > it.elsewhere.lock().room(&it.limit)[*at]
+        };
+        doubtful
+            .iter()
+            .find(exceeds)
+            .map_or(Ok(reservation), |(quota, at, _)| Err((quota, KINDS[*at])))
+    }
+
+    /// Updates the usage of the other nodes. With `recounts` they count it first. Unless all
+    /// answer, their last answers stay.
+    pub(super) async fn ask_others(&self, name: &str, recounts: bool) {
+        let Some(node) = self.node.get() else { return };
+        let patience = COUNT_PATIENCE * if recounts { 2 } else { 1 };
+        let answers = timeout(patience, node.usage_of_others(json!([name, recounts]))).await;
+        let parse = |answer| from_value::<HashMap<String, Totals>>(answer).unwrap_or_default();
+        let answers: Option<Vec<_>> =
+            answers.ok().flatten().map(|all| all.into_iter().map(parse).collect());
+        let nodes = node.status().nodes.len().max(1) as u64;
+        for quota in self.of(name) {
+            let (used, mut elsewhere) = (quota.used.lock().totals(), quota.elsewhere.lock());
+            if let Some(answers) = &answers {
+                let key = quota.limit.to_string();
+                let of_nodes = || answers.iter().filter_map(|answer| answer.get(&key));
+                elsewhere.totals = array::from_fn(|at| {
+                    of_nodes().fold(0, |sum: u64, it| sum.saturating_add(it[at]))
+                });
+            }
+            // All nodes together take at most half of the free room without asking.
+            let room = elsewhere.room(&quota.limit);
+            let most =
+                array::from_fn(|at| used[at] + room[at].saturating_sub(used[at]) / (2 * nodes));
+            elsewhere.allowance = Some((most, Instant::now() + VALIDITY));
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Moves all streams out of JetStream and into it: a snapshot of a cluster that may be running, and
+//! an import into an empty one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_nats::jetstream::kv;
+use async_nats::jetstream::stream::LastRawMessageErrorKind;
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, TryFutureExt};
+use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::stream::StreamState;
+use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
+
+use crate::connect::{self, Connected, SHARDS, patiently};
+use crate::format::{FORMAT_KEY, IMPORTING};
+use crate::nats::options::JetStreamOptions;
+use crate::storage::JetStreamStorage;
+use crate::streams::Streams;
+use crate::streams::fetch::Source;
+use crate::streams::index::Life;
+use crate::streams::takeover::{self, Failure};
+use crate::task::Background;
+
+/// Maximum time to retry while JetStream elects a leader, and the timeout of a purge.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The streams of a cluster, read-only, with everything that was acknowledged before the snapshot
+/// was taken. Its nodes keep running.
+///
+/// Each shard is seen at another moment, so a fork may lack its source. Nodes purge nothing while
+/// they reach this process. If data is purged all the same, reading it fails.
+pub struct JetStreamSnapshot {
+    streams: Streams,
+    bucket: kv::Store,
+    _answers: Background,
+}
+
+impl JetStreamSnapshot {
+    /// Takes a snapshot.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer, or the data has an unknown format.
+    pub async fn take(options: JetStreamOptions) -> Result<Self, Failure> {
+        let Connected { source, bucket, shards } = connect::open(&options, false).await?;
+        let client = source.link.client.clone();
+        let questions = client.subscribe(source.names.snapshots()).await?;
+        let mut answers = Some(questions.for_each(move |question| {
+            let client = client.clone();
+            async move {
+                let Some(reply) = question.reply else { return };
+                // Without a connection, the reads fail, too.
+                let _ = client.publish(reply, Bytes::new()).await;
+            }
+        }));
+        let answers = Background::start("holding back purges", move || {
+            futures::future::OptionFuture::from(answers.take()).map(drop)
+        });
+        let streams = Streams::new(source, &options);
+        for shard in 0..shards {
+            streams.index.insert(living(&streams.source, shard).await?);
+        }
+        Ok(Self { streams, bucket, _answers: answers })
+    }
+
+    /// A value in the bucket of the cluster.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer.
+    pub async fn value(&self, key: &str) -> Result<Option<Bytes>, Failure> {
+        Ok(patiently(PATIENCE, || self.bucket.get(key), |_| true).await?)
+    }
+}
+
+/// Lists the streams of a shard with all their acknowledged records, without writing to it.
+async fn living(source: &Source, shard: u32) -> Result<Vec<Arc<Life>>, StorageError> {
+    let scan = async || -> Result<_, Failure> {
+        let stream =
+            source.jetstream(PATIENCE / 6).get_stream_no_info(source.names.stream(shard)).await?;
+        // The leader answers this. The scan may come from another server, which must have as much.
+        match stream.get_last_raw_message_by_subject(&source.names.all(shard)).await {
+            Err(error) if error.kind() == LastRawMessageErrorKind::NoMessageFound => Ok(Vec::new()),
+            last => takeover::scan(source, shard, last?.sequence, false).await,
+        }
+    };
+    let failed = |error| StorageError::Unavailable(format!("shard {shard}: {error}"));
+    let mut lives = patiently(PATIENCE, || scan().map_err(failed), |_| true).await?;
+    lives.retain(|life| !life.held().ended);
+    Ok(lives)
+}
+
+#[async_trait]
+impl Storage for JetStreamSnapshot {
+    async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
+        let Some(life) = self.streams.index.by_name(name) else { return Ok(None) };
+        Ok(self.streams.state(&life).await?.map(Arc::unwrap_or_clone))
+    }
+
+    fn commit(&self, _: Entry) -> Commit {
+        Commit::ready(Err(StorageError::Fenced))
+    }
+
+    async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {
+        let life = self.streams.index.by_id(range.id).ok_or(StorageError::NotFound)?;
+        self.streams.read(&life, &range).await
+    }
+
+    async fn list(
+        &self,
+        prefix: &str,
+        after: Option<&StreamName>,
+        limit: usize,
+    ) -> Result<Vec<StreamName>, StorageError> {
+        Ok(self.streams.index.select(prefix, after, limit, |_| true))
+    }
+}
+
+/// An import into a cluster without streams. No node starts between [`begin`](Self::begin) and
+/// [`finish`](Self::finish), even if the import is interrupted.
+pub struct JetStreamImport {
+    /// The storage that takes the streams, see [`Storage::import`].
+    pub storage: JetStreamStorage,
+    source: Source,
+    bucket: kv::Store,
+    /// The revision of the format in the bucket. A later import changes it, and this one fails.
+    revision: u64,
+}
+
+impl JetStreamImport {
+    /// Connects to the cluster, and creates it if necessary.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer, or the data has an unknown format.
+    pub async fn connect(options: JetStreamOptions) -> Result<Self, Failure> {
+        let Connected { source, bucket, shards } = connect::open(&options, true).await?;
+        let storage = JetStreamStorage::start(source.clone(), shards, options);
+        Ok(Self { storage, source, bucket, revision: 0 })
+    }
+
+    /// Removes the data of an interrupted import, and takes over all shards.
+    ///
+    /// # Errors
+    ///
+    /// The cluster has streams, or JetStream does not answer.
+    pub async fn begin(&mut self) -> Result<(), Failure> {
+        const OCCUPIED: &str =
+            "it has streams already, and nothing was imported: choose another --cluster-name";
+        let format = self.bucket.entry(FORMAT_KEY).await?;
+        self.revision = format.as_ref().map_or(0, |format| format.revision);
+        let is_repeated = format.is_some_and(|format| format.value == IMPORTING);
+        if is_repeated {
+            self.set_format(IMPORTING).await?;
+        }
+        let jetstream = self.source.jetstream(PATIENCE);
+        for shard in 0..self.storage.shard_count() {
+            if is_repeated {
+                jetstream
+                    .get_stream_no_info(self.source.names.stream(shard))
+                    .await?
+                    .purge()
+                    .await?;
+            } else if !living(&self.source, shard).await?.is_empty() {
+                // Checked before the takeover, which would stop a server that uses the cluster.
+                return Err(OCCUPIED.into());
+            }
+        }
+        self.storage.acquire_all("an import").await?;
+        if !self.storage.list("", None, 1).await?.is_empty() {
+            return Err(OCCUPIED.into());
+        }
+        self.set_format(IMPORTING).await
+    }
+
+    /// Sets a value in the bucket of the cluster.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer.
+    pub async fn set_value(&self, key: &str, value: Vec<u8>) -> Result<(), Failure> {
+        Ok(self.bucket.put(key, value.into()).await.map(drop)?)
+    }
+
+    /// Lets nodes serve the streams. Their states may have restore points.
+    ///
+    /// # Errors
+    ///
+    /// Another import has begun, or JetStream does not answer.
+    pub async fn finish(mut self, has_restore_points: bool) -> Result<(), Failure> {
+        self.set_format(if has_restore_points { "2" } else { "1" }).await
+    }
+
+    async fn set_format(&mut self, format: &'static str) -> Result<(), Failure> {
+        self.revision = self.bucket.update(FORMAT_KEY, format.into(), self.revision).await?;
+        let count = self.storage.shard_count();
+        let shards =
+            if format == "1" { count.to_string() } else { format!("{count} format={format}") };
+        self.set_value(SHARDS, shards.into()).await
+    }
+}

@@ -1,0 +1,40 @@
+//! Quotas hold for all nodes together.
+
+use futures::future::join_all;
+use streamkeeper_testkit::{DEADLINE, until};
+
+use crate::ONE;
+use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quota_holds_for_all_nodes_together() {
+    let _one = ONE.lock().await;
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let flags = ["--quota", "streams=3:q/", "--quota", "streams=3:race/"];
+    let nodes = ["n1", "n2", "n3"].map(|name| world.node_with(name, &flags));
+    for node in &nodes {
+        node.until_shards(&["n1", "n2", "n3"].map(|name| (name, SHARDS / 3))).await;
+    }
+    let streams = async |prefix: &str| {
+        let fresh =
+            async |at: usize| nodes[at % 3].fresh(&format!("{prefix}/{at}"), "text/plain").await;
+        join_all((0..9).map(fresh)).await
+    };
+    let one_by_one = streams("q").await;
+    for stream in &one_by_one[..3] {
+        stream.send(&stream.put()).await.expect(201);
+    }
+    let late = &one_by_one[3];
+    assert!(late.send(&late.put()).await.text().contains("quota_exceeded"));
+    // Another node has freed the room.
+    one_by_one[1].delete().await.expect(204);
+    until(DEADLINE, "room", async || (late.send(&late.put()).await.status == 201).then_some(()))
+        .await;
+
+    let racing = streams("race").await;
+    let answers =
+        join_all(racing.iter().map(async |stream| stream.send(&stream.put()).await)).await;
+    let (created, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.status == 201);
+    assert!(created.len() <= 3, "{} streams", created.len());
+    assert!(refused.iter().all(|answer| answer.text().contains("quota_exceeded")));
+}

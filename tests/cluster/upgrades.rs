@@ -1,0 +1,110 @@
+//! Versions: stored data of an earlier release, data of a later one, and nodes of two versions.
+
+use async_nats::jetstream::{self, Context};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use serde_json::{Value, json};
+use streamkeeper_storage_jetstream::JetStreamStorage;
+use streamkeeper_testkit::stream::MOUNT;
+use streamkeeper_testkit::{DEADLINE, Request, Stream, until};
+
+use crate::ONE;
+use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+
+/// All messages of a cluster in format 1, by shard and sequence number, followed by its answers.
+const SAMPLE: &str = include_str!("format-1.jsonl");
+
+async fn connect(world: &World) -> Context {
+    jetstream::new(async_nats::connect(world.nats.urls()).await.unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_the_first_format_is_served_and_continued() {
+    let _one = ONE.lock().await;
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    drop(JetStreamStorage::connect(world.options()).await.unwrap());
+    let jetstream = connect(&world).await;
+    let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
+    // Releases up to 0.1.1 have no such key.
+    bucket.stream.purge().filter("$KV.streamkeeper.format").await.unwrap();
+    let lines = SAMPLE.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let (answers, messages): (Vec<_>, Vec<_>) = lines.partition(|line| line["read"].is_string());
+    for message in messages {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let mut headers = async_nats::HeaderMap::new();
+        if let Some([name, value]) = message["header"].as_array().map(Vec::as_slice) {
+            headers.insert(&*text(name), &*text(value));
+        }
+        let payload = BASE64.decode(text(&message["payload"])).unwrap().into();
+        let sent = jetstream.publish_with_headers(text(&message["subject"]), headers, payload);
+        sent.await.unwrap().await.unwrap();
+    }
+    for shard in 0..SHARDS {
+        let stream = jetstream.get_stream(format!("streamkeeper-{shard}")).await.unwrap();
+        stream.purge().filter(format!("streamkeeper.{shard}.purged")).await.unwrap();
+    }
+
+    let node = world.node("n1");
+    let text = Stream::at(node.address(), format!("{MOUNT}/text"), "text/plain");
+    for answer in answers {
+        let target = format!("{MOUNT}/{}", answer["read"].as_str().unwrap());
+        let read = text.send(&Request::new("GET", &target)).await;
+        assert_eq!(answer["status"], read.status, "{target}");
+        if read.status == 200 {
+            assert_eq!(answer["body"], read.text(), "{target}");
+            assert_eq!(answer["next"], read.header("stream-next-offset").unwrap(), "{target}");
+        }
+    }
+    text.send(&text.post("again").producer("p", 1, 3)).await.expect(204);
+    text.send(&text.post("p4").producer("p", 1, 4)).await.expect(200);
+    assert_eq!(text.text().await, "one p0 p1 p2 p3 p4");
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_refuse_data_of_a_later_format() {
+    let _one = ONE.lock().await;
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let running = world.node("n1");
+    running.until_shards(&[("n1", SHARDS)]).await;
+    let jetstream = connect(&world).await;
+    jetstream.get_key_value("streamkeeper").await.unwrap().put("format", "3".into()).await.unwrap();
+    jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
+    let error = world.try_node("n2").unwrap_err().to_string();
+    assert!(error.contains("has format \"3\"") && error.contains("newer streamkeeper"), "{error}");
+    running.until_shards(&[("n1", 0)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filter_that_an_older_node_would_ignore_is_refused() {
+    let _one = ONE.lock().await;
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let node = world.node("n1");
+    node.until_shards(&[("n1", SHARDS)]).await;
+    let stream = node.fresh("g/a", "application/json").await;
+    stream.send(&stream.put().body(r#"[{"a":1},{"a":2}]"#)).await.expect(201);
+    let jetstream = connect(&world).await;
+    let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
+    let own = bucket.get("node.n1").await.unwrap().unwrap();
+    assert_eq!(serde_json::from_slice::<Value>(&own).unwrap()["version"], 2);
+
+    // The heartbeat of 0.1.1. The node is leaving, so that it gets no shards.
+    let old =
+        json!({"url": node.server.url(), "shards": {}, "leaving": true, "start": 1, "beat": 1});
+    bucket.put("node.old", old.to_string().into()).await.unwrap();
+    jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
+    node.until_shards(&[("n1", SHARDS), ("old", 0)]).await;
+    let delete = Request::new("DELETE", format!("{}?where=a=1", stream.path));
+    let many = Request::new("GET", format!("{MOUNT}?prefix=g/&live=sse&offset=-1&wh%65re=a=1"));
+    for request in [&delete, &many] {
+        let refused = stream.send(request).await;
+        assert!(refused.status == 400 || refused.text().contains("node_too_old"), "{refused:?}");
+    }
+    stream.send(&delete).await.expect_problem(503, "node_too_old");
+    assert_eq!(stream.read("where=a=1").await.expect(200).text(), r#"[{"a":1}]"#);
+
+    bucket.delete("node.old").await.unwrap();
+    jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
+    let is_answered = async || (stream.send(&delete).await.status == 400).then_some(());
+    until(DEADLINE, "the answer of a cluster without old nodes", is_answered).await;
+}
