@@ -46,7 +46,7 @@ async fn a_name_is_that_of_one_node_until_it_is_dead() {
     assert!(!status().contains("n1"), "{}", status());
     let unknown = cluster(&world, &["undrain", "n1"]);
     let said = String::from_utf8(unknown.stderr).unwrap();
-    assert!(!unknown.status.success() && said.contains("there is no node \"n1\""), "{said}");
+    assert!(!unknown.status.success() && said.contains("unknown node \"n1\""), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

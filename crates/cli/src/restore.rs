@@ -14,9 +14,9 @@ use streamkeeper_storage_log::{Repair, check};
 use crate::backup::open;
 use crate::durable;
 use crate::progress;
+use crate::terminal;
+use crate::terminal::exit::Failure;
 use crate::terminal::output::{counted, note};
-use crate::verbs;
-use crate::verbs::exit::Failure;
 
 /// Restore a log from object storage
 ///
@@ -60,7 +60,8 @@ impl Restore {
 
     fn verify(&self) -> Result<(), Failure> {
         let bucket = open(&self.url)?;
-        let verified = verbs::block_on(async { verify(&bucket).await.map_err(Failure::general) })?;
+        let verified =
+            terminal::block_on(async { verify(&bucket).await.map_err(Failure::general) })?;
         for times in &verified.times {
             writeln!(
                 io::stdout(),
@@ -93,11 +94,9 @@ impl Restore {
                 "{target}: is there already; a restore makes a new directory"
             )));
         }
-        let mut partial = target.as_os_str().to_owned();
-        partial.push(".partial");
-        let partial = PathBuf::from(partial);
+        let partial = durable::partial(target);
         let bar = progress::bytes();
-        let restored = verbs::block_on(async {
+        let restored = terminal::block_on(async {
             let state = State::find(&bucket, self.at).await.map_err(Failure::general)?;
             let (bytes, requests) = (ByteSize::b(state.bytes()), state.requests());
             if self.dry_run {

@@ -10,9 +10,9 @@ use streamkeeper_server::{Clock, SystemClock};
 use streamkeeper_storage_log::hold;
 
 use crate::progress;
-use crate::verbs;
-use crate::verbs::exit::Failure;
-use crate::verbs::output::note;
+use crate::terminal;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
 
 /// Time for which a request is repeated.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -33,7 +33,7 @@ pub(super) fn upload(log: &Path, bucket: &Bucket) -> Result<(), Failure> {
     let time = SystemClock.now();
     let held = hold(log).map_err(Failure::general)?;
     let bar = progress::bytes();
-    let uploaded = verbs::block_on(async {
+    let uploaded = terminal::block_on(async {
         let mut show = |done, all| progress::show(&bar, done, all);
         back_up(held, bucket, time, &mut show).await.map_err(Failure::general)
     });

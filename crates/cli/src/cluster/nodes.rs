@@ -9,7 +9,7 @@ use streamkeeper_server::config::NatsConfig;
 
 use super::Action;
 use crate::findings::{Findings, Severity};
-use crate::verbs::exit::Failure;
+use crate::terminal::exit::Failure;
 
 /// Longer than the interval between two heartbeats, unless --cluster-lease exceeds 8 s.
 const LOOK: Duration = Duration::from_millis(2500);
@@ -106,7 +106,7 @@ async fn find(bucket: &ClusterBucket, node: &str) -> Result<Sighting, Failure> {
     found.remove(node).ok_or_else(|| {
         let nodes: Vec<&str> = found.keys().map(String::as_str).collect();
         let others = if nodes.is_empty() { "none at all".into() } else { nodes.join(", ") };
-        Failure::general(format!("there is no node {node:?}; there is {others}"))
+        Failure::general(format!("unknown node {node:?}; known nodes: {others}"))
     })
 }
 

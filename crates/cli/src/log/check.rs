@@ -11,8 +11,8 @@ use streamkeeper_storage_log::{CheckReport, Repair, Repaired};
 
 use super::refused;
 use crate::progress;
-use crate::verbs::exit::Failure;
-use crate::verbs::output::note;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::note;
 
 /// Exit status if the log could not be checked.
 const COULD_NOT_LOOK: u8 = 2;

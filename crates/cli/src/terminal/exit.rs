@@ -50,10 +50,6 @@ impl Failure {
         Self { quiet: true, ..Self::general("") }
     }
 
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.quiet
-    }
-
     pub(crate) fn usage(message: impl fmt::Display) -> Self {
         Self::new(Code::Usage, message)
     }

@@ -106,7 +106,7 @@ impl Output {
 
 /// Escapes the characters that control a terminal or the direction of text, as in JSON. Tabs and
 /// line ends stay. Bytes that are not UTF-8 become `\xff`.
-pub(crate) fn escaped(text: &[u8]) -> String {
+fn escaped(text: &[u8]) -> String {
     let mut shown = String::with_capacity(text.len());
     for chunk in text.utf8_chunks() {
         for letter in chunk.valid().replace("\r\n", "\n").chars() {

@@ -56,21 +56,28 @@ fn the_metrics_page_lists_every_metric_and_no_other() {
 }
 
 #[test]
-fn every_metric_has_a_description() {
+fn every_metric_is_declared_as_it_is_recorded() {
     let list = "crates/server/src/telemetry/descriptions.rs";
-    let described = literals(&code(list));
+    let table = code(list);
     let files = sources("crates").into_iter();
     let files = files.filter(|file| file.contains("/src/") && !file.starts_with("crates/bench/"));
     let mut wrong = Vec::new();
     for file in files {
         let code = code(&file);
-        let calls = ["counter!(", "gauge!(", "histogram!("].map(|call| code.split(call).skip(1));
-        let names = calls
-            .into_iter()
-            .flatten()
-            .filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next());
-        let missing = names.filter(|name| !described.contains(*name));
-        wrong.extend(missing.map(|name| format!("{file} records {name}: describe it in {list}")));
+        for kind in ["Counter", "Gauge", "Histogram"] {
+            let call = format!("{}!(", kind.to_lowercase());
+            let calls = code.split(&call).skip(1);
+            for (name, rest) in
+                calls.filter_map(|rest| rest.trim_start().strip_prefix('"')?.split_once('"'))
+            {
+                let is_declared = |start| table.contains(&format!("({kind}, {start}, \"{name}\""));
+                // A series without labels would stay at zero beside those that have them.
+                let has_labels = rest.starts_with(',');
+                if !is_declared("Later") && (has_labels || !is_declared("Zero")) {
+                    wrong.push(format!("{file} records {name}: declare it as a {kind} in {list}, with `Later` if it has labels"));
+                }
+            }
+        }
     }
     report(wrong);
 }
