@@ -12,95 +12,100 @@ const MAX_LIVE_PAGE_BYTES: u64 = 1 << 20;
 /// The entry of [`AllowedOrigins::These`] for all loopback origins.
 pub(crate) const LOOPBACK: &str = "loopback";
 
-/// The configuration of a [`StreamService`](crate::StreamService).
-///
-/// Every field has a setter of the same name:
-///
-/// ```
-/// use std::time::Duration;
-/// use streamkeeper_http::{AllowedOrigins, HttpConfig};
-///
-/// let config = HttpConfig::default()
-///     .page_bytes(1 << 20)
-///     .long_poll_timeout(Duration::from_secs(20))
-///     .allowed_origins(AllowedOrigins::these(["https://app.example"]));
-/// assert_eq!(config.page_bytes, 1 << 20);
-/// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct HttpConfig {
-    /// Maximum number of message bytes in a response, unless a single message is larger. Pages are
-    /// read while they are sent, so large pages need no more memory than small ones. Default: 64
-    /// MiB.
-    pub page_bytes: u64,
-    /// Maximum number of message bytes in a compressed response. Text is compressed for clients
-    /// that accept gzip. Larger pages are sent uncompressed, directly from files where possible.
-    /// Zero disables compression. Default: 16 MiB.
-    pub compressed_page_bytes: u64,
-    /// Maximum total size of response data that waits for slow clients. Responses with up to 64 KiB
-    /// are not counted. Default: 256 MiB.
-    pub outgoing_bytes: usize,
-    /// Maximum time that a response waits for its share of `outgoing_bytes`. Default: 10 s.
-    pub outgoing_patience: Duration,
-    /// Maximum time that a long-poll waits for data. The client's `timeout` can only shorten it.
-    /// Default: 30 s.
-    pub long_poll_timeout: Duration,
-    /// Maximum lifetime of a server-sent-events connection. Reconnecting lets caches collapse
-    /// readers again (PROTOCOL.md section 10.2). Each connection ends up to 10 % earlier, so that
-    /// clients that connected together do not reconnect together. Default: 60 s.
-    pub sse_lifetime: Duration,
-    /// Maximum number of live readers of all streams. Further ones are rejected with 503. Zero:
-    /// unlimited. Default: 0.
-    pub max_live_readers: usize,
-    /// Maximum number of live readers per stream. Further ones are rejected with 503. Readers that
-    /// connect at the same moment can slightly exceed the limit. Zero: unlimited. Default: 0.
-    pub max_stream_readers: usize,
-    /// Time without an event after which a server-sent-events connection gets a comment. This keeps
-    /// proxies from closing the connection, and detects clients that are gone. Zero: never.
-    /// Default: 15 s.
-    pub sse_keep_alive: Duration,
-    /// Maximum size of a request body in bytes, both as sent and decompressed. Default: 16 MiB.
-    pub max_body_bytes: usize,
-    /// Maximum time without data from a request body. Default: 30 s.
-    pub body_timeout: Duration,
-    /// Minimum average rate of a request body in bytes per second, over each
-    /// [`Self::body_timeout`]. Default: 256.
-    pub min_body_rate: u64,
-    /// Maximum total time for a request body. Default: 10 min.
-    pub max_body_time: Duration,
-    /// Maximum total size of incomplete request bodies in bytes. Further ones are rejected with
-    /// 503. This is a part of the limit for pending data. The rest stays free for bodies that
-    /// arrive at once, however many slow clients there are. Default: 128 MiB.
-    pub max_arriving_bytes: usize,
-    /// Maximum number of live appends: bodies whose messages are stored as they arrive. Further
-    /// ones are rejected with 503. Zero: unlimited. Default: 10,000.
-    pub max_live_appends: usize,
-    /// Maximum time without data from a live append. The other limits for the time of bodies do not
-    /// apply to it. Zero: unlimited. Default: 1 h.
-    pub live_append_idle: Duration,
-    /// Caches that may store pages of history. Default: all caches.
-    pub cache: CacheVisibility,
-    /// Whether to trust `Forwarded`, `X-Forwarded-Proto` and `X-Forwarded-Host`, because a proxy
-    /// sets them. Default: no.
-    pub trust_forwarded: bool,
-    /// Whether clients use `https`, because the server itself speaks TLS. Default: no.
-    pub https: bool,
-    /// The base URL of the server for its clients, without the mount path and without a trailing
-    /// slash, such as `https://streams.example`. Used in `Location` and in the URLs of
-    /// subscriptions. Default: derived from the `Host` header of the request.
-    pub public_url: Option<String>,
-    /// The host names under which requests may address the server. Default: any.
+streamkeeper::settings! {
+    /// The configuration of a [`StreamService`](crate::StreamService).
     ///
-    /// A server without authentication must restrict them. Otherwise a web page whose name resolves
-    /// to this machine (DNS rebinding) would have the same origin.
-    pub allowed_hosts: AllowedHosts,
-    /// The origins of web pages that may use the server. Default: any.
-    pub allowed_origins: AllowedOrigins,
-    /// Whether `GET` at the mount point lists the streams. Default: yes.
-    pub listing: bool,
-    /// Other paths below which the server has the same streams. `Stream-Forked-From` may name a
-    /// stream below any of them. Default: none.
-    pub base_paths: Vec<String>,
+    /// Every field has a setter of the same name:
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use streamkeeper_http::{AllowedOrigins, HttpConfig};
+    ///
+    /// let config = HttpConfig::default()
+    ///     .page_bytes(1 << 20)
+    ///     .long_poll_timeout(Duration::from_secs(20))
+    ///     .allowed_origins(AllowedOrigins::these(["https://app.example"]));
+    /// assert_eq!(config.page_bytes, 1 << 20);
+    /// ```
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct HttpConfig {
+        /// Maximum number of message bytes in a response, unless a single message is larger. Pages
+        /// are read while they are sent, so large pages need no more memory than small ones.
+        /// Default: 64 MiB.
+        pub page_bytes: u64 = 64 << 20,
+        /// Maximum number of message bytes in a compressed response. Text is compressed for clients
+        /// that accept gzip. Larger pages are sent uncompressed, directly from files where
+        /// possible. Zero disables compression. Default: 16 MiB.
+        pub compressed_page_bytes: u64 = 16 << 20,
+        /// Maximum total size of response data that waits for slow clients. Responses with up to 64
+        /// KiB are not counted. Default: 256 MiB.
+        pub outgoing_bytes: usize = 256 << 20,
+        /// Maximum time that a response waits for its share of `outgoing_bytes`. Default: 10 s.
+        pub outgoing_patience: Duration = Duration::from_secs(10),
+        /// Maximum time that a long-poll waits for data. The client's `timeout` can only shorten
+        /// it. Default: 30 s.
+        pub long_poll_timeout: Duration = Duration::from_secs(30),
+        /// Maximum lifetime of a server-sent-events connection. Reconnecting lets caches collapse
+        /// readers again (PROTOCOL.md section 10.2). Each connection ends up to 10 % earlier, so
+        /// that clients that connected together do not reconnect together. Default: 60 s.
+        pub sse_lifetime: Duration = Duration::from_secs(60),
+        /// Maximum number of live readers of all streams. Further ones are rejected with 503. Zero:
+        /// unlimited. Default: 0.
+        pub max_live_readers: usize = 0,
+        /// Maximum number of live readers per stream. Further ones are rejected with 503. Readers
+        /// that connect at the same moment can slightly exceed the limit. Zero: unlimited. Default:
+        /// 0.
+        pub max_stream_readers: usize = 0,
+        /// Time without an event after which a server-sent-events connection gets a comment. This
+        /// keeps proxies from closing the connection, and detects clients that are gone. Zero:
+        /// never. Default: 15 s.
+        pub sse_keep_alive: Duration = Duration::from_secs(15),
+        /// Maximum size of a request body in bytes, both as sent and decompressed. Default: 16 MiB.
+        pub max_body_bytes: usize = 16 << 20,
+        /// Maximum time without data from a request body. Default: 30 s.
+        pub body_timeout: Duration = Duration::from_secs(30),
+        /// Minimum average rate of a request body in bytes per second, over each
+        /// [`Self::body_timeout`]. Default: 256.
+        pub min_body_rate: u64 = 256,
+        /// Maximum total time for a request body. Default: 10 min.
+        pub max_body_time: Duration = Duration::from_secs(600),
+        /// Maximum total size of incomplete request bodies in bytes. Further ones are rejected with
+        /// 503. This is a part of the limit for pending data. The rest stays free for bodies that
+        /// arrive at once, however many slow clients there are. Default: 128 MiB.
+        pub max_arriving_bytes: usize = 128 << 20,
+        /// Maximum number of live appends: bodies whose messages are stored as they arrive. Further
+        /// ones are rejected with 503. Zero: unlimited. Default: 10,000.
+        pub max_live_appends: usize = 10_000,
+        /// Maximum time without data from a live append. The other limits for the time of bodies do
+        /// not apply to it. Zero: unlimited. Default: 1 h.
+        pub live_append_idle: Duration = Duration::from_secs(3600),
+        /// Caches that may store pages of history. Default: all caches.
+        pub cache: CacheVisibility = CacheVisibility::Public,
+        /// Whether to trust `Forwarded`, `X-Forwarded-Proto` and `X-Forwarded-Host`, because a
+        /// proxy sets them. Default: no.
+        pub trust_forwarded: bool = false,
+        /// Whether clients use `https`, because the server itself speaks TLS. Default: no.
+        pub https: bool = false,
+        /// The host names under which requests may address the server. Default: any.
+        ///
+        /// A server without authentication must restrict them. Otherwise a web page whose name
+        /// resolves to this machine (DNS rebinding) would have the same origin.
+        pub allowed_hosts: AllowedHosts = AllowedHosts::Any,
+        /// The origins of web pages that may use the server. Default: any.
+        pub allowed_origins: AllowedOrigins = AllowedOrigins::Any,
+        /// Whether `GET` at the mount point lists the streams. Default: yes.
+        pub listing: bool = true,
+        /// Other paths below which the server has the same streams. `Stream-Forked-From` may name a
+        /// stream below any of them. Default: none.
+        pub base_paths: Vec<String> = Vec::new(),
+    }
+    without_setters {
+        /// The base URL of the server for its clients, without the mount path and without a
+        /// trailing slash, such as `https://streams.example`. Used in `Location` and in the URLs of
+        /// subscriptions. Default: derived from the `Host` header of the request.
+        pub public_url: Option<String> = None,
+    }
 }
 
 /// The caches that may store pages of history (section 10.1).
@@ -111,79 +116,6 @@ pub enum CacheVisibility {
     Public,
     /// Only the client's own cache. For streams that not everyone may read.
     Private,
-}
-
-impl Default for HttpConfig {
-    fn default() -> Self {
-        Self {
-            page_bytes: 64 << 20,
-            compressed_page_bytes: 16 << 20,
-            outgoing_bytes: 256 << 20,
-            outgoing_patience: Duration::from_secs(10),
-            long_poll_timeout: Duration::from_secs(30),
-            sse_lifetime: Duration::from_secs(60),
-            max_live_readers: 0,
-            max_stream_readers: 0,
-            sse_keep_alive: Duration::from_secs(15),
-            max_body_bytes: 16 << 20,
-            body_timeout: Duration::from_secs(30),
-            min_body_rate: 256,
-            max_body_time: Duration::from_secs(600),
-            max_arriving_bytes: 128 << 20,
-            max_live_appends: 10_000,
-            live_append_idle: Duration::from_secs(3600),
-            cache: CacheVisibility::Public,
-            trust_forwarded: false,
-            https: false,
-            public_url: None,
-            allowed_hosts: AllowedHosts::Any,
-            allowed_origins: AllowedOrigins::Any,
-            listing: true,
-            base_paths: Vec::new(),
-        }
-    }
-}
-
-/// Generates setters that take the type of the option.
-macro_rules! setters {
-    ($($option:ident: $type:ty),* $(,)?) => {
-        impl HttpConfig {
-            $(
-                #[doc = concat!("Sets [`", stringify!($option), "`](Self#structfield.", stringify!($option), ").")]
-                #[must_use]
-                pub fn $option(mut self, $option: $type) -> Self {
-                    self.$option = $option;
-                    self
-                }
-            )*
-        }
-    };
-}
-
-setters! {
-    page_bytes: u64,
-    compressed_page_bytes: u64,
-    outgoing_bytes: usize,
-    outgoing_patience: Duration,
-    long_poll_timeout: Duration,
-    sse_lifetime: Duration,
-    max_live_readers: usize,
-    max_stream_readers: usize,
-    sse_keep_alive: Duration,
-    max_body_bytes: usize,
-    body_timeout: Duration,
-    min_body_rate: u64,
-    max_body_time: Duration,
-    max_arriving_bytes: usize,
-    max_live_appends: usize,
-    live_append_idle: Duration,
-    cache: CacheVisibility,
-    trust_forwarded: bool,
-    https: bool,
-    allowed_hosts: AllowedHosts,
-    allowed_origins: AllowedOrigins,
-    listing: bool,
-    base_paths: Vec<String>,
 }
 
 impl HttpConfig {

@@ -86,7 +86,7 @@ where
 /// The producer of an append, if the headers are valid.
 pub(crate) fn producer(parts: &Parts) -> Option<ProducerId> {
     const PRODUCER_ID: HeaderName = HeaderName::from_static(header_name::PRODUCER_ID);
-    // Most appends have no producer. Comparing the few names is faster than hashing this one.
+    // Most appends have no producer. A scan of the headers is faster than a lookup.
     if parts.method != Method::POST || !parts.headers.keys().any(|name| name == PRODUCER_ID) {
         return None;
     }

@@ -17,7 +17,7 @@ impl Conditions {
     /// Reads the headers. Malformed entity tags match no page. A live read ignores
     /// `If-None-Match: *`, which would withhold the data that the client waits for.
     pub(crate) fn of(headers: &HeaderMap, is_live: bool) -> Self {
-        // Most reads have neither. Comparing the few names is faster than hashing these two.
+        // Most reads have neither. A scan of the headers is faster than a lookup.
         if !headers.keys().any(|name| name == IF_MATCH || name == IF_NONE_MATCH) {
             return Self { wanted: None, known: None };
         }

@@ -23,7 +23,7 @@ pub(crate) struct LiveAppends {
     /// A part of the memory for bodies that are arriving, so that paused writers leave some to
     /// others.
     pub(super) incomplete: ConnectionBodies,
-    /// One permit for each large piece from its collection until it is stored.
+    /// Limits the large pieces in memory.
     pub(super) large_pieces: Semaphore,
     pub(super) large_piece_bytes: usize,
 }
