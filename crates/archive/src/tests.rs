@@ -96,6 +96,8 @@ async fn backups_under_load_have_all_that_was_acknowledged() {
         }
     });
     for round in 0..6 {
+        // Faults for filed segments would pile up beyond the retries while none is uploaded.
+        server.heal();
         // Each kind of fault hits some request of each kind.
         for request in ["PUT /bucket/steps/", "PUT /bucket/cuts/", "PUT /bucket/filed/", "GET"] {
             let effects = [

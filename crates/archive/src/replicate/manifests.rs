@@ -106,8 +106,8 @@ impl Writer {
         let is_stored =
             match self.bucket.create(Name::Cut(now.next_manifest), manifest.encode()).await? {
                 Creation::Stored => true,
-                // An earlier attempt was stored after all, or the previous writer was faster. Another
-                // manifest follows.
+                // An earlier attempt was stored after all, or the previous writer was faster.
+                // Another manifest follows.
                 Creation::Taken(found) => match Manifest::decode(&found) {
                     Ok(found) if found.term <= term => false,
                     // The loop of the steps notices the new writer.
