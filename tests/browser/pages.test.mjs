@@ -114,7 +114,7 @@ test("erased messages, filters without a match, offsets and forks explain themse
 
   Program.run("fork", stream.url, "people-2", "--url", server.url)
   await page.goto(server.url)
-  await page.getByRole("row", { name: /^people-2 fork / }).waitFor()
+  await page.getByRole("row", { name: /^people-2 application\/json fork / }).waitFor()
 })
 
 test("a folded table says that it is folded, and has no offsets", async () => {
