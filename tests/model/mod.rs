@@ -24,6 +24,7 @@ use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
 use streamkeeper_conformance::{NatsServers, is_ci, nats};
 
+use self::many::Progress;
 use self::site::{Backend, Site};
 use self::streams::{Id, Model};
 
@@ -32,6 +33,8 @@ struct Run {
     site: Site,
     model: Model,
     random: SmallRng,
+    /// The reader of many streams that continues after each step.
+    progress: Option<Progress>,
 }
 
 impl Run {
@@ -61,7 +64,8 @@ async fn runs(backend: Backend) {
         // Each backend gets other steps, so that a short run tries more.
         let mut random = SmallRng::seed_from_u64(3 * seed + backend.number());
         let site = Site::start(backend.clone(), seed, &mut random).await;
-        let mut run = Run { site, model: Model::new(backend == Backend::Log), random };
+        let mut run =
+            Run { site, model: Model::new(backend == Backend::Log), random, progress: None };
         for _ in 0..variable("STEPS", 50) {
             let changed = run.step().await;
             run.settle().await;

@@ -12,6 +12,9 @@ use super::view::{Content, Selection, View};
 /// Number of small pages after which a reader takes large ones.
 const SMALL_PAGES: usize = 3;
 
+/// Time after which the server may stop folding a page. It also stops at half of the page size.
+const FOLD_TIME: Duration = Duration::from_secs(1);
+
 /// Compares a page that begins at a message. Returns the number of the message after it.
 #[track_caller]
 pub(super) fn compare_page(view: &View<'_>, from: usize, page: &Response) -> usize {
@@ -124,11 +127,25 @@ impl Run {
             let is_small = size < u64::MAX && count < SMALL_PAGES && !(counts_back && count == 0);
             let limit = if is_small { format!("&page-size={size}") } else { String::new() };
             let target = format!("{name}?offset={offset}{query}{live}{limit}");
-            let page = self.site.get(&target, gzip).await;
+            let (begin, page) = (Instant::now(), self.site.get(&target, gzip).await);
+            let is_quick = begin.elapsed() < FOLD_TIME;
             let next = compare_page(&view, from, &page);
             let most = self.site.page_bytes().min(if is_small { size } else { u64::MAX });
             let fits = view.bytes(from..next) <= most || next == from + 1;
             assert!(fits || !view.is_plain(), "the page is too large: {page:?}");
+            if is_quick && view.bytes(from..next) < most / 2 {
+                view.assert_folded(from..next, &page.body);
+            }
+            // A selection never shortens a page.
+            let is_full = || view.bytes(from..next + 1) > most;
+            assert!(
+                page.up_to_date()
+                    || counts_back
+                    || view.is_plain()
+                    || !live.is_empty()
+                    || is_full(),
+                "{page:?}"
+            );
             if page.up_to_date() {
                 break;
             }

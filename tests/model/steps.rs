@@ -46,12 +46,17 @@ impl Run {
         match self.random.random_range(0..if is_empty { 50 } else { 100 }) {
             0..5 if !free.is_empty() => return self.create(&free).await,
             5..8 | 50..60 if !free.is_empty() => return self.fork(id, &free).await,
-            0..8 | 60..65 => self.delete(id).await,
+            0..8 | 60..65 => {
+                let many = self.wait_for_many().await;
+                self.delete(id).await;
+                self.wake_many(many).await;
+            }
             8..50 => {
-                let waiting = self.wait_at_tail(id).await;
+                let (waiting, many) = (self.wait_at_tail(id).await, self.wait_for_many().await);
                 self.write(id).await;
                 self.settle().await;
                 self.wake(id, waiting).await;
+                self.wake_many(many).await;
             }
             50..60 | 65..72 => self.trim(id).await,
             72..86 => self.erase(id).await,

@@ -123,6 +123,19 @@ impl<'a> View<'a> {
         assert_eq!(missing, None, "{}, {numbers:?}: a message is missing", self.stream.name);
     }
 
+    /// Asserts that a page has no change that a fold leaves out, if the read folds.
+    #[track_caller]
+    pub(super) fn assert_folded(&self, numbers: Range<usize>, body: &[u8]) {
+        let body = String::from_utf8_lossy(body);
+        let messages =
+            self.selected(numbers).into_iter().filter(|(_, message)| message.role != Role::Other);
+        let sent =
+            messages.filter(|(_, message)| self.selection.fold && body.contains(&message.mark));
+        let roles: Vec<Role> = sent.map(|(_, message)| message.role).collect();
+        let replaced = (0..roles.len()).find(|at| !roles[*at].stays(&roles[at + 1..]));
+        assert_eq!(replaced, None, "{}: not folded: {roles:?}", self.stream.name);
+    }
+
     /// Asserts that the content is the beginning of a range. Returns the next message that must
     /// follow.
     #[track_caller]
@@ -154,15 +167,15 @@ impl<'a> View<'a> {
         values: &[Value],
     ) -> Option<usize> {
         let roles: Vec<Role> = messages.iter().map(|(_, message)| message.role).collect();
-        let (mut values, mut received) = (values.iter().peekable(), Vec::new());
+        let mut values = values.iter().peekable();
         for (at, (number, message)) in messages.iter().enumerate() {
             let is_required = || {
                 !message.may_be_dropped
                     && (!self.selection.fold || message.role.stays(&roles[at + 1..]))
             };
-            if values.next_if(|value| self.is_sent_as(*number, message, value)).is_some() {
-                received.push(message.role);
-            } else if is_required() {
+            let is_sent =
+                values.next_if(|value| self.is_sent_as(*number, message, value)).is_some();
+            if !is_sent && is_required() {
                 let Some(value) = values.peek() else { return Some(*number) };
                 let (value, data) = (short(value.to_string().as_bytes()), short(&message.data));
                 panic!("{place}: message {number} is\n{value}\ninstead of\n{data}");
@@ -170,9 +183,6 @@ impl<'a> View<'a> {
         }
         let surplus = values.next().map(|value| short(value.to_string().as_bytes()));
         assert_eq!(surplus, None, "{place}: not a message of this range");
-        let is_replaced = |at: &usize| !received[*at].stays(&received[at + 1..]);
-        let replaced = (0..received.len()).filter(|_| self.selection.fold).find(is_replaced);
-        assert_eq!(replaced, None, "{place}: not folded: {received:?}");
         None
     }
 
