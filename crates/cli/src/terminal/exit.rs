@@ -50,6 +50,10 @@ impl Failure {
         Self { quiet: true, ..Self::general("") }
     }
 
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.quiet
+    }
+
     pub(crate) fn usage(message: impl fmt::Display) -> Self {
         Self::new(Code::Usage, message)
     }
