@@ -1,5 +1,5 @@
-//! `log import`, `log export` and `backup` with a cluster: a log moves there and back, and a running
-//! cluster is copied.
+//! `log import`, `log export` and `backup` with a cluster: a log moves there and back, and a
+//! running cluster is copied.
 //!
 //! `STREAMKEEPER_CLUSTER_BACKUPS` sets the number of backups under load. Default: 2.
 
@@ -164,7 +164,8 @@ async fn no_node_serves_an_interrupted_import_and_it_can_be_repeated() {
 
     run("log import data/ordered.jsonl NATS").unwrap();
     assert!(import.finish(false).await.is_err(), "the later import has replaced it");
-    assert!(run("log export NATS").unwrap() == file);
+    run("log import data/ordered.jsonl log").unwrap();
+    assert!(run("log export NATS").unwrap() == run("log export log").unwrap());
     world.node("n1").until_shards(&[("n1", SHARDS)]).await;
 }
 

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::StreamExt;
 use futures::future::join_all;
-use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use streamkeeper_protocol::stream::{Numbered, Record, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName};
@@ -35,8 +35,6 @@ use crate::write::shard::Writer;
 /// Maximum time to retry a takeover.
 const PATIENCE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(50);
-/// Number of shards that are taken over concurrently.
-const AT_ONCE: usize = 16;
 
 /// A storage in NATS JetStream, replicated on several machines. Acknowledged data is on a majority
 /// of them.
@@ -136,19 +134,6 @@ impl JetStreamStorage {
     /// The number of shards, which was fixed when the cluster was created.
     pub fn shard_count(&self) -> u32 {
         self.node.shards.len() as u32
-    }
-
-    /// Takes over all shards, see [`acquire`](Self::acquire).
-    ///
-    /// # Errors
-    ///
-    /// JetStream does not answer within 20 s.
-    #[doc(hidden)]
-    pub async fn acquire_all(&self, node: &str) -> Result<(), AcquireError> {
-        let shards = futures::stream::iter((0..self.shard_count()).map(Ok));
-        shards
-            .try_for_each_concurrent(AT_ONCE, |shard| self.acquire(shard, node).map_ok(drop))
-            .await
     }
 
     /// Takes over a shard. From now on the previous owner can no longer write. `node` is the name

@@ -8,14 +8,14 @@ use async_nats::jetstream::kv;
 use async_nats::jetstream::stream::LastRawMessageErrorKind;
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, TryFutureExt};
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 
 use crate::connect::{self, Connected, SHARDS, patiently};
 use crate::format::{FORMAT_KEY, IMPORTING};
-use crate::nats::options::JetStreamOptions;
+use crate::nats::options::{AcquireError, JetStreamOptions};
 use crate::storage::JetStreamStorage;
 use crate::streams::Streams;
 use crate::streams::fetch::Source;
@@ -25,6 +25,8 @@ use crate::task::Background;
 
 /// Maximum time to retry while JetStream elects a leader, and the timeout of a purge.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Number of shards that are taken over concurrently.
+const AT_ONCE: usize = 16;
 
 /// The streams of a cluster, read-only, with everything that was acknowledged before the snapshot
 /// was taken. Its nodes keep running.
@@ -115,6 +117,21 @@ impl Storage for JetStreamSnapshot {
         limit: usize,
     ) -> Result<Vec<StreamName>, StorageError> {
         Ok(self.streams.index.select(prefix, after, limit, |_| true))
+    }
+}
+
+impl JetStreamStorage {
+    /// Takes over all shards, see [`acquire`](Self::acquire).
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer within 20 s.
+    #[doc(hidden)]
+    pub async fn acquire_all(&self, node: &str) -> Result<(), AcquireError> {
+        let shards = futures::stream::iter((0..self.shard_count()).map(Ok));
+        shards
+            .try_for_each_concurrent(AT_ONCE, |shard| self.acquire(shard, node).map_ok(drop))
+            .await
     }
 }
 

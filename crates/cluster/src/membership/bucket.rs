@@ -165,6 +165,8 @@ impl ClusterBucket {
     ) -> Result<BTreeMap<String, Sighting>, BucketError> {
         let read_all = || patiently(TIMEOUT, || self.read(0), |_| true);
         let before = read_all().await?;
+        // Nodes with a long lease would send no heartbeat in time.
+        self.notify().await;
         sleep(time).await;
         let Contents { members, drained, .. } = read_all().await?;
         let mut found = BTreeMap::new();

@@ -17,15 +17,21 @@ use crate::peers::wire::{ShardReport, Unanswered};
 
 /// Response header with the shards that the response of one node covers.
 const SHARDS: HeaderName = HeaderName::from_static("streamkeeper-shards");
+/// Request header that leaves out the member `deleted` of events. Nodes of version 1 cannot merge
+/// it, and would report the streams of other nodes as deleted.
+const OMIT_DELETED: HeaderName = HeaderName::from_static("streamkeeper-omit-deleted");
 
 impl Cluster {
     /// Follows streams on all nodes.
     pub(crate) async fn follow_streams(
         &self,
         streams: &StreamService,
-        parts: Parts,
+        mut parts: Parts,
         arrival: Arrival,
     ) -> Response {
+        if self.node.state(|state, now| state.roster.older_than(2, now).is_some()) {
+            parts.headers.insert(OMIT_DELETED, HeaderValue::from_static("true"));
+        }
         let here = || self.follow_here(streams, &parts);
         let merge = |responses| async { StreamService::merge_followed(responses).await };
         self.gather(streams, &parts, &arrival, here, merge).await

@@ -14,8 +14,7 @@ use http::{Method, Request, StatusCode};
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use streamkeeper::StreamName;
-use streamkeeper::protocol::header_name;
-use streamkeeper_http::{Located, Problem, StreamService};
+use streamkeeper_http::{Located, Operation, Problem, StreamService};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::{Instant, sleep};
 
@@ -82,11 +81,7 @@ impl Cluster {
         };
         let mut names = form_urlencoded::parse(query.as_bytes()).map(|(name, _)| name);
         let name = names.find(|name| is_ignored && ["where", "fold"].contains(&&**name))?;
-        let detail = format!(
-            "node {old} is older than 0.1.2 and would ignore `{name}` in this request, so nothing was done: \
-             finish the upgrade of the cluster"
-        );
-        Some(Problem::custom(StatusCode::SERVICE_UNAVAILABLE, "node_too_old", detail))
+        Some(Problem::node_too_old(&old, &name))
     }
 
     /// Gets the response to a read from the owner of a stream. Returns `None` if that is this node,
@@ -115,8 +110,8 @@ impl Cluster {
         let shard = self.node.storage.shard_of(name);
         let deadline = Instant::now() + OWNER_TIMEOUT;
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
-        let is_live = is_read && parts.uri.query().is_some_and(|query| query.contains("live="));
-        let is_live_append = !is_read && parts.headers.contains_key(header_name::STREAM_APPEND);
+        let operation = Operation::of(&parts.method, &parts.uri, &parts.headers);
+        let (is_live, is_live_append) = (operation.is_live_read(), operation.is_live_append());
         // A client cannot send the body of a live append again.
         let redirects = self.redirect && arrival.hops == 0 && !is_live_append;
         loop {

@@ -143,6 +143,16 @@ impl Problem {
         Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "too_many_hops", detail)
     }
 
+    /// 503: a node of the cluster is so old that it would ignore a parameter of the request.
+    #[doc(hidden)]
+    pub fn node_too_old(node: &str, parameter: &str) -> Self {
+        let detail = format!(
+            "node {node} is older than 0.1.2 and would ignore `{parameter}` in this request, so nothing was done: \
+             finish the upgrade of the cluster"
+        );
+        Self::custom(StatusCode::SERVICE_UNAVAILABLE, "node_too_old", detail)
+    }
+
     /// 503: the node that was processing the request failed.
     pub fn node_lost() -> Self {
         streamkeeper::Unavailable::OutcomeUnknown.into()
