@@ -47,12 +47,12 @@ impl Content {
 
 impl Run {
     pub(super) fn selection(&mut self, id: Id) -> Selection {
-        let Stream { kind, is_folded, .. } = self.model.streams[id];
+        let kind = self.model.streams[id].kind;
         if kind != Kind::Json {
             return Selection::default();
         }
         let filter = self.chance(40).then(|| self.pick(FILTERS));
-        let fold = self.chance(35) || (is_folded && filter.is_some());
+        let fold = self.chance(35);
         Selection { filter, fold, as_stored: self.chance(30) }
     }
 }

@@ -133,7 +133,6 @@ impl PageRead {
         while !self.renderer.selects() {
             let mut reader = api.keeper.open_page(name, from, self.most).await?;
             if reader.is_folded() {
-                self.renderer.projection.folds = !self.is_live;
                 break;
             }
             let wanted = pieces::memory_for(&api, &reader).max(least);
@@ -167,7 +166,9 @@ impl PageRead {
                 return Ok(self.large(pieces));
             }
         }
-        let pieces = Box::pin(selected::read(&self.renderer, name, from, self.most)).await?;
+        let pieces =
+            Box::pin(selected::read(&mut self.renderer, name, from, self.most, self.is_live))
+                .await?;
         Ok(self.large(pieces))
     }
 

@@ -84,11 +84,13 @@ fn serve<B: RequestBody>(api: Arc<Api>, mount: usize, request: http::Request<B>)
     let authorizer = call.api.authorizer.as_ref();
     match known.map_or_else(|| Authorization::try_authenticate(authorizer, &parts), Ok) {
         Ok(authorization) => call.enter(mount, parts, body, authorization),
-        Err(authorizer) => after(async move {
-            match Authorization::authenticate(authorizer, &parts).await {
+        Err(authorizer) => ResponseFuture::later(async move {
+            let answer = match Authorization::authenticate(authorizer, &parts).await {
                 Ok(authorization) => call.enter(mount, parts, body, authorization),
                 Err(problem) => call.refuse(parts, body, problem),
-            }
+            };
+            let Ok(response) = answer.await;
+            response
         }),
     }
 }
@@ -162,11 +164,13 @@ impl Call {
         if authorize::allows(&target, &destination) {
             return self.dispatch(target, destination, body);
         }
-        after(async move {
-            match authorize::check(&self.api, &target, &destination).await {
+        ResponseFuture::later(async move {
+            let answer = match authorize::check(&self.api, &target, &destination).await {
                 Ok(()) => self.dispatch(target, destination, body),
                 Err(problem) => self.refuse(target.request, body, problem),
-            }
+            };
+            let Ok(response) = answer.await;
+            response
         })
     }
 
@@ -302,9 +306,4 @@ fn later(
         cors.add_headers(response.headers_mut());
         response
     }))
-}
-
-/// Continues with a request after a step that has to wait.
-fn after(step: impl Future<Output = ResponseFuture> + Send + 'static) -> ResponseFuture {
-    ResponseFuture::later(step.flatten().map(|Ok(response)| response))
 }
