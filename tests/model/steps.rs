@@ -282,8 +282,12 @@ impl Run {
         let query = filter.map(|(text, _)| format!("?where={text}")).unwrap_or_default();
         let patch = request("PATCH", &format!("{}{query}", stream.name));
         let response = self.site.write(&patch.header("Stream-Erase", items.join(","))).await;
-        let erases = self.site.backend.erases();
-        let outcome = if erases { self.model.erase(id, numbers, filter) } else { Err(UNSUPPORTED) };
+        let (erases, is_refused) = (self.site.backend.erases(), response.status == 409);
+        let outcome = if erases {
+            self.model.erase(id, numbers, filter, is_refused)
+        } else {
+            Err(UNSUPPORTED)
+        };
         let response = expect(response, outcome.as_ref().map(|_| 200).map_err(|error| *error));
         if let Ok((removed, marks)) = outcome {
             // The count of a folded table depends on compaction.

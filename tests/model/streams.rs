@@ -234,20 +234,30 @@ impl Model {
     }
 
     /// Erases messages. Also returns their marks, which no file may have afterwards.
+    ///
+    /// `is_refused` is the answer of the server. It counts only where compaction decides it.
     pub(super) fn erase(
         &mut self,
         id: Id,
         mut numbers: Vec<usize>,
         filter: Option<Filter>,
+        is_refused: bool,
     ) -> Result<(Removed, Vec<String>), Refusal> {
         let stream = &self.streams[id];
         let value = |number: &usize| &self.messages[stream.messages[*number]].0.value;
         numbers.retain(|number| filter.is_none_or(|(_, holds)| holds(value(number))));
         numbers.sort_unstable();
         numbers.dedup();
-        if numbers.iter().any(|number| self.is_readable_in_source(id, *number)) {
+        // A source cannot read a change that it has dropped or erased.
+        let is_certain = |number: usize| {
+            let (message, owner) = &self.messages[stream.messages[number]];
+            !(message.may_be_dropped || (message.is_erased && self.streams[*owner].is_folded))
+        };
+        let is_inherited = |number: &usize| self.is_readable_in_source(id, *number);
+        if numbers.iter().any(|at| is_inherited(at) && (is_refused || is_certain(*at))) {
             return Err((409, "message_inherited"));
         }
+        numbers.retain(|number| !is_inherited(number));
         let bytes = numbers.iter().map(|number| self.bytes(id, *number..number + 1)).sum();
         let mut indexes: Vec<usize> = numbers.iter().map(|at| stream.messages[*at]).collect();
         indexes
