@@ -72,6 +72,8 @@ pub(crate) struct State {
     /// Shards that other nodes may have owned and released during the last gap, so that no
     /// heartbeat shows it.
     doubtful: BTreeSet<u32>,
+    /// Whether the stored data has a format that this node does not know.
+    refuses_data: bool,
 }
 
 impl State {
@@ -89,6 +91,7 @@ impl State {
             valid_until: None,
             valid_since: None,
             doubtful: BTreeSet::new(),
+            refuses_data: false,
         }
     }
 
@@ -169,11 +172,10 @@ impl State {
         self.valid_until.is_some_and(|until| now < until + ago)
     }
 
-    /// Gives up all shards for good. Returns `false` if the node is leaving already.
+    /// Gives up all shards for good, even without a successor. Returns `true` the first time.
     pub(crate) fn refuse_data(&mut self, now: Instant) -> bool {
-        let is_new = !self.member.leaving;
         self.set_leaving(now);
-        is_new
+        !std::mem::replace(&mut self.refuses_data, true)
     }
 
     pub(crate) fn set_leaving(&mut self, now: Instant) {
@@ -224,14 +226,17 @@ impl State {
         let plan = plan.into_iter();
         for (shard, (wanted, owner)) in plan.filter(|(shard, _)| !self.busy.contains(shard)) {
             let is_wanted = wanted.as_ref() == Some(&self.name);
+            let must_go = wanted.is_some() || self.refuses_data;
             match (self.owned.get(&shard), owner) {
                 (Some(owned), Some(owner)) if owner.term > owned.term => steps.lost.push(shard),
-                (Some(_), _) if !is_wanted && wanted.is_some() => steps.hand_over.push(shard),
+                (Some(_), _) if !is_wanted && must_go => steps.hand_over.push(shard),
                 (None, None) if is_wanted => steps.take_over.push(shard),
                 _ => {}
             }
         }
-        steps.hand_over.truncate(MAX_MOVING_SHARDS.saturating_sub(moving));
+        if !self.refuses_data {
+            steps.hand_over.truncate(MAX_MOVING_SHARDS.saturating_sub(moving));
+        }
         steps
     }
 }
