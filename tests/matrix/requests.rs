@@ -16,9 +16,9 @@ pub(super) const STORED: &str = concat!(
 pub(super) const MESSAGE: &str =
     "{\"type\":\"row\",\"key\":\"3\",\"value\":\"third\",\"headers\":{\"operation\":\"insert\"}}\n";
 
-/// The configuration of the subscription `{S}`.
+/// The configuration of the subscription `{S}`. A claim lasts longer than any test.
 pub(super) const SUBSCRIPTION: &str =
-    r#"{"type":"pull-wake","pattern":"{N}/*","wake_stream":"{N}-wake"}"#;
+    r#"{"type":"pull-wake","pattern":"{N}/*","wake_stream":"{N}-wake","lease_ttl_ms":600000}"#;
 
 pub(super) const JSON: Header = ("content-type", "application/json");
 const CLOSE: Header = ("stream-closed", "true");
