@@ -52,6 +52,8 @@ impl Members {
     ) -> Result<(Self, Event), Problem> {
         let offset = last_event_id(target.headers()).or(query.start.map(Into::into));
         let (resumed, from) = start(&offset.ok_or_else(offset_required)?)?;
+        // A cluster sets the header while it has nodes that cannot merge the notice.
+        let reports_deleted = !target.headers().contains_key("streamkeeper-omit-deleted");
         let now = u64::try_from(api.keeper.now().as_millis()).unwrap_or(0);
         let mut members = Self {
             group: api.keeper.group().page_bytes(api.options.live_page_bytes().min(SMALL_BYTES)),
@@ -96,7 +98,7 @@ impl Members {
             members.add(names.to_vec(), from).await;
             check_count(members.group.unfinished(), MAX_STREAMS)?;
         }
-        first.deleted = members.deleted(&finished);
+        first.deleted = members.deleted(&finished).filter(|_| reports_deleted);
         Ok((members, first))
     }
 
