@@ -16,20 +16,20 @@ use bytes::{Buf, Bytes};
 use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_archive::bucket::Bucket;
+use streamkeeper_storage::durable::{self, Draft};
 use streamkeeper_storage_log::{BackupReport, Repair};
 use tokio::sync::mpsc;
 use url::{Host, Url};
 
 pub(crate) use self::upload::open;
 use crate::cluster::NatsFlags;
-use crate::durable;
 use crate::log::Location;
 use crate::progress;
+use crate::remote::address::admin_base;
+use crate::remote::connection::authorization_of_operator;
+use crate::terminal;
+use crate::terminal::exit::Failure;
 use crate::terminal::output::{counted, note};
-use crate::verbs;
-use crate::verbs::address::admin_base;
-use crate::verbs::connection::authorization_of_operator;
-use crate::verbs::exit::Failure;
 
 /// Maximum number of downloaded chunks that wait to be written.
 const CHUNKS: usize = 16;
@@ -131,7 +131,7 @@ impl Backup {
         }
         let url = admin_base(url);
         let authorization = authorization_of_operator(&url, self.token_file.as_ref())?;
-        verbs::block_on(download(&url, authorization, target))
+        terminal::block_on(download(&url, authorization, target))
     }
 
     /// Sends a log to object storage. That of a server is first downloaded to a temporary
@@ -188,14 +188,12 @@ async fn download(url: &str, authorization: Option<String>, target: &Path) -> Re
         };
         return Err(Failure::general(format!("{url}: {status}: {why}{hint}")));
     }
-    let mut partial = target.to_owned().into_os_string();
-    partial.push(".partial");
-    let partial = PathBuf::from(partial);
+    let partial = durable::partial(target);
+    let on_disk = |error| Failure::general(format!("{}: {error}", partial.display()));
+    let draft = Draft::directory(target).map_err(on_disk)?;
     let (chunks, incoming) = mpsc::channel(CHUNKS);
-    let unpacking = tokio::task::spawn_blocking({
-        let partial = partial.clone();
-        move || unpack(incoming, &partial)
-    });
+    let dir = partial.clone();
+    let unpacking = tokio::task::spawn_blocking(move || unpack(incoming, &dir));
     let arrived = loop {
         match answer.chunk().await {
             Ok(Some(chunk)) => {
@@ -213,15 +211,8 @@ async fn download(url: &str, authorization: Option<String>, target: &Path) -> Re
     };
     drop(chunks);
     let unpacked = unpacking.await.map_err(Failure::general)?;
-    let written = arrived.and(
-        unpacked
-            .and_then(|()| durable::rename(&partial, target))
-            .map_err(|error| Failure::general(format!("{}: {error}", partial.display()))),
-    );
-    if written.is_err() {
-        drop(fs::remove_dir_all(&partial));
-    }
-    written
+    arrived?;
+    unpacked.and_then(|()| draft.finish()).map_err(on_disk)
 }
 
 /// Whether the host of a URL is this machine.
@@ -237,10 +228,6 @@ fn is_local(url: &str) -> bool {
 }
 
 fn unpack(chunks: mpsc::Receiver<io::Result<Bytes>>, dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
     let mut incoming = Incoming { chunks, current: Bytes::new() };
     tar::Archive::new(&mut incoming).unpack(dir)?;
     // Read the rest, so that the sender does not fail with a closed channel.

@@ -20,7 +20,7 @@ use streamkeeper_server::config::NatsConfig;
 pub(crate) use self::nodes::{export, import};
 #[cfg(feature = "cluster")]
 pub(crate) use self::{export::export, import::import};
-use crate::verbs::exit::Failure;
+use crate::terminal::exit::Failure;
 
 /// Show the nodes of a cluster, and drain them
 #[derive(Debug, Args)]

@@ -15,8 +15,8 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use streamkeeper_storage_log::OpenError;
 
-use crate::verbs::address::has_port;
-use crate::verbs::exit::Failure;
+use crate::remote::address::has_port;
+use crate::terminal::exit::Failure;
 
 pub(crate) use check::Check;
 pub(crate) use export::Export;

@@ -27,7 +27,6 @@ use std::process::ExitCode;
 
 use streamkeeper_server::config::{LoggingConfig, Settings};
 use streamkeeper_server::logging;
-use streamkeeper_storage::durable;
 
 use cli::Command;
 use config::Invocation;

@@ -9,10 +9,10 @@ use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_archive::{ArchiveError, Restore as State, verify};
 use streamkeeper_server::Timestamp;
+use streamkeeper_storage::durable;
 use streamkeeper_storage_log::{Repair, check};
 
 use crate::backup::open;
-use crate::durable;
 use crate::progress;
 use crate::terminal;
 use crate::terminal::exit::Failure;

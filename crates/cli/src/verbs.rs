@@ -17,10 +17,8 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-pub(crate) use crate::messages::items;
-pub(crate) use crate::remote::{address, connection};
+use crate::terminal::block_on;
 use crate::terminal::exit::Failure;
-pub(crate) use crate::terminal::{block_on, exit, output};
 
 /// Commands for streams, on any server of the protocol.
 #[derive(Debug, Subcommand)]

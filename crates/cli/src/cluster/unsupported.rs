@@ -7,7 +7,7 @@ use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage_log::{ExportReport, ImportReport};
 
 use super::Action;
-use crate::verbs::exit::Failure;
+use crate::terminal::exit::Failure;
 
 fn refuse<T>(what: &str) -> Result<T, Failure> {
     let needs = "needs a build with the feature `cluster`";

@@ -7,16 +7,16 @@ use std::process::ExitCode;
 
 use bytesize::ByteSize;
 use clap::{Args, ValueEnum};
+use streamkeeper_storage::durable::{self, Draft};
 use streamkeeper_storage_log::{ExportError, ExportReport, ExportTarget};
 
 use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_export};
 use crate::cluster::{self, NatsFlags};
-use crate::durable;
 use crate::progress;
+use crate::remote::connection::Access;
+use crate::terminal;
+use crate::terminal::exit::Failure;
 use crate::terminal::output::{counted, for_shell, note};
-use crate::verbs;
-use crate::verbs::connection::Access;
-use crate::verbs::exit::Failure;
 
 /// Write the streams of a log or a server as lines of JSON
 ///
@@ -117,31 +117,18 @@ impl Export {
     }
 
     fn write_file(&self, path: &Path) -> Result<Summary, Failure> {
-        let mut partial = path.to_owned().into_os_string();
-        partial.push(".partial");
-        let partial = PathBuf::from(partial);
         let with_name = |error: io::Error| {
-            Failure::general(format!("cannot write {}: {error}", partial.display()))
+            Failure::general(format!("cannot write {}: {error}", durable::partial(path).display()))
         };
-        // Remove the partial file of an aborted export, but only if it is a regular file.
-        if fs::symlink_metadata(&partial).is_ok_and(|found| found.is_file()) {
-            fs::remove_file(&partial).map_err(with_name)?;
-        }
-        let file =
-            OpenOptions::new().write(true).create_new(true).open(&partial).map_err(with_name)?;
+        let (draft, file) = Draft::file(path, durable::SHARED).map_err(with_name)?;
         let mut file = BufWriter::new(file);
-        let written = self.write(&mut file).and_then(|summary| {
-            let file = file.into_inner().map_err(|error| with_name(error.into_error()))?;
-            if let Ok(before) = fs::metadata(path) {
-                file.set_permissions(before.permissions()).map_err(with_name)?;
-            }
-            durable::rename(&partial, path).map_err(with_name)?;
-            Ok(summary)
-        });
-        if written.is_err() {
-            drop(fs::remove_file(&partial));
+        let summary = self.write(&mut file)?;
+        let file = file.into_inner().map_err(|error| with_name(error.into_error()))?;
+        if let Ok(before) = fs::metadata(path) {
+            file.set_permissions(before.permissions()).map_err(with_name)?;
         }
-        written
+        draft.finish().map_err(with_name)?;
+        Ok(summary)
     }
 
     fn write(&self, output: &mut impl Write) -> Result<Summary, Failure> {
@@ -158,14 +145,14 @@ impl Export {
             (Some(nats), _) => {
                 let keys = self.webhook_keys.as_deref();
                 let export = cluster::export(&nats, &self.prefix, keys, &mut output);
-                let ExportReport { streams, bytes, ancestors } = verbs::block_on(export)?;
+                let ExportReport { streams, bytes, ancestors } = terminal::block_on(export)?;
                 Ok(Summary { streams, bytes, ancestors })
             }
             _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),
             (_, Location::Directory(dir)) => write_log(release, dir, &self.prefix, &mut output),
             (_, Location::Server(url)) => {
                 let client = self.access.client(url)?;
-                verbs::block_on(remote_export::write(&client, &self.prefix, &mut output))
+                terminal::block_on(remote_export::write(&client, &self.prefix, &mut output))
             }
         }
     }

@@ -16,10 +16,10 @@ use super::text::Text;
 use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_import};
 use crate::cluster::{self, NatsFlags};
 use crate::progress;
+use crate::remote::connection::Access;
+use crate::terminal;
+use crate::terminal::exit::Failure;
 use crate::terminal::output::{counted, note};
-use crate::verbs;
-use crate::verbs::connection::Access;
-use crate::verbs::exit::Failure;
 
 /// Create a log from an export, or write its streams to a server
 ///
@@ -83,7 +83,7 @@ impl Import {
         let file = self.open_seekable()?;
         let input = || (&file).rewind().map(|()| BufReader::new(Text::new(BufReader::new(&file))));
         let import = cluster::import(nats, self.webhook_keys.as_deref(), &self.file, input);
-        let ImportReport { streams, bytes, .. } = verbs::block_on(import)?;
+        let ImportReport { streams, bytes, .. } = terminal::block_on(import)?;
         let (streams, bytes) = (counted(streams, "stream"), ByteSize::b(bytes));
         let name = &nats.cluster_name;
         note(format_args!("imported {streams}, {bytes} of messages, into cluster {name}"));
@@ -110,7 +110,7 @@ impl Import {
     fn to_server(&self, url: &str) -> Result<(), Failure> {
         let (client, file) = (self.access.client(url)?, self.open_seekable()?);
         let summary =
-            verbs::block_on(remote_import::write(&client, &self.file, &file, self.replace))?;
+            terminal::block_on(remote_import::write(&client, &self.file, &file, self.replace))?;
         let (streams, bytes) = (counted(summary.streams, "stream"), ByteSize::b(summary.bytes));
         note(format_args!("imported {streams}, {bytes} of messages, into {}", client.url()));
         Ok(())
