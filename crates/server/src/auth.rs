@@ -11,7 +11,6 @@ mod token_cache;
 mod tokens;
 
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -38,18 +37,11 @@ use self::token_cache::TokenCache;
 use self::tokens::{NoPrincipal, Tokens};
 use crate::cluster::ClusterNode;
 use crate::config::{LimitConfig, ServerConfig};
+use crate::peer::{ClientCertificate, Peer};
 use crate::reload_report::ReloadReport;
 
 /// Prefix of API keys.
 const KEY_MARK: &str = "sk_";
-
-/// The names in a verified client certificate, as an extension of the requests on its connection.
-#[derive(Debug, Clone)]
-pub struct ClientCertificate(pub Arc<[String]>);
-
-/// The client address of a connection, as an extension of its requests.
-#[derive(Debug, Clone, Copy)]
-pub struct Peer(pub IpAddr);
 
 /// Reason why authentication cannot be set up.
 #[derive(Debug, thiserror::Error)]

@@ -38,6 +38,7 @@ mod memory;
 mod operators;
 #[cfg(any(feature = "acme", feature = "otlp"))]
 mod outgoing;
+mod peer;
 mod reload;
 mod reload_report;
 mod server;
@@ -49,9 +50,10 @@ mod tls;
 mod watched;
 mod webhooks;
 
-pub use auth::{AuthError, ClientCertificate, Peer};
+pub use auth::AuthError;
 pub use config::ServerConfig;
 pub use error::{RunError, ServerStartError};
+pub use peer::{ClientCertificate, Peer};
 pub use reload::Reload;
 pub use server::{Server, run};
 pub use streamkeeper::{Clock, SystemClock, Timestamp};

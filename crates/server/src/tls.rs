@@ -18,8 +18,8 @@ use tokio_rustls::rustls::server::WebPkiClientVerifier;
 
 #[cfg(feature = "acme")]
 use self::acme::Acme;
-use crate::auth::ClientCertificate;
 use crate::config::ServerConfig;
+use crate::peer::ClientCertificate;
 use crate::watched::WatchedFiles;
 
 /// ALPN id of HTTP/2. With TLS, clients negotiate HTTP/2 only by ALPN (RFC 9113, section 3.2).

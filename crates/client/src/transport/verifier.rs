@@ -15,8 +15,8 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 pub(super) enum Trust {
     /// Every certificate.
     Any,
-    /// Those that the usual verifier accepts, and the named ones even if they are marked as an
-    /// authority's, as OpenSSL marks self-signed ones. Their names and dates are still checked.
+    /// Certificates that the usual verifier accepts, and the named ones even if they are marked as
+    /// an authority's, as OpenSSL marks self-signed ones. Their names and dates are still checked.
     Named(Arc<WebPkiServerVerifier>, Vec<CertificateDer<'static>>),
 }
 

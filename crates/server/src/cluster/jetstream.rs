@@ -29,8 +29,8 @@ use super::{
     ClusterNode, ClusterReport, NodeReport, SharedStorage, SharedValue, UsageAnswerer, WEBHOOK_KEYS,
 };
 use crate::ServerStartError;
-use crate::auth::{ClientCertificate, Peer};
 use crate::config::{NatsConfig, ServerConfig};
+use crate::peer::{ClientCertificate, Peer};
 use crate::tls::TlsError;
 use crate::watched::WatchedFiles;
 

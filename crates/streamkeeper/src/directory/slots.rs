@@ -108,8 +108,8 @@ impl Slots {
     }
 
     /// Waits until there are more actors than the limit. Cancellation safe.
-    pub(crate) async fn over_limit(&self) {
-        self.active.exceeded.notified().await;
+    pub(crate) fn over_limit(&self) -> impl Future<Output = ()> {
+        self.active.exceeded.notified()
     }
 
     /// Calls `each` for every actor that was idle for at least `time`. `each` must not block: it

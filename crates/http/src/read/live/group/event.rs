@@ -13,7 +13,7 @@ use crate::read::live::sse::charset::{DataEncoding, to_char};
 
 /// A change of a stream that is not a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
+#[serde(rename_all = "lowercase")]
 pub(super) enum Status {
     /// The stream is closed, and all its messages were sent.
     Closed,
@@ -28,6 +28,7 @@ pub(super) enum Status {
     /// The stream cannot be read at the moment.
     Unavailable,
     /// The stream is one too many to be followed.
+    #[serde(rename = "too_many_streams")]
     TooManyStreams,
 }
 
