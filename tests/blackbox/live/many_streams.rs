@@ -316,9 +316,15 @@ async fn finished_streams_do_not_count_for_the_limit() {
     assert_eq!(reader.updates().await, [] as [Value; 0]);
     keeper.append("chat/open", AppendRequest::text("y")).await.unwrap();
     assert_eq!(reader.next().await[0]["text"], "y");
-    let unread =
-        stream(address, "chat/open", "").send(&request("offset=-1&prefix=chat/", "")).await;
-    unread.expect_problem(400, "too_many_streams");
+    let mut late = Reader::open(address, "offset=now-1&prefix=chat/", "").await;
+    assert_eq!(late.updates().await.len(), 1251);
+    assert!(late.id.len() < 100, "{} bytes", late.id.len());
+
+    for number in 0..3750 {
+        keeper.create(format!("chat/more/{number}"), CreateRequest::text().closed()).await.unwrap();
+    }
+    let unread = request("offset=-1&prefix=chat/", "");
+    stream(address, "chat/open", "").send(&unread).await.expect_problem(400, "too_many_streams");
 }
 
 /// Deletes one of many streams and creates another again, between two connections.

@@ -264,10 +264,10 @@ impl GroupFollower {
         })
     }
 
-    /// Returns the number of streams that may still have messages for the reader.
+    /// Returns the number of streams that are not known to be closed.
     #[doc(hidden)]
-    pub fn unfinished(&self) -> usize {
-        self.members.values().filter(|member| !member.is_complete && !member.had_all).count()
+    pub fn open_streams(&self) -> usize {
+        self.members.values().filter(|member| !member.is_complete && !member.was_closed).count()
     }
 
     /// Returns the streams in which [`resume`](Self::resume) has found a position, and those that

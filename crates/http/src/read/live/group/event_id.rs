@@ -18,8 +18,12 @@ use streamkeeper::StreamId;
 
 use crate::Problem;
 
-/// Maximum number of unfinished streams of one connection. Their positions fit into an event id.
+/// Maximum number of open streams that a server follows for one connection.
 pub(super) const MAX_STREAMS: usize = 300;
+
+/// Maximum number of streams in an id, including closed ones. Such an id fits into the head of a
+/// request.
+pub(super) const MAX_POSITIONS: usize = 5000;
 
 /// The key of the horizon, whose position is in milliseconds since 1970.
 const HORIZON: Key = [0; KEY_BYTES];
@@ -111,13 +115,13 @@ pub(super) fn created(stream: StreamId) -> u64 {
     stream.as_uuid().as_u64_pair().0 >> 16
 }
 
-pub(super) fn check_count(streams: usize, most: usize) -> Result<(), Problem> {
+pub(super) fn check_count(streams: usize, most: usize, kind: &str) -> Result<(), Problem> {
     if streams <= most {
         return Ok(());
     }
     metrics::counter!("streamkeeper_live_reads_refused_total").increment(1);
     let detail = format!(
-        "one connection follows at most {most} such streams, and these are more: use a longer prefix, or several \
+        "one connection follows at most {most} {kind}, and these are more: use a longer prefix, or several \
          connections"
     );
     Err(Problem::invalid("too_many_streams", detail))

@@ -8,7 +8,7 @@ use streamkeeper::storage::StorageError;
 use streamkeeper::{GroupFollower, ReadError, ReadFrom, StreamName, Unavailable};
 
 use super::event::{Deleted, Event, Status};
-use super::event_id::{MAX_STREAMS, Position, Positions, check_count, created};
+use super::event_id::{MAX_POSITIONS, MAX_STREAMS, Position, Positions, check_count, created};
 use crate::access::{Action, Denied, Resource};
 use crate::fairness::budget::SMALL_BYTES;
 use crate::read::listing;
@@ -76,7 +76,7 @@ impl Members {
         }
         names.sort_unstable();
         names.dedup();
-        check_count(names.len(), MAX_STREAMS)?;
+        check_count(names.len(), MAX_STREAMS, "streams by name")?;
         let listed = members.list().await?;
         if query.streams.is_empty()
             && (listed.len() > MAX_STREAMS || members.known_horizon.is_some())
@@ -96,7 +96,8 @@ impl Members {
         }
         for names in names.chunks(MAX_STREAMS) {
             members.add(names.to_vec(), from).await;
-            check_count(members.group.unfinished(), MAX_STREAMS)?;
+            check_count(members.group.open_streams(), MAX_STREAMS, "open streams")?;
+            check_count(members.group.len(), MAX_POSITIONS, "unfinished streams")?;
         }
         first.deleted = members.deleted(&finished).filter(|_| reports_deleted);
         Ok((members, first))
@@ -112,7 +113,7 @@ impl Members {
             let (page, is_last) =
                 listing::page(&self.api, &self.target, prefix, after, MAX_LIMIT).await?;
             (after, count) = (page.last().cloned(), count + page.len());
-            check_count(count, MAX_LISTED)?;
+            check_count(count, MAX_LISTED, "streams below a prefix")?;
             for name in page {
                 if may_read(&self.target, &name).await? {
                     names.push(name);
@@ -167,7 +168,7 @@ impl Members {
         if self.is_finished(name).await {
             return Ok(None);
         }
-        if self.group.unfinished() >= MAX_STREAMS {
+        if self.group.open_streams() >= MAX_STREAMS || self.group.len() >= MAX_LISTED {
             return Ok(Some(Status::TooManyStreams));
         }
         self.add(vec![name.clone()], ReadFrom::Start).await;

@@ -10,7 +10,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 use http::StatusCode;
 
 use super::event::{Deleted, Event};
-use super::event_id::{MAX_STREAMS, Positions, check_count};
+use super::event_id::{MAX_POSITIONS, Positions, check_count};
 use crate::Problem;
 
 /// The positions of the reader on one node, and whether it is up to date there.
@@ -56,7 +56,7 @@ pub(crate) async fn merge(responses: Vec<Response>) -> Result<Response, Problem>
         })
         .flatten();
     set_progress(&mut first, &progress);
-    check_count(first.positions.streams().filter(|one| !one.is_complete).count(), MAX_STREAMS)?;
+    check_count(first.positions.streams().count(), MAX_POSITIONS, "unfinished streams")?;
     let rest = stream::select_all(nodes).scan(progress, |progress, next| {
         ready(next.map(|(index, text)| {
             let Some(mut event) = Event::decode(&text) else { return text };
@@ -136,10 +136,11 @@ mod tests {
 
     #[tokio::test]
     async fn all_nodes_share_the_limit_of_streams() {
-        let streams = |from: u128| (from..from + 200).map(|stream| (stream, 1)).collect::<Vec<_>>();
+        let streams =
+            |from: u128| (from..from + 3000).map(|stream| (stream, 1)).collect::<Vec<_>>();
         let part = |from| Response::new(Body::from(event("", true, &streams(from))));
         assert!(merge(vec![part(1)]).await.is_ok());
-        let refused = merge(vec![part(1), part(201)]).await.unwrap_err();
+        let refused = merge(vec![part(1), part(3001)]).await.unwrap_err();
         assert_eq!(refused.code(), "too_many_streams");
     }
 }

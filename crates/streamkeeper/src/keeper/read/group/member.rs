@@ -23,8 +23,8 @@ pub(super) struct Member {
     pub(super) has_changed: bool,
     /// Whether the end of the closed stream was returned.
     pub(super) is_complete: bool,
-    /// Whether the reader began at the end of the closed stream.
-    pub(super) had_all: bool,
+    /// Whether the stream was closed when it joined.
+    pub(super) was_closed: bool,
     /// Whether the reader had a position in the stream before.
     pub(super) is_resumed: bool,
 }
@@ -80,7 +80,7 @@ impl Streamkeeper {
             is_reading: false,
             has_changed: false,
             is_complete: false,
-            had_all: live.closed && position == live.tail,
+            was_closed: live.closed,
             is_resumed: resumed.is_some(),
         };
         Ok(Found { member, trimmed, has_news: live.tail > position || live.closed })
