@@ -138,6 +138,8 @@ async fn clients_continue_at_their_offsets_after_a_move() {
     assert_eq!(answers(&serve(&dir.path().join("back"))).await, expected);
     large.send(&large.post("0").producer("p", 0, 40)).await.expect(200);
     run("log export NATS --prefix fork -o fork.jsonl --webhook-keys keys.json").unwrap();
+    let again = run("log export NATS -o again.jsonl --force --webhook-keys keys.json").unwrap_err();
+    assert!(again.contains("it needs a new file"), "{again}");
     run("log import fork.jsonl NATS --cluster-name other --shards 1 --webhook-keys keys.json")
         .unwrap();
 }

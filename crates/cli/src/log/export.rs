@@ -57,7 +57,7 @@ pub(crate) struct Export {
     #[arg(long = "for", value_name = "RELEASE")]
     release: Option<Older>,
 
-    /// For a cluster: also write the keys that sign its webhooks to this file
+    /// For a cluster: also write the keys that sign its webhooks to this new file
     #[arg(long, value_name = "FILE")]
     webhook_keys: Option<PathBuf>,
 
@@ -92,6 +92,15 @@ impl Export {
     }
 
     fn export(&self) -> Result<(), Failure> {
+        // Never replaced, not even with `--force`: a file of this name may have the API keys.
+        if let Some(keys) =
+            self.webhook_keys.as_ref().filter(|it| it.exists() || **it == self.output)
+        {
+            return Err(Failure::usage(format!(
+                "--webhook-keys {}: it needs a new file",
+                keys.display()
+            )));
+        }
         let target = target(&self.output, self.force)?;
         if let (Target::File(path), Location::Directory(dir)) =
             (&target, Location::of(&self.source))

@@ -93,6 +93,12 @@ impl Import {
     /// Opens the export so that it can be read several times, which a pipe does not allow.
     fn open_seekable(&self) -> Result<File, Failure> {
         let mut file = self.open()?;
+        if file.metadata()?.is_dir() {
+            let name = self.file.display();
+            return Err(Failure::usage(format!(
+                "{name} is a directory: make an export of it with `log export`"
+            )));
+        }
         if self.reads_stdin() || !file.metadata()?.is_file() {
             let copy = tempfile::tempfile()
                 .and_then(|mut copy| io::copy(&mut file, &mut copy).map(|_| copy));
