@@ -71,8 +71,7 @@ const MAX_SHOWN_CHARS: usize = 200;
 const NO_SERVER: &str = "No server runs at this address: `streamkeeper serve` starts one";
 
 /// The next step if a health route does not exist.
-const NOT_PASSED_ON: &str =
-    "If a proxy passes on only the streams, use `streamkeeper ping`, or the URL of --admin-listen";
+const NOT_PASSED_ON: &str = "If a proxy passes on only the streams, use the server's own address, or that of --admin-listen";
 
 impl Doctor {
     pub(crate) fn run(&self) -> ExitCode {
@@ -106,14 +105,17 @@ impl Doctor {
             let asked = asked.unwrap_or_else(|_| Err(Failure::general("no answer within 3 s")));
             // The other path would fail, too.
             let (status, body) = asked.map_err(|failure| failure.after(url.escape_debug()))?;
+            // Some proxies answer like this for paths that they do not know.
+            let is_empty = body.is_empty();
             let shown = body.trim().chars().filter(|c| !c.is_control());
             let shown = match status {
-                200 => shown.collect(),
+                200 if !is_empty => shown.collect(),
+                200 => format!("200 without a body. {NOT_PASSED_ON}"),
                 404 => format!("404. {NOT_PASSED_ON}"),
                 _ if body.trim().starts_with('<') => format!("{status} with a web page"),
                 _ => format!("{status} {}", shown.take(MAX_SHOWN_CHARS).collect::<String>()),
             };
-            let severity = if status == 200 { Severity::Ok } else { Severity::Error };
+            let severity = if status == 200 && !is_empty { Severity::Ok } else { Severity::Error };
             findings.report(severity, &format!("{path}: {shown}"));
         }
         Ok(())

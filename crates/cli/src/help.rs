@@ -31,6 +31,7 @@ const EXAMPLES: &[(&str, [&str; 2])] = &[
     ("sub show", ["sub show mail", "sub show mail --output json | jq .streams"]),
     ("sub delete", ["sub delete mail", "sub delete mail --context staging"]),
     ("sub work", ["sub work mail -- ./send-mail", "sub work mail -- sh -c 'cat >> orders.jsonl'"]),
+    ("doctor", ["doctor", "doctor ./streamkeeper-data"]),
     ("ping", ["ping", "ping --url https://streams.example"]),
     ("bench", ["bench --duration 5s", "bench --rate 100"]),
     (
