@@ -99,7 +99,7 @@ pub(crate) fn run(args: Key) -> Result<(), Box<dyn Error>> {
         _ if !args.keys.exists() => {
             let path = args.keys.display();
             let hint = "`streamkeeper key create` makes it, --keys names another one";
-            Err(format!("the file of keys {path} does not exist: {hint}").into())
+            Err(format!("the key file {path} does not exist: {hint}").into())
         }
         KeyCommand::List(list) => list.run(&args.keys),
         KeyCommand::Revoke(revoke) => revoke.run(&args.keys),

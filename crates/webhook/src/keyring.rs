@@ -47,7 +47,7 @@ pub enum KeyringError {
         error: io::Error,
     },
     /// The file was not written by us, or it was changed.
-    #[error("{}: not a file of keys, or damaged. Restore it, or remove it to have new keys made: \
+    #[error("{}: not a key file, or damaged. Restore it, or remove it to have new keys made: \
              receivers fetch the new public key, and wakes under way are delivered again", _0.display())]
     Damaged(PathBuf),
     /// The stored keys that servers share are damaged or have another version.

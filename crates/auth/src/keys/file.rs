@@ -17,7 +17,7 @@ use crate::{Grants, InvalidGrant, NoRandomness, SecretParts};
 /// too.
 const VERSION: u64 = 1;
 
-/// The content of a file of keys.
+/// The content of a key file.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(from = "Stored", into = "Stored")]
 pub struct KeyFile {
@@ -99,7 +99,7 @@ pub enum KeyFileError {
         source: io::Error,
     },
     /// The file does not have the format that `key create` writes.
-    #[error("{}: not a file of keys: {source}", path.display())]
+    #[error("{}: not a key file: {source}", path.display())]
     Format {
         /// The file.
         path: PathBuf,
@@ -108,7 +108,7 @@ pub enum KeyFileError {
     },
     /// A newer version of streamkeeper wrote the file.
     #[error(
-        "{}: the file of keys has version {version}, which a newer streamkeeper wrote; this one reads version {VERSION}. The file \
+        "{}: the key file has version {version}, which a newer streamkeeper wrote; this one reads version {VERSION}. The file \
          was not changed. Use the newer streamkeeper",
         path.display()
     )]

@@ -10,7 +10,7 @@ use streamkeeper_protocol::Timestamp;
 use crate::signed_url::SignedUrl;
 use crate::{KeyEntry, KeyFile, KeyFileError, Principal, Rejected, SecretParts};
 
-/// Verifies API keys, signed URLs and certificates against a file of keys.
+/// Verifies API keys, signed URLs and certificates against a key file.
 #[derive(Debug, Default)]
 pub struct KeyTable {
     by_id: HashMap<String, Key>,

@@ -59,7 +59,7 @@ pub(crate) fn fresh() -> usize {
 impl Keys {
     pub(crate) fn new() -> Self {
         let keys = Self { dir: tempfile::tempdir().expect("a directory") };
-        LockedKeyFile::open(&keys.path()).expect("a new file").save().expect("a file of keys");
+        LockedKeyFile::open(&keys.path()).expect("a new file").save().expect("a key file");
         keys
     }
 
@@ -72,7 +72,7 @@ impl Keys {
         let secret = Secret::generate(&SystemRandom::new()).expect("randomness");
         let grants: Grants = grants.parse().expect("grants");
         let entry = KeyEntry::for_secret(secret.parts(), &grants, now()).may_sign(secret.parts());
-        let mut file = LockedKeyFile::open(&self.path()).expect("the file of keys");
+        let mut file = LockedKeyFile::open(&self.path()).expect("the key file");
         file.content.keys.push(change(entry));
         file.save().expect("saved");
         secret
@@ -97,7 +97,7 @@ impl Keys {
 
     /// Edits the file like an operator.
     pub(crate) fn edit(&self, change: impl FnOnce(&mut Vec<KeyEntry>)) {
-        let mut file = LockedKeyFile::open(&self.path()).expect("the file of keys");
+        let mut file = LockedKeyFile::open(&self.path()).expect("the key file");
         change(&mut file.content.keys);
         file.save().expect("saved");
     }

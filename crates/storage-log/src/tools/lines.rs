@@ -190,7 +190,7 @@ impl<R: BufRead> LineReader<R> {
         let mut line = Vec::new();
         self.input.read_until(b'\n', &mut line).map_err(ImportError::Read)?;
         if !line.ends_with(b"\n") {
-            return Err(self.wrong("the end of the file is missing: it was cut"));
+            return Err(self.wrong("the end is missing: the file was cut"));
         }
         String::from_utf8(line).map_err(|_| self.wrong("the line is not UTF-8"))
     }

@@ -115,7 +115,7 @@ impl KeyFile {
             && version > VERSION
         {
             let what = format!(
-                "the file of keys has version {version}, which a newer streamkeeper wrote; this one reads version {VERSION}. \
+                "the key file has version {version}, which a newer streamkeeper wrote; this one reads version {VERSION}. \
                  The file was not changed. Use the newer streamkeeper"
             );
             return Err(KeyringError::io(&path, io::Error::new(io::ErrorKind::Unsupported, what)));

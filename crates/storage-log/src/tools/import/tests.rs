@@ -74,7 +74,7 @@ fn an_incomplete_export_is_rejected_and_leaves_no_files() {
     let dir = log.sibling("imported");
     for cut in (0..text.len()).step_by(7) {
         let error = refused(&text[..cut], &dir);
-        assert!(error.contains("it was cut") && error.starts_with("line "), "{cut}: {error}");
+        assert!(error.contains("file was cut") && error.starts_with("line "), "{cut}: {error}");
     }
     for at in (0..text.len()).step_by(5).filter(|at| text.as_bytes()[*at].is_ascii_alphanumeric()) {
         let mut changed = text.clone().into_bytes();
