@@ -153,7 +153,7 @@ async fn no_node_serves_an_interrupted_import_and_it_can_be_repeated() {
     unpack("data-format-3", dir.path());
     let file = fs::read(dir.path().join("data/ordered.jsonl")).unwrap();
     fs::write(dir.path().join("cut.jsonl"), &file[..file.len() - 9]).unwrap();
-    refused(run("log import cut.jsonl NATS"), "it was cut");
+    refused(run("log import cut.jsonl NATS"), "file was cut");
     refused(run("log export NATS"), "has no cluster streamkeeper");
 
     let mut import = JetStreamImport::connect(world.options()).await.unwrap();
