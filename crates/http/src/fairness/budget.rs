@@ -1,8 +1,10 @@
 //! The memory budget of large responses: data that was read but not yet sent to its clients.
 
 use std::any::Any;
+use std::future::poll_fn;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,6 +51,7 @@ impl Budget {
     /// per core proceeds each time that all ready tasks have run. So small requests are never
     /// queued behind many large responses.
     pub(crate) async fn yield_now(&self) {
+        before_queueing().await;
         // Released before the piece is sent, because sending to a slow client takes time.
         let _core_permit = self.core_permits.acquire().await;
         OthersFirst::default().await;
@@ -72,6 +75,10 @@ impl Budget {
     /// Waits for memory, in FIFO order. A response that is larger than the whole budget reserves
     /// all of it.
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<MemoryPermit, BudgetExhausted> {
+        if let Some(permit) = self.try_reserve(bytes) {
+            return Ok(permit);
+        }
+        before_queueing().await;
         let count = self.count(bytes);
         let permit = timeout(self.max_wait, self.memory.clone().acquire_many_owned(count)).await;
         permit.map_err(|_| BudgetExhausted)?.map(MemoryPermit).map_err(|_| BudgetExhausted)
@@ -81,6 +88,20 @@ impl Budget {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(self.total);
         u32::try_from(bytes).unwrap_or(u32::MAX)
     }
+}
+
+/// Is pending once. A connection that has data polls its body for more, then sends what it has, and
+/// does not poll again while its client stalls. In a queue, such a body would block all behind it.
+async fn before_queueing() {
+    let mut was_polled = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut was_polled, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// A kind of work, with its cost per byte.
@@ -180,6 +201,21 @@ mod tests {
         drop((buffers, other));
         assert!(budget.reserve(95).await.is_err());
         drop(last);
+        budget.reserve(100).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn responses_that_are_polled_only_once_block_nobody() {
+        let budget = Budget::new(100, Duration::from_secs(1));
+        let all = budget.reserve(100).await.unwrap();
+        let mut stalled = Vec::new();
+        for _ in 0..budget.core_permits.available_permits() {
+            let mut both = Box::pin(futures::future::join(budget.yield_now(), budget.reserve(100)));
+            assert!(futures::poll!(&mut both).is_pending());
+            stalled.push(both);
+        }
+        drop(all);
+        timeout(Duration::from_secs(1), budget.yield_now()).await.unwrap();
         budget.reserve(100).await.unwrap();
     }
 
