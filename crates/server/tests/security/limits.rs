@@ -241,3 +241,15 @@ async fn a_stream_has_so_many_live_readers_and_takes_new_ones_for_old() {
     // The server needs a moment to detect the closed connection.
     while follow().await.status() != 200 {}
 }
+
+#[tokio::test]
+async fn a_long_poll_that_timed_out_is_no_live_reader() {
+    let keys = Keys::new();
+    let secret = keys.valid("*:*");
+    let server = start(keys, |config| config.limits.max_stream_readers = 2).await;
+    server.create(&secret, "a").await;
+    for _ in 0..3 {
+        let path = "/v1/stream/a?offset=now&live=long-poll&timeout=1";
+        assert_eq!(server.send(&secret, "GET", path).await.status(), 204);
+    }
+}

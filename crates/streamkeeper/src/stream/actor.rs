@@ -244,7 +244,7 @@ impl State {
 
     fn after_event(&mut self) {
         self.pipeline.shrink();
-        self.views.gauge().set(self.pipeline.len(), self.waiters.len());
+        self.views.gauge().set_commits(self.pipeline.len());
         self.retire_if_gone();
     }
 

@@ -11,10 +11,15 @@ pub(crate) struct Gauge {
 }
 
 impl Gauge {
-    /// Sets the numbers of pending commits and waiters. Only the actor may call this.
-    pub(super) fn set(&self, commits: usize, waiters: usize) {
+    /// Sets the number of pending commits. Only the actor may call this.
+    pub(super) fn set_commits(&self, commits: usize) {
         self.commits.store(commits, Relaxed);
-        self.waiters.store(waiters, Relaxed);
+    }
+
+    /// Counts a long-poll until the result is dropped. The actor does not learn when one gives up.
+    pub(crate) fn count_waiter(&self) -> CountedWaiter<'_> {
+        self.waiters.fetch_add(1, Relaxed);
+        CountedWaiter(self)
     }
 
     pub(super) fn add_follower(&self) {
@@ -30,7 +35,7 @@ impl Gauge {
         self.commits.load(Relaxed)
     }
 
-    /// Number of waiting long-polls. Some of their clients may have disconnected.
+    /// Number of waiting long-polls.
     pub(crate) fn waiters(&self) -> usize {
         self.waiters.load(Relaxed)
     }
@@ -38,5 +43,14 @@ impl Gauge {
     /// Number of followers of the views.
     pub(crate) fn followers(&self) -> usize {
         self.followers.load(Relaxed)
+    }
+}
+
+/// A long-poll that waits.
+pub(crate) struct CountedWaiter<'a>(&'a Gauge);
+
+impl Drop for CountedWaiter<'_> {
+    fn drop(&mut self) {
+        self.0.waiters.fetch_sub(1, Relaxed);
     }
 }

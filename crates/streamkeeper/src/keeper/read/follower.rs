@@ -84,6 +84,7 @@ impl Streamkeeper {
     /// some already. So no wake-up is lost.
     async fn wait(&self, handle: &Arc<Handle>, page: &Page, deadline: Instant) -> WaitOutcome {
         let position = page.next_offset.position();
+        let _counted = handle.gauge().count_waiter();
         let news = handle.call(|reply| {
             Ok::<_, Infallible>(Message::Wait(Waiter { id: page.id, position, reply }))
         });
