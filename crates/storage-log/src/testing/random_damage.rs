@@ -25,8 +25,8 @@ use streamkeeper_storage::{Range, Storage};
 
 use self::loss::{ExpectedLoss, damage, loss_of_changes};
 use crate::env::Env;
-use crate::testing::SimEnv;
 use crate::testing::fixture::{Fixture, wait};
+use crate::testing::{SimEnv, from_env, stride};
 use crate::tools::check::{Repair, check_in};
 use crate::tools::import::import_in;
 use crate::{LogOptions, LogStorage, export_in};
@@ -51,9 +51,8 @@ struct Content {
 
 #[test]
 fn only_damaged_data_is_lost() {
-    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    let first = number("STREAMKEEPER_DAMAGE_SEED").unwrap_or(1);
-    let runs = number("STREAMKEEPER_DAMAGE_SEEDS").unwrap_or(RUNS);
+    let first = from_env("STREAMKEEPER_DAMAGE_SEED").unwrap_or(1);
+    let runs = from_env("STREAMKEEPER_DAMAGE_SEEDS").unwrap_or(RUNS);
     let base = base();
     let before = contents(&disk(&base)).expect("the log opens");
     assert!(before.len() > 12, "{:?}", before.keys());
@@ -71,9 +70,8 @@ fn only_damaged_data_is_lost() {
 /// Uses another random log every few runs.
 #[test]
 fn only_damaged_data_is_lost_in_random_histories() {
-    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    let first = number("STREAMKEEPER_DAMAGE_SEED").unwrap_or(1);
-    let runs = number("STREAMKEEPER_DAMAGE_SEEDS").unwrap_or(RUNS);
+    let first = from_env("STREAMKEEPER_DAMAGE_SEED").unwrap_or(1);
+    let runs = from_env("STREAMKEEPER_DAMAGE_SEEDS").unwrap_or(RUNS);
     let mut log: Option<(u64, Files, Contents)> = None;
     for seed in first..first + runs {
         let which = seed / RUNS_OF_ONE_HISTORY;
@@ -383,7 +381,7 @@ fn a_damaged_format_does_not_stop_the_tools() {
     let base = base();
     let format = Path::new(DIR).join("FORMAT");
     let before = contents(&disk(&base)).expect("it opens");
-    for bit in (0..base[&format].len() * 8).step_by(3) {
+    for bit in (0..base[&format].len() * 8).step_by(3 * stride()) {
         let mut files = base.clone();
         files.get_mut(&format).expect("it is there")[bit / 8] ^= 1 << (bit % 8);
         let is_higher = loss::is_newer(&files);

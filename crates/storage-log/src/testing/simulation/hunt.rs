@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::stats::Stats;
 use super::world::World;
+use crate::testing::from_env;
 
 /// Number of operations that are printed for a failing run.
 const MAX_OPERATIONS: usize = 40;
@@ -77,8 +78,4 @@ pub(super) fn observe(
         let _ = writeln!(text, "{operation}");
     }
     Err(text + &world.env.dump())
-}
-
-pub(super) fn from_env(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
 }

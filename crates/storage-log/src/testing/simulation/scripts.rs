@@ -3,16 +3,14 @@
 use streamkeeper_protocol::stream::{Record, StreamId};
 use uuid::Uuid;
 
-use super::hunt::{from_env, observe};
+use super::hunt::observe;
 use super::power::End;
 use super::stats::Stats;
 use super::world::World;
+use crate::testing::stride;
 
 /// Number of disks, each with different losses, for every power loss.
 const DISKS: u64 = 2;
-
-/// Distance between the calls of a script that are cut, unless `STREAMKEEPER_SIM_STRIDE` sets it.
-const STRIDE: u64 = 7;
 
 #[test]
 fn creating_and_appending() {
@@ -155,8 +153,7 @@ fn exhaust(what: &str, script: fn(&mut World)) {
     whole.open_and_check();
     script(&mut whole);
     let calls = whole.env.syscalls();
-    let stride = from_env("STREAMKEEPER_SIM_STRIDE").unwrap_or(STRIDE);
-    for at in (1..=calls + 1).filter(|at| at.is_multiple_of(stride)) {
+    for at in (1..=calls + 1).filter(|at| at.is_multiple_of(stride() as u64)) {
         for end in [End::PowerLoss, End::Kill] {
             for disk in 0..DISKS {
                 let mut again = 0;

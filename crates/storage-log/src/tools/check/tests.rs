@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::{CheckReport, Repair, check, check_in};
 use crate::env::{Env, RealEnv};
 use crate::files::{frame, journal};
-use crate::testing::SimEnv;
 use crate::testing::fixture::{Fixture, contents, contents_in, flip, id};
+use crate::testing::{SimEnv, stride};
 use crate::{LogOptions, LogStorage, OpenError, export, import};
 
 /// Two streams with alternating records in the journal. The log stays open, because reopening it
@@ -287,7 +287,7 @@ fn every_changed_bit_is_found_and_none_goes_unnoticed_by_readers() {
         let length = intact.len();
         // Damage to the last batch of the journal looks like a batch interrupted by a crash.
         let end = if filed { length } else { length - 100 };
-        for at in (0..end).step_by(5) {
+        for at in (0..end).step_by(5 * stride()) {
             let copy = log.sibling(&format!("copy-{at}"));
             let _ = fs::remove_dir_all(&copy);
             copy_dir(&log.path(), &copy);
