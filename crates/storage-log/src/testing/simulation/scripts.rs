@@ -153,7 +153,8 @@ fn exhaust(what: &str, script: fn(&mut World)) {
     whole.open_and_check();
     script(&mut whole);
     let calls = whole.env.syscalls();
-    for at in (1..=calls + 1).filter(|at| at.is_multiple_of(stride() as u64)) {
+    let stride = stride() as u64;
+    for at in (1..=calls + 1).filter(|at| at.is_multiple_of(stride)) {
         for end in [End::PowerLoss, End::Kill] {
             for disk in 0..DISKS {
                 let mut again = 0;
