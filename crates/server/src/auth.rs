@@ -10,7 +10,6 @@ mod signed;
 mod token_cache;
 mod tokens;
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -20,9 +19,7 @@ use http::request::Parts;
 use parking_lot::RwLock;
 use streamkeeper::{Clock, StreamName, Streamkeeper, SystemClock};
 use streamkeeper_auth::signed_url::SignedUrl;
-use streamkeeper_auth::{
-    AccessGrant, KeyFileError, Permission, Permissions, Principal, Rejected, Scope,
-};
+use streamkeeper_auth::{AccessGrant, Permission, Permissions, Principal, Rejected, Scope};
 use streamkeeper_http::{Access, Action, Authorizer, Caller, Denied, Reservation};
 use streamkeeper_storage::Storage;
 
@@ -37,23 +34,12 @@ use self::token_cache::TokenCache;
 use self::tokens::{NoPrincipal, Tokens};
 use crate::cluster::ClusterNode;
 use crate::config::{LimitConfig, ServerConfig};
+use crate::error::AuthError;
 use crate::peer::{ClientCertificate, Peer};
 use crate::reload_report::ReloadReport;
 
 /// Prefix of API keys.
 const KEY_MARK: &str = "sk_";
-
-/// Reason why authentication cannot be set up.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum AuthError {
-    /// The API key file cannot be used.
-    #[error("--keys: {0}{hint}", hint = missing_keys(.0))]
-    Keys(#[from] KeyFileError),
-    /// The keys of the token issuer cannot be used.
-    #[error("--jwks: {0}")]
-    Jwks(String),
-}
 
 /// Authenticates and authorizes the requests of a server. Cheap to clone.
 #[derive(Clone)]
@@ -418,16 +404,6 @@ impl Authorizer for Gatekeeper {
 
     fn is_public(&self, stream: &StreamName) -> bool {
         self.inner.anonymous.may(Permission::Read, stream.as_str())
-    }
-}
-
-/// A hint for users whose API key file does not exist yet.
-fn missing_keys(error: &KeyFileError) -> &'static str {
-    match error {
-        KeyFileError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
-            "; `streamkeeper key create` makes it"
-        }
-        _ => "",
     }
 }
 

@@ -3,9 +3,9 @@
 use std::io;
 use std::path::PathBuf;
 
+use streamkeeper_auth::KeyFileError;
 use streamkeeper_storage_log::OpenError;
 
-use crate::auth::AuthError;
 use crate::config::ContradictoryConfig;
 use crate::tls::TlsError;
 
@@ -90,4 +90,26 @@ pub enum RunError {
         /// The delay of the archive, and its cause.
         reason: String,
     },
+}
+
+/// Reason why authentication cannot be set up.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AuthError {
+    /// The API key file cannot be used.
+    #[error("--keys: {0}{hint}", hint = missing_keys(.0))]
+    Keys(#[from] KeyFileError),
+    /// The keys of the token issuer cannot be used.
+    #[error("--jwks: {0}")]
+    Jwks(String),
+}
+
+/// A hint for users whose API key file does not exist yet.
+fn missing_keys(error: &KeyFileError) -> &'static str {
+    match error {
+        KeyFileError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
+            "; `streamkeeper key create` makes it"
+        }
+        _ => "",
+    }
 }

@@ -50,9 +50,8 @@ mod tls;
 mod watched;
 mod webhooks;
 
-pub use auth::AuthError;
 pub use config::ServerConfig;
-pub use error::{RunError, ServerStartError};
+pub use error::{AuthError, RunError, ServerStartError};
 pub use peer::{ClientCertificate, Peer};
 pub use reload::Reload;
 pub use server::{Server, run};

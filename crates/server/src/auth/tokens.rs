@@ -12,9 +12,9 @@ use streamkeeper_webhook::{Fetcher, UrlPolicy};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::AuthError;
 use super::token_cache::TokenCache;
 use crate::config::auth::JwtConfig;
+use crate::error::AuthError;
 use crate::watched::WatchedFiles;
 
 /// Minimum time between two fetches, even if tokens have unknown keys.
