@@ -64,7 +64,8 @@ fn the_doctor_checks_a_server_with_tls() {
 #[test]
 fn the_doctor_reports_what_a_proxy_or_a_sick_server_answers() {
     for (status, body, said) in [
-        ("404 Not Found", "<html>", "`streamkeeper ping`"),
+        ("404 Not Found", "<html>", "use the server's own address"),
+        ("200 OK", "", "/readyz: 200 without a body"),
         ("502 Bad Gateway", "<html>", "/readyz: 502 with a web page"),
         ("503 Service Unavailable", "disk\x1b full", "/readyz: 503 disk full"),
     ] {
