@@ -33,6 +33,13 @@ pub(crate) struct World {
 impl World {
     /// Returns `None` if NATS cannot run here.
     pub(crate) fn start(lease: Duration) -> Option<Self> {
+        let servers = std::env::var("STREAMKEEPER_CLUSTER_NATS").ok();
+        let servers = servers.map_or(1, |count| count.parse().expect("a number of servers"));
+        Self::with_servers(servers, lease)
+    }
+
+    /// The same with a number of NATS servers.
+    pub(crate) fn with_servers(servers: usize, lease: Duration) -> Option<Self> {
         if let Some(reason) = nats::missing() {
             assert!(!is_ci(), "{reason}; NATS is required here");
             eprintln!(
@@ -40,8 +47,6 @@ impl World {
             );
             return None;
         }
-        let servers = std::env::var("STREAMKEEPER_CLUSTER_NATS").ok();
-        let servers = servers.map_or(1, |count| count.parse().expect("a number of servers"));
         let nats = NatsServers::start(servers).expect("NATS starts");
         Some(Self { nats, replicas: servers, lease })
     }

@@ -7,9 +7,11 @@
 mod authority;
 mod compose;
 mod cut_off;
+pub(crate) mod erasing;
 mod fork_storm;
 mod forks;
 mod kit;
+mod large_move;
 mod moves;
 mod names;
 mod nats;

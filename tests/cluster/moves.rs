@@ -22,11 +22,11 @@ use streamkeeper_testkit::{DEADLINE, Request, Stream, spawn, until};
 use crate::ONE;
 use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
 
-const JSON: &str = "application/json";
+pub(super) const JSON: &str = "application/json";
 
 /// Runs a command in a directory, where `NATS` stands for the URL and the flags of the cluster.
 /// Returns its output, or the message of its failure.
-fn run(world: &World, dir: &Path, words: &str) -> Result<Vec<u8>, String> {
+pub(super) fn run(world: &World, dir: &Path, words: &str) -> Result<Vec<u8>, String> {
     let options = world.options();
     let nats = format!("{} --nats-replicas {}", options.nats.servers.join(","), options.replicas);
     let mut command = Command::new(binary::path().unwrap());
@@ -42,7 +42,7 @@ fn refused(outcome: Result<Vec<u8>, String>, reason: &str) {
     assert!(said.contains(reason), "{said}");
 }
 
-fn serve(dir: &Path) -> Server {
+pub(super) fn serve(dir: &Path) -> Server {
     Server::start(&["--storage", "log", "--data-dir", dir.to_str().unwrap()]).unwrap()
 }
 
@@ -163,6 +163,9 @@ async fn no_node_serves_an_interrupted_import_and_it_can_be_repeated() {
     let error = world.try_node("n1").unwrap_err().to_string();
     assert!(error.contains("an import into the cluster is incomplete"), "{error}");
     refused(run("log export NATS"), "is incomplete");
+    let doctor = super::operators::cluster(&world, &["doctor"]);
+    let said = String::from_utf8(doctor.stdout).unwrap();
+    assert!(!doctor.status.success() && said.contains("import into the cluster is incomplete"));
 
     run("log import data/ordered.jsonl NATS").unwrap();
     assert!(import.finish(false).await.is_err(), "the later import has replaced it");

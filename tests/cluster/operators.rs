@@ -10,7 +10,7 @@ use crate::cluster::ONE;
 use crate::cluster::kit::{LEASE, LONG_LEASE, SHARDS, World};
 
 /// Runs `streamkeeper cluster`.
-fn cluster(world: &World, words: &[&str]) -> Output {
+pub(super) fn cluster(world: &World, words: &[&str]) -> Output {
     let mut command = Command::new(binary::path().unwrap());
     command.args(["cluster", "--nats", &world.nats.urls().join(",")]).args(words);
     command.output().unwrap()

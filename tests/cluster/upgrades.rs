@@ -9,25 +9,25 @@ use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{DEADLINE, Request, Stream, until};
 
 use crate::ONE;
-use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
 
 /// All messages of a cluster in format 1, by shard and sequence number, followed by its answers.
 const SAMPLE: &str = include_str!("format-1.jsonl");
+/// The same in format 2, with replacements and with the keys of the bucket that they need.
+const ERASED_SAMPLE: &str = include_str!("format-2.jsonl");
 
 async fn connect(world: &World) -> Context {
     jetstream::new(async_nats::connect(world.nats.urls()).await.unwrap())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn data_of_the_first_format_is_served_and_continued() {
-    let _one = ONE.lock().await;
-    let Some(world) = World::start(LONG_LEASE) else { return };
+/// Stores the messages of a sample, starts a node, and compares its answers with the recorded ones.
+async fn serve(world: &World, sample: &str) -> Node {
     drop(JetStreamStorage::connect(world.options()).await.unwrap());
-    let jetstream = connect(&world).await;
+    let jetstream = connect(world).await;
     let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
     // Releases up to 0.1.1 have no such key.
     bucket.stream.purge().filter("$KV.streamkeeper.format").await.unwrap();
-    let lines = SAMPLE.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let lines = sample.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let (answers, messages): (Vec<_>, Vec<_>) = lines.partition(|line| line["read"].is_string());
     for message in messages {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -55,6 +55,27 @@ async fn data_of_the_first_format_is_served_and_continued() {
             assert_eq!(answer["next"], read.header("stream-next-offset").unwrap(), "{target}");
         }
     }
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erased_data_of_the_second_format_is_served_and_erased_again() {
+    let _one = ONE.lock().await;
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let node = serve(&world, ERASED_SAMPLE).await;
+    let chat = Stream::at(node.address(), format!("{MOUNT}/chat"), "application/json");
+    let erase = Request::new("PATCH", &chat.path).header("Stream-Erase", "message:2");
+    chat.send(&erase).await.expect(200);
+    assert_eq!(chat.text().await.replace(' ', ""), r#"[null,null,null,"four",null]"#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_the_first_format_is_served_and_continued() {
+    let _one = ONE.lock().await;
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let node = serve(&world, SAMPLE).await;
+    let bucket = connect(&world).await.get_key_value("streamkeeper").await.unwrap();
+    let text = Stream::at(node.address(), format!("{MOUNT}/text"), "text/plain");
     text.send(&text.post("again").producer("p", 1, 3)).await.expect(204);
     text.send(&text.post("p4").producer("p", 1, 4)).await.expect(200);
     assert_eq!(text.text().await, "one p0 p1 p2 p3 p4");
@@ -76,7 +97,7 @@ async fn nodes_refuse_data_of_a_later_format() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_filter_that_an_older_node_would_ignore_is_refused() {
+async fn filters_and_erasures_are_refused_while_a_node_is_older() {
     let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let node = world.node("n1");
@@ -101,10 +122,14 @@ async fn a_filter_that_an_older_node_would_ignore_is_refused() {
         assert!(refused.status == 400 || refused.text().contains("node_too_old"), "{refused:?}");
     }
     stream.send(&delete).await.expect_problem(503, "node_too_old");
+    let erase = Request::new("PATCH", &stream.path).header("Stream-Erase", "message:0");
+    stream.send(&erase).await.expect_problem(503, "node_too_old");
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "1");
     assert_eq!(stream.read("where=a=1").await.expect(200).text(), r#"[{"a":1}]"#);
 
     bucket.delete("node.old").await.unwrap();
     jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
     let is_answered = async || (stream.send(&delete).await.status == 400).then_some(());
     until(DEADLINE, "the answer of a cluster without old nodes", is_answered).await;
+    stream.send(&erase).await.expect(200);
 }

@@ -3,6 +3,7 @@
 //!
 //! After each fault the cluster must recover by itself. Then its data is compared with all
 //! responses that clients got. The clients continue during the fault as long as they get responses.
+//! One of them erases messages.
 //!
 //! | variable | |
 //! |---|---|
@@ -22,9 +23,12 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use streamkeeper_conformance::{is_ci, nats};
 use streamkeeper_testkit::link::Way;
+use streamkeeper_testkit::spawn;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::cluster::erasing::blocks_with;
 use crate::crash::crowd::{Crowd, NOTICE_WITHIN};
+use crate::crash::eraser::{Eraser, SECRET};
 use crate::crash::nodes::{COUNT, Nodes};
 use crate::crash::world::World;
 use crate::crash::{ONE, checker, disk, probe, variable};
@@ -109,6 +113,9 @@ async fn what_was_acknowledged_survives_faults_of_a_cluster() {
     }
     campaign.final_check().await;
     eprintln!("cluster: {}", campaign.figures());
+    // NATS does not overwrite on a server that misses an erasure and catches up from a snapshot.
+    let (done, left) = (campaign.eraser.done, blocks_with(&campaign.nodes.nats, SECRET));
+    eprintln!("cluster: {done} erasures; blocks that still have an erased message: {left:?}");
 }
 
 struct Campaign {
@@ -117,6 +124,7 @@ struct Campaign {
     nodes: Nodes,
     world: Arc<World>,
     crowd: Crowd,
+    eraser: Eraser,
     /// Time from each fault until all shards answered again.
     healed: Vec<(Fault, Duration)>,
 }
@@ -126,7 +134,7 @@ impl Campaign {
         let (nodes, world) = (Nodes::start(lease).await, Arc::new(World::new()));
         probe::create_all(&world, nodes.addresses()[0]).await;
         let (rng, crowd) = (SmallRng::seed_from_u64(seed), Crowd::new(seed, READERS));
-        Self { seed, rng, nodes, world, crowd, healed: Vec::new() }
+        Self { seed, rng, nodes, world, crowd, eraser: Eraser::default(), healed: Vec::new() }
     }
 
     async fn run_fault(&mut self, fault: Fault) {
@@ -137,6 +145,7 @@ impl Campaign {
         addresses.rotate_left(self.rng.random_range(0..COUNT));
         let before = self.acknowledged();
         let running = self.crowd.start(&world, &addresses);
+        let erasing = spawn(self.eraser.run(world.clone(), addresses));
         let begun = Instant::now();
         while self.acknowledged() == before {
             assert!(begun.elapsed() < NOTICE_WITHIN, "no append is acknowledged");
@@ -151,7 +160,9 @@ impl Campaign {
         self.nodes.until_complete().await;
         world.over.store(true, Ordering::SeqCst);
         self.crowd.join(running).await;
+        self.eraser = erasing.await.expect("no erased message is read");
         self.nodes.until_healed().await;
+        self.eraser.settle(&self.nodes.addresses()).await;
         sleep(SETTLED).await;
         world.ending.store(false, Ordering::SeqCst);
         self.check(false).await;

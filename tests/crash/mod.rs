@@ -20,6 +20,7 @@ mod closer;
 mod cluster;
 mod crowd;
 mod disk;
+mod eraser;
 mod family;
 mod links;
 mod message;

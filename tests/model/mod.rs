@@ -25,7 +25,7 @@ use rand::{Rng, SeedableRng};
 use streamkeeper_conformance::{NatsServers, is_ci, nats};
 
 use self::many::Progress;
-use self::site::{Backend, Site};
+use self::site::{Backend, Nats, Site};
 use self::streams::{Id, Model};
 
 /// A server, its model, and the source of all decisions.
@@ -92,11 +92,22 @@ async fn the_log_agrees_with_the_model() {
 
 #[tokio::test]
 async fn jetstream_agrees_with_the_model() {
+    runs_on_nats(Backend::JetStream).await;
+}
+
+#[tokio::test]
+async fn a_cluster_agrees_with_the_model() {
+    runs_on_nats(Backend::Cluster).await;
+}
+
+async fn runs_on_nats(backend: fn(Nats) -> Backend) {
     if let Some(reason) = nats::missing() {
         assert!(!is_ci(), "{reason}; NATS is required here");
         eprintln!("\n*** the test was SKIPPED, it proves nothing: {reason} ***\n");
         return;
     }
     let nats = NatsServers::start(1).expect("NATS starts");
-    runs(Backend::JetStream(nats.urls().join(","))).await;
+    let report = nats.monitor(0, "/jsz").expect("NATS answers");
+    let dir = report["config"]["store_dir"].as_str().expect("a directory").into();
+    runs(backend(Nats { url: nats.urls().join(","), dir })).await;
 }

@@ -9,9 +9,10 @@ use std::time::Duration;
 use flate2::read::GzDecoder;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
+use serde_json::Value;
 use streamkeeper_conformance::{Server, binary};
 use streamkeeper_testkit::binary::address_of;
-use streamkeeper_testkit::{Connection, Request, Response};
+use streamkeeper_testkit::{Connection, Request, Response, until};
 use tempfile::TempDir;
 
 /// Maximum time for a server to stop.
@@ -35,8 +36,17 @@ const LOG_FLAGS: &[(&str, &[&str])] = &[
 pub(super) enum Backend {
     Memory,
     Log,
-    /// With the URL of NATS.
-    JetStream(String),
+    /// One server on JetStream.
+    JetStream(Nats),
+    /// Three nodes. The first one gets all requests, and is restarted.
+    Cluster(Nats),
+}
+
+/// A NATS server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Nats {
+    pub(super) url: String,
+    pub(super) dir: PathBuf,
 }
 
 impl Backend {
@@ -45,12 +55,13 @@ impl Backend {
             Self::Memory => 0,
             Self::Log => 1,
             Self::JetStream(_) => 2,
+            Self::Cluster(_) => 1 << 32,
         }
     }
 
-    /// Whether erasures are executed. Otherwise they get 501.
-    pub(super) fn erases(&self) -> bool {
-        !matches!(self, Self::JetStream(_))
+    /// Whether deleted and trimmed messages can be erased. Otherwise that gets 501.
+    pub(super) fn erases_deleted(&self) -> bool {
+        matches!(self, Self::Memory | Self::Log)
     }
 
     pub(super) fn restarts(&self) -> &'static [Restart] {
@@ -58,6 +69,8 @@ impl Backend {
             Self::Memory => &[],
             Self::Log => &[Restart::Terminate, Restart::Kill, Restart::Export, Restart::Backup],
             Self::JetStream(_) => &[Restart::Terminate, Restart::Kill],
+            // The others would wait for the end of a killed node's lease.
+            Self::Cluster(_) => &[Restart::Terminate],
         }
     }
 }
@@ -78,6 +91,8 @@ pub(super) struct Site {
     seed: u64,
     flags: Vec<String>,
     server: Option<Server>,
+    /// The other nodes of a cluster.
+    others: Vec<Server>,
     dir: TempDir,
     /// Number of data directories before the current one.
     moves: usize,
@@ -94,8 +109,8 @@ impl Site {
         let (storage, more) = match &backend {
             Backend::Memory => ("memory".to_owned(), &[][..]),
             Backend::Log => ("log".to_owned(), LOG_FLAGS),
-            Backend::JetStream(url) => {
-                let cluster = format!("--nats-replicas 1 --shards 2 --cluster-name model{seed}");
+            Backend::JetStream(Nats { url, .. }) | Backend::Cluster(Nats { url, .. }) => {
+                let cluster = format!("--nats-replicas 1 --shards 3 --cluster-name model{seed}");
                 (format!("jetstream --nats {url} {cluster}"), &[][..])
             }
         };
@@ -108,6 +123,7 @@ impl Site {
             seed,
             flags: flags.split(' ').map(Into::into).collect(),
             server: None,
+            others: Vec::new(),
             dir: tempfile::tempdir().unwrap(),
             moves: 0,
             reader: None,
@@ -134,7 +150,27 @@ impl Site {
         if self.backend == Backend::Log {
             flags.extend(["--data-dir", &data]);
         }
-        self.server = Some(Server::start(&flags).expect("the server starts"));
+        let is_cluster = matches!(self.backend, Backend::Cluster(_));
+        let start = |node: &str| {
+            let node = ["--node-name", node, "--cluster-lease", "30s"];
+            let node = if is_cluster { &node[..] } else { &[] };
+            Server::start(&[&flags, node].concat()).expect("the server starts")
+        };
+        self.server = Some(start("n1"));
+        if is_cluster && self.others.is_empty() {
+            self.others = vec![start("n2"), start("n3")];
+        }
+        // A handover would end the live requests of the next step.
+        for node in self.others.iter().chain(self.server.iter().filter(|_| is_cluster)) {
+            let is_balanced = async || {
+                let mut connection = Connection::open(address_of(node)).await;
+                let ready = connection.send(&Request::new("GET", "/readyz")).await;
+                let ready: Value = serde_json::from_slice(&ready.body).ok()?;
+                let nodes = ready["cluster"]["nodes"].as_array()?.iter();
+                (nodes.filter(|node| node["shards"][0].is_u64()).count() == 3).then_some(())
+            };
+            until(2 * STOP, "one shard on each node", is_balanced).await;
+        }
         self.reader = Some(self.connect().await);
     }
 
@@ -216,13 +252,20 @@ impl Site {
         response
     }
 
-    /// Asserts that no file of the log has any of these texts.
+    /// Asserts that no file of the storage has any of these texts.
     pub(super) fn assert_not_stored(&self, texts: &[String]) {
-        if self.backend != Backend::Log || texts.is_empty() {
-            return;
-        }
+        let dirs = match &self.backend {
+            _ if texts.is_empty() => return,
+            Backend::Memory => return,
+            Backend::Log => vec![self.data().into()],
+            Backend::JetStream(nats) | Backend::Cluster(nats) => {
+                let dir =
+                    |shard| nats.dir.join(format!("$G/streams/model{}-{shard}/msgs", self.seed));
+                Vec::from_iter((0..3).map(dir))
+            }
+        };
         let texts = regex::bytes::Regex::new(&texts.join("|")).unwrap();
-        for file in files(Path::new(&self.data())) {
+        for file in dirs.iter().flat_map(|dir| files(dir)) {
             // Compaction may have removed the file meanwhile.
             let content = std::fs::read(&file).unwrap_or_default();
             let found = texts.find(&content).map(|text| text.as_bytes().escape_ascii().to_string());

@@ -282,19 +282,19 @@ impl Run {
         let query = filter.map(|(text, _)| format!("?where={text}")).unwrap_or_default();
         let patch = request("PATCH", &format!("{}{query}", stream.name));
         let response = self.site.write(&patch.header("Stream-Erase", items.join(","))).await;
-        let (erases, is_refused) = (self.site.backend.erases(), response.status == 409);
-        let outcome = if erases {
-            self.model.erase(id, numbers, filter, is_refused)
-        } else {
-            Err(UNSUPPORTED)
-        };
+        let outcome = self.model.erase(id, numbers, filter, response.status == 409);
         let response = expect(response, outcome.as_ref().map(|_| 200).map_err(|error| *error));
         if let Ok((removed, marks)) = outcome {
             // The count of a folded table depends on compaction.
             if !stream.is_folded {
                 expect_removed(&response, removed);
             }
-            self.site.assert_not_stored(&marks);
+            // The earlier changes of a row may be trimmed.
+            let sources = std::iter::successors(Some(id), |id| self.model.streams[*id].source);
+            let has_rows = { sources }.any(|id| self.model.streams[id].is_folded);
+            if !has_rows || self.site.backend.erases_deleted() {
+                self.site.assert_not_stored(&marks);
+            }
         }
     }
 
@@ -303,8 +303,12 @@ impl Run {
         let response =
             self.site.write(&request("PATCH", name).header("Stream-Erase", "deleted")).await;
         let (outcome, marks) = self.model.erase_deleted(name);
-        expect(response, if self.site.backend.erases() { outcome } else { Err(UNSUPPORTED) });
-        self.site.assert_not_stored(&marks);
+        if self.site.backend.erases_deleted() {
+            expect(response, outcome);
+            self.site.assert_not_stored(&marks);
+        } else {
+            expect(response, Err(UNSUPPORTED));
+        }
     }
 
     /// Restarts the server, or leaves it time for dormancy and compaction.

@@ -44,6 +44,7 @@
 //!   JetStream confirms no heartbeats, each request waits until the node has written to the shard,
 //!   which proves the same.
 
+mod erasing;
 mod forks;
 mod internal;
 mod membership;
@@ -79,6 +80,7 @@ pub use streamkeeper_storage_jetstream::{ConnectError, JetStreamOptions, NatsOpt
 use node::Node;
 use peers::arrival::ClusterKey;
 use peers::relay::Relay;
+use peers::wire::Question;
 
 /// Time until the other nodes have learned that a shard has moved.
 const PROPAGATION_DELAY: Duration = Duration::from_millis(500);
@@ -210,6 +212,10 @@ impl Cluster {
         let relay = Relay::new(ClusterKey::new(&bucket.secret().await?), ca).await?;
         let node = Node::new(&name, url, lease, storage.shards, keeper, bucket, relay);
         storage.node.set(&node);
+        node.storage.jetstream.notify_erasures(Box::new(move |number| {
+            let node = storage.node.get();
+            Box::pin(async move { node?.poll(&Question::Erased(number)).await.map(drop) })
+        }));
         let tree = start(&node).await?;
         Ok(Self { node, redirect, tree })
     }

@@ -13,6 +13,14 @@ pub(crate) const LATEST: u32 = 2;
 /// The value of [`FORMAT_KEY`] while an import is incomplete.
 pub(crate) const IMPORTING: &str = "importing";
 
+/// The key in the bucket whose revision is the number of the latest erasure.
+pub(crate) const ERASURE_KEY: &str = "erasure";
+
+/// The value of the key `shards`. Releases that do not check the format cannot parse a suffix.
+pub(crate) fn shards_value(count: u32, format: &str) -> String {
+    if format == "1" { count.to_string() } else { format!("{count} format={format}") }
+}
+
 /// Checks the value of [`FORMAT_KEY`].
 ///
 /// # Errors

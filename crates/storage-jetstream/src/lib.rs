@@ -6,6 +6,7 @@
 //! ```text
 //! stream PREFIX-7                    a shard; the shard of a stream is a hash of its name
 //!   subject PREFIX.7.<id>            one incarnation of a stream: groups of records, oldest first
+//!   subject PREFIX.7.<id>.4.4        the replacement of its group 4, after an erasure
 //!   subject PREFIX.7._owner          announcements of the shard's owners
 //! bucket PREFIX                      the number of shards, and the version of the format
 //! ```
@@ -27,6 +28,7 @@
 //!   so a position is found by binary search.
 //! * **Dropping.** Ended streams and truncated beginnings are purged. After a crash this is
 //!   repeated.
+//! * **Erasing.** A group is replaced by a copy with blanks, and then JetStream overwrites it.
 
 mod connect;
 mod format;

@@ -39,7 +39,7 @@ pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas
 }
 
 impl ShardReplicas {
-    fn of(info: Option<&Info>) -> Self {
+    pub(crate) fn of(info: Option<&Info>) -> Self {
         let cluster = info.and_then(|info| info.cluster.as_ref());
         // A single server has no leader, but responds.
         let is_led = info.is_some() && cluster.is_none_or(|cluster| cluster.leader.is_some());

@@ -1,5 +1,8 @@
 //! [`JetStreamStorage`]: the shards that this node owns, as one [`Storage`].
 
+mod acquire;
+mod erase;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,11 +14,12 @@ use parking_lot::Mutex;
 use streamkeeper_protocol::stream::{Numbered, Record, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::{
-    Chunk, Commit, Entry, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
+    Chunk, Commit, Entry, Eraser, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
 };
 use tokio::sync::{Mutex as TurnMutex, broadcast, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
+use self::acquire::{PAUSE, announce, scan};
 use crate::connect::{self, Connected};
 use crate::format::names::{parse_subject, shard_of};
 use crate::nats::NatsOptions;
@@ -26,15 +30,13 @@ use crate::streams::Streams;
 use crate::streams::fetch::Source;
 use crate::streams::index::Life;
 use crate::streams::sweep;
-use crate::streams::takeover;
 use crate::task::{self, Background};
-use crate::write::publish::{Failure, OWNER_HEADER};
+use crate::write::publish::OWNER_HEADER;
 use crate::write::queue::{Barrier, Queue, Request};
 use crate::write::shard::Writer;
 
 /// Maximum time to retry a takeover.
 const PATIENCE: Duration = Duration::from_secs(20);
-const PAUSE: Duration = Duration::from_millis(50);
 
 /// A storage in NATS JetStream, replicated on several machines. Acknowledged data is on a majority
 /// of them.
@@ -162,7 +164,7 @@ impl JetStreamStorage {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let reason = match announce(source, shard, &token, node).await {
-                Ok(term) => match scan(source, shard, term, deadline).await {
+                Ok(term) => match scan(&self.node.streams, shard, term, deadline).await {
                     Ok(lives) => return Ok(self.begin(shard, term, token, lives)),
                     Err(error) => format!("its streams cannot be listed: {error}"),
                 },
@@ -185,7 +187,10 @@ impl JetStreamStorage {
         // The index is sorted by name. Inserting in this order is faster, because neighbours are
         // already in the processor's cache.
         alive.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-        streams.index.insert(alive);
+        streams.index.insert(alive.iter().cloned());
+        // It may also have stopped in the middle of an erasure.
+        alive.retain(|life| life.replacements.get().is_some());
+        alive.into_iter().for_each(|life| streams.sweeper.add(life));
         let queue = Arc::new(Queue::default());
         let owned = Arc::new(Owned {
             term: Term(term),
@@ -275,40 +280,6 @@ impl JetStreamStorage {
     /// The connection to NATS.
     pub fn client(&self) -> async_nats::Client {
         self.node.streams.source.link.client.clone()
-    }
-}
-
-/// Announces an owner once. Returns the sequence number of the announcement, or the reason of the
-/// failure.
-async fn announce(source: &Source, shard: u32, token: &str, node: &str) -> Result<u64, String> {
-    let latest = source.announcement(shard).await;
-    let latest = latest.ok_or_else(|| "its leader does not answer".to_owned())?;
-    if latest.token == token {
-        // An earlier attempt has arrived.
-        return Ok(latest.term);
-    }
-    source.announce(shard, token, node, latest.term).await.map_err(|failure| match failure {
-        Failure::Refused(error) => error.text,
-        Failure::Unanswered(reason) => reason,
-    })
-}
-
-/// Lists the streams of a shard. This may take long if there are many. Failures are retried only
-/// until `deadline`.
-async fn scan(
-    source: &Source,
-    shard: u32,
-    term: u64,
-    deadline: Instant,
-) -> Result<Vec<Arc<Life>>, takeover::Failure> {
-    loop {
-        match takeover::scan(source, shard, term, true).await {
-            Err(error) if Instant::now() < deadline => {
-                tracing::debug!(shard, %error, "its streams are not listed yet");
-            }
-            scanned => return scanned,
-        }
-        sleep(PAUSE).await;
     }
 }
 
@@ -423,7 +394,7 @@ impl Storage for JetStreamStorage {
         match owned {
             Some((name, owned)) => self.node.still_owns(name, &owned?)?,
             // The stream may be on a shard of another node.
-            None if (0..self.shard_count()).any(|shard| !self.owns(shard)) => {
+            None if !self.owns_all() => {
                 return if range.from < range.until {
                     self.node.streams.read_inherited(&range, self.shard_count()).await
                 } else {
@@ -467,6 +438,10 @@ impl Storage for JetStreamStorage {
 
     fn name_of(&self, id: StreamId) -> Option<StreamName> {
         self.node.streams.index.by_id(id).map(|life| life.name.clone())
+    }
+
+    fn eraser(&self) -> Option<&dyn Eraser> {
+        Some(self)
     }
 
     fn set_cache_bytes(&self, most: u64) {

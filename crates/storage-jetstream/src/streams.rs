@@ -5,14 +5,17 @@ pub(crate) mod fetch;
 pub(crate) mod index;
 pub(crate) mod inherited;
 pub(crate) mod numbers;
+pub(crate) mod overwrite;
+pub(crate) mod replacements;
 pub(crate) mod sweep;
 pub(crate) mod takeover;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::{Chunk, Range, StorageError};
+use tokio::sync::RwLock;
 
 use crate::format::limits::{BATCH_MESSAGES, Limits};
 use crate::nats::options::JetStreamOptions;
@@ -20,6 +23,7 @@ use crate::streams::blocks::{Block, Cache};
 use crate::streams::fetch::Source;
 use crate::streams::index::{Index, Life};
 use crate::streams::inherited::Ancestors;
+use crate::streams::overwrite::ErasureNotifier;
 use crate::streams::sweep::Sweeper;
 
 /// Number of bytes of history that are read from JetStream at once.
@@ -36,6 +40,11 @@ pub(crate) struct Streams {
     pub(crate) ancestors: Ancestors,
     /// Maximum number of messages in an atomic batch, as reported by the servers so far.
     pub(crate) batch_messages: AtomicUsize,
+    /// Locked by each step of an erasure, and shared by sweeps: a message that is purged cannot be
+    /// overwritten any more.
+    pub(crate) erasing: RwLock<()>,
+    /// Absent without a cluster.
+    pub(crate) notifier: OnceLock<ErasureNotifier>,
 }
 
 impl Streams {
@@ -47,6 +56,8 @@ impl Streams {
             sweeper: Sweeper::default(),
             ancestors: Ancestors::default(),
             batch_messages: AtomicUsize::new(BATCH_MESSAGES),
+            erasing: RwLock::default(),
+            notifier: OnceLock::new(),
         }
     }
 
@@ -73,10 +84,8 @@ impl Streams {
         let mut state: Option<StreamState> = None;
         for located in groups {
             // JetStream may have later groups than the index.
-            if located.sequence > held.last && state.is_some() {
-                break;
-            }
-            if let Some(written) = located.group.state {
+            let is_later = located.sequence > held.last && state.is_some();
+            if let Some(written) = located.group.state.filter(|_| !is_later) {
                 state = Some(written);
                 continue;
             }
@@ -86,6 +95,9 @@ impl Streams {
                 let (name, at) = (&life.name, located.label.position);
                 let reason = format!("{name}: records before position {at} are not in JetStream");
                 return Err(StorageError::Corrupt(reason));
+            }
+            if is_later {
+                break;
             }
             located.group.records.iter().for_each(|r| StreamState::fold(&mut state, r));
         }
@@ -111,7 +123,7 @@ impl Streams {
             if from >= until || from >= state.tail {
                 return Ok(Vec::new());
             }
-            let block = self.block(life, from).await?;
+            let block = self.block(life, from, self.cache.erasure()).await?;
             // If data begins later than it should, the part before was dropped during the read, or
             // is lost.
             let start = state.origin.as_ref().map_or(0, |origin| origin.point());
@@ -129,11 +141,13 @@ impl Streams {
         }
     }
 
-    /// The block that contains a position, or the first block after it.
+    /// The block that contains a position, or the first block after it. `life` has the replacements
+    /// up to the number `erasure`.
     pub(crate) async fn block(
         &self,
         life: &Arc<Life>,
         from: u64,
+        erasure: u64,
     ) -> Result<Option<Arc<Block>>, StorageError> {
         let last = life.held().last;
         let (mut chunks, mut next) = match self.cache.find(life.id, from) {
@@ -162,7 +176,7 @@ impl Streams {
             }
             if chunks.last().is_some_and(|chunk| chunk.end() > from) {
                 let block = Arc::new(Block { chunks: join_small(&chunks), next });
-                self.cache.insert(life.id, block.clone());
+                self.cache.insert(life.id, block.clone(), erasure);
                 return Ok(Some(block));
             }
         }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::jetstream::kv;
-use async_nats::jetstream::stream::LastRawMessageErrorKind;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
@@ -14,7 +13,7 @@ use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 
 use crate::connect::{self, Connected, SHARDS, patiently};
-use crate::format::{FORMAT_KEY, IMPORTING};
+use crate::format::{FORMAT_KEY, IMPORTING, shards_value};
 use crate::nats::options::{AcquireError, JetStreamOptions};
 use crate::storage::JetStreamStorage;
 use crate::streams::Streams;
@@ -80,12 +79,11 @@ impl JetStreamSnapshot {
 /// Lists the streams of a shard with all their acknowledged records, without writing to it.
 async fn living(source: &Source, shard: u32) -> Result<Vec<Arc<Life>>, StorageError> {
     let scan = async || -> Result<_, Failure> {
-        let stream =
-            source.jetstream(PATIENCE / 6).get_stream_no_info(source.names.stream(shard)).await?;
+        let all = source.names.all(shard);
         // The leader answers this. The scan may come from another server, which must have as much.
-        match stream.get_last_raw_message_by_subject(&source.names.all(shard)).await {
-            Err(error) if error.kind() == LastRawMessageErrorKind::NoMessageFound => Ok(Vec::new()),
-            last => takeover::scan(source, shard, last?.sequence, false).await,
+        match source.latest(source.names.stream(shard), &all).await? {
+            None => Ok(Vec::new()),
+            Some(last) => takeover::scan(source, shard, &[all], last, false).await,
         }
     };
     let failed = |error| StorageError::Unavailable(format!("shard {shard}: {error}"));
@@ -212,9 +210,6 @@ impl JetStreamImport {
 
     async fn set_format(&mut self, format: &'static str) -> Result<(), Failure> {
         self.revision = self.bucket.update(FORMAT_KEY, format.into(), self.revision).await?;
-        let count = self.storage.shard_count();
-        let shards =
-            if format == "1" { count.to_string() } else { format!("{count} format={format}") };
-        self.set_value(SHARDS, shards.into()).await
+        self.set_value(SHARDS, shards_value(self.storage.shard_count(), format).into()).await
     }
 }

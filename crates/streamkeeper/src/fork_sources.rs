@@ -1,9 +1,12 @@
 //! [`ForkSources`]: access to the source of a fork, on whichever system serves it.
 
+use std::ops::Range;
+
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
-use streamkeeper_protocol::stream::{Fork, Origin, StreamConfig, StreamId};
+use streamkeeper_protocol::stream::{Fork, Origin, StreamConfig, StreamId, StreamState};
 use streamkeeper_protocol::{ContentType, StreamName};
+use streamkeeper_storage::StorageError;
 
 use crate::error::{CreateError, Unavailable};
 use crate::request::ForkFrom;
@@ -28,6 +31,17 @@ pub struct ForkReference {
     pub config: StreamConfig,
 }
 
+/// A source or a fork of a stream, as an erasure needs to know it.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct Relative {
+    pub name: StreamName,
+    /// It may lack the producers.
+    pub state: StreamState,
+    /// Whether it is neither deleted nor expired.
+    pub is_readable: bool,
+}
+
 /// Access to the sources of forks.
 ///
 /// A [`Streamkeeper`](crate::Streamkeeper) implements this for its own streams. If several systems
@@ -49,4 +63,16 @@ pub trait ForkSources: Send + Sync + 'static {
     /// Returns those of these forks that neither exist nor are being created. If in doubt, return
     /// an error: a source that releases an existing fork destroys its data.
     async fn lost(&self, forks: Vec<StreamId>) -> Result<Vec<StreamId>, Unavailable>;
+
+    /// Finds a stream by its id, for an erasure.
+    #[doc(hidden)]
+    async fn find(&self, _: StreamId) -> Result<Option<Relative>, StorageError> {
+        Ok(None)
+    }
+
+    /// Erases the messages of a source that begin in some sorted ranges.
+    #[doc(hidden)]
+    async fn erase_in(&self, _: StreamId, _: &[Range<u64>]) -> Result<(), StorageError> {
+        Err(StorageError::Fenced)
+    }
 }

@@ -138,6 +138,8 @@ pub use streamkeeper_supervisor as supervisor;
 pub use error::{
     AppendError, CreateError, DeleteError, ListError, ReadError, StartError, Unavailable,
 };
+#[doc(hidden)]
+pub use fork_sources::Relative;
 pub use fork_sources::{ForkPoint, ForkReference, ForkSources};
 pub use keeper::{
     AckError, AddStreamsError, Builder, ClaimError, CreateSubscriptionError, CreatedSubscription,

@@ -61,6 +61,9 @@ async fn status(bucket: &ClusterBucket) -> Result<(), BucketError> {
 
 async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
     let mut findings = Findings::new();
+    if let Some(reason) = bucket.unreadable().await.map_err(Failure::general)? {
+        findings.report(Severity::Error, &reason);
+    }
     let nodes = bucket.sightings(LOOK).await.map_err(Failure::general)?;
     let mut owned = BTreeSet::new();
     for (node, sighting) in &nodes {

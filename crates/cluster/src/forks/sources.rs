@@ -1,13 +1,15 @@
 //! Access to the sources of forks on all nodes, for the streams of this node.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use serde::de::DeserializeOwned;
 use streamkeeper::protocol::stream::{Fork, StreamId};
 use streamkeeper::{
-    CreateError, ForkFrom, ForkPoint, ForkReference, ForkSources, StreamName, Unavailable,
+    CreateError, ForkFrom, ForkPoint, ForkReference, ForkSources, Relative, StreamName, Unavailable,
 };
+use streamkeeper_storage::StorageError;
 use tokio::sync::Semaphore;
 
 use crate::internal::repeat;
@@ -19,6 +21,8 @@ use crate::peers::wire::{ForkQuestion, Question, Refusal, Unanswered};
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of concurrent searches for lost forks: a takeover of a shard starts many.
 const MAX_SEARCHES: usize = 4;
+/// Maximum number of ranges to erase in one request, which has a limited size.
+const MAX_RANGES: usize = 1 << 16;
 
 /// Sends requests to the owners of the sources. Fails until this node has joined the cluster.
 pub(crate) struct ClusterSources {
@@ -70,5 +74,17 @@ impl ForkSources for ClusterSources {
         let _permit = self.searches.acquire().await.map_err(|_| Unavailable::Stopped)?;
         let search = || async { self.node.get()?.lost_forks(&forks).await };
         repeat(SEARCH_TIMEOUT, search).await.map_err(|_| Unavailable::Restarting)
+    }
+
+    async fn find(&self, id: StreamId) -> Result<Option<Relative>, StorageError> {
+        self.node.get()?.poll(&Question::Relative { id, erase: Vec::new() }).await
+    }
+
+    async fn erase_in(&self, id: StreamId, ranges: &[Range<u64>]) -> Result<(), StorageError> {
+        for ranges in ranges.chunks(MAX_RANGES) {
+            let question = Question::Relative { id, erase: ranges.to_vec() };
+            self.node.get()?.poll(&question).await?.ok_or(StorageError::NotFound)?;
+        }
+        Ok(())
     }
 }

@@ -197,6 +197,12 @@ impl ClusterBucket {
         Ok(found.filter(|found| found.lives && is_other(found)).map(|found| found.member.url))
     }
 
+    /// The reason why no node of this release serves the data, such as an incomplete import.
+    #[doc(hidden)]
+    pub async fn unreadable(&self) -> Result<Option<String>, BucketError> {
+        Ok(patiently(TIMEOUT, || self.read(0), |_| true).await?.unreadable)
+    }
+
     /// Removes a node that was killed and does not come back.
     ///
     /// # Errors

@@ -4,6 +4,7 @@
 //! a valid signature, the path does not exist.
 
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use axum::body::to_bytes;
@@ -34,6 +35,10 @@ pub(crate) enum Question {
     Tails(TailQuestion),
     /// About the usage of quotas. Only the server knows the form of the question and its answer.
     Usage(serde_json::Value),
+    /// Sent to every node, with the number of an erasure.
+    Erased(u64),
+    /// Asked of every node. The owner of the stream erases the ranges, and answers with its state.
+    Relative { id: StreamId, erase: Vec<Range<u64>> },
 }
 
 /// A request as it is sent.

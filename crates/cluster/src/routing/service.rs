@@ -71,9 +71,14 @@ impl Cluster {
 
     /// Refuses a request that a live node would get wrong, because it is too old.
     fn check_versions(&self, parts: &Parts, located: &Located) -> Option<Problem> {
-        let query = parts.uri.query()?;
+        let erases = parts.method == Method::PATCH
+            && Operation::of(&parts.method, &parts.uri, &parts.headers) == Operation::Erase;
+        let query = parts.uri.query().or(erases.then_some(""))?;
         let old =
             self.node.state(|state, now| state.roster.older_than(2, now).map(str::to_owned))?;
+        if erases {
+            return Some(Problem::node_too_old(&old, "Stream-Erase"));
+        }
         // Version 1 ignores filters, except when it reads one stream.
         let is_ignored = match located {
             Located::Stream(_) => !matches!(parts.method, Method::GET | Method::HEAD),

@@ -147,7 +147,7 @@ impl Problem {
     #[doc(hidden)]
     pub fn node_too_old(node: &str, parameter: &str) -> Self {
         let detail = format!(
-            "node {node} is older than 0.1.2 and would ignore `{parameter}` in this request, so nothing was done: \
+            "node {node} is older than 0.1.2 and does not support `{parameter}` in this request, so nothing was done: \
              finish the upgrade of the cluster"
         );
         Self::custom(StatusCode::SERVICE_UNAVAILABLE, "node_too_old", detail)

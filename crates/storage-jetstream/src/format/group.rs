@@ -19,6 +19,8 @@ use streamkeeper_storage::codec::{
 pub(crate) struct Group {
     pub(crate) state: Option<StreamState>,
     pub(crate) records: Vec<Record>,
+    /// The encoded group up to its messages.
+    pub(crate) head: Bytes,
     /// All messages, contiguous.
     payload: Bytes,
 }
@@ -52,7 +54,8 @@ pub(crate) fn decode(bytes: &Bytes) -> Result<Group, Malformed> {
     let count = r.count()?;
     let heads: Vec<(&[u8], u64)> =
         (0..count).map(|_| Ok((r.bytes()?, r.varint()?))).collect::<Result<_, Malformed>>()?;
-    let payload = bytes.slice(bytes.len() - r.0.len()..);
+    let mut head = bytes.clone();
+    let payload = head.split_off(bytes.len() - r.0.len());
     let mut begin = 0;
     let mut records = Vec::with_capacity(count);
     for (head, size) in heads {
@@ -62,7 +65,7 @@ pub(crate) fn decode(bytes: &Bytes) -> Result<Group, Malformed> {
         begin = end;
     }
     if begin == payload.len() {
-        Ok(Group { state, records, payload })
+        Ok(Group { state, records, head, payload })
     } else {
         Err(Malformed("too many messages"))
     }

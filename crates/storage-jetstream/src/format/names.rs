@@ -26,6 +26,15 @@ pub fn shard_of(name: &StreamName, count: u32) -> u32 {
     ((hash >> 32) % u64::from(count.max(1))) as u32
 }
 
+/// The group that a replacement stands for, by the sequence numbers of first messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Replaced {
+    /// The group as it was first written.
+    pub(crate) original: u64,
+    /// Its previous form: the original, or an earlier replacement.
+    pub(crate) previous: u64,
+}
+
 /// The JetStream names of one cluster. All begin with its prefix.
 #[derive(Debug, Clone)]
 pub(crate) struct ClusterNames(String);
@@ -51,6 +60,16 @@ impl ClusterNames {
     /// The subject of an incarnation.
     pub(crate) fn subject(&self, shard: u32, id: StreamId) -> String {
         format!("{}.{shard}.{}", self.0, id.as_uuid().simple())
+    }
+
+    /// The subject of a replacement.
+    pub(crate) fn replacement(&self, shard: u32, id: StreamId, replaced: Replaced) -> String {
+        format!("{}.{}.{}", self.subject(shard, id), replaced.original, replaced.previous)
+    }
+
+    /// The subjects of all replacements of an incarnation.
+    pub(crate) fn replacements(&self, shard: u32, id: StreamId) -> String {
+        format!("{}.>", self.subject(shard, id))
     }
 
     /// The subject on which the owners of a shard announce themselves.
@@ -91,6 +110,13 @@ pub(crate) fn parse_subject(subject: &str) -> Option<(u32, Option<StreamId>)> {
     }
 }
 
+/// Parses the subject of a replacement.
+pub(crate) fn parse_replacement(subject: &str) -> Option<(StreamId, Replaced)> {
+    let mut tokens = subject.rsplitn(3, '.');
+    let (previous, original) = (tokens.next()?.parse().ok()?, tokens.next()?.parse().ok()?);
+    Some((parse_subject(tokens.next()?)?.1?, Replaced { original, previous }))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -113,6 +139,9 @@ mod tests {
         let id = StreamId::new(uuid::Uuid::from_u128(7));
         assert_eq!(parse_subject(&names.subject(3, id)), Some((3, Some(id))));
         assert_eq!(parse_subject(&names.owner(31)), Some((31, None)));
+        let replaced = Replaced { original: 4, previous: 9 };
+        assert_eq!(parse_replacement(&names.replacement(3, id, replaced)), Some((id, replaced)));
+        assert_eq!(parse_replacement(&names.subject(3, id)), None);
         for bad in ["", "a.b", "a b", "x>", &"x".repeat(33)] {
             assert!(ClusterNames::new(bad).is_none(), "{bad}");
         }

@@ -26,6 +26,8 @@ type Blocks = BTreeMap<(StreamId, u64), Arc<Block>>;
 pub(crate) struct Cache {
     halves: Mutex<Halves>,
     half_bytes: AtomicU64,
+    /// The number of the latest erasure. It changes only while `halves` is locked.
+    erasure: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +60,20 @@ impl Block {
 
 impl Cache {
     pub(crate) fn new(bytes: u64) -> Self {
-        Self { halves: Mutex::default(), half_bytes: AtomicU64::new(bytes / 2) }
+        Self { halves: Mutex::default(), half_bytes: (bytes / 2).into(), erasure: 0.into() }
+    }
+
+    /// The number of the latest erasure that this node knows; 0 if there was none.
+    pub(crate) fn erasure(&self) -> u64 {
+        self.erasure.load(Ordering::SeqCst)
+    }
+
+    /// Clears the cache if an erasure is new.
+    pub(crate) fn note_erasure(&self, number: u64) {
+        let mut halves = self.halves.lock();
+        if self.erasure.fetch_max(number, Ordering::SeqCst) < number {
+            *halves = Halves::default();
+        }
     }
 
     /// Changes the maximum size. A smaller limit clears the cache.
@@ -90,8 +105,12 @@ impl Cache {
         }
     }
 
-    pub(crate) fn insert(&self, id: StreamId, block: Arc<Block>) {
-        self.halves.lock().insert(id, block, self.half_bytes());
+    /// Keeps a block, unless there was an erasure after the one that was the latest before its read.
+    pub(crate) fn insert(&self, id: StreamId, block: Arc<Block>, erasure: u64) {
+        let mut halves = self.halves.lock();
+        if erasure == self.erasure() {
+            halves.insert(id, block, self.half_bytes());
+        }
     }
 }
 
@@ -121,12 +140,24 @@ mod tests {
     }
 
     #[test]
+    fn an_erasure_empties_the_cache_and_slow_readers_do_not_fill_it() {
+        let (cache, id) = (Cache::new(1 << 20), StreamId::new(Uuid::from_u128(1)));
+        cache.insert(id, block(0, 1), 0);
+        cache.note_erasure(7);
+        cache.insert(id, block(0, 1), 0);
+        assert!(cache.find(id, 0).is_none());
+        cache.insert(id, block(0, 1), 7);
+        cache.note_erasure(5);
+        assert!(cache.find(id, 0).is_some() && cache.erasure() == 7);
+    }
+
+    #[test]
     fn what_is_used_stays_and_the_rest_goes() {
         let cache = Cache::new(2 * 5 * 400);
         let id = StreamId::new(Uuid::from_u128(1));
         let next = |position| cache.find(id, position).map(|block| block.next);
         for n in 0..100 {
-            cache.insert(id, block(n * 100, n));
+            cache.insert(id, block(n * 100, n), 0);
             assert_eq!(next(50), Some(0), "the first is used all the time");
         }
         assert_eq!((next(9_950), next(10_000), next(10_001)), (Some(99), Some(99), None));

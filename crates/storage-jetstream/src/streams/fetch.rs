@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use crate::format::group::{self, Group};
 use crate::format::label::{self, Kind, Label};
 use crate::format::names::ClusterNames;
-use crate::nats::answer::{number, sequence};
+use crate::nats::answer::{self, number, sequence};
 use crate::nats::direct;
 use crate::nats::link::NatsLink;
 use crate::streams::index::{Life, LifeState};
@@ -42,7 +42,10 @@ pub(crate) struct Source {
 
 /// A message of a stream.
 struct Stored {
+    /// Its place in the stream. For a replacement, that of the original.
     sequence: u64,
+    /// Its own sequence number.
+    stored_at: u64,
     label: Label,
     payload: Bytes,
 }
@@ -51,6 +54,8 @@ struct Stored {
 pub(crate) struct Located {
     /// The sequence number of its last message.
     pub(crate) sequence: u64,
+    /// The same, unless it is a replacement: then the sequence number of that message's copy.
+    pub(crate) stored_at: u64,
     pub(crate) label: Label,
     pub(crate) group: Group,
 }
@@ -75,7 +80,7 @@ impl Source {
     ) -> Result<Vec<Located>, StorageError> {
         let mut deadline = Instant::now() + PATIENCE;
         let (mut groups, mut bytes, mut next) = (Vec::new(), 0, from);
-        let mut parts: Vec<Bytes> = Vec::new();
+        let (mut parts, mut previous) = (Vec::<Bytes>::new(), 0);
         while next <= until && (bytes < max_bytes || !parts.is_empty()) {
             let count = if next == until { 1 } else { BATCH };
             let answer = self.messages(life, next, count, max_bytes.clamp(1, BATCH_BYTES)).await;
@@ -86,7 +91,7 @@ impl Source {
                 Ok(messages) if !messages.is_empty() => {
                     // Many readers share a connection, so the timeout counts from the last answer.
                     deadline = Instant::now() + PATIENCE;
-                    for Stored { sequence, label, payload } in messages {
+                    for Stored { sequence, stored_at, label, payload } in messages {
                         next = sequence + 1;
                         bytes += payload.len() as u64;
                         if label.part == 0 {
@@ -97,11 +102,17 @@ impl Source {
                         if label.part != parts.len() as u64 {
                             return Err(damaged(life, sequence, "the part before it is missing"));
                         }
+                        if label.part > 0 && stored_at != previous + 1 {
+                            // The group was replaced between two of its parts.
+                            next = sequence - label.part;
+                            break;
+                        }
+                        previous = stored_at;
                         parts.push(payload);
                         if label.kind != Kind::Part {
                             let group = group::decode(&join(&mut parts));
                             let group = group.map_err(|error| damaged(life, sequence, error))?;
-                            groups.push(Located { sequence, label, group });
+                            groups.push(Located { sequence, stored_at, label, group });
                         }
                     }
                 }
@@ -216,7 +227,7 @@ impl Source {
         }
     }
 
-    /// Requests messages of a stream once, in order.
+    /// Requests messages of a stream once, in order, with replacements instead of their originals.
     ///
     /// A request for a single message does not ask for a batch. For batches, a server counts the
     /// remaining messages of the subject by scanning the messages of all streams of the shard.
@@ -235,7 +246,40 @@ impl Source {
             }),
         };
         let page = direct::read(&self.link, &self.names.stream(life.shard), &question).await?;
-        page.messages.into_iter().map(|message| stored(life, message)).collect()
+        let originals = page.messages.into_iter().map(|message| stored(life, message));
+        let originals = originals.collect::<Result<Vec<_>, _>>()?;
+        // Looked up after the answer, which may lack an original that was replaced just now.
+        let Some(replacements) = life.replacements.get() else { return Ok(originals) };
+        let mut originals = originals.into_iter().peekable();
+        let (mut merged, mut bytes, mut next) = (Vec::new(), 0, from);
+        // An original follows every replaced message. It proves that the server has all before it.
+        while let Some(until) = originals.peek().map(|original| original.sequence)
+            && (merged.len() < count as usize && bytes < max_bytes)
+        {
+            let replaced = replacements.lock().first_in(next..=until);
+            if let Some((sequence, copy)) = replaced {
+                let Some(found) = self.first_from(life.shard, copy).await? else { break };
+                if found.headers.as_ref().map(answer::sequence) != Some(copy) {
+                    replacements.lock().forget(sequence, copy);
+                    continue;
+                }
+                originals.next_if(|original| original.sequence == sequence);
+                merged.push(Stored { sequence, ..stored(life, found)? });
+            } else {
+                merged.extend(originals.next());
+            }
+            if let Some(last) = merged.last() {
+                (next, bytes) = (last.sequence + 1, bytes + last.payload.len() as u64);
+            }
+        }
+        Ok(merged)
+    }
+
+    /// Requests the first message of a shard at or after a sequence number, once.
+    async fn first_from(&self, shard: u32, from: u64) -> Result<Option<Message>, StorageError> {
+        let question = json!({ "seq": from, "next_by_subj": self.names.all(shard) });
+        let page = direct::read(&self.link, &self.names.stream(shard), &question).await?;
+        Ok(page.messages.into_iter().next())
     }
 }
 
@@ -249,7 +293,7 @@ fn stored(life: &Life, message: Message) -> Result<Stored, StorageError> {
     let sequence = sequence(&headers);
     let label = headers.get(label::HEADER).and_then(|label| Label::parse(label.as_str()));
     let label = label.ok_or_else(|| damaged(life, sequence, "it has no label"))?;
-    Ok(Stored { sequence, label, payload: message.payload })
+    Ok(Stored { sequence, stored_at: sequence, label, payload: message.payload })
 }
 
 fn join(parts: &mut Vec<Bytes>) -> Bytes {

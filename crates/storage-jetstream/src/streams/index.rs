@@ -7,11 +7,13 @@ use std::borrow::Borrow;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
+
+use crate::streams::replacements::Replacements;
 
 /// Number of names to check before writers get their turn.
 const LIST_STEP: usize = 1024;
@@ -23,6 +25,8 @@ pub(crate) struct Life {
     pub(crate) name: StreamName,
     pub(crate) shard: u32,
     held: Mutex<LifeState>,
+    /// Set by the first erasure. Boxed, because most streams have none.
+    pub(crate) replacements: OnceLock<Box<Mutex<Replacements>>>,
 }
 
 /// The place of an incarnation in JetStream, and its state. Only durable records count.
@@ -41,7 +45,12 @@ pub(crate) struct LifeState {
 
 impl Life {
     pub(crate) fn new(id: StreamId, name: StreamName, shard: u32, held: LifeState) -> Arc<Self> {
-        Arc::new(Self { id, name, shard, held: Mutex::new(held) })
+        Arc::new(Self { id, name, shard, held: Mutex::new(held), replacements: OnceLock::new() })
+    }
+
+    /// Changes the replacements of the stream.
+    pub(crate) fn replace(&self, change: impl FnOnce(&mut Replacements)) {
+        change(&mut self.replacements.get_or_init(Box::default).lock());
     }
 
     pub(crate) fn held(&self) -> LifeState {

@@ -3,6 +3,7 @@
 //! Such data was durable before the fork was created, and does not change while the fork refers to
 //! it. So it is read from JetStream directly, without the owner of the shard, and stays readable
 //! while that node is down. Only the id of the stream is known: its shard is searched once.
+//! Only an erasure changes the data, and each one has the stream looked up again.
 
 use std::collections::HashMap;
 use std::ops::Range as Shards;
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::streams::Streams;
 use crate::streams::index::Life;
+use crate::streams::takeover;
 
 /// Maximum number of cached streams. Beyond it, the cache is cleared.
 const MAX_KNOWN: usize = 65_536;
@@ -27,21 +29,21 @@ const AT_ONCE: usize = 64;
 const PATIENCE: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Streams of other nodes, as of the last lookup.
+/// Streams of other nodes, as of the last lookup, each with the latest erasure before it.
 #[derive(Debug, Default)]
-pub(crate) struct Ancestors(Mutex<HashMap<StreamId, Arc<Life>>>);
+pub(crate) struct Ancestors(Mutex<HashMap<StreamId, (Arc<Life>, u64)>>);
 
 impl Ancestors {
-    fn get(&self, id: StreamId) -> Option<Arc<Life>> {
-        self.0.lock().get(&id).cloned()
+    fn get(&self, id: StreamId, erasure: u64) -> Option<Arc<Life>> {
+        self.0.lock().get(&id).filter(|known| known.1 >= erasure).map(|known| known.0.clone())
     }
 
-    fn insert(&self, life: &Arc<Life>) {
+    fn insert(&self, life: &Arc<Life>, erasure: u64) {
         let mut known = self.0.lock();
         if known.len() >= MAX_KNOWN {
             known.clear();
         }
-        known.insert(life.id, life.clone());
+        known.insert(life.id, (life.clone(), erasure));
     }
 }
 
@@ -52,11 +54,28 @@ impl Streams {
         range: &Range,
         shards: u32,
     ) -> Result<Vec<Chunk>, StorageError> {
+        loop {
+            let erasure = self.cache.erasure();
+            let page = self.read_ancestor(range, shards, erasure).await;
+            let begin = page.as_ref().ok().and_then(|page| Some(page.first()?.position));
+            // A group that was replaced during the read looks like a gap.
+            if begin.is_some_and(|begin| begin <= range.from) || erasure == self.cache.erasure() {
+                return page;
+            }
+        }
+    }
+
+    async fn read_ancestor(
+        &self,
+        range: &Range,
+        shards: u32,
+        erasure: u64,
+    ) -> Result<Vec<Chunk>, StorageError> {
         let deadline = Instant::now() + PATIENCE;
-        let mut known = self.ancestors.get(range.id);
+        let mut known = self.ancestors.get(range.id, erasure);
         loop {
             if let Some(life) = &known {
-                let block = self.block(life, range.from).await?;
+                let block = self.block(life, range.from, erasure).await?;
                 if let Some(block) = block.filter(|block| block.end() > range.from) {
                     return Ok(block.page(range.from, range.until, range.max_bytes));
                 }
@@ -73,25 +92,35 @@ impl Streams {
                 sleep(PAUSE).await;
                 continue;
             }
-            found.iter().for_each(|life| self.ancestors.insert(life));
+            found.iter().for_each(|life| self.ancestors.insert(life, erasure));
             known = found;
         }
     }
 
     /// Finds a stream on a shard of another node, as of its last lookup.
     pub(crate) async fn ancestor(&self, id: StreamId, shards: u32) -> Option<Arc<Life>> {
-        let known = self.ancestors.get(id);
+        let erasure = self.cache.erasure();
+        let known = self.ancestors.get(id, erasure);
         if known.is_some() {
             return known;
         }
         let found = self.find(id, 0..shards).await;
-        found.iter().for_each(|life| self.ancestors.insert(life));
+        found.iter().for_each(|life| self.ancestors.insert(life, erasure));
         found
     }
 
     async fn find(&self, id: StreamId, shards: Shards<u32>) -> Option<Arc<Life>> {
         let lookups = stream::iter(shards.map(|shard| self.source.last(shard, id)));
         let found = lookups.buffer_unordered(AT_ONCE).filter_map(std::future::ready);
-        std::pin::pin!(found).next().await
+        let life = std::pin::pin!(found).next().await?;
+        if self.cache.erasure() == 0 {
+            return Some(life);
+        }
+        let (names, shard) = (&self.source.names, life.shard);
+        let subjects = [names.replacements(shard, id), names.subject(shard, id)];
+        let latest = self.source.latest(names.stream(shard), &subjects[0]).await.ok()?;
+        let Some(latest) = latest else { return Some(life) };
+        // A group of the stream follows each replacement.
+        takeover::scan(&self.source, shard, &subjects, latest + 1, false).await.ok()?.pop()
     }
 }

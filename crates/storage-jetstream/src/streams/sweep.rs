@@ -17,7 +17,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::nats::answer::ANSWER;
 use crate::streams::Streams;
+use crate::streams::fetch::Source;
 use crate::streams::index::Life;
+use crate::streams::overwrite::failed;
 
 /// Number of streams that are swept concurrently.
 const AT_ONCE: usize = 8;
@@ -53,47 +55,65 @@ pub(crate) async fn run(streams: &Streams) {
         }
         let swept = stream::iter(due).map(async |life| (sweep(streams, &life).await, life));
         let mut swept = swept.buffer_unordered(AT_ONCE);
-        let mut failed = VecDeque::new();
+        let mut left = VecDeque::new();
         while let Some((outcome, life)) = swept.next().await {
             if let Err(error) = outcome {
                 tracing::debug!(stream = %life.name, %error, "nothing was dropped yet");
-                failed.push_back(life);
+                left.push_back(life);
             }
         }
-        if !failed.is_empty() {
-            streams.sweeper.due.lock().append(&mut failed);
+        if !left.is_empty() {
+            streams.sweeper.due.lock().append(&mut left);
             sleep(PAUSE).await;
         }
     }
 }
 
 async fn sweep(streams: &Streams, life: &Arc<Life>) -> Result<(), StorageError> {
-    let held = life.held();
-    let source = &streams.source;
+    let _turn = streams.erasing.read().await;
+    let (held, source) = (life.held(), &streams.source);
+    // If the shard was taken over, its new owner sweeps it.
+    if !held.ended && !streams.index.by_id(life.id).is_some_and(|at| Arc::ptr_eq(&at, life)) {
+        return Ok(());
+    }
+    streams.overwrite(life).await?;
     let before = if held.ended {
         None
     } else {
-        // If the shard was taken over, its new owner sweeps it.
-        let ours = streams.index.by_id(life.id).is_some_and(|at| Arc::ptr_eq(&at, life));
-        let state = if ours { streams.state(life).await? } else { None };
-        let Some(state) = state else { return Ok(()) };
+        let kept = streams.state(life).await?.map_or(0, |state| state.kept());
+        if kept == 0 {
+            return Ok(());
+        }
         // The last state must stay, even if no message before it does.
-        Some(source.locate(life, state.kept()).await?.min(held.base))
+        Some(source.locate(life, kept).await?.min(held.base))
     };
-    // A snapshot that begins after this question already has the record that frees the data.
-    let ask = || source.link.client.request(source.names.snapshots(), "".into());
-    while matches!(timeout(ANSWER, ask()).await, Ok(Ok(_))) {
-        sleep(PAUSE).await;
-    }
-    let failed = |error: &dyn std::fmt::Display| StorageError::Unavailable(error.to_string());
+    source.wait_for_snapshots().await;
     let jetstream = jetstream::new(source.link.client.clone());
     let stream = jetstream.get_stream_no_info(source.names.stream(life.shard)).await;
-    let stream = stream.map_err(|error| failed(&error))?;
-    let purge = stream.purge().filter(source.names.subject(life.shard, life.id));
+    let (stream, subject) = (stream.map_err(failed)?, source.names.subject(life.shard, life.id));
+    if let Some(replacements) = life.replacements.get() {
+        let next = || replacements.lock().first_in(0..=before.map_or(u64::MAX, |at| at.max(1) - 1));
+        while let Some((original, copy)) = next() {
+            stream.purge().filter(format!("{subject}.{original}.*")).await.map_err(failed)?;
+            replacements.lock().forget(original, copy);
+        }
+    }
+    let purge = stream.purge().filter(subject);
     match before {
         Some(before) => purge.sequence(before).await,
         None => purge.await,
     }
     .map(drop)
-    .map_err(|error| failed(&error))
+    .map_err(failed)
+}
+
+impl Source {
+    /// Waits until no snapshot needs the data that is about to be removed. One that begins later
+    /// already has the message that frees the data.
+    pub(crate) async fn wait_for_snapshots(&self) {
+        let ask = || self.link.client.request(self.names.snapshots(), "".into());
+        while matches!(timeout(ANSWER, ask()).await, Ok(Ok(_))) {
+            sleep(PAUSE).await;
+        }
+    }
 }

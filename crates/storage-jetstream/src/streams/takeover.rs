@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::format::label::{self, Kind, Label};
-use crate::format::names::parse_subject;
+use crate::format::names::{Replaced, parse_replacement, parse_subject};
 use crate::nats::hedging::hedged_request;
 use crate::streams::fetch::Source;
 use crate::streams::index::{Life, LifeState};
@@ -35,11 +35,12 @@ static SCANS: Semaphore = Semaphore::const_new(4);
 static REPEATED: Semaphore = Semaphore::const_new(1);
 const ENDED: &str = "the answer ended early";
 
-/// Lists the streams of a shard, ended ones included, as of the sequence number `term` or later.
-/// Only the owner that has announced itself there `repairs` incomplete groups.
+/// Lists the streams on some subjects of a shard, ended ones included, as of the sequence number
+/// `term` or later. Only the owner that has announced itself there `repairs` incomplete groups.
 pub(crate) async fn scan(
     source: &Source,
     shard: u32,
+    subjects: &[String],
     term: u64,
     repairs: bool,
 ) -> Result<Vec<Arc<Life>>, Failure> {
@@ -47,10 +48,10 @@ pub(crate) async fn scan(
     // JetStream may have no leader to answer, or may choose a dead server for it. It reports
     // neither.
     let (mut next, mut messages) =
-        hedged_request(PAUSE, &REPEATED, || begin(source, shard)).await?;
+        hedged_request(PAUSE, &REPEATED, || begin(source, shard, subjects)).await?;
     let mut lives: HashMap<StreamId, Arc<Life>> = HashMap::new();
     let mut parts: HashMap<StreamId, IncompleteGroup> = HashMap::new();
-    let mut seen = 0;
+    let (mut replacements, mut seen) = (Vec::new(), 0);
     loop {
         let info = next.info()?;
         seen = seen.max(info.stream_sequence);
@@ -60,6 +61,7 @@ pub(crate) async fn scan(
                 lives.insert(life.id, life);
             }
             Some(Last::Part(incomplete)) => drop(parts.insert(incomplete.id, incomplete)),
+            Some(Last::Replacement(id, of, at, kind)) => replacements.push((id, of, at, kind)),
             None => {}
         }
         if info.pending == 0 {
@@ -76,17 +78,36 @@ pub(crate) async fn scan(
         let life = incomplete.skip(source, shard, repairs.then_some(term)).await?;
         lives.insert(life.id, life);
     }
+    for (id, replaced, stored, kind) in replacements {
+        let Some(life) = lives.get(&id) else { continue };
+        // A server without a cluster may have had no space for the rest of the batch.
+        if kind != Kind::Part && *stored.end() < life.held().last {
+            life.replace(|all| all.add(replaced, stored));
+        } else {
+            life.replace(|all| all.obsolete.extend(stored));
+        }
+    }
     Ok(lives.into_values().collect())
 }
 
 /// Requests the last message of each stream. Returns the first one, and the subscription for the
 /// others.
-async fn begin(source: &Source, shard: u32) -> Result<(Message, pull::Ordered), Failure> {
+async fn begin(
+    source: &Source,
+    shard: u32,
+    subjects: &[String],
+) -> Result<(Message, pull::Ordered), Failure> {
     let jetstream = source.jetstream(SILENCE);
     let stream = jetstream.get_stream_no_info(source.names.stream(shard)).await?;
+    // JetStream has a faster search for a single filter.
+    let (filter_subject, filter_subjects) = match subjects {
+        [one] => (one.clone(), Vec::new()),
+        _ => (String::new(), subjects.to_vec()),
+    };
     let config = pull::OrderedConfig {
         deliver_policy: DeliverPolicy::LastPerSubject,
-        filter_subject: source.names.all(shard),
+        filter_subject,
+        filter_subjects,
         headers_only: true,
         ..Default::default()
     };
@@ -101,6 +122,8 @@ enum Last {
     /// The last message completes a group.
     Group(Arc<Life>),
     Part(IncompleteGroup),
+    /// A replacement with its sequence numbers, and the kind of its last message.
+    Replacement(StreamId, Replaced, RangeInclusive<u64>, Kind),
 }
 
 /// A stream whose last group is incomplete: it is being written, or a NATS server without a cluster
@@ -114,14 +137,14 @@ struct IncompleteGroup {
 
 /// `None` for announcements, and for messages that are not ours.
 fn read(shard: u32, message: &Message, sequence: u64) -> Option<Last> {
-    let (_, id) = parse_subject(&message.subject)?;
     let label = Label::parse(message.headers.as_ref()?.get(label::HEADER)?.as_str())?;
-    let id = id?;
+    let stored = sequence.saturating_sub(label.part)..=sequence;
+    if let Some((id, replaced)) = parse_replacement(&message.subject) {
+        return Some(Last::Replacement(id, replaced, stored, label.kind));
+    }
+    let id = parse_subject(&message.subject)?.1?;
     Some(match label.kind {
-        Kind::Part => {
-            let parts = sequence.saturating_sub(label.part)..=sequence;
-            Last::Part(IncompleteGroup { id, name: label.name, parts })
-        }
+        Kind::Part => Last::Part(IncompleteGroup { id, name: label.name, parts: stored }),
         _ => Last::Group(life(shard, id, label, sequence)),
     })
 }

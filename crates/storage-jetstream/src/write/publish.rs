@@ -105,7 +105,10 @@ impl Source {
         let batch = batch.rsplit('.').next().unwrap_or(&batch);
         let mut unanswered = 0;
         for (number, message) in (1..).zip(messages) {
-            let subject = self.names.subject(shard, message.id);
+            let subject = match message.replaced {
+                Some(replaced) => self.names.replacement(shard, message.id, replaced),
+                None => self.names.subject(shard, message.id),
+            };
             let mut headers = HeaderMap::new();
             headers.insert(label::HEADER, value(&message.label.encode()));
             if number == 1 {

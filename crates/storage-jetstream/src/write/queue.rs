@@ -8,6 +8,8 @@ use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::{Completer, Entry, StorageError};
 use tokio::sync::{Notify, oneshot};
 
+use crate::write::batch::Replacement;
+
 /// Maximum number of commits that are written together.
 const MAX_COMMITS: usize = 800;
 
@@ -15,10 +17,10 @@ const MAX_COMMITS: usize = 800;
 pub(crate) type Barrier = oneshot::Sender<Result<(), StorageError>>;
 
 /// A request. Requests are processed in order.
-#[expect(clippy::large_enum_variant, reason = "most are commits, and a box would be an allocation")]
 pub(crate) enum Request {
     /// A record. One that is imported comes with the state after it.
     Commit(Entry, Option<Box<StreamState>>, Completer),
+    Replace(Replacement, Completer),
     Barrier(Barrier),
     /// Requests proof that a message of this term was stored. It may be a message without content.
     Proof(Barrier),
@@ -29,14 +31,16 @@ impl Request {
     fn committed(&self) -> Option<&StreamName> {
         match self {
             Self::Commit(entry, ..) => Some(&entry.name),
-            Self::Barrier(_) | Self::Proof(_) => None,
+            Self::Replace(..) | Self::Barrier(_) | Self::Proof(_) => None,
         }
     }
 
     /// Reports that the request was not carried out.
     pub(crate) fn refuse(self, why: StorageError) {
         match self {
-            Self::Commit(.., completer) => completer.complete(Err(why)),
+            Self::Commit(.., completer) | Self::Replace(_, completer) => {
+                completer.complete(Err(why))
+            }
             // A caller that has stopped waiting needs no answer.
             Self::Barrier(passed) | Self::Proof(passed) => drop(passed.send(Err(why))),
         }

@@ -13,7 +13,7 @@ use crate::format::group;
 use crate::format::label::{Kind, Label};
 use crate::format::limits::Limits;
 use crate::streams::index::{Index, Life, LifeState};
-use crate::write::batch::{Batch, Outgoing, proof};
+use crate::write::batch::{Batch, Outgoing, Replacement, divide, proof};
 use crate::write::queue::Barrier;
 
 /// Commits that are written together, by stream.
@@ -41,7 +41,9 @@ struct Staged {
     state: Option<StreamState>,
     position: u64,
     records: Vec<Record>,
-    /// One for each record, in order.
+    /// Written before the group of the records, with the sequence number of its first message.
+    replacement: Option<(Replacement, u64)>,
+    /// One for each record and for the replacement, in order.
     completers: Vec<Completer>,
     is_new: bool,
 }
@@ -60,7 +62,20 @@ impl Round {
     fn add(&mut self, life: Arc<Life>, state: Option<StreamState>, position: u64, is_new: bool) {
         self.ids.insert(life.id, self.streams.len());
         let (held, records, completers) = (LifeState::default(), Vec::new(), Vec::new());
-        self.streams.push(Staged { life, held, state, position, records, completers, is_new });
+        let replacement = None;
+        let staged =
+            Staged { life, held, state, position, records, replacement, completers, is_new };
+        self.streams.push(staged);
+    }
+
+    /// Adds a replacement. Its stream must be staged, and gets a group even without records.
+    pub(crate) fn replace(&mut self, replacement: Replacement, completer: Completer) {
+        let Some(at) = self.ids.get(&replacement.id) else {
+            let why = "the stream has ended, or its state cannot be read".to_owned();
+            return completer.complete(Err(StorageError::NotReady(why)));
+        };
+        self.streams[*at].replacement = Some((replacement, 0));
+        self.streams[*at].completers.push(completer);
     }
 
     /// Adds a caller that waits until all earlier commits are durable.
@@ -151,7 +166,7 @@ impl Round {
     /// or [`refuse`](Self::refuse) before the next call.
     pub(crate) fn batch(&mut self, term: u64, first: u64, limits: Limits) -> Option<Batch> {
         // A stream whose commits were all refused has no records.
-        self.streams.retain(|staged| !staged.records.is_empty());
+        self.streams.retain(|staged| staged.replacement.is_some() || !staged.records.is_empty());
         while !self.streams.is_empty() {
             let (mut messages, mut streams) = (Vec::new(), 0);
             for staged in &mut self.streams {
@@ -186,11 +201,15 @@ impl Round {
     pub(crate) fn stored(&mut self, streams: usize, index: &Index) -> Vec<Arc<Life>> {
         let mut droppable = Vec::new();
         for staged in self.streams.drain(..streams) {
-            let Staged { life, mut held, state, records, completers, is_new, .. } = staged;
+            let Staged { life, mut held, state, records, replacement, completers, is_new, .. } =
+                staged;
             let frees = |record: &Record| {
                 matches!(record, Record::Truncated { .. } | Record::ForkReleased { .. })
             };
-            if held.ended || records.iter().any(frees) {
+            if let Some((Replacement { replaced, label, .. }, begin)) = &replacement {
+                life.replace(|all| all.add(*replaced, *begin..=begin + label.part));
+            }
+            if held.ended || replacement.is_some() || records.iter().any(frees) {
                 droppable.push(life.clone());
             }
             held.state = state.map(Arc::new);
@@ -237,8 +256,18 @@ impl Round {
 }
 
 impl Staged {
-    /// The messages of the group. The first one gets the sequence number `begin`.
-    fn messages(&mut self, term: u64, begin: u64, limits: Limits) -> Vec<Outgoing> {
+    /// The messages of the replacement and of the group. The first one gets the sequence number
+    /// `first`.
+    fn messages(&mut self, term: u64, first: u64, limits: Limits) -> Vec<Outgoing> {
+        let mut messages = Vec::new();
+        if let Some((Replacement { id, replaced, label, body }, begin)) = &mut self.replacement {
+            *begin = first;
+            // It has as many messages as the original, whatever the limit is now.
+            let size = body.len().div_ceil(label.part as usize + 1);
+            let last = Label { term, ..label.clone() };
+            messages.extend(divide(*id, Some(*replaced), last, body.clone(), size));
+        }
+        let begin = first + messages.len() as u64;
         let written: u64 = self.records.iter().map(record_bytes).sum();
         let held = &mut self.held;
         *held = self.life.held();
@@ -259,17 +288,10 @@ impl Staged {
             (false, true) => Kind::Scheduled,
             (false, false) => Kind::Group,
         };
-        let (position, base, name) = (self.position, held.base, &self.life.name);
-        let message = |part| {
-            let kind = if part + 1 == parts { kind } else { Kind::Part };
-            let begin = part as usize * size;
-            Outgoing {
-                id: self.life.id,
-                label: Label { kind, term, position, base, part, name: name.clone() },
-                payload: payload.slice(begin..payload.len().min(begin + size)),
-            }
-        };
-        (0..parts).map(message).collect()
+        let (position, base, name) = (self.position, held.base, self.life.name.clone());
+        let last = Label { kind, term, position, base, part: parts - 1, name };
+        messages.extend(divide(self.life.id, None, last, payload, size));
+        messages
     }
 }
 

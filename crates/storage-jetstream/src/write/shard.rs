@@ -67,6 +67,7 @@ impl Writer {
         let mut round = Round::new(self.streams.limits());
         let commits = requests.iter().filter_map(|request| match request {
             Request::Commit(entry, None, _) => Some(entry.id),
+            Request::Replace(replacement, _) => Some(replacement.id),
             _ => None,
         });
         let ids: HashSet<_> = commits.collect();
@@ -91,6 +92,7 @@ impl Writer {
                         None => round.commit(self.shard, &self.streams.index, entry, completer),
                     }
                 }
+                Request::Replace(replacement, completer) => round.replace(replacement, completer),
                 Request::Barrier(barrier) => round.wait(barrier),
                 Request::Proof(proof) => round.prove(proof),
             }

@@ -117,10 +117,10 @@ pub enum EraseError {
         /// The names of these forks, as far as the storage knows them.
         forks: Vec<StreamName>,
     },
-    /// The storage has no [`Eraser`].
+    /// The storage has no [`Eraser`], or it cannot erase deleted messages.
     #[error(
-        "this storage cannot erase messages. A trim or a deletion makes them unreadable, but their \
-         bytes may stay in its files"
+        "this storage cannot erase these messages. A trim or a deletion makes them unreadable, but \
+         their bytes may stay in its files"
     )]
     Unsupported,
 }
@@ -192,10 +192,8 @@ impl Streamkeeper {
         let search = Search::new(self, &live, &request).await?;
         let streams = self.sources(name, live.id, search.first_from(0), live.tail).await?;
         let mut shared = Vec::new();
-        for Source { name, state, until } in &streams[1..] {
-            if self.system.directory.is_readable(name).await?
-                && search.names_any(state.earliest..*until).await?
-            {
+        for Source { name, state, is_readable, until } in &streams[1..] {
+            if *is_readable && search.names_any(state.earliest..*until).await? {
                 return Err(EraseError::Inherited {
                     own: live.offset(first_own(&streams[0].state)),
                 });
@@ -220,22 +218,39 @@ impl Streamkeeper {
     }
 
     /// Erases the messages of an incarnation that begin in some sorted ranges, in the storage and
-    /// in all caches.
+    /// in all caches. Another system may serve it.
     async fn erase_ranges(
         &self,
         name: &StreamName,
         id: StreamId,
         ranges: Vec<Range<u64>>,
     ) -> Result<(), EraseError> {
+        let others = self.system.runtime.fork_sources.as_ref().filter(|_| !ranges.is_empty());
+        match (self.erase_here(name, id, ranges.clone()).await, others) {
+            (Err(StorageError::Fenced), Some(others)) => Ok(others.erase_in(id, &ranges).await?),
+            (erased, _) => Ok(erased?),
+        }
+    }
+
+    /// Like `erase_ranges`, for a stream of this system.
+    #[doc(hidden)]
+    pub async fn erase_here(
+        &self,
+        name: &StreamName,
+        id: StreamId,
+        ranges: Vec<Range<u64>>,
+    ) -> Result<(), StorageError> {
         let view = self.system.directory.running(name).map(|handle| handle.view());
         // These messages are before the tail, so they do not enter this cache again.
         view.iter().filter_map(|view| view.live()).for_each(|live| live.recent.clear());
-        let erased = self.eraser()?.erase(id, ranges).await;
+        let erased = self.eraser().map_err(|_| StorageError::Fenced)?.erase(id, ranges).await;
         self.clear_caches();
-        Ok(erased?)
+        erased
     }
 
-    fn clear_caches(&self) {
+    /// Empties the caches of messages, after an erasure by any system on the storage.
+    #[doc(hidden)]
+    pub fn clear_caches(&self) {
         self.system.runtime.message_caches.clear(self.revision());
     }
 

@@ -31,13 +31,15 @@ impl Streamkeeper {
     pub async fn erase_deleted(&self, name: impl IntoStreamName) -> Result<(), EraseError> {
         let (name, eraser) = (&name.into_stream_name()?, self.eraser()?);
         self.remove_if_expired(name).await.map_err(ReadError::from)?;
-        let kept_for = match self.system.runtime.storage.load_without_producers(name).await? {
-            Some(state) => self.erase_unread(name, &state).await?,
-            None => None,
-        };
+        let state = self.system.runtime.storage.load_without_producers(name).await?;
+        // This is first, because a request that is refused must change nothing.
         if !eraser.erase_ended(name).await? {
             return Err(EraseError::Unsupported);
         }
+        let kept_for = match state {
+            Some(state) => self.erase_unread(name, &state).await?,
+            None => None,
+        };
         self.clear_caches();
         kept_for.map_or(Ok(()), |forks| Err(EraseError::KeptForForks { forks }))
     }
@@ -64,8 +66,10 @@ impl Streamkeeper {
         }
         match self.erase_ranges(name, state.id, unread).await {
             // The stream has ended meanwhile.
-            Ok(()) | Err(EraseError::Read(ReadError::NotFound)) => {}
-            Err(error) => return Err(error),
+            Err(EraseError::Read(ReadError::NotFound)) => {
+                self.eraser()?.erase_ended(name).await?;
+            }
+            erased => erased?,
         }
         Ok((!heirs.is_empty()).then(|| heirs.into_iter().filter_map(|heir| heir.name).collect()))
     }

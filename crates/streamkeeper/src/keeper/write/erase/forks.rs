@@ -4,13 +4,18 @@ use std::ops::Range;
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
+use streamkeeper_storage::StorageError;
 
-use crate::{ReadError, Streamkeeper};
+use crate::{ReadError, Relative, Streamkeeper};
+
+type Found = Result<Option<Relative>, StorageError>;
 
 /// A stream, or one of the sources that it descends from.
 pub(super) struct Source {
     pub(super) name: StreamName,
     pub(super) state: StreamState,
+    /// Whether it is neither deleted nor expired.
+    pub(super) is_readable: bool,
     /// The position up to which the stream has the messages of this source.
     pub(super) until: u64,
 }
@@ -38,11 +43,12 @@ impl Streamkeeper {
     ) -> Result<Vec<Source>, ReadError> {
         let (mut sources, mut next) = (Vec::new(), Some((name.clone(), id)));
         while let Some((name, id)) = next {
-            let state = self.load_incarnation(&name, id).await?.ok_or(ReadError::NotFound)?;
+            let found = self.relative(Some(name), id).await?;
+            let Relative { name, state, is_readable } = found.ok_or(ReadError::NotFound)?;
             let inherited = until.min(first_own(&state));
             let origin = state.origin.as_ref().filter(|_| from < inherited);
             next = origin.map(|origin| (origin.source.clone(), origin.source_id));
-            sources.push(Source { name, state, until });
+            sources.push(Source { name, state, is_readable, until });
             until = inherited;
         }
         Ok(sources)
@@ -56,33 +62,38 @@ impl Streamkeeper {
         };
         let (mut heirs, mut left) = (Vec::new(), forks_of(source, source.tail));
         while let Some((id, positions)) = left.pop() {
-            let name = runtime.storage.name_of(id);
-            let fork = match &name {
-                Some(name) => self.load_incarnation(name, id).await?,
-                None => None,
-            };
-            if let Some(fork) = fork {
+            if let Some(Relative { name, state: fork, .. }) = self.relative(None, id).await? {
                 let until = positions.end.min(first_own(&fork));
                 left.extend(forks_of(&fork, until));
                 let positions = fork.earliest..until;
-                heirs.extend((!fork.soft_deleted).then_some(Heir { name, positions }));
+                heirs.extend((!fork.soft_deleted).then_some(Heir { name: Some(name), positions }));
             } else if runtime.fork_sources.is_some()
                 || directory.unknown_forks(vec![id]).await.is_empty()
             {
-                // It is being created or on another system, so it may read all that is kept for it.
-                heirs.push(Heir { name, positions });
+                // Its creation may be under way, so it may read all that is kept for it.
+                heirs.push(Heir { name: runtime.storage.name_of(id), positions });
             }
         }
         heirs.retain(|heir| heir.positions.start.max(first_own(source)) < heir.positions.end);
         Ok(heirs)
     }
 
-    async fn load_incarnation(
-        &self,
-        name: &StreamName,
-        id: StreamId,
-    ) -> Result<Option<StreamState>, ReadError> {
-        let state = self.system.runtime.storage.load_without_producers(name).await?;
-        Ok(state.filter(|state| state.id == id))
+    /// Loads an incarnation, on whichever system serves it.
+    async fn relative(&self, name: Option<StreamName>, id: StreamId) -> Found {
+        match (self.relative_here(name, id).await, &self.system.runtime.fork_sources) {
+            (Ok(None) | Err(StorageError::Fenced), Some(others)) => others.find(id).await,
+            (here, _) => here,
+        }
+    }
+
+    /// Loads an incarnation of this system.
+    #[doc(hidden)]
+    pub async fn relative_here(&self, name: Option<StreamName>, id: StreamId) -> Found {
+        let storage = &self.system.runtime.storage;
+        let Some(name) = name.or_else(|| storage.name_of(id)) else { return Ok(None) };
+        let state = storage.load_without_producers(&name).await?;
+        let Some(state) = state.filter(|state| state.id == id) else { return Ok(None) };
+        let is_readable = self.system.directory.is_readable(&name).await?;
+        Ok(Some(Relative { name, state, is_readable }))
     }
 }

@@ -133,7 +133,7 @@ impl<'a> Search<'a> {
     /// Erases the named messages that a stream stores, oldest first, and counts them.
     pub(super) async fn erase_in(
         &self,
-        Source { name, state, until }: &Source,
+        Source { name, state, until, .. }: &Source,
         found: &mut EraseReport,
     ) -> Result<(), EraseError> {
         // Other streams may read earlier changes of a row that this one has trimmed.

@@ -1,0 +1,64 @@
+//! Erasures that concern other nodes: all nodes empty their caches, and a fork erases in its source.
+
+use std::ops::Range;
+
+use axum::response::Response;
+use streamkeeper::protocol::stream::{Producers, StreamId, StreamState};
+use streamkeeper::{Relative, StreamName};
+use streamkeeper_storage::StorageError;
+use streamkeeper_storage::codec::{decode_state, encode_state};
+
+use crate::internal::{OWNER_TIMEOUT, repeat};
+use crate::node::Node;
+use crate::peers::wire::{Question, ShardReport, Unanswered, answered, ask_again, read};
+
+/// A [`Relative`] as it is sent, with its state encoded.
+type Sent = (StreamName, Vec<u8>, bool);
+
+impl From<Unanswered> for StorageError {
+    fn from(error: Unanswered) -> Self {
+        Self::Unavailable(error.to_string())
+    }
+}
+
+impl Node {
+    /// Asks all nodes, until their answers cover all shards. Returns the stream that one has found.
+    pub(crate) async fn poll(&self, question: &Question) -> Result<Option<Relative>, StorageError> {
+        let ask = |node: String| async move {
+            if node == self.name {
+                return read(self.answer(question.clone()).await).await;
+            }
+            self.ask::<ShardReport<Option<Sent>>>(&node, None, question).await
+        };
+        for ShardReport { terms, streams } in repeat(OWNER_TIMEOUT, || self.ask_all(ask)).await? {
+            // A deposed owner may still have the stream in an earlier state.
+            let found = streams.filter(|sent| terms.contains_key(&self.storage.shard_of(&sent.0)));
+            if let Some((name, state, is_readable)) = found {
+                let state = decode_state(&state).map_err(|error| Unanswered(error.to_string()))?;
+                return Ok(Some(Relative { name, state, is_readable }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Answers [`Question::Erased`].
+    pub(crate) async fn answer_erased(&self, number: u64) -> Response {
+        self.storage.jetstream.note_erasure(number);
+        self.keeper.clear_caches();
+        answered(&self.with_terms(async { None::<Sent> }).await)
+    }
+
+    /// Answers [`Question::Relative`].
+    pub(crate) async fn answer_relative(&self, id: StreamId, erase: Vec<Range<u64>>) -> Response {
+        let work = async {
+            let Some(found) = self.keeper.relative_here(None, id).await? else { return Ok(None) };
+            if !erase.is_empty() {
+                self.keeper.erase_here(&found.name, id, erase).await?;
+            }
+            let state = StreamState { producers: Producers::default(), ..found.state };
+            Ok::<_, StorageError>(Some((found.name, encode_state(&state), found.is_readable)))
+        };
+        let ShardReport { terms, streams } = self.with_terms(work).await;
+        streams.map_or_else(ask_again, |streams| answered(&ShardReport { terms, streams }))
+    }
+}

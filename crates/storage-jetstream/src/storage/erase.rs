@@ -1,0 +1,128 @@
+//! Erases messages, one group after the other: stores a replacement, and overwrites the original.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use streamkeeper_protocol::blank;
+use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::{Commit, Eraser, Revision, StorageError};
+
+use super::JetStreamStorage;
+use crate::connect::{SHARDS, patiently};
+use crate::format::names::Replaced;
+use crate::format::{FORMAT_KEY, shards_value};
+use crate::nats::answer::ANSWER;
+use crate::streams::fetch::Located;
+use crate::streams::index::Life;
+use crate::streams::overwrite::{ErasureNotifier, failed};
+use crate::write::batch::Replacement;
+use crate::write::queue::Request;
+
+/// Maximum time to retry a step.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+impl JetStreamStorage {
+    /// Sets the function that informs the other nodes of erasures.
+    #[doc(hidden)]
+    pub fn notify_erasures(&self, notifier: ErasureNotifier) {
+        self.node.streams.notifier.get_or_init(|| notifier);
+    }
+
+    /// Drops all that was cached before an erasure of another node.
+    #[doc(hidden)]
+    pub fn note_erasure(&self, number: u64) {
+        self.node.streams.cache.note_erasure(number);
+    }
+
+    pub(super) fn owns_all(&self) -> bool {
+        (0..self.shard_count()).all(|shard| self.owns(shard))
+    }
+
+    /// Checks that all nodes can read replacements, and keeps out the releases that cannot.
+    async fn raise_format(&self) -> Result<(), StorageError> {
+        let streams = &self.node.streams;
+        if streams.notifier.get().is_none() && !self.owns_all() {
+            return Err(failed("the owners of the other shards would not learn of an erasure"));
+        }
+        let jetstream = streams.source.jetstream(ANSWER);
+        let bucket = jetstream.get_key_value(self.prefix()).await.map_err(failed)?;
+        let format = bucket.entry(FORMAT_KEY).await.map_err(failed)?;
+        if format.as_ref().is_none_or(|format| format.value == "1") {
+            streams.notify().await?;
+            let shards = shards_value(self.shard_count(), "2");
+            bucket.put(SHARDS, shards.into()).await.map_err(failed)?;
+            let revision = format.map_or(0, |format| format.revision);
+            bucket.update(FORMAT_KEY, "2".into(), revision).await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    /// Finds the next group from a position on that changes by an erasure, and moves the position
+    /// behind it.
+    async fn next_replacement(
+        &self,
+        life: &Arc<Life>,
+        ranges: &[Range<u64>],
+        from: &mut u64,
+    ) -> Result<Option<Replacement>, StorageError> {
+        let streams = &self.node.streams;
+        let state = streams.state(life).await?.ok_or(StorageError::NotFound)?;
+        let (source, last, mut next) = (&streams.source, life.held().last, 0);
+        while let Some(range) = ranges.get(ranges.partition_point(|range| range.end <= *from)) {
+            if next == 0 || range.start > *from {
+                *from = range.start.max(*from);
+                next = source.locate(life, *from).await?.max(next);
+            }
+            let Some(located) = source.groups(life, next, last, 1).await?.into_iter().next() else {
+                break;
+            };
+            let Located { sequence, stored_at, label, group } = located;
+            next = sequence + 1;
+            let head = group.head.clone();
+            let Some(chunk) = group.into_chunk(label.position) else { continue };
+            *from = chunk.end().max(*from);
+            let blanked = chunk.overwritten(ranges, |message| blank::erase(message, &state.config));
+            if let Some(blanked) = blanked.filter(|blanked| *blanked != chunk) {
+                let (original, previous) = (sequence - label.part, stored_at - label.part);
+                let body = [&head[..], blanked.batch.payload()].concat().into();
+                let replaced = Replaced { original, previous };
+                return Ok(Some(Replacement { id: life.id, replaced, label, body }));
+            }
+        }
+        Ok(None)
+    }
+}
+
+#[async_trait]
+impl Eraser for JetStreamStorage {
+    async fn erase(&self, id: StreamId, ranges: Vec<Range<u64>>) -> Result<(), StorageError> {
+        let streams = &self.node.streams;
+        let missing = if self.owns_all() { StorageError::NotFound } else { StorageError::Fenced };
+        let owned = self.node.owner_of(&streams.index.by_id(id).ok_or(missing.clone())?.name)?;
+        // The first lookup may have found the stream of an earlier term.
+        let life = streams.index.by_id(id).ok_or(missing)?;
+        let (mut from, mut is_first) = (0, true);
+        loop {
+            let _turn = streams.erasing.write().await;
+            // The replacement of a call that was dropped or has failed may still be in flight.
+            owned.ask(Request::Barrier).await?;
+            patiently(PATIENCE, || streams.overwrite(&life), |_| true).await?;
+            let Some(replacement) = self.next_replacement(&life, &ranges, &mut from).await? else {
+                return Ok(());
+            };
+            if std::mem::take(&mut is_first) {
+                let raised = patiently(PATIENCE, || self.raise_format(), |_| true).await;
+                raised.map_err(StorageError::before_it_began)?;
+            }
+            let (completer, commit) = Commit::pending();
+            owned.queue.push(Request::Replace(replacement, completer));
+            commit.await?;
+        }
+    }
+
+    fn revision(&self) -> Revision {
+        Revision::new(self.node.streams.cache.erasure(), false)
+    }
+}

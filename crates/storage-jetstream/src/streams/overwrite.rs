@@ -1,0 +1,98 @@
+//! Completes an erasure once its replacement is stored: has all nodes empty their caches, and then
+//! has JetStream overwrite the original. After a failure or a takeover, the sweeper repeats this.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use async_nats::jetstream::stream::LastRawMessageErrorKind::NoMessageFound;
+use futures::future::BoxFuture;
+use streamkeeper_storage::StorageError;
+
+use crate::format::ERASURE_KEY;
+use crate::nats::answer::ANSWER;
+use crate::replicas::ShardReplicas;
+use crate::streams::Streams;
+use crate::streams::fetch::Source;
+use crate::streams::index::Life;
+
+/// Timeout for overwriting a message. Each NATS server rewrites a file of up to 8 MiB for it.
+const OVERWRITE: Duration = Duration::from_secs(10);
+
+/// Passes the number of an erasure to all nodes. Fails unless the owners of all shards have it.
+pub(crate) type ErasureNotifier =
+    Box<dyn Fn(u64) -> BoxFuture<'static, Result<(), StorageError>> + Send + Sync>;
+
+/// A failure of JetStream or of another node.
+pub(crate) fn failed(error: impl Display) -> StorageError {
+    StorageError::Unavailable(error.to_string())
+}
+
+impl Source {
+    /// The sequence number of the last message with a subject, according to the leader.
+    pub(crate) async fn latest(
+        &self,
+        stream: String,
+        subject: &str,
+    ) -> Result<Option<u64>, StorageError> {
+        let stream = self.jetstream(ANSWER).get_stream_no_info(stream).await.map_err(failed)?;
+        match stream.get_last_raw_message_by_subject(subject).await {
+            Err(error) if error.kind() == NoMessageFound => Ok(None),
+            last => Ok(Some(last.map_err(failed)?.sequence)),
+        }
+    }
+}
+
+impl Streams {
+    /// Reads the number of the cluster's latest erasure, and drops what was cached before it.
+    pub(crate) async fn refresh_erasure(&self) -> Result<(), StorageError> {
+        let bucket = self.source.names.bucket();
+        let subject = format!("$KV.{bucket}.{ERASURE_KEY}");
+        let latest = self.source.latest(format!("KV_{bucket}"), &subject).await?;
+        self.cache.note_erasure(latest.unwrap_or(0));
+        Ok(())
+    }
+
+    /// Passes the number of the latest erasure to the other nodes, if there are any.
+    pub(crate) async fn notify(&self) -> Result<(), StorageError> {
+        let Some(notify) = self.notifier.get() else { return Ok(()) };
+        notify(self.cache.erasure()).await
+    }
+
+    /// Overwrites the obsolete messages of a stream. The caller holds [`Streams::erasing`].
+    pub(crate) async fn overwrite(&self, life: &Life) -> Result<(), StorageError> {
+        let Some(replacements) = life.replacements.get() else { return Ok(()) };
+        let jetstream = self.source.jetstream(OVERWRITE);
+        let name = self.source.names.stream(life.shard);
+        let stream = jetstream.get_stream_no_info(name).await.map_err(failed)?;
+        let obsolete = replacements.lock().obsolete.clone();
+        for sequence in obsolete {
+            match stream.get_raw_message(sequence).await {
+                Err(error) if error.kind() == NoMessageFound => {}
+                found => {
+                    found.map_err(failed)?;
+                    if !replacements.lock().is_announced {
+                        self.announce_erasure().await?;
+                        replacements.lock().is_announced = true;
+                    }
+                    self.source.wait_for_snapshots().await;
+                    // A server that catches up from a snapshot of Raft would not overwrite.
+                    let info = stream.get_info().await.map_err(failed)?;
+                    if let Some(server) = ShardReplicas::of(Some(&info)).behind.first() {
+                        let why = "is away or behind, and the erasure is complete when it is back";
+                        return Err(failed(format!("the NATS server {server} {why}")));
+                    }
+                    stream.delete_message(sequence).await.map_err(failed)?;
+                }
+            }
+            replacements.lock().obsolete.retain(|other| *other != sequence);
+        }
+        Ok(())
+    }
+
+    async fn announce_erasure(&self) -> Result<(), StorageError> {
+        let bucket = self.source.jetstream(ANSWER).get_key_value(self.source.names.bucket()).await;
+        let number = bucket.map_err(failed)?.put(ERASURE_KEY, "".into()).await.map_err(failed)?;
+        self.cache.note_erasure(number);
+        self.notify().await
+    }
+}

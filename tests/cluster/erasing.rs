@@ -1,0 +1,217 @@
+//! `Stream-Erase` in a cluster: readers on all nodes, interruptions, and the files of NATS.
+//!
+//! With `STREAMKEEPER_LONG=1`, a test also stops a NATS server, and waits for the Raft logs.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use streamkeeper_conformance::{NatsServers, Server};
+use streamkeeper_protocol::StreamName;
+use streamkeeper_storage::{Range, Storage};
+use streamkeeper_storage_jetstream::{JetStreamSnapshot, shard_of};
+use streamkeeper_testkit::stream::{MOUNT, fresh_name};
+use streamkeeper_testkit::{Connection, DEADLINE, Request, Response, Stream, until};
+use tokio::time::{Instant, sleep};
+
+use crate::ONE;
+use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::moves::{JSON, run, serve};
+
+/// Twice the longest interval between two snapshots of a Raft log.
+const RAFT_SNAPSHOTS: Duration = Duration::from_secs(360);
+
+/// The files of all NATS servers that contain a text.
+pub(crate) fn files_with(nats: &NatsServers, text: &str) -> Vec<PathBuf> {
+    fn search(path: &Path, text: &regex::bytes::Regex) -> Vec<PathBuf> {
+        match std::fs::read_dir(path) {
+            Ok(entries) => entries.flatten().flat_map(|it| search(&it.path(), text)).collect(),
+            // NATS may have removed the file meanwhile.
+            Err(_) if text.is_match(&std::fs::read(path).unwrap_or_default()) => vec![path.into()],
+            Err(_) => Vec::new(),
+        }
+    }
+    let text = regex::bytes::Regex::new(text).unwrap();
+    let dir = |at| nats.monitor(at, "/jsz").unwrap()["config"]["store_dir"].clone();
+    let dirs = (0..nats.urls().len()).map(dir);
+    dirs.flat_map(|dir| search(Path::new(dir.as_str().unwrap()), &text)).collect()
+}
+
+/// The same without the Raft logs.
+pub(crate) fn blocks_with(nats: &NatsServers, text: &str) -> Vec<PathBuf> {
+    let is_block = |file: &PathBuf| file.components().any(|part| part.as_os_str() == "streams");
+    files_with(nats, text).into_iter().filter(is_block).collect()
+}
+
+fn erasure(stream: &Stream, messages: &str) -> Request {
+    Request::new("PATCH", &stream.path).header("Stream-Erase", messages)
+}
+
+async fn erase(stream: &Stream, messages: &str) -> Response {
+    stream.send(&erasure(stream, messages)).await
+}
+
+fn through(node: &Node, stream: &Stream) -> Stream {
+    Stream::at(node.address(), &stream.path, JSON)
+}
+
+fn on_shard(node: &Node, shard: u32) -> Stream {
+    let is_there = |name: &String| shard_of(&name.parse().unwrap(), SHARDS as u32) == shard;
+    let name = std::iter::repeat_with(fresh_name).find(is_there).unwrap();
+    Stream::at(node.address(), format!("{MOUNT}/{name}"), JSON)
+}
+
+/// The messages of a JSON stream, each cut to eight characters.
+async fn messages(stream: &Stream) -> String {
+    let pages = stream.walk("-1").await;
+    let parse = |page: &Response| serde_json::from_slice::<Vec<Option<String>>>(&page.body);
+    let all = pages.iter().flat_map(|page| parse(page).unwrap());
+    Vec::from_iter(all.map(|it| it.map_or("-".into(), |it| format!("{it:.8}")))).join(" ")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_node_serves_an_erased_message_and_forks_lose_it() {
+    let _one = ONE.lock().await;
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let [first, second, third] = world.three().await;
+    let (source, fork) = (first.fresh("source", JSON).await, second.fresh("fork", JSON).await);
+    source.send(&source.put().body(r#"["secret-a","secret-b","secret-c"]"#)).await.expect(201);
+    // This group takes two messages of JetStream.
+    source.append(format!(r#"["secret-d{}secret-d","public-e"]"#, "x".repeat(1 << 20))).await;
+    fork.send(&fork.put_fork(&source)).await.expect(201);
+    fork.append(r#""public-f""#).await;
+    assert_eq!(messages(&fork).await, "secret-a secret-b secret-c secret-d public-e public-f");
+    let tag = async |stream: &Stream| stream.read("").await.header("etag").unwrap().to_owned();
+    let before = tag(&fork).await;
+
+    erase(&fork, "message:0").await.expect_problem(409, "message_inherited");
+    let erased = erase(&through(&third, &source), "message:0,message:3").await.expect(200);
+    assert!(erased.text().starts_with(r#"{"messages":2,"#), "{erased:?}");
+    assert_eq!(messages(&source).await, "- secret-b secret-c - public-e");
+    assert_eq!(messages(&fork).await, "- secret-b secret-c - public-e public-f");
+    assert_ne!(tag(&fork).await, before);
+    erase(&source, "message:1").await.expect(200);
+    source.delete().await.expect(204);
+    erase(&source, "deleted").await.expect_problem(501, "erase_unsupported");
+    erase(&fork, "message:2").await.expect(200);
+    let expected = "- - - - public-e public-f";
+    assert_eq!(messages(&fork).await, expected);
+    let is_gone = async || blocks_with(&world.nats, "secret-").is_empty().then_some(());
+    until(DEADLINE, "the overwritten blocks", is_gone).await;
+    assert!(!blocks_with(&world.nats, "public-e").is_empty());
+
+    let before = tag(&fork).await;
+    let late = world.node("n4");
+    for node in [first, second, third] {
+        let stopped = tokio::task::block_in_place(|| node.server.terminate(DEADLINE));
+        assert!(stopped.unwrap().success());
+    }
+    late.until_shards(&[("n4", SHARDS)]).await;
+    let fork = through(&late, &fork);
+    assert_eq!((messages(&fork).await, tag(&fork).await), (expected.to_owned(), before));
+    assert_eq!(fork.read("offset=message:5").await.text(), r#"["public-f"]"#);
+    let dir = tempfile::tempdir().unwrap();
+    run(&world, dir.path(), "backup NATS copy").unwrap();
+    let copy = serve(&dir.path().join("copy"));
+    let restored = Stream::at(copy.authority().parse().unwrap(), &fork.path, JSON);
+    assert_eq!(messages(&restored).await, expected);
+
+    fork.delete().await.expect(204);
+    let jetstream =
+        async_nats::jetstream::new(async_nats::connect(world.nats.urls()).await.unwrap());
+    for shard in 0..SHARDS {
+        let stream = jetstream.get_stream(format!("streamkeeper-{shard}")).await.unwrap();
+        let replacements = format!("streamkeeper.{shard}.*.>");
+        let is_purged = async || stream.get_last_raw_message_by_subject(&replacements).await.err();
+        until(DEADLINE, "the purge of the replacements", is_purged).await;
+    }
+    let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "2");
+    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=2"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_waits_for_a_backup_and_the_next_owner_completes_it() {
+    let _one = ONE.lock().await;
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let (options, path) = (world.options(), format!("{MOUNT}/chat"));
+    let flags = format!(
+        "--storage jetstream --nats {} --nats-replicas {} --shards {SHARDS}",
+        options.nats.servers.join(","),
+        options.replicas
+    );
+    let start = || {
+        let server = Server::start(&Vec::from_iter(flags.split(' '))).unwrap();
+        (Stream::at(server.authority().parse().unwrap(), &path, JSON), server)
+    };
+    let (chat, server) = start();
+    chat.send(&chat.put().body(r#"["secret-a","public-b"]"#)).await.expect(201);
+    let snapshot = JetStreamSnapshot::take(options.clone()).await.unwrap();
+    let mut waiting = Connection::open(chat.address).await;
+    waiting.write(&erasure(&chat, "message:0").encode()).await;
+    let is_blank = async || (messages(&chat).await == "- public-b").then_some(());
+    until(DEADLINE, "the blank", is_blank).await;
+    let state = snapshot.load(&StreamName::new("chat").unwrap()).await.unwrap().unwrap();
+    let range = Range { name: None, id: state.id, from: 0, until: state.tail, max_bytes: 99 };
+    let read = snapshot.read(range).await.unwrap();
+    assert_eq!(read[0].batch.payload(), r#""secret-a","public-b","#);
+    assert!(waiting.is_silent());
+
+    server.kill().unwrap();
+    drop(snapshot);
+    assert!(!blocks_with(&world.nats, "secret-a").is_empty());
+    let (chat, _server) = start();
+    let is_gone = async || blocks_with(&world.nats, "secret-a").is_empty().then_some(());
+    until(DEADLINE, "the overwritten block", is_gone).await;
+    assert_eq!(messages(&chat).await, "- public-b");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_nats_servers_overwrite_what_is_erased_but_not_what_is_purged() {
+    let _one = ONE.lock().await;
+    let Some(mut world) = World::with_servers(3, LONG_LEASE) else { return };
+    let node = world.node("n1");
+    node.until_shards(&[("n1", SHARDS)]).await;
+    let [quiet, busy, deleted] = [0, 1, 0].map(|shard| on_shard(&node, shard));
+    for (stream, text) in [(&quiet, "secret-a"), (&busy, "secret-b"), (&deleted, "purged-c")] {
+        stream.send(&stream.put().body(format!(r#"["{text}","public"]"#))).await.expect(201);
+    }
+    let is_stored = async || (blocks_with(&world.nats, "secret-a").len() == 3).then_some(());
+    until(DEADLINE, "three replicas", is_stored).await;
+    deleted.delete().await.expect(204);
+    for stream in [&quiet, &busy] {
+        // A busy machine may make a server lag behind.
+        let is_erased = async || (erase(stream, "message:0").await.status == 200).then_some(());
+        until(4 * DEADLINE, "the erasure", is_erased).await;
+    }
+    let (begun, is_gone) = (Instant::now(), |text| files_with(&world.nats, text).is_empty());
+    let is_overwritten = async || blocks_with(&world.nats, "secret-").is_empty().then_some(());
+    until(DEADLINE, "the overwritten blocks", is_overwritten).await;
+    assert_eq!(messages(&quiet).await, "- public");
+    if std::env::var_os("STREAMKEEPER_LONG").is_none() {
+        return;
+    }
+
+    eprintln!("{:.1?}: in no block", begun.elapsed());
+    let mut left = vec!["secret-a", "secret-b"];
+    while !left.is_empty() {
+        assert!(begun.elapsed() < RAFT_SNAPSHOTS, "{:?}", files_with(&world.nats, "secret-"));
+        for _ in 0..50 {
+            busy.append("\"more\"").await;
+            sleep(Duration::from_millis(20)).await;
+        }
+        for text in left.extract_if(.., |text| is_gone(*text)) {
+            eprintln!("{:.1?}: {text} is in no file", begun.elapsed());
+        }
+    }
+    eprintln!("deleted, and still in {:?}", files_with(&world.nats, "purged-c"));
+
+    quiet.append(r#""secret-d""#).await;
+    let away = (world.nats.leader("streamkeeper-0").unwrap() + 1) % 3;
+    world.nats.kill(away).unwrap();
+    sleep(DEADLINE).await;
+    erase(&quiet, "now-1").await.expect_problem(503, "storage_unavailable");
+    world.nats.restart(away).unwrap();
+    tokio::task::block_in_place(|| world.nats.wait(away)).unwrap();
+    let is_overwritten = async || blocks_with(&world.nats, "secret-d").is_empty().then_some(());
+    until(4 * DEADLINE, "the erasure after the return of a server", is_overwritten).await;
+}

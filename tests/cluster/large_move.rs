@@ -1,0 +1,92 @@
+//! A log with many streams, forks and producers moves to three nodes and back.
+//!
+//! `STREAMKEEPER_CLUSTER_STREAMS` sets the number of streams. Default: 200.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures::future::join_all;
+use streamkeeper_testkit::stream::MOUNT;
+use streamkeeper_testkit::{Connection, Stream};
+use tokio::time::Instant;
+
+use crate::ONE;
+use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::moves::{JSON, run, serve};
+
+/// Number of streams of a family: one with a producer, its fork, and plain ones.
+const FAMILY: usize = 10;
+const CONNECTIONS: usize = 200;
+/// Maximum number of families whose clients continue. The exports have all of them.
+const SAMPLE: usize = 500;
+
+fn member(address: SocketAddr, family: usize, number: usize) -> Stream {
+    Stream::at(address, format!("{MOUNT}/f/{family}/{number}"), JSON)
+}
+
+/// Creates every [`CONNECTIONS`]th family. Returns each with the offset after its first message.
+async fn create(address: SocketAddr, first: usize, families: usize) -> Vec<(usize, String)> {
+    let (mut connection, mut created) = (Connection::open(address).await, Vec::new());
+    for family in (first..families).step_by(CONNECTIONS) {
+        let [source, fork] = [0, 1].map(|number| member(address, family, number));
+        let mut send = async |request, status| {
+            connection.send(&request).await.expect(status).next_offset().to_string()
+        };
+        let offset = send(source.put().body("0"), 201).await;
+        send(source.post(family.to_string()).producer("p", 1, 0), 200).await;
+        send(fork.put_fork(&source), 201).await;
+        send(fork.post("\"own\""), 204).await;
+        for number in 2..FAMILY {
+            send(member(address, family, number).put().body(number.to_string()), 201).await;
+        }
+        created.push((family, offset));
+    }
+    created
+}
+
+/// Reads from the offset of a family, repeats its last append, and appends the next one.
+async fn resume(address: SocketAddr, (family, offset): &(usize, String)) {
+    let [source, fork] = [0, 1].map(|number| member(address, *family, number));
+    source.send(&source.post("null").producer("p", 1, 0)).await.expect(204);
+    source.send(&source.post("\"next\"").producer("p", 1, 1)).await.expect(200);
+    for (stream, last) in [(source, "next"), (fork, "own")] {
+        let pages = stream.walk(offset).await;
+        let messages = pages.iter().map(|page| page.text().trim_matches(['[', ']']).to_owned());
+        assert_eq!(Vec::from_iter(messages).join(","), format!("{family},\"{last}\""));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_streams_move_to_three_nodes_and_back() {
+    let _one = ONE.lock().await;
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let streams = std::env::var("STREAMKEEPER_CLUSTER_STREAMS").map_or(200, |n| n.parse().unwrap());
+    let (dir, families, begun) = (tempfile::tempdir().unwrap(), streams / FAMILY, Instant::now());
+    let run = |words: &str| {
+        tokio::task::block_in_place(|| run(&world, dir.path(), words)).unwrap();
+        eprintln!("{:.1?}: {words}", begun.elapsed());
+    };
+    let server = serve(&dir.path().join("log"));
+    let address = server.authority().parse().unwrap();
+    let created = join_all((0..CONNECTIONS).map(|first| create(address, first, families))).await;
+    let sample = created.concat().into_iter().step_by(families.div_ceil(SAMPLE));
+    let sample = Vec::from_iter(sample);
+    assert!(server.terminate(Duration::from_secs(300)).unwrap().success());
+    eprintln!("{:.1?}: created {streams} streams", begun.elapsed());
+
+    run("log export log -o there.jsonl");
+    run(&format!("log import there.jsonl NATS --shards {SHARDS}"));
+    let nodes = world.three().await;
+    eprintln!("{:.1?}: three nodes serve them", begun.elapsed());
+    run("backup NATS back");
+    run("log export back -o back.jsonl");
+    let [there, back] = ["there.jsonl", "back.jsonl"].map(|file| dir.path().join(file));
+    assert!(std::fs::read(there).unwrap() == std::fs::read(back).unwrap(), "the exports differ");
+
+    let server = serve(&dir.path().join("back"));
+    for (family, node) in sample.iter().zip(nodes.iter().cycle()) {
+        resume(node.address(), family).await;
+        resume(server.authority().parse().unwrap(), family).await;
+    }
+    eprintln!("{:.1?}: the clients of {} families continued", begun.elapsed(), sample.len());
+}
