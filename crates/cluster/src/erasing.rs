@@ -1,4 +1,4 @@
-//! Erasures that concern other nodes: all nodes empty their caches, and a fork erases in its source.
+//! Erasures across nodes: all nodes empty their caches, and a fork erases in its source.
 
 use std::ops::Range;
 

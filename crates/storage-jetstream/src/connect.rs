@@ -13,15 +13,12 @@ use futures::TryStreamExt;
 use tokio::time::{Instant, sleep};
 
 use crate::format::names::ClusterNames;
-use crate::format::{FORMAT_KEY, IMPORTING, check_format};
+use crate::format::{FORMAT_KEY, IMPORTING, MAX_SHARDS, SHARDS, check_format, shard_count};
 use crate::nats::errors::Meaning;
 use crate::nats::link::NatsLink;
 use crate::nats::options::{ConnectError, JetStreamOptions};
 use crate::streams::fetch::Source;
 
-/// The key of the number of shards.
-pub(crate) const SHARDS: &str = "shards";
-const MAX_SHARDS: u32 = 1024;
 /// Number of streams that are created or checked concurrently.
 const AT_ONCE: usize = 8;
 /// Maximum number of reads of a key that another node has just written.
@@ -35,13 +32,6 @@ pub(crate) struct Connected {
     pub(crate) source: Source,
     pub(crate) bucket: kv::Store,
     pub(crate) shards: u32,
-}
-
-/// Parses the value of the key [`SHARDS`]. Text after the number keeps out the releases that do not
-/// check the format.
-pub(crate) fn shard_count(value: &[u8]) -> Option<u32> {
-    let count = std::str::from_utf8(value).ok()?.split(' ').next()?.parse().ok();
-    count.filter(|count| (1..=MAX_SHARDS).contains(count))
 }
 
 /// Opens a connection. Refuses data of an unknown format, and an incomplete import unless the

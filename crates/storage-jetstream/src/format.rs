@@ -16,7 +16,18 @@ pub(crate) const IMPORTING: &str = "importing";
 /// The key in the bucket whose revision is the number of the latest erasure.
 pub(crate) const ERASURE_KEY: &str = "erasure";
 
-/// The value of the key `shards`. Releases that do not check the format cannot parse a suffix.
+/// The key of the number of shards.
+pub(crate) const SHARDS: &str = "shards";
+pub(crate) const MAX_SHARDS: u32 = 1024;
+
+/// Parses the value of the key [`SHARDS`]. Text after the number keeps out the releases that do not
+/// check the format.
+pub(crate) fn shard_count(value: &[u8]) -> Option<u32> {
+    let count = std::str::from_utf8(value).ok()?.split(' ').next()?.parse().ok();
+    count.filter(|count| (1..=MAX_SHARDS).contains(count))
+}
+
+/// The value of the key [`SHARDS`] in a format.
 pub(crate) fn shards_value(count: u32, format: &str) -> String {
     if format == "1" { count.to_string() } else { format!("{count} format={format}") }
 }

@@ -7,8 +7,8 @@ use async_nats::jetstream::context::ContextBuilder;
 use async_nats::jetstream::stream::Info;
 use futures::{StreamExt, stream};
 
-use crate::connect::{SHARDS, shard_count};
 use crate::format::names::ClusterNames;
+use crate::format::{SHARDS, shard_count};
 
 /// Maximum time to wait for a response from JetStream. A shard without a leader does not respond.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -12,8 +12,8 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 
-use crate::connect::{self, Connected, SHARDS, patiently};
-use crate::format::{FORMAT_KEY, IMPORTING, shards_value};
+use crate::connect::{self, Connected, patiently};
+use crate::format::{FORMAT_KEY, IMPORTING, SHARDS, shards_value};
 use crate::nats::options::{AcquireError, JetStreamOptions};
 use crate::storage::JetStreamStorage;
 use crate::streams::Streams;

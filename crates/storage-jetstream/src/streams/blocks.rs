@@ -105,7 +105,7 @@ impl Cache {
         }
     }
 
-    /// Keeps a block, unless there was an erasure after the one that was the latest before its read.
+    /// Keeps a block that was read after an erasure, unless there is a later one.
     pub(crate) fn insert(&self, id: StreamId, block: Arc<Block>, erasure: u64) {
         let mut halves = self.halves.lock();
         if erasure == self.erasure() {
