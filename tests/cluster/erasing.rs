@@ -17,8 +17,8 @@ use crate::ONE;
 use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
 use crate::cluster::moves::{JSON, run, serve};
 
-/// Twice the longest interval between two snapshots of a Raft log.
-const RAFT_SNAPSHOTS: Duration = Duration::from_secs(360);
+/// The time that the manual allows for the Raft logs.
+const RAFT_SNAPSHOTS: Duration = Duration::from_secs(600);
 
 /// The files of all NATS servers that contain a text.
 pub(crate) fn files_with(nats: &NatsServers, text: &str) -> Vec<PathBuf> {

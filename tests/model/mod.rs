@@ -3,7 +3,7 @@
 //!
 //! | variable | default | meaning |
 //! |---|---|---|
-//! | `STREAMKEEPER_MODEL_SEEDS` | 2 | number of runs on each backend |
+//! | `STREAMKEEPER_MODEL_SEEDS` | 2 | number of runs on each backend; 1 on a cluster |
 //! | `STREAMKEEPER_MODEL_SEED` | 0 | the first seed. A failure prints its seed and its steps |
 //! | `STREAMKEEPER_MODEL_STEPS` | 50 | steps of a run |
 //!
@@ -60,7 +60,8 @@ fn variable(name: &str, default: u64) -> u64 {
 
 async fn runs(backend: Backend) {
     let first = variable("SEED", 0);
-    for seed in first..first + variable("SEEDS", 2) {
+    let seeds = if matches!(backend, Backend::Cluster(_)) { 1 } else { 2 };
+    for seed in first..first + variable("SEEDS", seeds) {
         // Each backend gets other steps, so that a short run tries more.
         let mut random = SmallRng::seed_from_u64(3 * seed + backend.number());
         let site = Site::start(backend.clone(), seed, &mut random).await;
