@@ -45,6 +45,12 @@ pub(crate) enum Command {
         /// Port on 127.0.0.1
         port: u16,
     },
+    /// Run the target `relay`
+    #[command(hide = true)]
+    ServeRelay {
+        /// Port on 127.0.0.1
+        port: u16,
+    },
     /// Run the target `raw` or `raw-synced`
     #[command(hide = true)]
     ServeRaw {
@@ -106,6 +112,15 @@ pub(crate) struct Compare {
     #[arg(long, default_value_t = 2000, default_value_if("quick", "true", "500"),
           value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub(crate) rate: u32,
+
+    /// Number of answers at once (answers, answers-post)
+    #[arg(long, default_value_t = 1000, default_value_if("quick", "true", "100"),
+          value_name = "N", value_parser = parse::count)]
+    pub(crate) answers: usize,
+
+    /// Tokens per second of each answer
+    #[arg(long, default_value_t = 8, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    pub(crate) tokens: u32,
 
     /// Number of subscriptions in the scenario `subscriptions`
     #[arg(long, default_value_t = 10_000, default_value_if("quick", "true", "100"),

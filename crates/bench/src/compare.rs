@@ -51,6 +51,8 @@ pub(crate) fn settings(options: &Compare) -> Settings {
         memory_streams: options.memory_streams,
         dormant_wait: Duration::from_secs(options.dormant_wait),
         rate: options.rate,
+        answers: options.answers,
+        tokens: options.tokens,
         subscriptions: options.subscriptions,
         patience: Duration::from_secs(options.patience),
     }
@@ -63,9 +65,7 @@ pub(crate) fn compare(
     settings: &Settings,
     pinning: &Pinning,
 ) -> Comparison {
-    let taking_part = || {
-        targets.iter().filter(|target| target.speaks_the_protocol || !scenario.needs_the_protocol())
-    };
+    let taking_part = || targets.iter().filter(|target| scenario.runs_on(target.serves));
     let mut measured: Vec<Measured> =
         taking_part().map(|target| Measured::new(target.name.clone())).collect();
     for round in 0..rounds {

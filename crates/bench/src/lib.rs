@@ -42,6 +42,7 @@ pub fn run() -> ExitCode {
         }
         Command::InstallPeers { dir } => target::peers::install(&dir),
         Command::ServeAxum { port } => target::axum::serve(port),
+        Command::ServeRelay { port } => target::relay::serve(port),
         Command::ServeRaw { port, file } => target::raw::serve(port, file.as_deref()),
     };
     match outcome {

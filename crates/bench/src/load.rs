@@ -129,7 +129,8 @@ impl Meter {
     ) -> io::Result<Sample> {
         let load = std::process::id();
         let sum = |figure: fn(u32) -> f64| servers.iter().copied().map(figure).sum::<f64>();
-        let cpu = || (sum(cpu_seconds), cpu_seconds(load));
+        let commits = |pid| process::cpu_seconds_of_named(pid, "log-commit");
+        let cpu = || (sum(cpu_seconds), cpu_seconds(load), sum(commits));
         until(self.from, &mut workers).await?;
         let (before, begun) = (cpu(), Instant::now());
         until(self.until, &mut workers).await?;
@@ -151,6 +152,8 @@ impl Meter {
         if operations == 0 {
             return Err(io::Error::other("no response arrived within the measurement window"));
         }
+        let serial =
+            Figure::new("commit thread, µs/op", (after.2 - before.2) * 1e6 / operations as f64);
         Ok(Sample {
             value: 0.0,
             operations,
@@ -163,7 +166,7 @@ impl Meter {
             load_cpu_seconds: after.1 - before.1,
             server_rss_mib,
             server_peak_mib: sum(process::peak_mib),
-            figures: Vec::new(),
+            figures: Vec::from_iter((serial.value > 0.0).then_some(serial)),
         })
     }
 }

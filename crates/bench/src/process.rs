@@ -26,8 +26,16 @@ pub(crate) fn cpu_seconds(pid: u32) -> f64 {
 /// Returns the seconds of processor time used by the existing threads of a process. It is exact
 /// enough for measurements of a few milliseconds, but no thread may end meanwhile.
 pub(crate) fn cpu_seconds_of_threads(pid: u32) -> f64 {
+    cpu_seconds_of_named(pid, "")
+}
+
+/// The same for the threads whose names begin with a prefix.
+pub(crate) fn cpu_seconds_of_named(pid: u32, prefix: &str) -> f64 {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     let nanos = |thread: fs::DirEntry| -> Option<u64> {
+        fs::read_to_string(thread.path().join("comm"))
+            .ok()
+            .filter(|name| name.starts_with(prefix))?;
         let schedstat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
         schedstat.split(' ').next()?.parse().ok()
     };

@@ -40,7 +40,7 @@ pub(crate) fn run(options: &Scale) -> io::Result<()> {
     pinning.pin_self()?;
     let mut reports = Vec::new();
     let mut failures = 0;
-    for target in targets.iter().filter(|target| target.speaks_the_protocol) {
+    for target in targets.iter().filter(|target| target.serves == target::Serves::Protocol) {
         let mut steps = Vec::new();
         let outcome = scale(options, target, &pinning, &mut steps);
         let failed = outcome.as_ref().err().map(ToString::to_string);

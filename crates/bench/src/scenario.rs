@@ -1,5 +1,6 @@
 //! Scenarios: the kinds of load under which servers are measured.
 
+mod answers;
 mod append;
 mod attack;
 mod create;
@@ -11,6 +12,7 @@ mod kind;
 mod list;
 mod memory;
 mod mixed;
+mod reload;
 mod replay;
 mod retention;
 pub(crate) mod round_trip;

@@ -3,6 +3,7 @@
 pub(crate) mod axum;
 pub(crate) mod peers;
 pub(crate) mod raw;
+pub(crate) mod relay;
 mod running;
 mod server;
 mod synced;
@@ -12,7 +13,7 @@ use std::io;
 use std::path::Path;
 
 pub(crate) use self::running::{Ending, Running, bytes_below, free_address};
-pub(crate) use self::server::Target;
+pub(crate) use self::server::{Serves, Target};
 use crate::servers::Servers;
 
 /// Our own server with durable storage.
@@ -38,13 +39,14 @@ pub(crate) fn all(options: &Servers) -> io::Result<Vec<Target>> {
             targets.push(streamkeeper(name, storage, &options.server_args)?);
         }
     }
-    for (name, arguments) in [
-        ("axum", "serve-axum {port}"),
-        ("raw", "serve-raw {port}"),
-        ("raw-synced", "serve-raw {port} {dir}/synced"),
+    for (name, arguments, serves) in [
+        ("axum", "serve-axum {port}", Serves::Constant),
+        ("raw", "serve-raw {port}", Serves::Constant),
+        ("raw-synced", "serve-raw {port} {dir}/synced", Serves::Constant),
+        ("relay", "serve-relay {port}", Serves::Tokens),
     ] {
         if asked_for(name) {
-            targets.push(fixed(name, arguments)?);
+            targets.push(Target::new(name, &env::current_exe()?, arguments, serves));
         }
     }
     for name in peers::names().filter(|name| asked_for(name)) {
@@ -80,12 +82,7 @@ fn with_limits(name: &str, binary: &Path, storage: &str, further: &[String]) -> 
         "--storage {storage} --listen 127.0.0.1:{{port}} --log-level warn --sse-lifetime 1h \
          --memory-limit 16GiB"
     );
-    let mut target = Target::new(name, binary, &arguments, true);
+    let mut target = Target::new(name, binary, &arguments, Serves::Protocol);
     target.command.extend_from_slice(further);
     target
-}
-
-/// A server in this program with a constant response.
-fn fixed(name: &str, arguments: &str) -> io::Result<Target> {
-    Ok(Target::new(name, &env::current_exe()?, arguments, false))
 }

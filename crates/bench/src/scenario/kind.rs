@@ -7,11 +7,11 @@ use super::append::{self, Body};
 use super::attack::{self, Attack};
 use super::settings::Settings;
 use super::{
-    create, fan_out, get, history, idle_memory, memory, mixed, replay, retention, round_trip, seek,
-    subscriptions, table, tokens,
+    answers, create, fan_out, get, history, idle_memory, memory, mixed, reload, replay, retention,
+    round_trip, seek, subscriptions, table, tokens,
 };
 use crate::load::Sample;
-use crate::target::Running;
+use crate::target::{Running, Serves};
 
 /// A kind of load with its parameters.
 #[derive(Debug)]
@@ -38,6 +38,8 @@ pub(crate) enum Unit {
     Median,
     /// The 99th percentile of the latency in microseconds: less is better.
     P99,
+    /// The server's processor time for an operation in microseconds: less is better.
+    Processor,
     /// Bytes, calculated by the scenario: less is better.
     Bytes,
     /// The ratio of a worse case to a better one, calculated by the scenario: less is better, 1 is
@@ -55,6 +57,8 @@ pub(super) enum Kind {
     Seek,
     RoundTrip { is_late: bool },
     Tokens,
+    Answers { is_live: bool },
+    Reload { json: bool, is_followed: bool },
     FanOut { streams: usize, subscribers: usize, rate: Option<u32> },
     Replay { json: bool, readers: usize },
     Mixed,
@@ -67,9 +71,15 @@ pub(super) enum Kind {
 }
 
 impl Scenario {
-    /// Whether the scenario requires a Durable Streams server, not one with a constant response.
-    pub(crate) fn needs_the_protocol(&self) -> bool {
-        !matches!(self.kind, Kind::Append { .. } | Kind::Get { .. } | Kind::Create { .. })
+    /// Whether a target can take part in the scenario.
+    pub(crate) fn runs_on(&self, target: Serves) -> bool {
+        match target {
+            Serves::Protocol => true,
+            Serves::Tokens => matches!(self.kind, Kind::Answers { .. }),
+            Serves::Constant => {
+                matches!(self.kind, Kind::Append { .. } | Kind::Get { .. } | Kind::Create { .. })
+            }
+        }
     }
 
     /// Prepares a server and measures it under load.
@@ -88,6 +98,10 @@ impl Scenario {
             Kind::Seek => seek::run(server, settings).await,
             Kind::RoundTrip { is_late } => round_trip::run(server, settings, is_late).await,
             Kind::Tokens => tokens::run(server, settings).await,
+            Kind::Answers { is_live } => answers::run(server, settings, is_live).await,
+            Kind::Reload { json, is_followed } => {
+                reload::run(server, settings, json, is_followed).await
+            }
             Kind::FanOut { streams, subscribers, rate } => {
                 fan_out::run(server, settings, streams, subscribers, rate).await
             }
@@ -116,6 +130,7 @@ impl Unit {
             Self::Megabytes => sample.megabytes(),
             Self::Median => sample.p50_us,
             Self::P99 => sample.p99_us,
+            Self::Processor => sample.cpu_micros(),
             Self::Bytes | Self::Factor => sample.value,
         }
     }
@@ -129,6 +144,7 @@ impl fmt::Display for Unit {
             Self::Megabytes => "MB/s",
             Self::Median => "p50 µs",
             Self::P99 => "p99 µs",
+            Self::Processor => "cpu µs",
             Self::Bytes => "bytes",
             Self::Factor => "times",
         })

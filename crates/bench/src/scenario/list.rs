@@ -6,6 +6,16 @@ use super::kind::{Kind, Scenario, Unit};
 
 /// All scenarios, in the order in which they run.
 pub(crate) const ALL: &[Scenario] = &[
+    answers("answers", "many answers at once, as live appends where the server has them", true),
+    answers("answers-post", "many answers at once, with a POST for each token and SSE", false),
+    reload(
+        "reload",
+        "50 growing streams of bytes, each loaded from its start in a loop",
+        false,
+        false,
+    ),
+    reload("reload-json", "the same with streams of JSON", true, false),
+    reload("reload-live", "the same as reload, and each stream has an SSE reader", false, true),
     append("append-64x64", "64 connections over 64 streams, 100-byte appends", 64, 64, Body::Text),
     append("append-64x1", "64 connections over 1 stream, 100-byte appends", 64, 1, Body::Text),
     append(
@@ -180,6 +190,19 @@ pub(crate) const ALL: &[Scenario] = &[
 /// before it.
 const fn attack(name: &'static str, about: &'static str, attack: Attack) -> Scenario {
     Scenario { name, about, unit: Unit::Factor, kind: Kind::Attack(attack) }
+}
+
+const fn answers(name: &'static str, about: &'static str, is_live: bool) -> Scenario {
+    Scenario { name, about, unit: Unit::Processor, kind: Kind::Answers { is_live } }
+}
+
+const fn reload(
+    name: &'static str,
+    about: &'static str,
+    json: bool,
+    is_followed: bool,
+) -> Scenario {
+    Scenario { name, about, unit: Unit::Requests, kind: Kind::Reload { json, is_followed } }
 }
 
 const fn append(

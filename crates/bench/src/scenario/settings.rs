@@ -21,6 +21,10 @@ pub(crate) struct Settings {
     pub(crate) dormant_wait: Duration,
     /// Appends per second of writers with a fixed rate.
     pub(crate) rate: u32,
+    /// The number of answers at once.
+    pub(crate) answers: usize,
+    /// Tokens per second of each answer.
+    pub(crate) tokens: u32,
     /// The number of subscriptions in `subscriptions`.
     pub(crate) subscriptions: usize,
     /// The maximum time of one measurement, including its preparation.

@@ -13,11 +13,14 @@ use crate::http::{Connection, request};
 use crate::load::{Figure, Meter, Sample};
 use crate::target::Running;
 
+/// The type of a stream of server-sent events.
+pub(super) const EVENTS: setup::Header = ("content-type", "text/event-stream");
+
 /// A server-sent event with a token.
 const EVENT: &[u8] = b"data: {\"token\": \"word~\"}\n\n";
 
 /// A byte that occurs once in an event, and nowhere else in a response.
-const MARK: u8 = b'~';
+pub(super) const MARK: u8 = b'~';
 
 /// Pause between two tokens, as of a fast model.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -30,12 +33,11 @@ const TOKENS: usize = 50;
 /// An answer is the body of one live append, and the reader uses `live=raw`. Servers without these
 /// extensions get a POST for each token, and the reader uses SSE.
 pub(super) async fn run(server: &Running, settings: &Settings) -> io::Result<Sample> {
-    let events = ("content-type", "text/event-stream");
-    let connection = setup::one_stream(server.address(), 0, &[events]).await?;
-    let raw = raw_reader(server.address()).await?;
+    let connection = setup::one_stream(server.address(), 0, &[EVENTS]).await?;
+    let raw = raw_reader(server.address(), 0).await?;
     let (reader, requests) = match raw {
-        Some(reader) => (reader, Requests::live(events)),
-        None => (setup::subscribe(server.address(), 0).await?.0, Requests::single(events)),
+        Some(reader) => (reader, Requests::live(0, EVENT)),
+        None => (setup::subscribe(server.address(), 0).await?.0, Requests::single(0, EVENT)),
     };
     let (all, firsts) = (Meter::start(settings.window)?, Meter::start(settings.window)?);
     let mut workers = JoinSet::new();
@@ -46,34 +48,37 @@ pub(super) async fn run(server: &Running, settings: &Settings) -> io::Result<Sam
 }
 
 /// Opens a raw read; `None` if the server does not know it.
-async fn raw_reader(address: SocketAddr) -> io::Result<Option<Connection>> {
+pub(super) async fn raw_reader(
+    address: SocketAddr,
+    stream: usize,
+) -> io::Result<Option<Connection>> {
     let mut reader = Connection::open(address).await?;
-    let path = format!("{}?offset=-1&live=raw", setup::path(0));
+    let path = format!("{}?offset=-1&live=raw", setup::path(stream));
     reader.send(&request("GET", &path, &[], b"")).await?;
     let (head, [live]) = reader.any_head_and(["stream-live"]).await?;
     Ok((head.is_success() && live.is_some()).then_some(reader))
 }
 
 /// The bytes that a writer sends.
-struct Requests {
+pub(super) struct Requests {
     /// The first token of an answer.
-    first: Vec<u8>,
-    token: Vec<u8>,
+    pub(super) first: Vec<u8>,
+    pub(super) token: Vec<u8>,
     /// The end of an answer that is one request; `None` if each token is one.
-    end: Option<&'static [u8]>,
+    pub(super) end: Option<&'static [u8]>,
 }
 
 impl Requests {
-    fn live(events: setup::Header) -> Self {
-        let live = [events, ("stream-append", "live"), ("transfer-encoding", "chunked")];
-        let head = request("POST", &setup::path(0), &live, b"");
-        let token = [format!("{:x}\r\n", EVENT.len()).as_bytes(), EVENT, b"\r\n"].concat();
+    pub(super) fn live(stream: usize, event: &[u8]) -> Self {
+        let live = [EVENTS, ("stream-append", "live"), ("transfer-encoding", "chunked")];
+        let head = request("POST", &setup::path(stream), &live, b"");
+        let token = [format!("{:x}\r\n", event.len()).as_bytes(), event, b"\r\n"].concat();
         let first = [head, token.clone()].concat();
         Self { first, token, end: Some(b"0\r\n\r\n") }
     }
 
-    fn single(events: setup::Header) -> Self {
-        let token = setup::append(0, events, EVENT);
+    pub(super) fn single(stream: usize, event: &[u8]) -> Self {
+        let token = setup::append(stream, EVENTS, event);
         Self { first: token.clone(), token, end: None }
     }
 }
@@ -107,7 +112,7 @@ async fn pass_tokens(
     Ok(())
 }
 
-async fn response(writer: &mut Connection) -> io::Result<()> {
+pub(super) async fn response(writer: &mut Connection) -> io::Result<()> {
     let head = writer.head().await?;
     writer.body(head.framing, |_| {}).await
 }
@@ -118,8 +123,7 @@ mod tests {
 
     #[test]
     fn a_live_answer_is_one_request_and_each_event_one_chunk() {
-        let events = ("content-type", "text/event-stream");
-        let live = Requests::live(events);
+        let live = Requests::live(0, EVENT);
         let first = String::from_utf8(live.first).unwrap();
         let (head, chunk) = first.split_once("\r\n\r\n").unwrap();
         assert!(head.ends_with("transfer-encoding: chunked"), "{head}");
@@ -127,6 +131,6 @@ mod tests {
         let (length, data) = chunk.split_once("\r\n").unwrap();
         assert_eq!(usize::from_str_radix(length, 16), Ok(data.len() - 2));
         assert_eq!(live.token.iter().filter(|byte| **byte == MARK).count(), 1);
-        assert!(Requests::single(events).token.ends_with(EVENT));
+        assert!(Requests::single(0, EVENT).token.ends_with(EVENT));
     }
 }

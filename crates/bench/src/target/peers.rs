@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 use std::process::Command;
 
-use super::server::Target;
+use super::server::{Serves, Target};
 
 /// A known server with its command.
 struct Peer {
@@ -88,12 +88,12 @@ pub(super) fn find(name: &str, directory: &Path) -> Option<Target> {
     let peer = PEERS.iter().find(|peer| peer.name == name)?;
     let program = directory.join(peer.program);
     let command = peer.command.replace("PROGRAM", &program.to_string_lossy());
-    program.is_file().then(|| Target::new(peer.name, Path::new("env"), &command, true))
+    program.is_file().then(|| Target::new(peer.name, Path::new("env"), &command, Serves::Protocol))
 }
 
 /// Returns a peer that is started by a shell command. `exec` replaces the shell by the server.
 pub(super) fn by_command(name: &str, command: &str) -> Target {
-    let mut target = Target::new(name, Path::new("sh"), "-c", true);
+    let mut target = Target::new(name, Path::new("sh"), "-c", Serves::Protocol);
     target.command.push(format!("exec {command}"));
     target
 }
