@@ -116,3 +116,41 @@ async fn a_client_that_reads_late_gets_whole_pages() {
         assert!(connection.response("GET").await.expect(200).body == *page);
     }
 }
+
+/// The page passes the limit of small pages and of the tail cache, and is then kept and extended.
+#[tokio::test]
+async fn a_page_grows_with_its_stream() {
+    let server = Shared::with(PATIENT);
+    let text = |number: usize| format!("\"{number:0700}\"");
+    let change = |number: usize| {
+        let value = text(number);
+        format!(r#"{{"type":"t","key":"k","value":{value},"headers":{{"operation":"insert"}}}}"#)
+    };
+    for content_type in ["text/plain", "application/json"] {
+        let stream = Stream::create(server.address(), content_type).await;
+        let (mut stored, mut sent) = (Vec::new(), Vec::new());
+        for number in 0..150 {
+            let message = if number % 3 == 0 { change(number) } else { text(number) };
+            let tail = stream.append(message.clone()).await;
+            let with_offset = format!(r#""headers":{{"offset":"{tail}","#);
+            sent.push(message.replace(r#""headers":{"#, &with_offset));
+            stored.push(message);
+            // Some appends follow each other without a load.
+            if number % 20 >= 14 {
+                continue;
+            }
+            let array = |messages: &[String]| format!("[{}]", messages.join(","));
+            let pages = match content_type {
+                "text/plain" => vec![("", stored.concat())],
+                _ => vec![("", array(&sent)), ("message-offsets=false", array(&stored))],
+            };
+            for (query, expected) in pages {
+                for _ in 0..if number % 50 == 0 { LOADS } else { 1 } {
+                    let page = stream.read(query).await.expect(200);
+                    assert!(page.text() == expected, "{content_type} ?{query} at {number}");
+                    assert_eq!(page.next_offset(), tail);
+                }
+            }
+        }
+    }
+}

@@ -21,4 +21,9 @@ fn workers(one: Worker, other: Worker) -> impl Send {
     (one.run(async |_, _| Ok(())), other.run_until(async |_, _| Ok(()), stop))
 }
 
+/// Hidden items are not recorded, but this one was exported.
+fn file_copy(copy: &streamkeeper_http::FileCopy) -> Option<streamkeeper_storage::FilePart> {
+    copy.clone().find(&[std::io::IoSlice::new(b"")])
+}
+
 include!("items.txt");

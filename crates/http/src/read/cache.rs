@@ -41,8 +41,8 @@ pub(super) struct Key {
 pub(super) enum Kind {
     /// A chunk as it is sent. Parsing its messages takes ten times as long as sending them.
     Chunk { end: u64 },
-    /// The body of a page that is loaded again and again.
-    Page { end: u64 },
+    /// The body of a page that is loaded again and again, up to the tail.
+    Page,
     /// A table without the changes that later ones replace. The next reader needs only the rest.
     Table,
     /// A compressed block of a page. The last one of a JSON page has the end of the array.

@@ -21,6 +21,8 @@ use streamkeeper_protocol::ETag;
 use self::accepted::GZIP;
 pub use self::body::FilePage;
 use self::gzip::Gzip;
+#[expect(deprecated, reason = "released programs may name it")]
+pub use self::kept::FileCopy;
 pub use self::pieces::{PagePiece, PagePieces};
 use super::render::Renderer;
 use crate::fairness::budget::SMALL_BYTES;
@@ -149,7 +151,9 @@ impl PageRead {
             let is_plain =
                 |page: &Page| !self.accepts_gzip || !self.may_compress(page, reader.left());
             let expected = reader.to_tail().filter(is_plain);
-            if let Some(kept) = expected.as_ref().and_then(|page| kept::get(&self.renderer, page)) {
+            if let Some(kept) =
+                expected.as_ref().and_then(|page| kept::get(&self.renderer, name, page))
+            {
                 return Ok(self.large(kept));
             }
             let permit = api.budget.reserve(wanted).await?;

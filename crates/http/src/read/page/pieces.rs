@@ -42,7 +42,7 @@ pub struct PagePieces {
     /// Data that was read but not sent.
     pub(super) ready: VecDeque<PagePiece>,
     pub(super) rest: Option<PageReader>,
-    /// The whole body in a file in memory, and the permits for both.
+    /// The body in a file in memory, without the end of a JSON array, and the permits for both.
     pub(super) copy: Option<(FilePart, SharedPermit)>,
     /// Whether a JSON array was begun.
     is_begun: bool,
@@ -103,6 +103,18 @@ impl PagePieces {
         if pieces.rest.is_none() {
             pieces.length = Some(pieces.ready.iter().map(PagePiece::length).sum());
         }
+        pieces
+    }
+
+    /// Takes the blocks of a whole body, in which a JSON array ends with a comma.
+    pub(super) fn whole(renderer: &Renderer, page: Page, mut blocks: Vec<Bytes>) -> Self {
+        let mut pieces = Self::new(renderer, page, None, None);
+        pieces.length = Some(blocks.iter().map(|block| block.len() as u64).sum());
+        if let Some(last) = blocks.last_mut().filter(|_| pieces.page.content_type.is_json()) {
+            last.truncate(last.len() - 1);
+            blocks.push("]".into());
+        }
+        pieces.ready = blocks.into_iter().map(PagePiece::Memory).collect();
         pieces
     }
 
@@ -170,7 +182,8 @@ impl PagePieces {
     /// Sends the page from files from now on, if its next unread data is in one.
     pub(super) fn use_files(&mut self) -> bool {
         if let Some((copy, _)) = &self.copy {
-            self.ready = [PagePiece::File(copy.clone())].into();
+            self.ready.drain(..self.ready.len() - usize::from(self.page.content_type.is_json()));
+            self.ready.push_front(PagePiece::File(copy.clone()));
         }
         self.sends_files = self.copy.is_some() || self.find_files();
         self.sends_files
@@ -214,7 +227,8 @@ fn in_memory(chunks: Vec<Arc<SharedChunk>>, permit: Option<MemoryPermit>) -> Vec
 }
 
 impl PagePiece {
-    fn length(&self) -> u64 {
+    /// The size in bytes.
+    pub fn length(&self) -> u64 {
         match self {
             Self::Memory(bytes) => bytes.len() as u64,
             Self::File(part) => part.length,
