@@ -11,7 +11,7 @@ const BLOCK_BYTES: u64 = 64 * 1024;
 
 /// Number of small chunks at which they are merged: each chunk costs every reader more than its
 /// copy, and its memory can be reused while it is still in the processor's cache.
-const MANY_CHUNKS: usize = 64;
+const MANY_CHUNKS: usize = 16;
 
 /// Chunks in order of position, without gaps.
 #[derive(Debug, Default)]

@@ -75,12 +75,12 @@ impl Engine {
             bytes += run.end - run.first.max(range.from);
         }
         let (mut at, mut count) = (range.from, locations.len());
-        let mut next = slot.journal.partition_point(|record| record.end <= at);
+        let mut next = slot.journal.partition_point(|record| record.end() <= at);
         while let Some(record) = slot.journal.get(next) {
-            let size = record.end - record.first.max(at);
+            let size = record.end() - record.first.max(at);
             let is_left = bytes > 0 && size >= LARGE_BYTES && bytes + size > range.max_bytes;
             let enough = bytes > range.max_bytes || count >= MAX_LOCATIONS || is_left;
-            if record.first >= range.until || is_small(record.first, record.end) || enough {
+            if record.first >= range.until || is_small(record.first, record.end()) || enough {
                 break;
             }
             let segment = segments.get(&record.segment).ok_or_else(missing)?.clone();
@@ -92,7 +92,7 @@ impl Engine {
             bytes += end - record.first.max(at);
             count += location.records();
             at = end;
-            next += slot.journal[next..].partition_point(|record| record.end <= at);
+            next += slot.journal[next..].partition_point(|record| record.end() <= at);
             locations.push(location);
         }
         Ok((locations, tail))
@@ -104,9 +104,12 @@ impl Engine {
         let (first, last) = (&journal[group.start], &journal[group.end - 1]);
         let cached = self.cache.get(Source::Journal(first.segment), first.offset);
         // The cached chunk may lack newer records. The group is read again once it has doubled in
-        // size.
-        let cached =
-            cached.filter(|cached| 2 * (cached.end() - first.first) > last.end - first.first);
+        // size, or is complete.
+        let is_growing = group.end == journal.len();
+        let cached = cached.filter(|cached| {
+            cached.end() >= last.end()
+                || (is_growing && 2 * (cached.end() - first.first) > last.end() - first.first)
+        });
         match cached {
             Some(chunk) if chunk.end() > journal[at].first => Location::Cached(chunk),
             Some(_) => Location::Journal(segment, journal[at..group.end].to_vec(), false),
@@ -121,7 +124,7 @@ impl Location {
         match self {
             Self::Cached(chunk) => chunk.end(),
             Self::Filed(_, run) => run.end,
-            Self::Journal(_, records, _) => records.last().map_or(0, |record| record.end),
+            Self::Journal(_, records, _) => records.last().map_or(0, |record| record.end()),
         }
     }
 
@@ -146,7 +149,7 @@ fn group_of(journal: &[JournalRef], at: usize) -> Range<usize> {
         block(record) <= first / LARGE_BYTES && record.segment <= segment
     });
     let last = &journal[end - 1];
-    match last.end - last.first >= LARGE_BYTES {
+    match u64::from(last.size) >= LARGE_BYTES {
         true if at == end - 1 => at..end,
         true => begin..end - 1,
         false => begin..end,
@@ -177,7 +180,7 @@ mod tests {
         let record = |(i, size): (usize, &u64)| {
             end += size;
             let (first, segment) = (end - size, i as u64 / 2);
-            JournalRef { first, end, segment, offset: 100 * i as u64, length: 9 }
+            JournalRef { first, size: *size as u32, segment, offset: 100 * i as u64, length: 9 }
         };
         sizes.iter().enumerate().map(record).collect()
     }

@@ -299,17 +299,26 @@ impl Streamkeeper {
         max_bytes: u64,
     ) -> BoxFuture<'a, Result<Vec<Arc<SharedChunk>>, ReadError>> {
         Box::pin(async move {
-            let chunks =
-                read_through(&*self.system.runtime.storage, live, start, max_bytes).await?;
-            let first = chunks.first().map(|chunk| chunk.position);
+            // The newest messages are slow to read from a journal, so the cache provides them.
+            let cached = (live.tail - start <= max_bytes).then(|| live.recent.read_all(live.tail));
+            let cached = cached.flatten().filter(|(first, _)| *first > start);
+            let (until, cached) = cached.unwrap_or((live.tail, Vec::new()));
+            let storage = &*self.system.runtime.storage;
+            let stored = read_through(storage, live, start..until, max_bytes).await?;
+            let mut chunks: Vec<_> = stored.into_iter().map(SharedChunk::new).collect();
+            // The page begins before `start` if that is inside a message.
+            if chunks.first().zip(chunks.last()).is_none_or(|(first, last)| {
+                last.chunk.end() == until && live.tail - first.chunk.position <= max_bytes
+            }) {
+                chunks.extend(cached);
+            }
+            let first = chunks.first().map(|shared| shared.chunk.position);
             let begins = first.is_some_and(|first| first <= start);
             if !begins && self.is_lost(live, start).await {
                 return Err(StorageError::Corrupt(format!("no data at position {start}")).into());
             }
             match first {
-                Some(_) if begins || from == ReadFrom::Start => {
-                    Ok(chunks.into_iter().map(SharedChunk::new).collect())
-                }
+                Some(_) if begins || from == ReadFrom::Start => Ok(chunks),
                 _ => Err(Trimmed { earliest: live.offset(first.unwrap_or(live.tail)) }.into()),
             }
         })

@@ -74,7 +74,7 @@ async fn find_cut(
             return Ok(Some(cut));
         }
         let from = plan.from.position;
-        let chunks = match read_through(storage, live, from, PAGE_BYTES).await {
+        let chunks = match read_through(storage, live, from..live.tail, PAGE_BYTES).await {
             Ok(chunks) => chunks,
             Err(StorageError::NotFound) => return Ok(None),
             Err(error) => return Err(error),

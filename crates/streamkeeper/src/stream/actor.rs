@@ -420,7 +420,7 @@ impl State {
     pub(super) fn publish(&mut self, effect: Effect, answer: PendingReply) {
         if let Some(view) = &effect.view {
             if let (Some(chunk), View::Live(live)) = (effect.chunk, &**view) {
-                live.remember(chunk, self.views.gauge().followers() + self.waiters.len() > 0);
+                live.remember(chunk);
             }
             self.hooks.published(view, answer.trace());
             if let (View::SoftDeleted, Some(state)) = (&**view, &self.pending)

@@ -1,6 +1,7 @@
 //! Reads the messages of a view from storage.
 
 use std::iter::once;
+use std::ops;
 
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::{Chunk, FilePart, Range, Storage, StorageError};
@@ -12,12 +13,13 @@ use super::view::Live;
 pub(crate) async fn read_through(
     storage: &dyn Storage,
     live: &Live,
-    start: u64,
+    positions: ops::Range<u64>,
     max_bytes: u64,
 ) -> Result<Vec<Chunk>, StorageError> {
     let mut page: Vec<Chunk> = Vec::new();
-    let (mut at, mut remaining) = (start, max_bytes);
+    let (mut at, mut remaining) = (positions.start, max_bytes);
     for (id, until) in owners(live) {
+        let until = until.min(positions.end);
         if at >= until {
             continue;
         }

@@ -3,8 +3,9 @@
 //! Each cache has a small limit, and all caches of a system share a budget (`CacheBudget`). Beyond
 //! it, the caches of streams without readers at the tail are emptied first.
 //!
-//! A stream that is only written keeps very few chunks. Their memory is then reused while it is in
-//! the processor's cache.
+//! A stream that is only written and followed keeps very few chunks. Their memory is then reused
+//! while it is in the processor's cache. Once a reader needs older messages, the cache grows to its
+//! limit. It then joins small chunks to blocks, so that a token takes little more than its bytes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,11 +17,17 @@ use streamkeeper_storage::Chunk;
 use crate::page::SharedChunk;
 use crate::runtime::{CacheBudget, Evict, Runtime};
 
-/// Maximum number of chunks in a cache, regardless of their size.
-const MAX_CHUNKS: usize = 256;
+/// Number of chunks in a cache whose readers are all at the tail.
+const NEWEST_CHUNKS: usize = 4;
 
-/// Number of chunks in a cache that had no reader during the last [`MAX_CHUNKS`] appends.
-const UNREAD_CHUNKS: usize = 4;
+/// Number of appends for which a cache keeps older chunks after a reader has needed some.
+const HISTORY_APPENDS: u16 = 256;
+
+/// Chunks below this size in bytes are joined.
+const BLOCK_BYTES: u64 = 2 << 10;
+
+/// Number of small chunks that are joined at once.
+const JOINED_CHUNKS: usize = 6;
 
 /// Memory overhead of a chunk, in bytes.
 const CHUNK_OVERHEAD: u64 = 256;
@@ -40,8 +47,8 @@ pub(crate) struct TailCache {
 struct CachedChunks {
     queue: VecDeque<Arc<SharedChunk>>,
     bytes: u64,
-    /// Number of chunks that were added since there was a reader.
-    unread: u16,
+    /// Number of further appends for which older chunks are kept.
+    history: u16,
     /// Whether the cache is registered with the shared budget.
     listed: bool,
 }
@@ -64,7 +71,7 @@ impl TailCache {
     /// Adds the chunk that ends at the tail and drops the oldest chunks beyond the limits. A chunk
     /// that is larger than the stream's limit is kept alone. `owner` receives the eviction requests
     /// of the shared budget.
-    pub(crate) fn push<O: Evict + 'static>(&self, chunk: Chunk, has_readers: bool, owner: &Arc<O>) {
+    pub(crate) fn push<O: Evict + 'static>(&self, chunk: Chunk, owner: &Arc<O>) {
         let Some(budget) = &self.budget else { return };
         let size = chunk.batch.size();
         let Some(charge) = budget.charge(chunk.batch.memory() + CHUNK_OVERHEAD) else {
@@ -76,9 +83,14 @@ impl TailCache {
         let unlisted = {
             let mut cached = self.cached.lock();
             cached.bytes += size;
+            cached.history = cached.history.saturating_sub(1);
+            let keeps_history = cached.history > 0;
+            if keeps_history {
+                // Before the new chunk is added: readers at the tail share it as it is.
+                cached.join(budget, size);
+            }
             cached.queue.push_back(shared);
-            cached.unread = if has_readers { 0 } else { cached.unread.saturating_add(1) };
-            while cached.queue.len() > cached.max_chunks()
+            while (!keeps_history && cached.queue.len() > NEWEST_CHUNKS)
                 || (cached.bytes > self.max_bytes && cached.queue.len() > 1)
             {
                 cached.pop();
@@ -112,15 +124,22 @@ impl TailCache {
         max_bytes: u64,
     ) -> Option<Vec<Arc<SharedChunk>>> {
         let mut cached = self.cached.lock();
-        cached.unread = 0;
-        let newest = &cached.queue.back()?.chunk;
+        let Some(newest) = cached.queue.back().map(|newest| &newest.chunk) else {
+            cached.history = HISTORY_APPENDS;
+            return None;
+        };
         // Fast path: a reader at the tail gets exactly the newest chunk.
         if newest.position == from && newest.end() <= until && newest.batch.size() <= max_bytes {
             self.note_use();
             return cached.queue.back().map(|newest| vec![newest.clone()]);
         }
         let first = cached.queue.partition_point(|shared| shared.chunk.end() <= from);
-        if cached.queue.get(first)?.chunk.position > from {
+        let oldest = &cached.queue.get(first)?.chunk;
+        let (is_missing, is_joined) = (oldest.position > from, oldest.position < from);
+        if is_missing || is_joined || cached.queue.len() - first > NEWEST_CHUNKS {
+            cached.history = HISTORY_APPENDS;
+        }
+        if is_missing {
             return None;
         }
         self.note_use();
@@ -156,6 +175,13 @@ impl TailCache {
         Some(page)
     }
 
+    /// Returns the position of the oldest message, and all messages before `until`.
+    pub(crate) fn read_all(&self, until: u64) -> Option<(u64, Vec<Arc<SharedChunk>>)> {
+        let first = self.cached.lock().queue.front()?.chunk.position;
+        let chunks = self.read(first, until, u64::MAX)?;
+        (chunks.last()?.chunk.end() == until).then_some((first, chunks))
+    }
+
     fn note_use(&self) {
         // Readers of one stream share this cache line, so write to it only when the value changes.
         if !self.used.load(Ordering::Relaxed) {
@@ -183,8 +209,22 @@ impl Evict for TailCache {
 }
 
 impl CachedChunks {
-    fn max_chunks(&self) -> usize {
-        if usize::from(self.unread) > MAX_CHUNKS { UNREAD_CHUNKS } else { MAX_CHUNKS }
+    /// Joins the small chunks at the end if they are many, or if a chunk of size `next` is going to
+    /// separate them from later ones.
+    fn join(&mut self, budget: &Arc<CacheBudget>, next: u64) {
+        let newest = self.queue.iter().rev();
+        let small = newest.take_while(|shared| shared.chunk.batch.size() < BLOCK_BYTES).count();
+        if small < if next < BLOCK_BYTES { JOINED_CHUNKS } else { 2 } {
+            return;
+        }
+        let first = self.queue.len() - small;
+        let chunks: Vec<_> = self.queue.range(first..).map(|shared| shared.chunk.clone()).collect();
+        if let Some(block) = Chunk::join(&chunks)
+            && let Some(charge) = budget.charge(block.batch.memory() + CHUNK_OVERHEAD)
+        {
+            self.queue.truncate(first);
+            self.queue.push_back(SharedChunk::counted(block, charge));
+        }
     }
 
     fn pop(&mut self) {
@@ -205,7 +245,7 @@ mod tests {
     }
 
     fn push(cache: &Arc<TailCache>, chunk: Chunk) {
-        cache.push(chunk, false, cache);
+        cache.push(chunk, cache);
     }
 
     fn chunk(position: u64, text: &'static str) -> Chunk {
@@ -234,21 +274,43 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_without_readers_keeps_few_chunks_until_it_has_one() {
+    fn older_chunks_are_kept_only_while_a_reader_needs_them() {
         let recent = cache(1 << 10);
-        let append = |positions: std::ops::Range<u64>, has_readers| {
-            positions.for_each(|position| recent.push(chunk(position, "a"), has_readers, &recent));
+        let append = |positions: std::ops::Range<u64>, behind: u64| {
+            for position in positions {
+                push(&recent, chunk(position, "a"));
+                read(&recent, position - behind, 99);
+            }
         };
-        let kept = || recent.cached.lock().queue.len();
-        append(0..256, false);
-        assert_eq!(kept(), MAX_CHUNKS, "a short stream is kept whole");
-        append(256..257, false);
-        assert_eq!(kept(), UNREAD_CHUNKS);
+        let kept = || recent.cached.lock().bytes as usize;
+        append(0..100, 0);
+        assert_eq!(kept(), NEWEST_CHUNKS);
         assert_eq!(read(&recent, 0, 99), None);
-        append(257..357, false);
-        assert_eq!(kept(), UNREAD_CHUNKS + 100, "a miss counts as a reader");
-        append(357..1000, true);
-        assert_eq!(kept(), MAX_CHUNKS);
+        append(100..200, 0);
+        assert_eq!(kept(), NEWEST_CHUNKS + 100, "after a miss");
+        append(200..1000, 20);
+        assert_eq!(kept(), NEWEST_CHUNKS + 900);
+        append(1000..1300, 0);
+        assert_eq!(kept(), NEWEST_CHUNKS);
+    }
+
+    #[test]
+    fn a_cached_token_takes_little_more_than_its_bytes_and_stays_a_message() {
+        let budget = CacheBudget::new(1 << 20);
+        let recent = Arc::new(TailCache::within(&budget, 64 << 10));
+        let token = |number: u64| format!("{number:070}");
+        for number in 0..2000 {
+            let batch = Batch::one(token(number).into()).unwrap();
+            push(&recent, Chunk { position: 70 * number, batch });
+            read(&recent, 0, 99);
+        }
+        let (first, _) = recent.read_all(70 * 2000).unwrap();
+        let bytes = 70 * 2000 - first;
+        assert!((60 << 10..=64 << 10).contains(&bytes), "{bytes}");
+        assert!(budget.used() < bytes + bytes / 5, "{} for {bytes}", budget.used());
+        for number in first / 70..2000 {
+            assert_eq!(read(&recent, 70 * number + 5, 139), Some(token(number)));
+        }
     }
 
     #[test]

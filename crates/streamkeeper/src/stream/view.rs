@@ -150,8 +150,8 @@ impl Live {
     }
 
     /// Adds the newest messages to the tail cache.
-    pub(crate) fn remember(&self, chunk: Chunk, has_readers: bool) {
-        self.recent.push(chunk, has_readers, &self.incarnation);
+    pub(crate) fn remember(&self, chunk: Chunk) {
+        self.recent.push(chunk, &self.incarnation);
     }
 
     /// Returns the position at which a read starts.

@@ -50,11 +50,6 @@ impl Waiters {
         !self.waiting.is_empty()
     }
 
-    /// Number of waiters. Some of their clients may have disconnected.
-    pub(crate) fn len(&self) -> usize {
-        self.waiting.len()
-    }
-
     /// Answers the waiters for which the view has news.
     pub(crate) fn wake(&mut self, view: &Arc<View>) {
         for waiter in self.waiting.extract_if(.., |w| view.has_news(w.id, w.position)) {

@@ -215,7 +215,7 @@ impl PageReader {
         }
         // The message that contains the limit begins at the boundary.
         let storage = &*self.system.system.runtime.storage;
-        let at_limit = read_through(storage, &self.live, limit, 0).await?;
+        let at_limit = read_through(storage, &self.live, limit..self.live.tail, 0).await?;
         let boundary = at_limit.first().map(|chunk| chunk.position);
         Ok(boundary.filter(|boundary| (piece_end..=limit).contains(boundary)).unwrap_or(piece_end))
     }
