@@ -23,6 +23,8 @@ pub(super) const MAX_RECORD_BYTES: u64 = 1 << 30;
 pub(crate) struct Submission {
     pub(crate) entry: Entry,
     pub(crate) completer: Completer,
+    /// The stream, if the submitting task has found it. That spares the commit thread the search.
+    pub(crate) stream: Option<Arc<Stream>>,
 }
 
 /// A commit that is valid after the earlier ones of its batch.
@@ -102,8 +104,9 @@ impl Batch {
 
 impl Engine {
     /// Adds a commit to the batch if it is valid there, otherwise to the refused ones.
-    pub(super) fn stage(&self, batch: &mut Batch, Submission { entry, completer }: Submission) {
-        match self.accept(batch, entry) {
+    pub(super) fn stage(&self, batch: &mut Batch, submission: Submission) {
+        let Submission { entry, completer, stream } = submission;
+        match self.accept(batch, entry, stream) {
             Ok(staged) => {
                 batch.frames.push(&staged.frame);
                 batch.staged.push(staged);
@@ -113,7 +116,12 @@ impl Engine {
         }
     }
 
-    fn accept(&self, batch: &mut Batch, entry: Entry) -> Result<Staged, StorageError> {
+    fn accept(
+        &self,
+        batch: &mut Batch,
+        entry: Entry,
+        found: Option<Arc<Stream>>,
+    ) -> Result<Staged, StorageError> {
         let frees_space = entry.frees_space();
         check_size(&entry.record)?;
         let Entry { name, id, follows, record } = entry;
@@ -126,7 +134,7 @@ impl Engine {
                 let begin = origin.as_ref().map_or(0, |origin| origin.point());
                 (self.stage_creation(batch, &name, id, follows, begin)?, true)
             }
-            _ => (self.find_pending(batch, id, follows)?, false),
+            _ => (self.find_pending(batch, id, follows, found)?, false),
         };
         let pending = &mut batch.streams[stream];
         let position = pending.tail;
@@ -168,11 +176,13 @@ impl Engine {
         batch: &mut Batch,
         id: StreamId,
         follows: u64,
+        found: Option<Arc<Stream>>,
     ) -> Result<usize, StorageError> {
         let at = match batch.find(id) {
             Some(at) => at,
             None => {
-                let stream = self.index.get(id).ok_or(StorageError::NotFound)?;
+                let found = found.filter(|stream| stream.is_awake_and_alive());
+                let stream = found.or_else(|| self.index.get(id)).ok_or(StorageError::NotFound)?;
                 let known = |state: &mut StreamState| (state.version, state.tail);
                 let (version, tail) = self.index.wake(&stream, |slot| slot.state().map(known))?;
                 let stream = Some(stream);

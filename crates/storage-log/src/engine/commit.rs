@@ -157,7 +157,7 @@ impl Engine {
             let Staged { frame: RecordFrame { id, follows, record, .. }, stream, .. } = staged;
             let entry = names[stream].clone().map(|name| Entry { name, id, follows, record });
             match entry.filter(Entry::frees_space) {
-                Some(entry) => self.stage(batch, Submission { entry, completer }),
+                Some(entry) => self.stage(batch, Submission { entry, completer, stream: None }),
                 None => refused.push((completer, StorageError::Full)),
             }
         }
@@ -347,7 +347,6 @@ pub(super) fn reference(
     offset: u64,
     length: u32,
 ) -> Option<JournalRef> {
-    let size = frame.record.batch()?.size();
-    let (first, end) = (frame.position, frame.position + size);
-    Some(JournalRef { first, end, segment, offset, length })
+    let size = frame.record.batch()?.size() as u32;
+    Some(JournalRef { first: frame.position, size, segment, offset, length })
 }

@@ -130,7 +130,7 @@ impl Engine {
                     return Some(current);
                 }
                 let mut records = slot.journal.iter().rev();
-                records.find(|at| erasure.touches(at.first, at.end)).map(|at| at.segment)
+                records.find(|at| erasure.touches(at.first, at.end())).map(|at| at.segment)
             })
         };
         let last = erasures.streams.iter().filter_map(last_segment).max();

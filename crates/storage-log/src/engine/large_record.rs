@@ -20,7 +20,7 @@ const MIN_PAGES: u64 = 2;
 
 /// Whether a record may be read in parts for pages of this size in bytes.
 pub(super) fn is_large(record: &JournalRef, page_bytes: u64) -> bool {
-    let size = record.end - record.first;
+    let size = u64::from(record.size);
     size >= MIN_BYTES && size / MIN_PAGES >= page_bytes
 }
 
@@ -37,7 +37,7 @@ pub(super) fn read_part(
     let head = segment.file.read(record.offset, head).ok()?;
     let mut lengths = Lengths::default();
     let header = frame::decode_messages(head.get(HEADER_BYTES..)?).ok()??;
-    header.read_lengths_for(usize::try_from(record.end - record.first).ok()?, &mut lengths).ok()?;
+    header.read_lengths_for(record.size as usize, &mut lengths).ok()?;
     if lengths.count() < MIN_PAGES {
         return None;
     }

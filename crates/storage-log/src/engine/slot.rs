@@ -15,10 +15,18 @@ const REPLAYED_STEPS: u64 = 16;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct JournalRef {
     pub(crate) first: u64,
-    pub(crate) end: u64,
+    /// The size of the messages. It is less than the `length` of their frame.
+    pub(crate) size: u32,
     pub(crate) segment: u64,
     pub(crate) offset: u64,
     pub(crate) length: u32,
+}
+
+impl JournalRef {
+    /// The position after the messages.
+    pub(crate) fn end(&self) -> u64 {
+        self.first + u64::from(self.size)
+    }
 }
 
 /// Unneeded bytes in filed segments, by segment.
@@ -86,9 +94,11 @@ impl Slot {
     /// Adds the location of the next messages in the journal, if there are any.
     pub(crate) fn push_journal_ref(&mut self, reference: Option<JournalRef>) {
         self.note_number(reference.as_ref());
-        if self.journal.capacity() == 0 && reference.is_some() {
-            // Many streams never have a second record.
-            self.journal.reserve_exact(1);
+        if self.journal.len() == self.journal.capacity() && reference.is_some() {
+            // Many streams never have a second record, and doubling would cost a token more than
+            // its bytes.
+            let length = self.journal.len();
+            self.journal.reserve_exact(if length == 0 { 1 } else { 7.max(length / 4) });
         }
         self.journal.extend(reference);
     }
@@ -266,7 +276,7 @@ impl Slot {
         if kept <= before {
             return Garbage::new();
         }
-        let journal = self.journal.partition_point(|record| record.end <= kept);
+        let journal = self.journal.partition_point(|record| record.end() <= kept);
         self.journal.drain(..journal);
         let lost = |run: &Run| run.bytes_before(kept) - run.bytes_before(before);
         let garbage = self.filed.iter().map(|(cover, run)| (*cover, lost(run)));
@@ -321,7 +331,7 @@ impl Slot {
         for record in &self.journal {
             w.varint(record.segment);
             w.varint(record.first);
-            w.varint(record.end - record.first);
+            w.varint(u64::from(record.size));
             w.varint(record.offset);
             w.varint(u64::from(record.length));
         }
@@ -409,8 +419,8 @@ fn filed_run(r: &mut Reader<'_>) -> Result<(Cover, Run), Malformed> {
 
 fn journal_ref(r: &mut Reader<'_>) -> Result<JournalRef, Malformed> {
     let (segment, first) = (r.varint()?, r.varint()?);
-    let (end, offset) = (first + r.varint()?, r.varint()?);
-    Ok(JournalRef { first, end, segment, offset, length: r.varint()? as u32 })
+    let (size, offset) = (r.varint()? as u32, r.varint()?);
+    Ok(JournalRef { first, size, segment, offset, length: r.varint()? as u32 })
 }
 
 #[cfg(test)]
@@ -423,8 +433,8 @@ mod tests {
         let id = StreamId::new(Uuid::from_u128(7));
         let cover = Cover { first: 3, last: 9, generation: 2 };
         let run = Run { first: 5, end: 1 << 40, offset: 32, size: u32::MAX, index: 1 << 33 };
-        let record = JournalRef { first: 9, end: 10, segment: 4, offset: 1 << 35, length: 77 };
-        let record = JournalRef { end: u64::MAX, ..record };
+        let record = JournalRef { first: 9, size: 1, segment: 4, offset: 1 << 35, length: 77 };
+        let record = JournalRef { size: u32::MAX, ..record };
         for state in [&b"\x01\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x07rest"[..], b"", b"\xdaabc"] {
             let mut slot = Slot::cold(state);
             slot.filed = vec![(cover, run), (cover, run)];

@@ -2,7 +2,7 @@
 //!
 //! The commit thread takes all queued commits, writes them with one sync, and reports the outcomes.
 //! The next batch collects during the sync, so a lone commit does not wait, and many commits share
-//! a sync (see `queue`). The compaction thread rewrites sealed journal segments by stream, and
+//! a sync (see `queue` and `spacing`). The compaction thread rewrites sealed journal segments by stream, and
 //! merges the resulting segments.
 //!
 //! If the commit thread panics, the log stops, as after a failed sync. Compaction is restarted
@@ -14,6 +14,7 @@ pub(crate) mod follow;
 mod history;
 mod in_flight;
 mod queue;
+mod spacing;
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -36,6 +37,7 @@ use tokio::time::Instant;
 use self::compaction::{CompactionProblem, Job};
 use self::in_flight::{CounterId, InFlight};
 use self::queue::{Queue, QueueReceiver};
+use self::spacing::Spacing;
 use crate::OpenError;
 use crate::engine::condition::CLOSED;
 use crate::engine::{Engine, LogOptions, OpenReport, Submission};
@@ -223,12 +225,13 @@ fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> Result<JoinHandle<(
 
 fn commit_loop(engine: &Engine, queue: &QueueReceiver, in_flight: &InFlight, jobs: &Sender<Job>) {
     let mut requests = VecDeque::new();
-    let mut batch = Batch::default();
+    let (mut batch, mut spacing) = (Batch::default(), Spacing::default());
     let (seconds, records) = (
         metrics::histogram!("streamkeeper_commit_duration_seconds"),
         metrics::histogram!("streamkeeper_commit_records"),
     );
     while queue.take(&mut requests) {
+        let (taken_at, taken) = (Instant::now(), requests.len());
         while !requests.is_empty() {
             let bytes = batch.fill(&mut requests);
             let (begun, count) = (Instant::now(), batch.submissions.len());
@@ -245,6 +248,9 @@ fn commit_loop(engine: &Engine, queue: &QueueReceiver, in_flight: &InFlight, job
                 let _ = barrier.send(());
             }
             engine.throttle(bytes);
+        }
+        if let Some(pause) = spacing.pause(taken, taken_at.elapsed(), queue.len()) {
+            spacing.paused(queue.collect_for(pause));
         }
     }
     engine.trim();
@@ -307,8 +313,9 @@ impl Storage for LogStorage {
         }
         let (completer, commit) = Commit::pending();
         let counter = self.in_flight.add(&entry.name);
+        let stream = self.engine.index.get(entry.id);
         // If the thread has ended, this fails the commit.
-        self.queue.push(Request::Commit(Submission { entry, completer }, counter));
+        self.queue.push(Request::Commit(Submission { entry, completer, stream }, counter));
         commit
     }
 

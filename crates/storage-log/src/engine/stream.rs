@@ -42,6 +42,11 @@ impl Stream {
         self.peek(|slot| (!slot.ended).then(|| peek(slot)))
     }
 
+    /// Whether the stream is awake and has not ended.
+    pub(super) fn is_awake_and_alive(&self) -> bool {
+        matches!(&*self.slot.lock(), StreamData::Awake(slot) if !slot.ended)
+    }
+
     /// Whether the stream is asleep and has at least this many bytes of data.
     pub(super) fn is_asleep_with(&self, bytes: usize) -> bool {
         matches!(&*self.slot.lock(), StreamData::Asleep(data) if data.len() >= bytes)

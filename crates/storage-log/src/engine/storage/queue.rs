@@ -10,6 +10,7 @@ use std::future::poll_fn;
 use std::mem;
 use std::sync::Arc;
 use std::task::Poll;
+use std::thread;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -37,6 +38,8 @@ struct Pending {
     requests: VecDeque<Request>,
     /// A task is going to wake the thread.
     is_waking: bool,
+    /// The thread is going to wake by itself.
+    is_collecting: bool,
     /// The thread is to take all requests.
     wake_requested: bool,
     /// No more requests are accepted, or the thread has ended.
@@ -53,7 +56,7 @@ impl Queue {
             return false;
         }
         pending.requests.push_back(request);
-        let first = !mem::replace(&mut pending.is_waking, true);
+        let first = !pending.is_collecting && !mem::replace(&mut pending.is_waking, true);
         drop(pending);
         if first {
             self.wake_soon();
@@ -123,6 +126,24 @@ impl Drop for WakeOnDrop {
 pub(super) struct QueueReceiver(pub(super) Arc<Queue>);
 
 impl QueueReceiver {
+    /// Number of requests that are waiting.
+    pub(super) fn len(&self) -> usize {
+        self.0.pending.lock().requests.len()
+    }
+
+    /// Lets requests collect, without a task that wakes the thread for them. Returns whether some
+    /// have arrived in the second half of the time.
+    pub(super) fn collect_for(&self, time: Duration) -> bool {
+        self.0.pending.lock().is_collecting = true;
+        thread::sleep(time / 2);
+        let early = self.len();
+        thread::sleep(time / 2);
+        let mut pending = self.0.pending.lock();
+        pending.is_collecting = false;
+        pending.wake_requested |= !pending.requests.is_empty();
+        pending.requests.len() > early
+    }
+
     /// Waits for requests and moves all of them into an empty queue. Returns `false` when the queue
     /// is closed and empty.
     pub(super) fn take(&self, requests: &mut VecDeque<Request>) -> bool {

@@ -336,7 +336,7 @@ pub(super) fn dir() -> &'static Path {
 fn submissions(entries: &[Entry]) -> (Vec<Submission>, Vec<Commit>) {
     let submit = |entry: &Entry| {
         let (completer, commit) = Commit::pending();
-        (Submission { entry: entry.clone(), completer }, commit)
+        (Submission { entry: entry.clone(), completer, stream: None }, commit)
     };
     entries.iter().map(submit).unzip()
 }
