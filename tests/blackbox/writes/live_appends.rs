@@ -425,3 +425,32 @@ async fn a_silent_writer_does_not_keep_its_stream_from_expiring() {
     let mut writer = Writer::begin(&stream, &stream.put().header("Stream-TTL", "1")).await;
     writer.response().await.expect_problem(404, "stream_not_found");
 }
+
+/// Among many live appends, tokens wait for each other.
+#[tokio::test]
+async fn many_answers_at_once_arrive_whole_and_one_of_them_also_alone() {
+    let server = Shared::with(PATIENT);
+    let mut answers = Vec::new();
+    for _ in 0..40 {
+        let stream = Stream::create(server.address(), EVENTS).await;
+        answers.push((Writer::post(&stream).await, stream));
+    }
+    let tokens: Vec<_> = (0..30).map(|number| format!("data: {number}\n\n")).collect();
+    for token in &tokens {
+        for (writer, _) in &mut answers {
+            writer.write(token).await;
+        }
+    }
+    let all = tokens.concat();
+    for (_, stream) in &answers {
+        becomes(stream, &all).await;
+    }
+    let (mut writer, stream) = answers.pop().unwrap();
+    writer.write("data: alone\n\n").await;
+    becomes(&stream, &format!("{all}data: alone\n\n")).await;
+    stream.close().await;
+    assert!(writer.response().await.expect(409).closed());
+    for (writer, stream) in answers {
+        assert_eq!(writer.finish().await.expect(204).next_offset(), stream.tail().await);
+    }
+}

@@ -1,18 +1,19 @@
 //! The pieces of an endless body, as they arrive.
 
 use std::future::poll_fn;
-use std::pin::{Pin, pin};
-use std::task::{Context, Poll, Waker};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use http::StatusCode;
-use http_body::{Body, Frame};
-use http_body_util::BodyExt;
+use http_body::Body;
 use streamkeeper::server::ServerExt;
+use streamkeeper::{LiveAppend, LiveAppendError};
 use tokio::sync::SemaphorePermit;
-use tokio::time::sleep;
+use tokio::time::{Instant, Sleep, sleep};
 
 use crate::config::MAX_WAIT;
 use crate::fairness::budget::{Pacer, Work};
@@ -33,6 +34,13 @@ pub(super) struct LiveBody<'a, B> {
     api: &'a Api,
     body: B,
     lease: Lease,
+    /// Completes when the stream takes no more data.
+    interrupted: BoxFuture<'static, LiveAppendError>,
+    /// Completes at a shutdown.
+    closing: BoxFuture<'a, ()>,
+    /// Wakes a silent writer to check its pause and its lease. Only set again after it has fired,
+    /// not for each piece.
+    timer: Pin<Box<Sleep>>,
     /// The memory for an incomplete message.
     reserved: Option<Arriving<'a>>,
     /// The data for the next piece.
@@ -51,11 +59,14 @@ impl<'a, B> LiveBody<'a, B>
 where
     B: Body<Data = Bytes, Error: ToString> + Unpin,
 {
-    pub(super) fn new(api: &'a Api, body: B, lease: Lease) -> Self {
+    pub(super) fn new(api: &'a Api, body: B, lease: Lease, append: &LiveAppend) -> Self {
         Self {
             api,
             body,
             lease,
+            interrupted: Box::pin(append.watch()),
+            closing: Box::pin(api.keeper.live_requests_end()),
+            timer: Box::pin(sleep(Duration::ZERO)),
             reserved: None,
             arrived: Vec::new(),
             large_piece: None,
@@ -66,40 +77,38 @@ where
         }
     }
 
-    /// Returns all data that has arrived, or waits for some; `None` at the proper end of the body.
+    /// Waits for data; `false` at the proper end of the body.
     ///
     /// # Errors
     ///
-    /// The connection was lost, there was no data for too long, or the server shuts down.
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
-        if let Some(error) = self.error.take_if(|_| self.arrived.is_empty()) {
-            return Err(error);
-        }
-        if self.api.keeper.live_requests_end().now_or_never().is_some() {
-            return Err(shutting_down());
-        }
-        if self.arrived.is_empty()
-            && let Some(first) = self.data().await?
-        {
-            self.arrived.extend_from_slice(&first);
-        }
+    /// The connection was lost, there was no data for too long, the stream was closed or deleted,
+    /// or the server shuts down.
+    pub(super) async fn has_more(&mut self) -> Result<bool, Problem> {
+        let since = Instant::now();
+        poll_fn(|context| self.poll_data(context, since)).await?;
+        // The end of the body may close the stream.
+        self.check_lease().map(|()| !self.arrived.is_empty())
+    }
+
+    /// Returns the data that has arrived as one piece.
+    pub(super) async fn take(&mut self) -> Result<Bytes, Problem> {
+        self.gather().await;
         self.pacer.spend(&self.api.budget, Work::Move, self.arrived.len()).await;
-        // Also at the end of the body, which may close the stream.
-        if self.lease.has_ended() {
-            return Err(expired());
-        }
-        if self.arrived.is_empty() {
-            return Ok(None);
-        }
-        self.collect(&mut Context::from_waker(Waker::noop()));
+        self.check_lease()?;
         self.unstored_piece = self.large_piece.take();
-        Ok(Some(std::mem::take(&mut self.arrived).into_boxed_slice().into()))
+        Ok(std::mem::take(&mut self.arrived).into_boxed_slice().into())
+    }
+
+    fn check_lease(&self) -> Result<(), Problem> {
+        if self.lease.has_ended() { Err(expired()) } else { Ok(()) }
     }
 
     /// Collects the next piece while the last one is stored. Otherwise each chunk of an HTTP/1.1
     /// body would wait for a sync of its own, because hyper reads only one ahead.
-    pub(super) async fn collect_during<T>(&mut self, storing: impl Future<Output = T>) -> T {
-        let mut storing = pin!(storing);
+    pub(super) async fn collect_during<F: Future>(
+        &mut self,
+        mut storing: Pin<&mut F>,
+    ) -> F::Output {
         let _permit = self.unstored_piece.take();
         poll_fn(|context| {
             let stored = storing.as_mut().poll(context);
@@ -122,33 +131,51 @@ where
         Ok(self.reserved.get_or_insert_with(new).grow(bytes)?)
     }
 
-    /// Waits for data.
-    async fn data(&mut self) -> Result<Option<Bytes>, Problem> {
-        while !self.has_ended {
-            let frame = match self.body.frame().now_or_never() {
-                Some(frame) => frame,
-                // Boxed, because the future of a paused writer stays in memory.
-                None => Box::pin(self.wait()).await?,
-            };
-            match frame.transpose().map_err(incomplete)?.map(Frame::into_data) {
-                None => self.has_ended = true,
-                Some(Ok(data)) if !data.is_empty() => return Ok(Some(data)),
-                // Trailers, or nothing.
-                Some(_) => {}
-            }
+    /// Waits for data or the proper end of the body, in a pause that has lasted `since`.
+    fn poll_data(
+        &mut self,
+        context: &mut Context<'_>,
+        since: Instant,
+    ) -> Poll<Result<(), Problem>> {
+        self.collect(context);
+        if let Some(error) = self.error.take_if(|_| self.arrived.is_empty()) {
+            return Poll::Ready(Err(error));
         }
-        Ok(None)
+        if self.closing.poll_unpin(context).is_ready() {
+            return Poll::Ready(Err(shutting_down()));
+        }
+        if !self.arrived.is_empty() || self.has_ended {
+            return Poll::Ready(Ok(()));
+        }
+        if let Poll::Ready(error) = self.interrupted.poll_unpin(context) {
+            return Poll::Ready(Err(error.into()));
+        }
+        loop {
+            ready!(self.timer.as_mut().poll(context));
+            let (now, idle) = (Instant::now(), self.api.options.live_append_idle);
+            let idle_at = since + if idle.is_zero() { MAX_WAIT } else { idle.min(MAX_WAIT) };
+            self.check_lease()?;
+            if idle_at <= now {
+                return Poll::Ready(Err(idle_for(idle)));
+            }
+            self.timer.as_mut().reset(self.lease.next_check(now).unwrap_or(idle_at).min(idle_at));
+        }
     }
 
-    async fn wait(&mut self) -> Result<Option<Result<Frame<Bytes>, B::Error>>, Problem> {
-        let idle = self.api.options.live_append_idle;
-        tokio::select! {
-            biased;
-            frame = self.body.frame() => Ok(frame),
-            () = self.api.keeper.live_requests_end() => Err(shutting_down()),
-            () = self.lease.ended() => Err(expired()),
-            () = sleep(idle.min(MAX_WAIT)), if !idle.is_zero() => Err(idle_for(idle)),
-        }
+    /// Collects the rest of the data that the connection has. hyper passes on one chunk in each
+    /// turn of the task, so a writer that is behind would otherwise store them one by one.
+    async fn gather(&mut self) {
+        let mut known = 0;
+        poll_fn(|context| {
+            self.collect(context);
+            let has_grown = std::mem::replace(&mut known, self.arrived.len()) < known;
+            if has_grown && known < PIECE_BYTES && !self.has_ended {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            Poll::Ready(())
+        })
+        .await;
     }
 
     /// Adds the data that has arrived to the next piece, until that is full.
@@ -160,7 +187,7 @@ where
             match frame.transpose() {
                 // Trailers have no data.
                 Ok(Some(frame)) => {
-                    self.arrived.extend(frame.data_ref().map_or(&[][..], |data| data))
+                    self.arrived.extend_from_slice(frame.data_ref().map_or(&[], |data| data))
                 }
                 Ok(None) => self.has_ended = true,
                 Err(error) => (self.has_ended, self.error) = (true, Some(incomplete(error))),

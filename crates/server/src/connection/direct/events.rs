@@ -26,8 +26,8 @@ pub(super) fn is_stream(head: &Parts, is_raw: bool) -> bool {
 }
 
 /// Sends events with chunked transfer coding (RFC 9112, section 7.1).
-pub(super) async fn send(mut body: WatchedBody, socket: &mut WatchedSocket) -> io::Result<()> {
-    while let Some(frame) = poll_fn(|context| poll_frame(&mut body, socket, context)).await {
+pub(super) async fn send(body: &mut WatchedBody, socket: &mut WatchedSocket) -> io::Result<()> {
+    while let Some(frame) = poll_fn(|context| poll_frame(body, socket, context)).await {
         let Ok(data) = frame?.into_data() else { continue };
         if !data.has_remaining() {
             continue;

@@ -95,7 +95,12 @@ mod tests {
         let client = TcpStream::connect(listener.local_addr().unwrap());
         let (mut client, stream) = (client.await.unwrap(), listener.accept().await.unwrap().0);
         let sending = tokio::spawn(async move {
-            let mut socket = WatchedSocket::new(stream, Arc::new(Activity::default()), false);
+            let mut socket = WatchedSocket::new(
+                stream,
+                Arc::new(Activity::default()),
+                Default::default(),
+                false,
+            );
             let part = |offset, length| FilePart { file: file.clone(), offset, length };
             send(&mut socket, part(1000, 500_000), false).await.unwrap();
             let cut = send(&mut socket, part(599_990, 20), false).await;

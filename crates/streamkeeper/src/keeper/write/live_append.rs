@@ -167,30 +167,42 @@ impl LiveAppend {
     ///
     /// Keeps the stream active while it waits, but does not renew its TTL. Cancel safe.
     pub async fn interrupted(&self) -> LiveAppendError {
-        if let Some(error) = &self.failed {
-            return error.clone();
+        match &self.failed {
+            Some(error) => error.clone(),
+            None => self.watch().await,
         }
-        loop {
-            if let Err(why) = self.keeper.system.runtime.check_running() {
-                return AppendError::from(why).into();
-            }
-            match self.keeper.find_live(&self.name).await {
-                Ok((_, live)) if live.closed => {
-                    return rejected(AppendRejection::Closed {
-                        next_offset: live.offset(live.tail),
-                    });
+    }
+
+    /// Like [`interrupted`](Self::interrupted), but the future can be kept across writes, which is
+    /// cheaper than a new one in each pause.
+    #[doc(hidden)]
+    pub fn watch(&self) -> impl Future<Output = LiveAppendError> + Send + use<> {
+        let (keeper, name, id) = (self.keeper.clone(), self.name.clone(), self.id);
+        async move {
+            loop {
+                if let Err(why) = keeper.system.runtime.check_running() {
+                    return AppendError::from(why).into();
                 }
-                Ok((Ok(handle), _)) => {
-                    let wait =
-                        |reply| Message::Wait(Waiter { id: self.id, position: u64::MAX, reply });
-                    let Ok(news) = handle.call(|reply| Ok::<_, Infallible>(wait(reply))).await;
-                    if news.is_err() {
-                        self.keeper.system.directory.slots.found_dead(&self.name, &handle);
+                // Boxed like the pause, because the future of a writer stays in memory.
+                let handle = match Box::pin(keeper.find_live(&name)).await {
+                    Ok((_, live)) if live.closed => {
+                        let next_offset = live.offset(live.tail);
+                        return rejected(AppendRejection::Closed { next_offset });
                     }
+                    Ok((handle, _)) => handle.ok(),
+                    Err(ReadError::Unavailable(_)) => None,
+                    Err(error) => return unreadable(error),
+                };
+                let Some(handle) = handle else {
+                    // The stream may be back before the next write.
+                    Box::pin(sleep(UNAVAILABLE_PAUSE)).await;
+                    continue;
+                };
+                let wait = |reply| Message::Wait(Waiter { id, position: u64::MAX, reply });
+                let Ok(news) = handle.call(|reply| Ok::<_, Infallible>(wait(reply))).await;
+                if news.is_err() {
+                    keeper.system.directory.slots.found_dead(&name, &handle);
                 }
-                // The stream may be back before the next write.
-                Ok((Err(_), _)) | Err(ReadError::Unavailable(_)) => sleep(UNAVAILABLE_PAUSE).await,
-                Err(error) => return unreadable(error),
             }
         }
     }
