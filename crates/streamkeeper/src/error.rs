@@ -25,9 +25,9 @@ pub enum Unavailable {
         /// The last crash.
         reason: Arc<str>,
     },
-    /// The stream crashed while it processed the request, which may or may not have been done. A
+    /// The stream or its node failed during the request, which may or may not have been done. A
     /// producer can retry safely.
-    #[error("the stream crashed while it processed the request; the outcome is unknown")]
+    #[error("the stream or its node failed while it processed the request; the outcome is unknown")]
     OutcomeUnknown,
     /// The system is shutting down; nothing was done.
     #[error("the server is shutting down")]

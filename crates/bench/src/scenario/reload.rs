@@ -23,9 +23,9 @@ const MESSAGE_BYTES: usize = 256;
 /// Appends per second to each stream.
 const RATE: u32 = 50;
 
-/// Each stream has a writer at a fixed rate, a reader that loads it in a loop, and with `is_followed`
-/// an SSE reader. The loads run in a separate thread, so that they do not delay the writers within
-/// the load generator.
+/// Each stream has a writer at a fixed rate, a reader that loads it in a loop, and with
+/// `is_followed` an SSE reader. The loads run in a separate thread, so that they do not delay the
+/// writers within the load generator.
 pub(super) async fn run(
     server: &Running,
     settings: &Settings,

@@ -146,6 +146,31 @@ async fn a_client_without_tls_gets_no_response_and_is_disconnected() {
 }
 
 #[tokio::test]
+async fn appends_of_a_client_that_ends_its_side_at_once_are_stored_and_answered() {
+    let authority = Authority::new();
+    let keys = Keys::new();
+    let root = keys.valid("*:*");
+    let server = start_secure(keys, &authority, |_| {}).await;
+    server.send(&root, "PUT", "/v1/stream/a").await;
+    for live in ["", "Stream-Append: live\r\n"].repeat(10) {
+        let mut stream = connect(&server, &authority, b"http/1.1").await;
+        let secret = root.reveal();
+        let post = format!(
+            "POST /v1/stream/a HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {secret}\r\n{live}\
+             Content-Type: application/octet-stream\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n"
+        );
+        stream.write_all(post.as_bytes()).await.expect("sent");
+        stream.shutdown().await.expect("ended");
+        let mut answer = String::new();
+        // The end may come without a closing message.
+        let _ = stream.read_to_string(&mut answer).await;
+        assert!(answer.starts_with("HTTP/1.1 204"), "{live}{answer}");
+    }
+    let stored = server.send(&root, "GET", "/v1/stream/a").await.text().await.expect("a body");
+    assert_eq!(stored, "x".repeat(20));
+}
+
+#[tokio::test]
 async fn a_client_that_leaves_a_live_read_is_noticed_through_tls() {
     let authority = Authority::new();
     let keys = Keys::new();

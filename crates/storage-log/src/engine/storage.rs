@@ -2,8 +2,8 @@
 //!
 //! The commit thread takes all queued commits, writes them with one sync, and reports the outcomes.
 //! The next batch collects during the sync, so a lone commit does not wait, and many commits share
-//! a sync (see `queue` and `spacing`). The compaction thread rewrites sealed journal segments by stream, and
-//! merges the resulting segments.
+//! a sync (see `queue` and `spacing`). The compaction thread rewrites sealed journal segments by
+//! stream, and merges the resulting segments.
 //!
 //! If the commit thread panics, the log stops, as after a failed sync. Compaction is restarted
 //! after a panic.
