@@ -8,12 +8,12 @@
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
 /// Time between two polls of the reactor.
@@ -95,12 +95,14 @@ fn registered_again(stream: &TcpStream) -> io::Result<TcpStream> {
 
 fn start() -> Option<(Handle, oneshot::Sender<()>)> {
     let start = || {
+        // The thread comes first: if it could not start, dropping the runtime here would panic.
+        let ((give, take), (stop, stopped)) = (mpsc::channel::<Runtime>(), oneshot::channel());
+        let run = move || take.recv().map(|runtime| runtime.block_on(stopped));
+        thread::Builder::new().name("live-appends".into()).spawn(run)?;
         let pause = || thread::sleep(PAUSE);
         let runtime = Builder::new_current_thread().enable_io().on_thread_unpark(pause).build()?;
-        let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
-        thread::Builder::new()
-            .name("live-appends".into())
-            .spawn(move || runtime.block_on(stopped))?;
+        let handle = runtime.handle().clone();
+        give.send(runtime).map_err(|_| io::ErrorKind::BrokenPipe)?;
         io::Result::Ok((handle, stop))
     };
     start().inspect_err(|error| tracing::warn!(%error, "cannot read live appends in rounds")).ok()
