@@ -142,10 +142,7 @@ impl Query {
             ("offset", _) => {
                 self.message = message(value);
                 let from = self.message.map_or_else(|| value.parse(), |_| Ok(ReadFrom::Start));
-                self.from = Some(from.map_err(|error| {
-                    let detail = format!("{error}, or a message number such as message:50");
-                    Problem::invalid("invalid_offset", detail)
-                })?);
+                self.from = Some(from.map_err(invalid_position)?);
             }
             ("live", "long-poll" | "true" | "sse" | "raw") => {}
             ("live", _) => Err(invalid("is long-poll, true (which means long-poll), sse or raw"))?,
@@ -231,6 +228,11 @@ pub(crate) fn unknown_parameter(name: &str, operation: &str) -> Problem {
          Stream-Erase with a range and `where`"
     );
     Problem::invalid("unknown_parameter", detail)
+}
+
+/// The error for text that is neither an offset nor a message number.
+pub(crate) fn invalid_position(error: impl std::fmt::Display) -> Problem {
+    Problem::invalid("invalid_offset", format!("{error}, or a message number such as message:50"))
 }
 
 /// Parses the number in `message:50`.

@@ -18,10 +18,7 @@ impl Position {
         let text = text.trim();
         match query::message(text) {
             Some(number) => Ok(Self::Message(number)),
-            None => {
-                let invalid = |error| Problem::invalid("invalid_offset", error);
-                text.parse().map(Self::From).map_err(invalid)
-            }
+            None => text.parse().map(Self::From).map_err(query::invalid_position),
         }
     }
 
