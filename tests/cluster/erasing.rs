@@ -166,7 +166,7 @@ async fn an_erasure_waits_for_a_backup_and_the_next_owner_completes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nats_servers_overwrite_what_is_erased_but_not_what_is_purged() {
+async fn three_nats_servers_overwrite_what_is_erased() {
     let _one = ONE.lock().await;
     let Some(mut world) = World::with_servers(3, LONG_LEASE) else { return };
     let node = world.node("n1");

@@ -108,6 +108,11 @@ async fn reads_from_the_cache_of_pages_are_counted() {
     for _ in 0..10 {
         assert_eq!(stream.bytes().await.len(), 100_000);
     }
+    // The page grows with its stream.
+    for more in 1..=3 {
+        stream.append("y").await;
+        assert_eq!(stream.bytes().await.len(), 100_000 + more);
+    }
     let text = scrape(&operators_of(&server).await).await;
-    assert_eq!(value(&text, "streamkeeper_page_cache_hits_total"), 6.0);
+    assert_eq!(value(&text, "streamkeeper_page_cache_hits_total"), 9.0);
 }
