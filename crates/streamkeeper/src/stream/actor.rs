@@ -27,7 +27,7 @@ use super::pipeline::{Effect, PendingReply, Pipeline};
 use super::start::{Environment, Start};
 use super::tail_cache::TailCache;
 use super::view::{Incarnation, View};
-use super::views::Views;
+use super::views::{Views, WOKEN_AT_ONCE};
 use super::waiters::Waiters;
 use crate::runtime::Runtime;
 
@@ -125,10 +125,7 @@ pub(super) fn run(
 impl StreamTask {
     fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Event> {
         if self.left == 0 {
-            self.left = TURN;
-            // Reschedule behind all tasks that are ready now.
-            context.waker().wake_by_ref();
-            return Poll::Pending;
+            return self.end_turn(context, true);
         }
         self.left -= 1;
         if self.state.poll_outcomes(context).is_ready() {
@@ -146,8 +143,16 @@ impl StreamTask {
         if !self.is_asked && self.context.poll_drain_requested(context).is_ready() {
             return Poll::Ready(Event::Asked);
         }
-        // No event is ready, so the task yields anyway: reset the budget.
+        self.end_turn(context, false)
+    }
+
+    /// Wakes some followers, and yields.
+    fn end_turn(&mut self, context: &mut Context<'_>, has_events: bool) -> Poll<Event> {
         self.left = TURN;
+        if self.state.views.wake(WOKEN_AT_ONCE) || has_events {
+            // Reschedule behind all tasks that are ready now.
+            context.waker().wake_by_ref();
+        }
         Poll::Pending
     }
 }
@@ -236,6 +241,7 @@ impl State {
     async fn finish(&mut self) -> Result<(), ChildFailure> {
         self.disarm();
         while !self.pipeline.is_empty() {
+            self.views.wake(usize::MAX);
             std::future::poll_fn(|context| self.completions.poll(context)).await;
             self.take_outcomes()?;
         }

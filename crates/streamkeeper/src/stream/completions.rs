@@ -134,5 +134,7 @@ async fn deliver(Queue { waiting, round }: &mut Queue) {
         if waiting.recv_many(round, ROUND).await == 0 {
             return;
         }
+        // The oldest commit is answered first.
+        round.reverse();
     }
 }

@@ -18,7 +18,7 @@ use crate::page::SharedChunk;
 use crate::runtime::{CacheBudget, Evict, Runtime};
 
 /// Number of chunks in a cache whose readers are all at the tail.
-const NEWEST_CHUNKS: usize = 4;
+const NEWEST_CHUNKS: usize = 2;
 
 /// Number of appends for which a cache keeps older chunks after a reader has needed some.
 const HISTORY_APPENDS: u16 = 256;

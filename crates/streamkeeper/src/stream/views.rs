@@ -4,8 +4,11 @@
 //! Does the same as tokio's `watch`, whose eight lists of waiters take 250 bytes more for each
 //! active stream.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Poll;
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
@@ -13,10 +16,21 @@ use tokio::sync::Notify;
 use super::gauge::Gauge;
 use super::view::View;
 
+/// Number of followers that are woken in one turn of the actor.
+///
+/// With all of them in the runtime's queue, every other request would wait until the last one has
+/// sent its event, and so would the stream's next append. Followers that are woken later get that
+/// append, too, in the same page.
+pub(super) const WOKEN_AT_ONCE: usize = 32;
+
 /// The publishing side, owned by the actor. Dropping it notifies the followers that there will be
 /// no further view.
 #[derive(Debug)]
-pub(super) struct Views(Arc<Shared>);
+pub(super) struct Views {
+    shared: Arc<Shared>,
+    /// Number of followers that may not have been woken since the last notification.
+    unwoken: usize,
+}
 
 /// Read access to the latest view, without waiting.
 #[derive(Debug)]
@@ -42,50 +56,64 @@ struct Shared {
 
 impl Views {
     pub(super) fn new(view: Arc<View>) -> Self {
-        Self(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             latest: RwLock::new(view),
             version: AtomicU64::new(0),
             has_ended: AtomicBool::new(false),
             changed: Notify::new(),
             gauge: Gauge::default(),
-        }))
+        });
+        Self { shared, unwoken: 0 }
     }
 
     pub(super) fn gauge(&self) -> &Gauge {
-        &self.0.gauge
+        &self.shared.gauge
     }
 
     pub(super) fn latest(&self) -> RwLockReadGuard<'_, Arc<View>> {
-        self.0.latest.read()
+        self.shared.latest.read()
     }
 
     pub(super) fn reader(&self) -> LatestView {
-        LatestView(self.0.clone())
+        LatestView(self.shared.clone())
     }
 
     /// Subscribes to the views, starting with the latest.
     pub(super) fn follow(&self) -> FollowedViews {
-        let seen = self.0.version.load(Ordering::Acquire);
-        self.0.gauge.add_follower();
-        FollowedViews { shared: self.0.clone(), seen }
+        let seen = self.shared.version.load(Ordering::Acquire);
+        self.shared.gauge.add_follower();
+        FollowedViews { shared: self.shared.clone(), seen }
     }
 
     /// Replaces the view. [`notify`](Self::notify) notifies the followers.
     pub(super) fn publish(&self, view: Arc<View>) {
-        *self.0.latest.write() = view;
+        *self.shared.latest.write() = view;
     }
 
-    /// Wakes the followers of the stream.
-    pub(super) fn notify(&self) {
-        self.0.version.fetch_add(1, Ordering::Release);
-        self.0.changed.notify_waiters();
+    /// Notifies the followers. If they are many, the actor has to [`wake`](Self::wake) them.
+    pub(super) fn notify(&mut self) {
+        self.shared.version.fetch_add(1, Ordering::Release);
+        self.unwoken = self.shared.gauge.followers();
+        if self.unwoken <= WOKEN_AT_ONCE {
+            self.unwoken = 0;
+            self.shared.changed.notify_waiters();
+        }
+    }
+
+    /// Wakes the notified followers that have waited longest. Returns whether others are left.
+    pub(super) fn wake(&mut self, most: usize) -> bool {
+        for _ in 0..most.min(self.unwoken) {
+            self.unwoken -= 1;
+            self.shared.changed.notify_one();
+        }
+        self.unwoken > 0
     }
 }
 
 impl Drop for Views {
     fn drop(&mut self) {
-        self.0.has_ended.store(true, Ordering::Release);
-        self.0.changed.notify_waiters();
+        self.shared.has_ended.store(true, Ordering::Release);
+        self.shared.changed.notify_waiters();
     }
 }
 
@@ -110,19 +138,21 @@ impl FollowedViews {
 
     /// Waits for a notification; `false` if there will be none. Cancel safe.
     pub(crate) async fn changed(&mut self) -> bool {
-        loop {
-            // Receives every notification from here on.
-            let notified = self.shared.changed.notified();
-            let version = self.shared.version.load(Ordering::Acquire);
-            if version != self.seen {
-                self.seen = version;
-                return true;
-            }
-            if self.shared.has_ended.load(Ordering::Acquire) {
-                return false;
-            }
-            notified.await;
+        let Shared { version, has_ended, changed, .. } = &*self.shared;
+        let seen = self.seen;
+        let is_due =
+            move || has_ended.load(Ordering::Acquire) || version.load(Ordering::Acquire) != seen;
+        while !is_due() {
+            let mut notified = pin!(changed.notified());
+            // Checked again after the follower has got its place in the queue.
+            poll_fn(|context| match notified.as_mut().poll(context) {
+                Poll::Pending if !is_due() => Poll::Pending,
+                _ => Poll::Ready(()),
+            })
+            .await;
         }
+        self.seen = version.load(Ordering::Acquire);
+        self.seen != seen
     }
 }
 
@@ -142,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_follower_hears_of_all_that_it_has_not_seen_and_then_of_the_end() {
-        let views = Views::new(View::of(None, None));
+        let mut views = Views::new(View::of(None, None));
         let (mut early, mut late) = (views.follow(), views.follow());
         assert_eq!(early.changed().now_or_never(), None);
         let view = View::of(None, None);
@@ -159,7 +189,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn no_news_is_missed_however_it_comes() {
-        let views = Views::new(View::of(None, None));
+        let mut views = Views::new(View::of(None, None));
         let mut follower = views.follow();
         let followed = tokio::spawn(async move {
             while follower.changed().await {

@@ -1,13 +1,16 @@
 //! No wake-up is lost: one writer, many readers that wait at the tail, and several threads.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use streamkeeper::{ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_testkit::spawn;
+use tokio::task::JoinSet;
 
 use crate::kit::*;
 
 const WAITERS: usize = 50;
+const FOLLOWERS: usize = 1_000;
 const MESSAGES: usize = 2_000;
 
 /// Reads to the end of the stream by successive long-polls from its tail.
@@ -39,7 +42,7 @@ async fn no_wake_up_is_lost(slow: bool) {
         storage.script(|_| Fault::SLOW);
     }
     let mut expected = String::new();
-    let mut appends = tokio::task::JoinSet::new();
+    let mut appends = JoinSet::new();
     for i in 0..MESSAGES {
         let body = format!("{i};");
         expected.push_str(&body);
@@ -80,4 +83,59 @@ async fn with_a_quick_storage() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn with_a_slow_storage() {
     no_wake_up_is_lost(true).await;
+}
+
+/// Starts followers of a new stream. Each returns its text and its number of pages.
+async fn followers(keeper: &Streamkeeper, s: &StreamName) -> JoinSet<(String, usize)> {
+    keeper.create(s, stream()).await.unwrap();
+    let mut followers = JoinSet::new();
+    for _ in 0..FOLLOWERS {
+        let mut follower = keeper.follow(s, ReadFrom::Start, ALL).await.unwrap();
+        followers.spawn(async move {
+            let (mut all, mut pages) = (String::new(), 0);
+            // The stream stays open and active, so only its appends wake the follower.
+            while !all.ends_with('.') {
+                all.push_str(&texts(&follower.next().await.unwrap().unwrap()).concat());
+                pages += 1;
+            }
+            (all, pages)
+        });
+    }
+    followers
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_does_not_wait_for_each_of_many_followers() {
+    let (keeper, s) = (keeper(&Scripted::new()).await, name("s"));
+    let followers = followers(&keeper, &s).await;
+    let writer = keeper.clone();
+    spawn(async move {
+        for letter in "abcdefghijklmnopqrstuvwxyz.".chars() {
+            writer.append(&s, message(letter.to_string())).await.unwrap();
+        }
+    });
+    let read = tokio::time::timeout(Duration::from_secs(1), followers.join_all()).await;
+    for (all, pages) in read.expect("a wake-up is lost") {
+        assert_eq!(all, "abcdefghijklmnopqrstuvwxyz.");
+        assert!(pages < 10, "{pages} pages");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn the_last_message_reaches_many_followers_beside_one_that_is_not_polled() {
+    let keeper = keeper(&Scripted::new()).await;
+    for round in 0..10 {
+        let s = name(&round.to_string());
+        let followers = followers(&keeper, &s).await;
+        let mut stalled = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
+        stalled.next().await.unwrap();
+        let mut stalled = pin!(stalled.next());
+        assert!(futures::poll!(stalled.as_mut()).is_pending());
+        let expected = format!("{}.", "a".repeat(round * 5));
+        for letter in expected.chars() {
+            keeper.append(&s, message(letter.to_string())).await.unwrap();
+        }
+        let read = tokio::time::timeout(Duration::from_secs(30), followers.join_all()).await;
+        assert!(read.expect("a wake-up is lost").iter().all(|(all, _)| *all == expected));
+    }
 }
