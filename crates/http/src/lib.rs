@@ -61,9 +61,7 @@ pub use fairness::OthersFirst;
 pub use header::add_vary;
 pub use problem::Problem;
 pub use read::live::readers::LiveReaderLimits;
-#[expect(deprecated, reason = "released programs may name it")]
-pub use read::page::FileCopy;
-pub use read::page::{FilePage, PagePiece, PagePieces};
+pub use read::page::{FileCopy, FilePage, PagePiece, PagePieces};
 pub use request::body::ConnectionBodies;
 #[doc(hidden)]
 pub use request::cors::CorsPolicy;

@@ -21,7 +21,6 @@ use streamkeeper_protocol::ETag;
 use self::accepted::GZIP;
 pub use self::body::FilePage;
 use self::gzip::Gzip;
-#[expect(deprecated, reason = "released programs may name it")]
 pub use self::kept::FileCopy;
 pub use self::pieces::{PagePiece, PagePieces};
 use super::render::Renderer;

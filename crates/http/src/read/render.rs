@@ -64,7 +64,7 @@ impl Renderer {
     pub(super) fn page(&self, mut page: Page) -> Page {
         if page.content_type.is_json() {
             let mut chunks = std::mem::take(&mut page.chunks);
-            chunks.retain_mut(|shared| self.chunk(&page, shared).is_some());
+            chunks.retain_mut(|shared| self.chunk(&page, shared, true).is_some());
             page.chunks = chunks;
         }
         page
@@ -85,7 +85,7 @@ impl Renderer {
         let (mut sent, mut pacer, mut is_stored) = (Vec::new(), Pacer::default(), true);
         for mut shared in chunks {
             pacer.spend(&self.api.budget, Work::Parse, shared.chunk.batch.payload().len()).await;
-            let is_changed = self.chunk(page, &mut shared);
+            let is_changed = self.chunk(page, &mut shared, reader.is_folded());
             is_stored &= is_changed == Some(false);
             sent.extend(is_changed.map(|_| shared));
         }
@@ -97,7 +97,13 @@ impl Renderer {
     }
 
     /// Renders a chunk of JSON messages. Returns whether it has changed; `None` if nothing is left.
-    fn chunk(&self, page: &Page, shared: &mut Arc<SharedChunk>) -> Option<bool> {
+    /// It is searched for blanks only if its stream `may_be_folded`.
+    fn chunk(
+        &self,
+        page: &Page,
+        shared: &mut Arc<SharedChunk>,
+        may_be_folded: bool,
+    ) -> Option<bool> {
         let stored = &shared.chunk;
         let rendered = |stored: &Chunk| {
             let mut sent = Messages::default();
@@ -107,7 +113,8 @@ impl Renderer {
             }
             sent.into_chunk()
         };
-        if self.projection.filter.is_some() || blank::has_left_out(stored.batch.payload()) {
+        let has_left_out = || may_be_folded && blank::has_left_out(stored.batch.payload());
+        if self.projection.filter.is_some() || has_left_out() {
             *shared = SharedChunk::new(rendered(stored)?);
             return Some(true);
         }

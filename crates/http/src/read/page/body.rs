@@ -41,20 +41,23 @@ impl FilePage {
 }
 
 /// Returns the body of a page, and offers the same page to connections that can send files.
-pub(super) fn offer(page: Box<PagePieces>, extensions: &mut Extensions) -> Body {
-    let (left, may_have_files) = (page.length, page.rest.is_some() || page.copy.is_some());
-    let offered = FilePage(Arc::new(Mutex::new(Some(page))));
-    if left.is_some() && may_have_files {
-        extensions.insert(offered.clone());
-    }
-    let unless_taken = stream::iter(std::iter::from_fn(move || offered.0.lock().take()));
-    let frames = unless_taken.flat_map(|mut page| {
-        page.copy = None;
-        stream::try_unfold(page, |mut page| async move {
+pub(super) fn offer(mut page: Box<PagePieces>, extensions: &mut Extensions) -> Body {
+    let left = page.length;
+    let frames = |page| {
+        stream::try_unfold(page, |mut page: Box<PagePieces>| async move {
             Ok(page.next().await.transpose()?.map(|piece| (piece.data(), page)))
         })
-    });
-    Body::new(PageBody { frames: frames.boxed(), left })
+    };
+    if let Some(copy) = page.copy.take() {
+        extensions.insert(copy);
+    }
+    if left.is_none() || page.rest.is_none() {
+        return Body::new(PageBody { frames: frames(page).boxed(), left });
+    }
+    let offered = FilePage(Arc::new(Mutex::new(Some(page))));
+    extensions.insert(offered.clone());
+    let unless_taken = stream::iter(std::iter::from_fn(move || offered.0.lock().take()));
+    Body::new(PageBody { frames: unless_taken.flat_map(frames).boxed(), left })
 }
 
 /// Returns the body of a page that is compressed at the speed at which it is sent.
@@ -62,9 +65,13 @@ pub(super) fn compressed(page: Box<PagePieces>, gzip: Gzip) -> Body {
     Body::from_stream(stream::try_unfold(Some((page, gzip, Pacer::default())), |rest| async move {
         let Some((mut page, mut gzip, mut pacer)) = rest else { return Ok(None) };
         while let Some(piece) = page.next().await.transpose()? {
-            let mut data = &piece.data()[..];
+            let mut data = piece.data();
             while !data.is_empty() {
                 pacer.spend(&page.renderer.api.budget, Work::Compress, gzip.push(&mut data)).await;
+            }
+            if page.must_read() {
+                // Readers that wait for memory while they hold some could wait for each other.
+                gzip.release();
             }
             if gzip.output.len() >= FRAME_BYTES {
                 // The memory of the piece stays reserved until the client has received its frame.

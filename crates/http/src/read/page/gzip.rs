@@ -53,9 +53,11 @@ fn is_text(content_type: &ContentType) -> bool {
 pub(super) struct Gzip {
     /// The cache and the key of the page, if other readers get the same blocks.
     shared: Option<(Arc<DerivedCache>, Key)>,
-    /// The index and the data of the current block.
+    /// The index, the data and the length of the current block. The data of a cached block is never
+    /// touched.
     index: u32,
-    input: Vec<u8>,
+    input: Vec<Bytes>,
+    length: usize,
     /// Compressed data that was not taken yet.
     pub(super) output: Vec<u8>,
     /// Length and checksum of all data before the current block.
@@ -82,20 +84,24 @@ impl Gzip {
 
     /// Takes up to one block from the start of `data`. Returns the number of bytes that had to be
     /// compressed, because they were not in the cache.
-    pub(super) fn push(&mut self, data: &mut &[u8]) -> usize {
+    pub(super) fn push(&mut self, data: &mut Bytes) -> usize {
         // Only when more data follows, because the last block has another key.
-        let compressed = if self.input.len() == BLOCK_BYTES { self.compress(false) } else { 0 };
-        let (fits, rest) = data.split_at(data.len().min(BLOCK_BYTES - self.input.len()));
-        self.input.extend_from_slice(fits);
-        *data = rest;
+        let compressed = if self.length == BLOCK_BYTES { self.compress(false) } else { 0 };
+        let fits = data.split_to(data.len().min(BLOCK_BYTES - self.length));
+        self.length += fits.len();
+        self.input.push(fits);
         compressed
     }
 
+    /// Copies the current block, so that the memory of its pieces returns to the budget.
+    pub(super) fn release(&mut self) {
+        self.input = vec![self.input.concat().into()];
+    }
+
     /// Compresses a complete page.
-    pub(super) fn whole(mut self, page: Bytes) -> Bytes {
-        let mut data = &page[..];
-        while !data.is_empty() {
-            self.push(&mut data);
+    pub(super) fn whole(mut self, mut page: Bytes) -> Bytes {
+        while !page.is_empty() {
+            self.push(&mut page);
         }
         self.finish()
     }
@@ -116,14 +122,14 @@ impl Gzip {
         if self.index == 0 {
             self.output.extend(HEADER);
         }
-        let kind = Kind::Block { index: self.index, length: self.input.len() as u32, is_last };
+        let kind = Kind::Block { index: self.index, length: self.length as u32, is_last };
         let shared = self.shared.as_ref().map(|(cache, key)| (cache, Key { kind, ..*key }));
         let kept = shared.and_then(|(cache, key)| cache.get(&key));
-        let compressed = if kept.is_none() { self.input.len() } else { 0 };
+        let compressed = if kept.is_none() { self.length } else { 0 };
         let block = kept.unwrap_or_else(|| {
-            let mut sum = Crc::new();
-            sum.update(&self.input);
-            let block = Arc::new(Block { deflated: deflate(&self.input), sum });
+            let (data, mut sum) = (self.input.concat(), Crc::new());
+            sum.update(&data);
+            let block = Arc::new(Block { deflated: deflate(&data), sum });
             shared.inspect(|(cache, key)| {
                 cache.insert(*key, block.clone(), block.deflated.len() as u64)
             });
@@ -132,7 +138,7 @@ impl Gzip {
         self.output.extend_from_slice(&block.deflated);
         self.sum.combine(&block.sum);
         self.sent += block.deflated.len() as u64;
-        self.index += 1;
+        (self.index, self.length) = (self.index + 1, 0);
         self.input.clear();
         compressed
     }
@@ -178,10 +184,11 @@ mod tests {
         let key = Key { revision, stream, start, offsets: false, kind: Kind::Table };
         let mut gzip = Gzip { shared: cache.map(|cache| (cache.clone(), key)), ..Gzip::default() };
         let mut compressed = Vec::new();
-        for mut piece in pieces.iter().copied() {
+        for mut piece in pieces.iter().copied().map(Bytes::copy_from_slice) {
             while !piece.is_empty() {
                 gzip.push(&mut piece);
             }
+            gzip.release();
             compressed.append(&mut gzip.output);
         }
         compressed.extend(gzip.finish());

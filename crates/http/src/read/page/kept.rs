@@ -6,8 +6,8 @@
 //! file's bytes, so they never change.
 
 use std::fs::File;
-use std::io::Write;
-use std::sync::Arc;
+use std::io::{IoSlice, Write};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -30,16 +30,25 @@ const BLOCK_BYTES: usize = 16 << 10;
 type KeptPage = Mutex<Body>;
 
 /// The body of a response. A JSON array has a comma in the place of its last bracket.
+#[derive(Debug)]
 struct Body {
     /// The position after the last message.
     end: u64,
     blocks: Vec<Bytes>,
-    file: Option<(Arc<File>, Arc<OwnedSemaphorePermit>)>,
+    file: Option<(Arc<File>, OwnedSemaphorePermit)>,
 }
 
 impl Body {
     fn length(&self) -> u64 {
         self.blocks.iter().map(|block| block.len() as u64).sum()
+    }
+
+    /// The position of a buffer that is part of a block. It is recognized by its address.
+    fn position(&self, buffer: &[u8]) -> Option<u64> {
+        let is_around = |block: &Bytes| block.as_ptr_range().contains(&buffer.as_ptr());
+        let index = self.blocks.iter().position(is_around)?;
+        let before: usize = self.blocks[..index].iter().map(Bytes::len).sum();
+        Some((before + (buffer.as_ptr().addr() - self.blocks[index].as_ptr().addr())) as u64)
     }
 
     fn extend(&mut self, data: Vec<u8>) {
@@ -79,11 +88,7 @@ pub(super) fn get(renderer: &Renderer, name: &StreamName, page: &Page) -> Option
     metrics::counter!("streamkeeper_page_cache_hits_total").increment(1);
     let blocks = body.blocks.iter().map(|block| attach_permit(block.clone(), permit.clone()));
     let mut pieces = PagePieces::whole(renderer, page.clone(), blocks.collect());
-    if let Some((file, is_open)) = &body.file {
-        let length = body.length() - u64::from(page.content_type.is_json());
-        let messages = FilePart { file: file.clone(), offset: 0, length };
-        pieces.copy = Some((messages, Arc::new((permit, is_open.clone()))));
-    }
+    pieces.copy = Some(FileCopy(Arc::downgrade(&kept)));
     Some(pieces)
 }
 
@@ -97,7 +102,7 @@ pub(super) fn loaded(renderer: &Renderer, pieces: &PagePieces) {
         *bracket = b',';
     }
     let permit = cache.files.clone().try_acquire_owned().ok();
-    let file = permit.and_then(|permit| Some((Arc::new(file_in_memory()?), Arc::new(permit))));
+    let file = permit.and_then(|permit| Some((Arc::new(file_in_memory()?), permit)));
     let mut body = Body { end: page.next_offset.position(), blocks: Vec::new(), file };
     body.extend(data);
     keep(renderer, key, Arc::new(Mutex::new(body)), pieces.length());
@@ -115,16 +120,63 @@ fn file_in_memory() -> Option<File> {
     None
 }
 
-/// No response has this extension any longer: [`FilePage`](super::FilePage) offers kept pages, too.
+/// The copy of a kept page in a file, in the extensions of its response. It is gone when the cache
+/// drops the page, so slow clients hold no file descriptors.
+///
+/// Taking such a small page away from hyper, as a [`FilePage`](super::FilePage), would cost a tenth.
 #[doc(hidden)]
-#[deprecated = "use `FilePage`"]
 #[derive(Debug, Clone)]
-pub struct FileCopy(());
+pub struct FileCopy(Weak<KeptPage>);
 
-#[expect(deprecated, reason = "its own methods")]
 impl FileCopy {
-    /// Returns `None`, so the caller sends its buffers.
-    pub fn find(&self, _: &[std::io::IoSlice<'_>]) -> Option<FilePart> {
-        None
+    /// Returns the part of the file that equals the first buffers; `None` if the first buffer is no
+    /// part of the page.
+    pub fn find(&self, buffers: &[IoSlice<'_>]) -> Option<FilePart> {
+        let kept = self.0.upgrade()?;
+        let body = kept.lock();
+        let (offset, mut length) = (body.position(buffers.first()?)?, 0);
+        for buffer in buffers {
+            if body.position(buffer) != Some(offset + length) {
+                break;
+            }
+            length += buffer.len() as u64;
+        }
+        let (file, _) = body.file.as_ref().filter(|_| length > 0)?;
+        Some(FilePart { file: file.clone(), offset, length })
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::os::unix::fs::FileExt;
+
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    #[test]
+    fn only_buffers_of_the_page_are_found_in_its_file() {
+        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        let file = Some((Arc::new(file_in_memory().unwrap()), permit));
+        let kept = Arc::new(Mutex::new(Body { end: 0, blocks: Vec::new(), file }));
+        kept.lock().extend((0..BLOCK_BYTES).map(|index| (index % 251) as u8).collect());
+        kept.lock().extend(b"last".to_vec());
+        let (copy, blocks) = (FileCopy(Arc::downgrade(&kept)), kept.lock().blocks.clone());
+        let find = |buffers: &[&[u8]]| {
+            let buffers: Vec<_> = buffers.iter().map(|buffer| IoSlice::new(buffer)).collect();
+            let part = copy.find(&buffers)?;
+            let mut found = vec![0; part.length as usize];
+            part.file.read_exact_at(&mut found, part.offset).unwrap();
+            Some(found)
+        };
+        let (first, last) = (&blocks[0][..], &blocks[1][..]);
+        assert_eq!(find(&[&first[..10], &first[10..], last, b"]"]), Some(blocks.concat()));
+        assert_eq!(find(&[&first[5..10], &first[11..]]), Some(first[5..10].to_vec()));
+        assert_eq!(find(&[&last[1..]]), Some(b"ast".to_vec()));
+        assert_eq!([find(&[b"head", first]), find(&[b"last"]), find(&[])], [None, None, None]);
+        kept.lock().extend(b" but one".to_vec());
+        assert_eq!(find(&[first, last]), Some(first.to_vec()), "the last block is replaced");
+        drop(kept);
+        assert_eq!(find(&[first]), None);
     }
 }

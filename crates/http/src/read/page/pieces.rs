@@ -8,7 +8,8 @@ use bytes::Bytes;
 use streamkeeper::{Page, PageReader, SharedChunk};
 use streamkeeper_storage::FilePart;
 
-use crate::fairness::budget::{MemoryPermit, Pacer, SMALL_BYTES, SharedPermit, Work};
+use super::kept::FileCopy;
+use crate::fairness::budget::{MemoryPermit, Pacer, SMALL_BYTES, Work};
 use crate::read::render::Renderer;
 use crate::request::authorization::lapsed;
 use crate::request::lease::Lease;
@@ -42,8 +43,7 @@ pub struct PagePieces {
     /// Data that was read but not sent.
     pub(super) ready: VecDeque<PagePiece>,
     pub(super) rest: Option<PageReader>,
-    /// The body in a file in memory, without the end of a JSON array, and the permits for both.
-    pub(super) copy: Option<(FilePart, SharedPermit)>,
+    pub(super) copy: Option<FileCopy>,
     /// Whether a JSON array was begun.
     is_begun: bool,
     sends_files: bool,
@@ -123,15 +123,14 @@ impl PagePieces {
         self.length.unwrap_or_default()
     }
 
-    /// Whether the files are in memory, so that sending them never waits for a disk.
-    #[doc(hidden)]
-    pub fn is_in_memory(&self) -> bool {
-        self.copy.is_some()
-    }
-
     /// Whether the page is known to have no messages.
     pub(super) fn is_empty(&self) -> bool {
         self.length == Some(if self.page.content_type.is_json() { 2 } else { 0 })
+    }
+
+    /// Whether the next piece is not read yet.
+    pub(super) fn must_read(&self) -> bool {
+        self.ready.is_empty() && self.rest.is_some()
     }
 
     /// Returns the next piece; `None` at the end. Not cancel safe.
@@ -142,7 +141,7 @@ impl PagePieces {
     }
 
     async fn next_share(&mut self) -> Result<Option<PagePiece>, Problem> {
-        while self.ready.is_empty() && self.rest.is_some() {
+        while self.must_read() {
             if !self.sends_files || !self.find_files() {
                 self.read_next().await?;
             }
@@ -181,11 +180,7 @@ impl PagePieces {
 
     /// Sends the page from files from now on, if its next unread data is in one.
     pub(super) fn use_files(&mut self) -> bool {
-        if let Some((copy, _)) = &self.copy {
-            self.ready.drain(..self.ready.len() - usize::from(self.page.content_type.is_json()));
-            self.ready.push_front(PagePiece::File(copy.clone()));
-        }
-        self.sends_files = self.copy.is_some() || self.find_files();
+        self.sends_files = self.find_files();
         self.sends_files
     }
 

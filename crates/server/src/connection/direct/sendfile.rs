@@ -13,13 +13,9 @@ use crate::connection::socket::WatchedSocket;
 const READ_BYTES: u64 = 64 << 10;
 
 /// Sends a file part. Data outside of the page cache is read by a blocking thread.
-pub(super) async fn send(
-    socket: &mut WatchedSocket,
-    mut part: FilePart,
-    is_in_memory: bool,
-) -> io::Result<()> {
+pub(super) async fn send(socket: &mut WatchedSocket, mut part: FilePart) -> io::Result<()> {
     while part.length > 0 {
-        match send_cached(socket, &part, is_in_memory).await {
+        match send_cached(socket, &part).await {
             Ok(sent) if sent > 0 => drop(part.split_to(sent as u64)),
             // The data is not cached, or the file system does not support `sendfile`. A
             // disconnected client is detected by the next write.
@@ -41,23 +37,15 @@ fn read(part: &FilePart) -> io::Result<Vec<u8>> {
 
 /// Sends as much as the socket accepts. Returns 0 if the data is not cached.
 #[cfg(target_os = "linux")]
-async fn send_cached(
-    socket: &WatchedSocket,
-    part: &FilePart,
-    is_in_memory: bool,
-) -> io::Result<usize> {
+async fn send_cached(socket: &WatchedSocket, part: &FilePart) -> io::Result<usize> {
     let send = |stream: &tokio::net::TcpStream| {
-        if is_in_memory || is_cached(part) {
-            crate::connection::socket::send_file(stream, part)
-        } else {
-            Ok(0)
-        }
+        if is_cached(part) { crate::connection::socket::send_file(stream, part) } else { Ok(0) }
     };
     std::future::poll_fn(|context| socket.poll_send(context, send)).await
 }
 
 #[cfg(not(target_os = "linux"))]
-async fn send_cached(_: &WatchedSocket, _: &FilePart, _: bool) -> io::Result<usize> {
+async fn send_cached(_: &WatchedSocket, _: &FilePart) -> io::Result<usize> {
     Ok(0)
 }
 
@@ -102,8 +90,8 @@ mod tests {
                 false,
             );
             let part = |offset, length| FilePart { file: file.clone(), offset, length };
-            send(&mut socket, part(1000, 500_000), false).await.unwrap();
-            let cut = send(&mut socket, part(599_990, 20), false).await;
+            send(&mut socket, part(1000, 500_000)).await.unwrap();
+            let cut = send(&mut socket, part(599_990, 20)).await;
             assert_eq!(cut.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
         });
         let mut received = Vec::new();
