@@ -144,10 +144,11 @@ fn is_active(content_type: &ContentType) -> bool {
         "application/ndjson",
         "application/x-ndjson",
     ];
+    if let Some(common) = content_type.as_static() {
+        return !INERT.contains(&common);
+    }
     // Browsers read a value with a comma as a list, and use its last type.
-    content_type.as_static().is_none()
-        && (content_type.as_str().contains(',')
-            || !INERT.contains(&content_type.essence().as_str()))
+    content_type.as_str().contains(',') || !INERT.contains(&content_type.essence().as_str())
 }
 
 /// Adds the reader's position after a page.

@@ -16,6 +16,7 @@ pub const MAX_CONTENT_TYPE_BYTES: usize = 256;
 /// The media type of streams in JSON mode (section 9.1).
 const JSON: &str = "application/json";
 const PLAIN_TEXT: &str = "text/plain";
+const EVENTS: &str = "text/event-stream";
 const OCTETS: &str = "application/octet-stream";
 
 /// The content type of a stream, exactly as its creator sent it. Cheap to clone.
@@ -30,6 +31,7 @@ pub struct ContentType(Text);
 enum Text {
     Json,
     Plain,
+    Events,
     Octets,
     Other(Arc<str>),
 }
@@ -57,6 +59,7 @@ impl ContentType {
         match text {
             JSON => return Ok(Self(Text::Json)),
             PLAIN_TEXT => return Ok(Self(Text::Plain)),
+            EVENTS => return Ok(Self(Text::Events)),
             OCTETS => return Ok(Self(Text::Octets)),
             _ => {}
         }
@@ -125,7 +128,7 @@ impl ContentType {
     pub fn is_json(&self) -> bool {
         match &self.0 {
             Text::Json => true,
-            Text::Plain | Text::Octets => false,
+            Text::Plain | Text::Events | Text::Octets => false,
             Text::Other(text) => essence_of(text).eq_ignore_ascii_case(JSON),
         }
     }
@@ -158,6 +161,7 @@ impl Text {
         match self {
             Self::Json => Some(JSON),
             Self::Plain => Some(PLAIN_TEXT),
+            Self::Events => Some(EVENTS),
             Self::Octets => Some(OCTETS),
             Self::Other(_) => None,
         }

@@ -14,6 +14,7 @@ async fn documents_that_may_hold_scripts_are_sandboxed() {
         ("application/xml", true),
         ("text/xml", true),
         ("application/pdf", true),
+        ("text/event-stream", true),
         ("text/plain", false),
         ("application/json", false),
         ("application/octet-stream", false),
