@@ -272,3 +272,33 @@ async fn a_take_over_warns_only_if_it_gives_up_an_append() {
         assert_eq!(log.contains("gives up the archived data"), has_append, "{log}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_copy_of_a_backup_directory_makes_later_offsets_stale() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let first = place.start_plain("first", &store, &[]).expect("a server");
+    let kept = appended(&first, "a", "one;").await;
+    super::place::succeeds(&store, &["backup", &place.text("first"), &place.text("backup")]);
+    let mut lost = vec![appended(&first, "a", "LOST;").await];
+    for name in ["second", "third"] {
+        let mut copy = std::process::Command::new("cp");
+        assert!(
+            copy.arg("-a")
+                .args([place.path("backup"), place.path(name)])
+                .status()
+                .unwrap()
+                .success()
+        );
+        let server = place.start_plain(name, &store, &[]).expect("a server");
+        let new = appended(&server, "a", "new1;").await;
+        server.terminate().expect("a clean end");
+        let server = place.start_plain(name, &store, &[]).expect("a server");
+        let next = appended(&server, "a", "new2;").await;
+        assert_eq!(new[..16], next[..16], "only the first start is a restore");
+        assert_eq!(read(&server, "a", &kept).await, (200, "new1;new2;".to_owned()));
+        for offset in &lost {
+            assert_eq!(read(&server, "a", offset).await.0, 410);
+        }
+        lost.push(new);
+    }
+}

@@ -32,6 +32,9 @@ pub struct History {
     /// Number of erasures by versions that wrote no history.
     #[serde(default)]
     pub earlier_erasures: u64,
+    /// Whether this is a backup that was never opened. Its log may have more data.
+    #[serde(default)]
+    pub(crate) is_backup: bool,
     runs: Vec<Run>,
 }
 
@@ -51,7 +54,13 @@ impl History {
     #[must_use]
     pub fn new(log: u64, restore: Option<u64>, run: u64, end: Option<JournalPosition>) -> Self {
         let end = end.map(|end| (end.segment, end.offset));
-        Self { log, restore, earlier_erasures: 0, runs: vec![Run { id: run, end }] }
+        Self {
+            log,
+            restore,
+            earlier_erasures: 0,
+            is_backup: false,
+            runs: vec![Run { id: run, end }],
+        }
     }
 
     /// The id of the last run.

@@ -127,7 +127,10 @@ fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
         durable::replace(&keys.join(name), &key, PRIVATE)?;
         report.copied_bytes += key.len() as u64;
     }
-    held.history.map_or(Ok(()), |history| history.write(&RealEnv, target))?;
+    if let Some(mut history) = held.history {
+        history.is_backup = true;
+        history.write(&RealEnv, target)?;
+    }
     fs::write(target.join(FORMAT), Format::Known(held.format).text())?;
     Ok(report)
 }

@@ -2,6 +2,9 @@
 
 use std::io;
 use std::sync::atomic::Ordering;
+use std::time::SystemTime;
+
+use streamkeeper_protocol::Timestamp;
 
 use super::LogStorage;
 use crate::engine::Engine;
@@ -21,6 +24,11 @@ pub(super) fn begin_run(engine: &Engine) -> io::Result<History> {
         found.unwrap_or_else(|| History::new(env.draw(), None, History::EARLIER_RUNS, None));
     if history.run() == History::EARLIER_RUNS {
         history.earlier_erasures = engine.erasures();
+    }
+    if std::mem::take(&mut history.is_backup) {
+        #[expect(clippy::disallowed_methods, reason = "it only distinguishes two restores")]
+        let now = Timestamp::from(SystemTime::now());
+        history.note_restore(now.as_millis().unsigned_abs() + 1, env.draw());
     }
     history.begin_run(env.draw(), end);
     if let Err(error) = history.write(env, &engine.dir) {
