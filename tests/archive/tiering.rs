@@ -67,6 +67,27 @@ async fn reads_of_the_history_get_503_and_delay_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_object_is_read_again_after_it_was_put_back() {
+    let (store, place) = (S3Server::start(), Place::new());
+    let content = write_history(&store, &place).await;
+    let server = place.start("data", &store, &[]).expect("a server");
+    let names = store.names().into_iter().filter(|name| name.contains("/filed/"));
+    let objects: Vec<_> = names.filter_map(|name| Some((store.object(&name)?, name))).collect();
+    for (object, name) in &objects {
+        store.replace(name, Some(object.iter().map(|byte| !byte).collect()));
+    }
+    let read = send(&server, Request::get("long?offset=-1")).await;
+    assert!(read.summary().contains("corrupt"), "{}", read.summary());
+    objects.into_iter().for_each(|(object, name)| store.replace(&name, Some(object)));
+    // A damaged piece that was read ahead may fail one more read.
+    until("the repair", async || {
+        let read = Client::new(server.address).send(&Request::get("long?offset=-1")).await;
+        read.is_ok_and(|read| read.body == content)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_erasure_reaches_the_archive_and_its_history() {
     let (store, place) = (S3Server::start(), Place::new());
     let mut content = write_history(&store, &place).await;

@@ -190,6 +190,9 @@ pub trait File: Send + Sync {
         None
     }
 
+    /// Drops cached data after damage was found, so that the next read sees a repair.
+    fn forget_cached(&self) {}
+
     /// The length of the file in bytes.
     fn len(&self) -> io::Result<u64>;
 

@@ -60,7 +60,7 @@ impl OffloadedFile {
 impl Drop for OffloadedFile {
     fn drop(&mut self) {
         // The log may have replaced the segment to erase messages in it.
-        self.pieces.forget(self.stub.object);
+        self.forget_cached();
     }
 }
 
@@ -98,6 +98,10 @@ impl File for OffloadedFile {
 
     fn set_len(&self, _: u64) -> io::Result<()> {
         Err(ErrorKind::Unsupported.into())
+    }
+
+    fn forget_cached(&self) {
+        self.pieces.forget(self.stub.object);
     }
 
     fn offloaded(&self) -> Option<Offloaded> {

@@ -179,6 +179,7 @@ impl FiledReader {
     }
 
     pub(crate) fn corrupt(&self, what: &str) -> StorageError {
+        self.file.forget_cached();
         let path = self.cover.path(std::path::Path::new(""));
         StorageError::Corrupt(format!("{}: {what}", path.display()))
     }
