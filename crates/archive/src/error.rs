@@ -26,11 +26,11 @@ pub enum ArchiveError {
     /// There is no archive at the URL.
     #[error(
         "{0}: there is no archive. `streamkeeper backup DIR {0}` creates one. If there should be \
-         one, check the prefix"
+         one, check the prefix, and whether its objects were deleted"
     )]
     None(String),
     /// No backup to the archive has ever been completed.
-    #[error("{0}: the archive has no complete backup yet")]
+    #[error("{0}: the archive has no complete backup yet, or its manifests (cuts/) are lost")]
     Incomplete(String),
     /// All states are younger than the requested time.
     #[error("{url}: the oldest state in the archive is of {}, after the requested time", oldest.to_rfc3339())]

@@ -9,10 +9,10 @@ use super::machine::Event;
 use super::manifests::named;
 use super::upkeep::Wait;
 use super::writer::Writer;
-use crate::ArchiveError;
 use crate::format::{FiledName, FiledObject, Name};
 use crate::head::{read_id, read_manifest};
 use crate::verify::Checker;
+use crate::{ArchiveError, Restore};
 
 /// Size of the filed segments after which an audit reads no further one.
 const READ_BYTES: u64 = 256 << 20;
@@ -49,10 +49,37 @@ impl Writer {
             }
         }
         if needs_copy {
-            self.progress.send_modify(|progress| progress.needs_copy = true);
-            self.apply(Ok(Event::Lost));
+            self.begin_copy();
         }
         Ok(is_repaired || needs_copy)
+    }
+
+    /// A short audit by listings, because the disk may be gone after the stop. Returns whether a
+    /// repair has begun.
+    pub(super) async fn audit_at_stop(&self) -> bool {
+        let Err(error) = self.find_newest_state().await else { return false };
+        let is_gone = matches!(error, ArchiveError::None(_) | ArchiveError::Incomplete(_));
+        let is_damaged = is_gone || error.is_damage();
+        if is_damaged {
+            self.report_damage(&error);
+            self.begin_copy();
+        }
+        is_damaged
+    }
+
+    /// Fails if a manifest, a step or a filed segment of the newest state is missing.
+    async fn find_newest_state(&self) -> Result<(), ArchiveError> {
+        let (state, listed) =
+            (Restore::find(&self.bucket, None).await?, self.bucket.filed().await?);
+        let steps = (state.next_step()..self.progress.borrow().next_step).map(Name::Step);
+        let filed = state.cut.filed.iter().map(|filed| Name::Filed(filed.name));
+        let mut missing = steps.chain(filed.filter(|name| !listed.contains_key(name)));
+        missing.next().map_or(Ok(()), |name| Err(self.bucket.missing(name).into()))
+    }
+
+    fn begin_copy(&self) {
+        self.progress.send_modify(|progress| progress.needs_copy = true);
+        self.apply(Ok(Event::Lost));
     }
 
     /// The filed segments to read: those that are not listed with their size, and some that were

@@ -53,8 +53,10 @@ pub(super) struct Machine {
     /// Consecutive failures.
     failures: u32,
     is_refused: bool,
-    /// More is durable than the last step contained.
+    /// The next request is due at once.
     has_more: bool,
+    /// A step has succeeded since the last claim.
+    has_stepped: bool,
 }
 
 impl Machine {
@@ -64,9 +66,14 @@ impl Machine {
             Event::Claimed { is_new_term } => {
                 Self { is_claimed: true, has_copy: !is_new_term, has_more: true, ..well }
             }
-            Event::Stepped { is_complete } => Self { has_more: !is_complete, ..well },
+            Event::Stepped { is_complete } => {
+                Self { has_more: !is_complete, has_stepped: true, ..well }
+            }
             Event::Copied => Self { has_copy: true, ..self },
-            Event::Lost => Self { is_claimed: false, has_copy: false, has_more: false, ..well },
+            // Appends are lost until a claim finds the take-over. Only repeated claims wait.
+            Event::Lost => {
+                Self { has_more: self.has_stepped, is_fenced: self.is_fenced, ..Self::default() }
+            }
             Event::Failed { is_refused } => {
                 Self { failures: self.failures.saturating_add(1), is_refused, ..self }
             }
@@ -133,6 +140,16 @@ mod tests {
         }
         assert_eq!(after(&[new, stepped]).pause(INTERVAL), INTERVAL);
         assert_eq!(after(&[new, Stepped { is_complete: false }]).pause(INTERVAL), Duration::ZERO);
+    }
+
+    #[test]
+    fn only_the_first_claim_after_a_step_follows_at_once() {
+        use Event::{Claimed, Lost, Stepped};
+        let claimed = Claimed { is_new_term: false };
+        let lost = after(&[claimed, Stepped { is_complete: true }, Lost]);
+        assert_eq!(lost.pause(INTERVAL), Duration::ZERO);
+        assert_eq!(lost.on(Lost).pause(INTERVAL), INTERVAL);
+        assert_eq!(lost.on(claimed).on(Lost).pause(INTERVAL), INTERVAL);
     }
 
     #[test]

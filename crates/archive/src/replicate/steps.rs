@@ -22,7 +22,7 @@ const PARALLEL_PARTS: usize = 4;
 const LOOK: Duration = Duration::from_secs(10);
 /// Maximum pause between attempts while the server stops.
 const LAST_PAUSE: Duration = Duration::from_millis(500);
-/// Maximum wait for the step that marks a stop.
+/// Maximum wait for the audit at a stop, and for the step that marks it.
 const MARKING: Duration = Duration::from_secs(3);
 
 /// A step that is ready to be sent. It stays the same until its outcome is known.
@@ -39,7 +39,7 @@ pub(super) struct Ready {
 impl Writer {
     /// Sends steps until the server is fenced, or until everything is sent after a stop.
     pub(super) async fn send_steps(&self, mut stopping: watch::Receiver<bool>) {
-        let mut ready = None;
+        let (mut ready, mut is_audited) = (None, false);
         loop {
             let (machine, silence) = {
                 let progress = self.progress.borrow();
@@ -63,6 +63,11 @@ impl Writer {
                 return;
             }
             if *stopping.borrow() && is_complete {
+                if !std::mem::replace(&mut is_audited, true)
+                    && timeout(MARKING, self.audit_at_stop()).await == Ok(true)
+                {
+                    continue;
+                }
                 return self.progress.send_modify(|progress| progress.is_finished = true);
             }
             self.pause(machine, &mut stopping).await;

@@ -74,6 +74,19 @@ async fn a_prefix_that_was_deleted_gets_a_new_copy() {
 }
 
 #[tokio::test]
+async fn a_stop_replaces_objects_that_were_lost_after_the_last_audit() {
+    for folder in ["/", "/cuts/", "/steps/", "/filed/"] {
+        let store = S3Server::start();
+        let mut kit = archived(&store, quick()).await;
+        let lost = store.names().into_iter().filter(|name| name.contains(folder));
+        lost.for_each(|name| store.replace(&name, None));
+        let contents = kit.contents().await;
+        kit.stop().await;
+        assert_eq!(restored(&store.bucket("a")).await, contents, "{folder}");
+    }
+}
+
+#[tokio::test]
 async fn a_lost_object_of_a_stub_stays_reported() {
     let store = S3Server::start();
     let kit = archived(&store, ArchiveOptions { local_bytes: Some(0), ..quick() }).await;
