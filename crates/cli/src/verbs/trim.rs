@@ -99,7 +99,9 @@ fn report(stream: &Stream, trimmed: &Trimmed, format: Format) -> Result<(), Fail
     }
     let (url, size) = (stream.url(), bytesize::ByteSize(trimmed.bytes));
     note(match trimmed.messages {
-        0 => format!("nothing to delete: {url} begins at {earliest}"),
+        0 => format!(
+            "nothing to delete: {url} begins at {earliest}. Only whole messages are deleted, and one may have many lines"
+        ),
         1 => format!("deleted: 1 message ({size}) of {url}, before {earliest}"),
         count => format!("deleted: {count} messages ({size}) of {url}, before {earliest}"),
     });
