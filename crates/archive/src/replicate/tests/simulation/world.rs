@@ -268,7 +268,7 @@ impl World {
         {
             return;
         }
-        let objects = self.listing().await;
+        let (log, objects) = (server.log.clone(), self.listing().await);
         let lost = objects.choose(&mut self.random).unwrap();
         let content =
             self.random.random_bool(0.5).then(|| "?".repeat(Step::MAX_CLAIM_BYTES as usize + 1));
@@ -277,7 +277,11 @@ impl World {
             Some(content) => drop(self.objects.put(&lost.location, content.into()).await.unwrap()),
             None => self.objects.delete(&lost.location).await.unwrap(),
         }
-        sleep(6 * PERIOD).await;
+        for _ in 0..6 {
+            // A new copy needs the journal to be filed, by a thread that runs in real time.
+            server::settle(&log).await;
+            sleep(PERIOD).await;
+        }
         self.outcomes.push("repaired");
     }
 
@@ -323,8 +327,11 @@ impl World {
             let is_archived = |(time, _): &mut (Option<Instant>, u64)| {
                 lag.is_zero() || time.is_some_and(|time| time.elapsed() > lag)
             };
-            self.promised
-                .extend(machine.waiting.extract_if(.., is_archived).map(|(_, number)| number));
+            for (time, number) in machine.waiting.extract_if(.., is_archived) {
+                let is_late = time.is_some() && self.given_up.contains(&number);
+                self.outcomes.extend(is_late.then_some("reported late"));
+                self.promised.insert(number);
+            }
         }
     }
 
