@@ -61,7 +61,10 @@ impl Run {
             }
             let Some(id) = id.filter(|_| head.status == 200) else { continue };
             let stream = &mut self.model.streams[id];
-            if stream.epoch == ANY_EPOCH && stream.end() > stream.own {
+            let last = stream.messages[stream.own..].last();
+            if stream.epoch == ANY_EPOCH
+                && last.is_some_and(|last| stream.former_epoch(*last).is_none())
+            {
                 stream.epoch = head.next_offset()[..16].to_owned();
             }
             let stream = &self.model.streams[id];

@@ -317,6 +317,9 @@ impl Run {
         if !restarts.is_empty() && self.chance(70) {
             let restart = *self.pick(restarts);
             self.site.restart(restart).await;
+            if matches!(restart, super::site::Restart::Backup) {
+                self.model.restore();
+            }
         } else {
             self.site.note("pause".to_owned());
             tokio::time::sleep(Duration::from_millis(80)).await;

@@ -35,6 +35,8 @@ pub(super) struct Stream {
     pub(super) retention: Option<Retention>,
     /// The first half of the offsets after its own messages. Zeros until the server has shown it.
     pub(super) epoch: String,
+    /// The epoch before each restore, with the number of messages that the model had then.
+    pub(super) former_epochs: Vec<(usize, String)>,
     pub(super) source: Option<Id>,
     /// Indexes of all its messages in the model, including the trimmed ones.
     pub(super) messages: Vec<usize>,
@@ -67,6 +69,11 @@ pub(super) struct Model {
 }
 
 impl Stream {
+    /// The epoch of one of its own messages, if that is older than a restore.
+    pub(super) fn former_epoch(&self, index: usize) -> Option<&str> {
+        self.former_epochs.iter().find(|(until, _)| index < *until).map(|(_, epoch)| &epoch[..])
+    }
+
     pub(super) fn new(name: String, kind: Kind) -> Self {
         Self {
             name,
@@ -74,6 +81,7 @@ impl Stream {
             is_folded: false,
             retention: None,
             epoch: ANY_EPOCH.to_owned(),
+            former_epochs: Vec::new(),
             source: None,
             messages: Vec::new(),
             first: 0,
@@ -129,9 +137,19 @@ impl Model {
 
     /// Like [`Self::offset`], for a known position. A fork has the offsets of its source.
     pub(super) fn offset_at(&self, stream: &Stream, number: usize, position: u64) -> OffsetToken {
-        let owner = stream.messages[..number].last().map(|index| self.messages[*index].1);
-        let epoch = owner.map_or(ANY_EPOCH, |owner| &self.streams[owner].epoch);
+        let epoch = stream.messages[..number].last().map_or(ANY_EPOCH, |index| {
+            let owner = &self.streams[self.messages[*index].1];
+            owner.former_epoch(*index).unwrap_or(&owner.epoch)
+        });
         format!("{epoch}_{position:016}").as_str().into()
+    }
+
+    /// Later messages get offsets with another first half.
+    pub(super) fn restore(&mut self) {
+        for stream in &mut self.streams {
+            let epoch = std::mem::replace(&mut stream.epoch, ANY_EPOCH.to_owned());
+            stream.former_epochs.push((self.messages.len(), epoch));
+        }
     }
 
     pub(super) fn create(&mut self, stream: Stream) -> Result<Id, Refusal> {
