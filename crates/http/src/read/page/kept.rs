@@ -123,7 +123,7 @@ fn file_in_memory() -> Option<File> {
 /// The copy of a kept page in a file, in the extensions of its response. It is gone when the cache
 /// drops the page, so slow clients hold no file descriptors.
 ///
-/// Taking such a small page away from hyper, as a [`FilePage`](super::FilePage), would cost a tenth.
+/// Taking such a small page away from hyper, as a [`FilePage`](super::FilePage), costs a tenth.
 #[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct FileCopy(Weak<KeptPage>);
