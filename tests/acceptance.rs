@@ -1,9 +1,8 @@
-//! The product as its users see it: over HTTP, in its documents, and with the data and programs of
-//! earlier releases.
+//! The product as its users see it: over HTTP, and with the data and programs of earlier
+//! releases.
 #![allow(clippy::unwrap_used, reason = "a failed test panics")]
 
 mod blackbox;
-mod docs;
 mod matrix;
 mod model;
 mod releases;

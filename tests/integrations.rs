@@ -1,8 +1,9 @@
-//! The product with other programs: browsers, tools for deployment, and frameworks of JavaScript
-//! and Python.
+//! The product with other programs: browsers, tools for deployment, the commands of the documents,
+//! and frameworks of JavaScript and Python.
 #![allow(clippy::unwrap_used, reason = "a failed test panics")]
 
 mod browser;
 mod deploy;
+mod docs;
 mod frameworks;
 mod python;

@@ -38,9 +38,10 @@ pub(crate) fn id(number: u128) -> StreamId {
     StreamId::new(Uuid::from_u128(number << 64 | number.wrapping_mul(ODD) & u128::from(u64::MAX)))
 }
 
-/// Options that disable merging.
-fn options() -> LogOptions {
-    LogOptions { merge_width: 1000, ..LogOptions::default() }
+/// Options that disable merging. Segments are small, because the default size would need a reserve
+/// of 96 MiB in each test.
+pub(crate) fn options() -> LogOptions {
+    LogOptions { merge_width: 1000, segment_bytes: 2 << 20, ..LogOptions::default() }
 }
 
 pub(crate) fn batch(messages: &[&str]) -> Option<Batch> {

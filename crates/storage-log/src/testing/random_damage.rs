@@ -25,11 +25,11 @@ use streamkeeper_storage::{Range, Storage};
 
 use self::loss::{ExpectedLoss, damage, loss_of_changes};
 use crate::env::Env;
-use crate::testing::fixture::{Fixture, wait};
+use crate::testing::fixture::{Fixture, options, wait};
 use crate::testing::{SimEnv, from_env, stride};
 use crate::tools::check::{Repair, check_in};
 use crate::tools::import::import_in;
-use crate::{LogOptions, LogStorage, export_in};
+use crate::{LogStorage, export_in};
 
 const DIR: &str = "/log";
 /// Number of runs of a test, unless the environment sets another number.
@@ -132,12 +132,11 @@ fn disk(files: &Files) -> SimEnv {
 /// The content that clients read: every stream from its earliest message on, inherited data
 /// included.
 fn contents(disk: &SimEnv) -> Result<Contents, String> {
-    let options = LogOptions { merge_width: 1000, ..LogOptions::default() };
     // Works on a copy, because opening the log files its journal.
     let copy = self::disk(&disk.files());
     let env: Arc<dyn Env> = Arc::new(copy);
     let (log, report) =
-        LogStorage::open_in(env, Path::new(DIR), options).map_err(|error| error.to_string())?;
+        LogStorage::open_in(env, Path::new(DIR), options()).map_err(|error| error.to_string())?;
     if !report.damage.is_empty() {
         return Err(report.damage.join("; "));
     }

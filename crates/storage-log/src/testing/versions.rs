@@ -13,10 +13,10 @@ use crate::files::crc32c;
 use crate::files::filed::{Cover, FiledWriter};
 use crate::files::format::FORMAT;
 use crate::testing::SimEnv;
-use crate::testing::fixture::{Fixture, contents, contents_in, id};
+use crate::testing::fixture::{Fixture, contents, contents_in, id, options};
 use crate::{
-    BackupError, ImportError, LogOptions, LogStorage, OpenError, Repair, backup, check,
-    check_format, check_in, export, export_in, import,
+    BackupError, ImportError, LogStorage, OpenError, Repair, backup, check, check_format, check_in,
+    export, export_in, import,
 };
 
 type Files = BTreeMap<PathBuf, Vec<u8>>;
@@ -47,7 +47,7 @@ fn refusals(log: &Fixture) -> Vec<String> {
     };
     let checked = [Repair::Nothing, Repair::Mark, Repair::Truncate, Repair::Drop]
         .map(|repair| open(check(&dir, repair, &mut |_, _| {}).unwrap_err()));
-    let started = LogStorage::open(&dir, LogOptions::default()).map(drop).unwrap_err();
+    let started = LogStorage::open(&dir, options()).map(drop).unwrap_err();
     let exported = export(&dir, "", &mut export_of, &mut |_, _| {}).unwrap_err();
     let backed_up = match backup(&dir, &log.sibling("backup")).unwrap_err() {
         BackupError::Unreadable { source, .. } => open(source),
@@ -135,7 +135,7 @@ fn a_newer_state_is_refused_by_everything_that_reads_it() {
     writer.end_stream(id(1), &StreamName::new("a").unwrap(), b"\x04of tomorrow").unwrap();
     writer.finish().unwrap();
     let before = files(&log);
-    let started = LogStorage::open(&log.path(), LogOptions::default()).map(drop).unwrap_err();
+    let started = LogStorage::open(&log.path(), options()).map(drop).unwrap_err();
     let checked = check(&log.path(), Repair::Drop, &mut |_, _| {}).unwrap_err();
     let exported = export(&log.path(), "", &mut Vec::new(), &mut |_, _| {}).unwrap_err();
     for said in [started.to_string(), checked.to_string(), exported.to_string()] {
@@ -191,8 +191,7 @@ fn an_upgrade_that_is_cut_short_is_done_again() {
             disk.write_file(&path, &bytes).unwrap();
         }
         disk.crash_at(nth);
-        let opened =
-            LogStorage::open_in(Arc::new(disk.clone()), dir, LogOptions::default()).map(drop);
+        let opened = LogStorage::open_in(Arc::new(disk.clone()), dir, options()).map(drop);
         let whole = opened.is_ok() && !disk.is_down();
         disk.crash();
         match &disk.read_file(format).unwrap()[..] {
@@ -219,7 +218,7 @@ fn a_damaged_file_stops_the_start_and_is_repaired() {
     let mut log = log();
     let before = log.contents();
     fs::write(log.path().join(FORMAT), "streamkeeper-l").unwrap();
-    let refused = LogStorage::open(&log.path(), LogOptions::default()).map(drop).unwrap_err();
+    let refused = LogStorage::open(&log.path(), options()).map(drop).unwrap_err();
     assert!(refused.to_string().contains("`streamkeeper log check DIR --repair`"), "{refused}");
     assert_eq!(log.check(Repair::Nothing).findings.len(), 1);
     assert!(log.check(Repair::Mark).repaired.is_some());
