@@ -52,14 +52,16 @@ mod tests {
 
     #[tokio::test]
     async fn workers_are_told_in_turns_until_the_end() {
-        let until = Instant::now() + after(9, 10_000);
+        let until = Instant::now() + Duration::from_secs(600);
         let mut due = start(10_000, 2, until).unwrap();
         let (mut second, mut first) = (due.pop().unwrap(), due.pop().unwrap());
         let (Some(a), Some(b)) = (first.recv().await, second.recv().await) else {
             panic!("nobody was told")
         };
         assert_eq!(b - a, after(1, 10_000));
-        while let Some(time) = first.recv().await {
+        let until = Instant::now() + after(9, 10_000);
+        let mut only = start(10_000, 1, until).unwrap().remove(0);
+        while let Some(time) = only.recv().await {
             assert!(time <= until);
         }
     }
