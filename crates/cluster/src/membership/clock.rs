@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn the_time_since_boot_advances() {
-        let (clock, begun) = (LeaseClock::default(), Instant::now());
+        let (begun, clock) = (Instant::now(), LeaseClock::default());
         std::thread::sleep(Duration::from_millis(20));
         assert!(clock.now() >= begun + Duration::from_millis(19));
         assert!(since_boot() > Duration::ZERO);
