@@ -81,8 +81,7 @@ async fn a_damaged_object_is_read_again_after_it_was_put_back() {
     objects.into_iter().for_each(|(object, name)| store.replace(&name, Some(object)));
     // A damaged piece that was read ahead may fail one more read.
     until("the repair", async || {
-        let read = Client::new(server.address).send(&Request::get("long?offset=-1")).await;
-        read.is_ok_and(|read| read.body == content)
+        send(&server, Request::get("long?offset=-1")).await.body == content[..64 << 10]
     })
     .await;
 }
