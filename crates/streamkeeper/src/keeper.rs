@@ -236,7 +236,7 @@ impl Streamkeeper {
     }
 
     /// Whether live reads have been asked to end.
-    fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         self.system.runtime.closing.has_begun()
     }
 

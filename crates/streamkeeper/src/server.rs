@@ -102,6 +102,9 @@ pub trait ServerExt: sealed::Sealed {
 
     /// Waits until live reads and live appends are asked to end, for a shutdown. Cancel safe.
     fn live_requests_end(&self) -> impl Future<Output = ()> + Send;
+
+    /// Whether [`live_requests_end`](Self::live_requests_end) would complete. Takes no lock.
+    fn ends_live_requests(&self) -> bool;
 }
 
 impl ServerExt for Streamkeeper {
@@ -159,6 +162,10 @@ impl ServerExt for Streamkeeper {
 
     async fn live_requests_end(&self) {
         self.closing().await;
+    }
+
+    fn ends_live_requests(&self) -> bool {
+        self.is_closing()
     }
 }
 

@@ -1,17 +1,15 @@
 //! The memory budget of large responses: data that was read but not yet sent to its clients.
 
 use std::any::Any;
-use std::future::poll_fn;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::OthersFirst;
+use super::{OthersFirst, yield_once};
 use crate::config::MAX_WAIT;
 
 /// Responses that buffer at most this many bytes are not counted. The connection limit bounds their
@@ -93,15 +91,7 @@ impl Budget {
 /// Is pending once. A connection that has data polls its body for more, then sends what it has, and
 /// does not poll again while its client stalls. In a queue, such a body would block all behind it.
 async fn before_queueing() {
-    let mut was_polled = false;
-    poll_fn(|context| {
-        if std::mem::replace(&mut was_polled, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
+    yield_once().await;
 }
 
 /// A kind of work, with its cost per byte.

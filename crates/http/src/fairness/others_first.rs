@@ -2,10 +2,9 @@
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll};
 
-use futures::task::AtomicWaker;
+use super::wake_flag::WakeFlag;
 
 /// Completes after all ready tasks have run, including those whose sockets have become ready.
 ///
@@ -15,37 +14,19 @@ use futures::task::AtomicWaker;
 #[doc(hidden)]
 #[derive(Debug, Default)]
 #[must_use = "a future does nothing unless it is awaited"]
-pub struct OthersFirst(Option<Arc<YieldState>>);
-
-#[derive(Debug, Default)]
-struct YieldState {
-    is_done: AtomicBool,
-    task: AtomicWaker,
-}
-
-impl Wake for YieldState {
-    fn wake(self: Arc<Self>) {
-        self.is_done.store(true, Ordering::Release);
-        self.task.wake();
-    }
-}
+pub struct OthersFirst(Option<Arc<WakeFlag>>);
 
 impl Future for OthersFirst {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let Some(state) = &self.0 else {
-            let state = Arc::new(YieldState::default());
-            state.task.register(context.waker());
-            let waker = Waker::from(state.clone());
-            // The first poll asks the runtime to call the waker after the other tasks. It has no
-            // other effect.
-            _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&waker));
-            self.0 = Some(state);
-            return Poll::Pending;
-        };
-        state.task.register(context.waker());
-        if state.is_done.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+        if let Some(flag) = &self.0 {
+            return flag.poll(context, |_| Poll::Ready(()));
+        }
+        // The first poll asks the runtime to call the waker after the other tasks. It has no other
+        // effect.
+        let flag = self.0.insert(Arc::default());
+        flag.poll(context, |context| pin!(tokio::task::yield_now()).poll(context))
     }
 }
 

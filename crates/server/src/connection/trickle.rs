@@ -17,7 +17,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
 /// Time between two polls of the reactor.
-const PAUSE: Duration = Duration::from_millis(4);
+const PAUSE: Duration = Duration::from_millis(5);
 
 /// Number of live appends from which on they are read in rounds.
 const MANY: usize = 16;

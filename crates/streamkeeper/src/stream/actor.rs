@@ -445,12 +445,13 @@ impl State {
         if let Some((origin, id)) = effect.released {
             self.host.ended(*origin, id);
         }
+        // tokio runs the task next that was woken last, and queues the others. Followers may wait:
+        // unlike a writer or a long-poll, they hold up no further request.
+        if effect.view.is_some() && self.views.gauge().followers() > 0 {
+            self.views.notify();
+        }
         answer.send();
-        // Readers are woken last, because tokio runs the task first that was woken last.
         if let Some(view) = &effect.view {
-            if self.views.gauge().followers() > 0 {
-                self.views.notify();
-            }
             self.waiters.wake(view);
         }
     }

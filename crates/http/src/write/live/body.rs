@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::config::MAX_WAIT;
 use crate::fairness::budget::{Pacer, Work};
+use crate::fairness::wake_flag::WakeFlag;
 use crate::request::body::Arriving;
 use crate::request::lease::Lease;
 use crate::{Api, Denied, Problem};
@@ -41,6 +43,8 @@ pub(super) struct LiveBody<'a, B> {
     /// Wakes a silent writer to check its pause and its lease. Only set again after it has fired,
     /// not for each piece.
     timer: Pin<Box<Sleep>>,
+    /// The waker of these three. Polling them after each token would cost several cache misses.
+    pause_ends: Arc<WakeFlag>,
     /// The memory for an incomplete message.
     reserved: Option<Arriving<'a>>,
     /// The data for the next piece.
@@ -67,6 +71,7 @@ where
             interrupted: Box::pin(append.watch()),
             closing: Box::pin(api.keeper.live_requests_end()),
             timer: Box::pin(sleep(Duration::ZERO)),
+            pause_ends: Arc::default(),
             reserved: None,
             arrived: Vec::new(),
             large_piece: None,
@@ -141,22 +146,32 @@ where
         if let Some(error) = self.error.take_if(|_| self.arrived.is_empty()) {
             return Poll::Ready(Err(error));
         }
-        if self.closing.poll_unpin(context).is_ready() {
+        if self.api.keeper.ends_live_requests() {
             return Poll::Ready(Err(shutting_down()));
         }
         if !self.arrived.is_empty() || self.has_ended {
             return Poll::Ready(Ok(()));
         }
+        self.pause_ends.clone().poll(context, |context| self.poll_pause(context, since)).map(Err)
+    }
+
+    /// Waits for a reason to end a live append that has been silent `since`.
+    fn poll_pause(&mut self, context: &mut Context<'_>, since: Instant) -> Poll<Problem> {
+        if self.closing.poll_unpin(context).is_ready() {
+            return Poll::Ready(shutting_down());
+        }
         if let Poll::Ready(error) = self.interrupted.poll_unpin(context) {
-            return Poll::Ready(Err(error.into()));
+            return Poll::Ready(error.into());
         }
         loop {
             ready!(self.timer.as_mut().poll(context));
             let (now, idle) = (Instant::now(), self.api.options.live_append_idle);
             let idle_at = since + if idle.is_zero() { MAX_WAIT } else { idle.min(MAX_WAIT) };
-            self.check_lease()?;
+            if self.lease.has_ended() {
+                return Poll::Ready(expired());
+            }
             if idle_at <= now {
-                return Poll::Ready(Err(idle_for(idle)));
+                return Poll::Ready(idle_for(idle));
             }
             self.timer.as_mut().reset(self.lease.next_check(now).unwrap_or(idle_at).min(idle_at));
         }

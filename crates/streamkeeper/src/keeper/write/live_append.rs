@@ -227,77 +227,69 @@ impl LiveAppend {
         LiveWriter::new(self)
     }
 
+    /// Stores whole messages. Each token allocates this future, so it is flat, and its rare steps
+    /// are boxed.
     async fn store(
         &mut self,
-        messages: Option<Batch>,
+        mut messages: Option<Batch>,
         closes: bool,
     ) -> Result<(), LiveAppendError> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
-        if messages.is_none() && !closes {
-            return Ok(());
-        }
         // Stays if this call is dropped.
         self.failed = Some(AppendError::from(Unavailable::OutcomeUnknown).into());
-        self.failed = self.frame_and_commit(messages, closes).await.err();
+        let mut valid = Ok(());
+        if let Some(lines) = messages.as_ref().filter(|_| self.content_type.is_json()) {
+            (messages, valid) = framing::frame_lines(&self.keeper.system.runtime, lines).await;
+        }
+        let committed = match self.append_of(messages, closes && valid.is_ok()) {
+            Some(append) => self.commit(&append).await,
+            None => Ok(()),
+        };
+        self.failed = committed.and(valid.map_err(AppendError::from)).err().map(Into::into);
         self.failed.clone().map_or(Ok(()), Err)
     }
 
-    async fn frame_and_commit(
-        &mut self,
-        messages: Option<Batch>,
-        closes: bool,
-    ) -> Result<(), LiveAppendError> {
-        let (batch, valid) = match messages {
-            Some(lines) if self.content_type.is_json() => {
-                framing::frame_lines(&self.keeper.system.runtime, &lines).await
-            }
-            messages => (messages, Ok(())),
-        };
-        let closes = closes && valid.is_ok();
-        if batch.is_some() || closes {
-            self.commit(batch, closes).await?;
-        }
-        Ok(valid.map_err(AppendError::from)?)
+    fn append_of(&self, batch: Option<Batch>, close: bool) -> Option<Arc<Append>> {
+        (batch.is_some() || close).then(|| {
+            let content_type = batch.is_some().then(|| self.content_type.clone());
+            let if_match = self.if_match.clone();
+            Arc::new(Append { content_type, batch, if_match, close, ..Append::default() })
+        })
     }
 
-    async fn commit(&mut self, batch: Option<Batch>, close: bool) -> Result<(), AppendError> {
-        let size = batch.as_ref().map_or(0, Batch::size);
-        let append = Arc::new(Append {
-            content_type: batch.is_some().then(|| self.content_type.clone()),
-            batch,
-            if_match: self.if_match.clone(),
-            close,
-            ..Append::default()
-        });
-        let appended = self.commit_when_room(append).await?;
-        if size > 0 && !std::mem::replace(&mut self.has_begun, true) {
+    async fn commit(&mut self, append: &Arc<Append>) -> Result<(), AppendError> {
+        self.tail = match self.submit(append).await {
+            Err(AppendError::Unavailable(Unavailable::Overloaded)) => {
+                Box::pin(self.submit_when_room(append)).await?.next_offset
+            }
+            appended => appended?.next_offset,
+        };
+        if let Some(batch) = &append.batch
+            && !std::mem::replace(&mut self.has_begun, true)
+        {
             // Others may have appended since this append was started.
             let incarnation =
                 Incarnation { id: self.id, lineage: self.lineage.as_deref().unwrap_or_default() };
-            let start = appended.next_offset.position().saturating_sub(size);
-            self.start = incarnation.offset(start);
+            self.start = incarnation.offset(self.tail.position().saturating_sub(batch.size()));
         }
-        self.tail = appended.next_offset;
         self.if_match = self.if_match.take().map(|_| IfMatch::tail(self.tail));
         Ok(())
     }
 
+    fn submit(&self, append: &Arc<Append>) -> impl Future<Output = Result<Appended, AppendError>> {
+        self.keeper.append_framed(&self.name, append.clone(), self.trace.as_ref())
+    }
+
     /// Waits instead of failing while too many requests are pending.
-    async fn commit_when_room(&self, append: Arc<Append>) -> Result<Appended, AppendError> {
+    async fn submit_when_room(&self, append: &Arc<Append>) -> Result<Appended, AppendError> {
         let overloaded = AppendError::Unavailable(Unavailable::Overloaded);
-        let first =
-            self.keeper.append_framed(&self.name, append.clone(), self.trace.as_ref()).await;
-        if first.as_ref().err() != Some(&overloaded) {
-            return first;
-        }
         let deadline = Instant::now() + ROOM_PATIENCE;
         let waiting = self.keeper.system.runtime.permit_notifier().register();
         loop {
             let returned = waiting.returned();
-            let retried =
-                self.keeper.append_framed(&self.name, append.clone(), self.trace.as_ref()).await;
+            let retried = self.submit(append).await;
             if retried.as_ref().err() != Some(&overloaded) {
                 return retried;
             }
