@@ -103,16 +103,20 @@ async fn with_keys_metrics_need_the_permission_of_operators() {
 #[tokio::test]
 async fn reads_from_the_cache_of_pages_are_counted() {
     let server = binary::start(&["--admin-listen", "127.0.0.1:0"]);
-    let stream = Stream::create(binary::address_of(&server), "text/plain").await;
-    stream.append("x".repeat(100_000)).await;
-    for _ in 0..10 {
-        assert_eq!(stream.bytes().await.len(), 100_000);
+    let admin = operators_of(&server).await;
+    // The last page is too small for the cache.
+    for (size, hits) in [(100_000, 9.0), (40_000, 18.0), (30_000, 18.0)] {
+        let stream = Stream::create(binary::address_of(&server), "text/plain").await;
+        stream.append("x".repeat(size)).await;
+        for _ in 0..10 {
+            assert_eq!(stream.bytes().await.len(), size);
+        }
+        // The page grows with its stream.
+        for more in 1..=3 {
+            stream.append("y").await;
+            assert_eq!(stream.bytes().await.len(), size + more);
+        }
+        let text = scrape(&admin).await;
+        assert_eq!(value(&text, "streamkeeper_page_cache_hits_total"), hits, "{size}");
     }
-    // The page grows with its stream.
-    for more in 1..=3 {
-        stream.append("y").await;
-        assert_eq!(stream.bytes().await.len(), 100_000 + more);
-    }
-    let text = scrape(&operators_of(&server).await).await;
-    assert_eq!(value(&text, "streamkeeper_page_cache_hits_total"), 9.0);
 }

@@ -7,18 +7,15 @@ use streamkeeper_testkit::{Connection, Request, Response, Stream};
 /// Enough loads for a page to be kept and served from the cache.
 const LOADS: usize = 8;
 
-/// The size of a message.
-const MESSAGE: usize = 50_000;
-
-fn message(letter: char) -> String {
-    letter.to_string().repeat(MESSAGE)
-}
+/// Sizes of messages. Three or four of them are a small page, which is read whole, or a large one.
+const SMALL: usize = 15_000;
+const LARGE: usize = 50_000;
 
 /// Creates a text stream with one message for each letter.
-async fn letters(server: &Shared, letters: &str) -> Stream {
+async fn letters(server: &Shared, letters: &str, size: usize) -> Stream {
     let stream = Stream::create(server.address(), "text/plain").await;
     for letter in letters.chars() {
-        stream.append(message(letter)).await;
+        stream.append(letter.to_string().repeat(size)).await;
     }
     stream
 }
@@ -38,46 +35,56 @@ async fn load(stream: &Stream, query: &str) -> Response {
 }
 
 /// Loads a page several times, and returns the first letter of each message.
-async fn initials(stream: &Stream, query: &str) -> String {
-    load(stream, query).await.text().chars().step_by(MESSAGE).collect()
+async fn initials(stream: &Stream, query: &str, size: usize) -> String {
+    load(stream, query).await.text().chars().step_by(size).collect()
 }
 
 #[tokio::test]
 async fn every_change_of_the_stream_is_seen() {
+    load_after_changes(SMALL).await;
+    load_after_changes(LARGE).await;
+}
+
+async fn load_after_changes(size: usize) {
     // Its own server: an erasure changes the entity tags of all streams.
     let server = Shared::with(&["--long-poll-timeout", "42s"]);
-    let stream = letters(&server, "abc").await;
+    let stream = letters(&server, "abc", size).await;
     let patch = async |name, value| {
         stream.send(&Request::new("PATCH", &stream.path).header(name, value)).await.expect(200)
     };
-    assert_eq!(initials(&stream, "").await, "abc");
-    stream.append(message('d')).await;
-    assert_eq!(initials(&stream, "").await, "abcd");
+    assert_eq!(initials(&stream, "", size).await, "abc");
+    stream.append("d".repeat(size)).await;
+    assert_eq!(initials(&stream, "", size).await, "abcd");
     patch("Stream-Erase", "message:2").await;
-    assert_eq!(initials(&stream, "").await, "ab d");
+    assert_eq!(initials(&stream, "", size).await, "ab d");
     patch("Stream-Earliest-Offset", "message:1").await;
-    assert_eq!(initials(&stream, "").await, "b d");
+    assert_eq!(initials(&stream, "", size).await, "b d");
     stream.close().await;
     assert_eq!(load(&stream, "").await.header("stream-closed"), Some("true"));
     stream.delete().await;
     stream.send(&stream.put()).await.expect(201);
-    stream.append("e".repeat(4 * MESSAGE)).await;
-    assert_eq!(initials(&stream, "").await, "eeee");
+    stream.append("e".repeat(4 * size)).await;
+    assert_eq!(initials(&stream, "", size).await, "eeee");
 }
 
 #[tokio::test]
 async fn each_query_gets_its_own_page() {
+    load_with_queries(SMALL).await;
+    load_with_queries(LARGE).await;
+}
+
+async fn load_with_queries(size: usize) {
     let server = Shared::with(PATIENT);
-    let stream = letters(&server, "abcd").await;
+    let stream = letters(&server, "abcd", size).await;
     for _ in 0..2 {
         for (query, expected) in [
             (String::new(), "abcd"),
-            (format!("offset={}", offset(MESSAGE)), "bcd"),
-            (format!("offset={}", offset(MESSAGE + 7)), "bcd"),
+            (format!("offset={}", offset(size)), "bcd"),
+            (format!("offset={}", offset(size + 7)), "bcd"),
             ("offset=now-2".to_owned(), "cd"),
-            (format!("page-size={}", 3 * MESSAGE), "abc"),
+            (format!("page-size={}", 3 * size), "abc"),
         ] {
-            assert_eq!(initials(&stream, &query).await, expected, "{query}");
+            assert_eq!(initials(&stream, &query, size).await, expected, "{query}");
         }
     }
     let compressed = stream.send(&stream.get("").header("accept-encoding", "gzip")).await;
@@ -89,7 +96,7 @@ async fn messages_have_offsets_only_for_clients_that_want_them() {
     let server = Shared::with(PATIENT);
     let stream = Stream::create(server.address(), "application/json").await;
     let change = |key| {
-        let value = message('v');
+        let value = "v".repeat(LARGE);
         format!(
             r#"{{"type":"t","key":"{key}","value":"{value}","headers":{{"operation":"insert"}}}}"#
         )
@@ -106,7 +113,8 @@ async fn messages_have_offsets_only_for_clients_that_want_them() {
 #[tokio::test]
 async fn a_client_that_reads_late_gets_whole_pages() {
     let server = Shared::with(PATIENT);
-    let streams = [letters(&server, "abcdefghij").await, letters(&server, "klmnopq").await];
+    let streams =
+        [letters(&server, "abcdefghij", LARGE).await, letters(&server, "klmnopq", LARGE).await];
     let pages = [load(&streams[0], "").await.body, load(&streams[1], "").await.body];
     let mut connection = Connection::open(server.address()).await;
     let both = streams.each_ref().map(|stream| stream.get("").encode()).concat();
@@ -117,7 +125,7 @@ async fn a_client_that_reads_late_gets_whole_pages() {
     }
 }
 
-/// The page passes the limit of small pages and of the tail cache, and is then kept and extended.
+/// The page is kept, and is then extended beyond the limits of small pages and of the tail cache.
 #[tokio::test]
 async fn a_page_grows_with_its_stream() {
     let server = Shared::with(PATIENT);

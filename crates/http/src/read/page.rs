@@ -25,6 +25,7 @@ pub use self::kept::FileCopy;
 pub use self::pieces::{PagePiece, PagePieces};
 use super::render::Renderer;
 use crate::fairness::budget::SMALL_BYTES;
+use crate::fairness::yield_once;
 use crate::request::authorization::Authorization;
 use crate::request::condition::Conditions;
 use crate::request::lease::Lease;
@@ -48,8 +49,8 @@ pub(crate) fn try_now(
     if target.operation != Operation::Read || renderer.selects() || query.message.is_some() {
         return Err(target);
     }
-    let most = query.page_bytes.unwrap_or(u64::MAX).min(api.options.page_bytes).min(SMALL_BYTES);
-    match api.keeper.page_at_hand(name, query.from(), most) {
+    let most = query.page_bytes.unwrap_or(u64::MAX).min(api.options.page_bytes);
+    match api.keeper.page_at_hand(name, query.from(), most.min(kept::MIN_PAGE_BYTES)) {
         Some(Ok(page)) if page.size() as u64 <= SMALL_BYTES => {
             let read = PageRead::new(renderer, target, query);
             let open = read.small(page);
@@ -67,6 +68,9 @@ pub(super) async fn handle(
     name: &StreamName,
     query: &Query,
 ) -> Result<Response, Problem> {
+    // An append passes through the runtime's queue several times, and would wait for all loads each
+    // time. With two passes for a load, it waits for half of them.
+    yield_once().await;
     let mut read = PageRead::new(Renderer::new(api, query.projection.clone()), target, query);
     let open = read.open(name, query.from(), 0).await?;
     let caching = if open.page.up_to_date {
@@ -136,16 +140,6 @@ impl PageRead {
             if reader.is_folded() {
                 break;
             }
-            let wanted = pieces::memory_for(&api, &reader).max(least);
-            if wanted <= SMALL_BYTES {
-                let page = reader.whole().await?;
-                least = page.size() as u64;
-                if least <= SMALL_BYTES {
-                    return Ok(self.small(page));
-                }
-                // A message is larger than the page. It does not wait in memory for its permit.
-                continue;
-            }
             // The blocks of compressed pages are cached instead.
             let is_plain =
                 |page: &Page| !self.accepts_gzip || !self.may_compress(page, reader.left());
@@ -155,17 +149,32 @@ impl PageRead {
             {
                 return Ok(self.large(kept));
             }
+            // The page begins earlier than expected if the offset is inside a message.
+            let start = expected.map(|page| page.start);
+            let wanted = pieces::memory_for(&api, &reader).max(least);
+            if wanted <= SMALL_BYTES {
+                let page = reader.whole().await?;
+                least = page.size() as u64;
+                if least <= SMALL_BYTES {
+                    let small = self.small(page);
+                    if start == Some(small.page.start) {
+                        kept::loaded(&self.renderer, &small.page);
+                    }
+                    return Ok(small);
+                }
+                // A message is larger than the page. It does not wait in memory for its permit.
+                continue;
+            }
             let permit = api.budget.reserve(wanted).await?;
             api.budget.yield_now().await;
             let mut page = reader.begin(pieces::first_bytes(&reader)).await?;
             least = pieces::memory_for(&api, &reader);
             if least <= wanted {
                 page.chunks = pieces::read(&self.renderer, &page, &mut reader).await?;
-                let pieces = PagePieces::new(&self.renderer, page, Some(permit), Some(reader));
-                // The page begins earlier than expected if the offset is inside a message.
-                if expected.is_some_and(|expected| expected.start == pieces.page.start) {
-                    kept::loaded(&self.renderer, &pieces);
+                if start == Some(page.start) && reader.left() == 0 {
+                    kept::loaded(&self.renderer, &page);
                 }
+                let pieces = PagePieces::new(&self.renderer, page, Some(permit), Some(reader));
                 return Ok(self.large(pieces));
             }
         }

@@ -16,10 +16,13 @@ use streamkeeper::{Page, ReadFrom, StreamName};
 use streamkeeper_storage::FilePart;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::pieces::{PagePiece, PagePieces};
+use super::pieces::PagePieces;
 use crate::fairness::budget::attach_permit;
 use crate::read::cache::{Key, Kind};
 use crate::read::render::Renderer;
+
+/// Minimum size of a page. For a smaller one, the file saves too little copying.
+pub(super) const MIN_PAGE_BYTES: u64 = 32 << 10;
 
 /// Maximum size of a page. Copying it delays other tasks for some 200 µs.
 const MAX_PAGE_BYTES: u64 = 512 << 10;
@@ -60,7 +63,8 @@ impl Body {
 
 fn key(renderer: &Renderer, page: &Page) -> Option<Key> {
     let (start, end) = (page.start.position(), page.next_offset.position());
-    renderer.key(page, start, Kind::Page).filter(|_| end - start <= MAX_PAGE_BYTES)
+    let fits = (MIN_PAGE_BYTES..=MAX_PAGE_BYTES).contains(&(end - start));
+    renderer.key(page, start, Kind::Page).filter(|_| fits)
 }
 
 fn keep(renderer: &Renderer, key: Key, kept: Arc<KeptPage>, length: u64) {
@@ -92,20 +96,19 @@ pub(super) fn get(renderer: &Renderer, name: &StreamName, page: &Page) -> Option
     Some(pieces)
 }
 
-/// Counts the load of a page, and keeps the page if it is loaded often.
-pub(super) fn loaded(renderer: &Renderer, pieces: &PagePieces) {
-    let (cache, page) = (&renderer.api.cache, &pieces.page);
-    let key = key(renderer, page).filter(|_| pieces.rest.is_none() && !pieces.is_empty());
+/// Counts the load of a whole, rendered page, and keeps the page if it is loaded often.
+pub(super) fn loaded(renderer: &Renderer, page: &Page) {
+    let cache = &renderer.api.cache;
+    let key = key(renderer, page).filter(|_| page.up_to_date && !page.chunks.is_empty());
     let Some(key) = key.filter(|key| cache.is_frequent(*key)) else { return };
-    let mut data = pieces.ready.iter().map(PagePiece::data).collect::<Vec<_>>().concat();
-    if let Some(bracket) = data.last_mut().filter(|_| page.content_type.is_json()) {
-        *bracket = b',';
-    }
+    let bracket = page.content_type.is_json().then(|| Bytes::from("["));
+    let data = bracket.into_iter().chain(page.stored()).collect::<Vec<_>>().concat();
+    let length = data.len() as u64;
     let permit = cache.files.clone().try_acquire_owned().ok();
     let file = permit.and_then(|permit| Some((Arc::new(file_in_memory()?), permit)));
     let mut body = Body { end: page.next_offset.position(), blocks: Vec::new(), file };
     body.extend(data);
-    keep(renderer, key, Arc::new(Mutex::new(body)), pieces.length());
+    keep(renderer, key, Arc::new(Mutex::new(body)), length);
 }
 
 /// Creates a file in memory; `None` if the system has no descriptor or no memory for it.
