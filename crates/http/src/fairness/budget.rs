@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::{OthersFirst, yield_once};
 use crate::config::MAX_WAIT;
 
-/// Responses that buffer at most this many bytes are not counted. The connection limit bounds their
-/// number.
+/// Responses that buffer at most this many bytes never wait for memory, and are counted only if
+/// they come from the cache of pages. The connection limit bounds their number.
 pub(crate) const SMALL_BYTES: u64 = 64 << 10;
 
 /// Limits the total number of buffered response bytes.
