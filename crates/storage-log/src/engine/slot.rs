@@ -133,6 +133,9 @@ impl Slot {
         self.journal.retain(|record| !is_filed(record.segment));
         let first = self.journal.first().map_or(u64::MAX, |record| record.first);
         self.numbers.retain(|number| number.position >= first);
+        // Otherwise an active stream would keep the memory of its largest backlog.
+        self.journal.shrink_to_fit();
+        self.numbers.shrink_to_fit();
     }
 
     /// Adds the state and the runs of a later segment. Returns the bytes of older runs that become
@@ -427,6 +430,21 @@ fn journal_ref(r: &mut Reader<'_>) -> Result<JournalRef, Malformed> {
 mod tests {
     use super::*;
     use uuid::Uuid;
+
+    #[test]
+    fn compacted_records_take_no_memory() {
+        let mut slot = Slot::cold(&[]);
+        for first in 0..2000 {
+            let record = JournalRef { first, size: 1, segment: first / 1900, offset: 0, length: 9 };
+            slot.push_journal_ref(Some(record));
+            slot.numbers.push(Numbered::new(first, first));
+        }
+        for (filed, left) in [(0, 100), (1, 0)] {
+            slot.drop_journal_refs(|segment| segment == filed);
+            assert_eq!((slot.journal.len(), slot.numbers.len()), (left, left));
+            assert_eq!((slot.journal.capacity(), slot.numbers.capacity()), (left, left));
+        }
+    }
 
     #[test]
     fn an_encoded_slot_is_decoded_without_loss() {
