@@ -1,4 +1,5 @@
-//! Starts the tasks of the storage. No other module spawns any. Each task ends with its owner.
+//! Starts the tasks of the storage. No other module spawns any. Each task ends with its owner, or
+//! after a timeout.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;

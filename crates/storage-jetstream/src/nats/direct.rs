@@ -1,8 +1,10 @@
 //! Reads messages by JetStream's direct get.
 //!
 //! NATS closes a connection if more than `max_pending` (64 MiB by default) waits to be sent. So a
-//! node limits the bytes that all of its readers request at a time.
+//! node limits the bytes that all of its readers request at a time. An answer that only waits
+//! behind others is not requested again, and it counts even if its reader has left.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,12 +13,13 @@ use bytes::Bytes;
 use futures::StreamExt;
 use serde_json::{Value, json};
 use streamkeeper_storage::StorageError;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::nats::answer::{ANSWER, Page, PageReceiver, Received, sequence};
 use crate::nats::hedging::hedged_request;
 use crate::nats::link::NatsLink;
+use crate::task;
 
 /// Time after which an unanswered request is repeated.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -25,6 +28,12 @@ pub(crate) const REPEATED: usize = 8;
 /// Maximum number of bytes in the answer to a repeated request. The answer to the first one may
 /// still arrive.
 const REPEATED_BYTES: u64 = 256 << 10;
+/// Empty requests, which precede a repeated one. Their short refusal waits in the same queue as the
+/// missing answer. If it arrives first, that answer is probably lost. There are several, because
+/// each may go to a dead server.
+static PROBES: [Bytes; 3] = [const { Bytes::new() }; 3];
+/// A connection that receives this many bytes within [`ANSWER`] may have more in its queue.
+const BUSY_BYTES: u64 = 2 << 20;
 
 /// Maximum number of bytes that are requested on one connection and not received yet, in KiB.
 /// Repeated requests are not included.
@@ -47,7 +56,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 ///
-/// No server answers within 2 s, or none has the stream.
+/// No server answers within 2 s (longer on a busy connection), or none has the stream.
 pub async fn direct_get(
     client: &Client,
     stream: &str,
@@ -63,9 +72,17 @@ pub(crate) async fn read(
     stream: &str,
     question: &Value,
 ) -> Result<Page, StorageError> {
-    let asked = link.asked.acquire_many(kib(question)).await;
-    let _asked = asked.map_err(|_| failed("the connection was closed"))?;
-    page(&link.client, &link.repeated, stream, question).await
+    let asked = link.asked.clone().acquire_many_owned(kib(question)).await;
+    let asked = asked.map_err(|_| failed("the connection was closed"))?;
+    let (client, repeated) = (link.client.clone(), link.repeated.clone());
+    let (stream, question) = (stream.to_owned(), question.clone());
+    let (reply, result) = oneshot::channel();
+    task::run(async move { page(&client, &repeated, &stream, &question).await }, move |page| {
+        drop(asked);
+        // The reader may have left.
+        let _ = reply.send(page.unwrap_or_else(|_| Err(failed("its task has panicked"))));
+    });
+    result.await.map_err(failed)?
 }
 
 /// See [`NatsLink::read_all`].
@@ -98,15 +115,19 @@ async fn page(
     question: &Value,
 ) -> Result<Page, StorageError> {
     let subject = format!("$JS.API.DIRECT.GET.{stream}");
-    let (first, smaller) =
-        (Bytes::from(question.to_string()), Bytes::from(repeated(question).to_string()));
     let is_repeated = AtomicBool::new(false);
-    let answer = hedged_request(PAUSE, again, || {
-        let question = if is_repeated.swap(true, Ordering::Relaxed) { &smaller } else { &first };
-        ask(client, subject.clone(), question.clone())
+    let answer = hedged_request(PAUSE, again, || async {
+        let question = if is_repeated.swap(true, Ordering::Relaxed) {
+            ask(client, &subject, &PROBES).await?;
+            repeated(question).to_string()
+        } else {
+            question.to_string()
+        };
+        ask(client, &subject, &[question.into()]).await
     });
-    let silent = |_| failed("no answer");
-    let (mut message, mut messages) = timeout(ANSWER, answer).await.map_err(silent)??;
+    let statistics = client.statistics();
+    let received = || statistics.in_bytes.load(Ordering::Relaxed);
+    let (mut message, mut messages) = wait_in_queue(received, answer).await??;
     let mut answer = PageReceiver::default();
     loop {
         match answer.receive(message) {
@@ -114,13 +135,31 @@ async fn page(
             Received::Complete => return Ok(answer.into_page()),
             Received::Refused(status) => return Err(failed(format!("status {status}"))),
         }
-        message = match timeout(ANSWER, messages.next()).await {
+        message = match wait_in_queue(received, messages.next()).await {
             Ok(Some(next)) => next,
             // The rest was lost. The messages before the gap are valid.
             _ if !answer.is_empty() => return Ok(answer.into_page()),
             Ok(None) => return Err(failed("the connection was closed")),
-            Err(elapsed) => return Err(silent(elapsed)),
+            Err(error) => return Err(error),
         };
+    }
+}
+
+/// Waits for a message for [`ANSWER`], and longer while it may be behind other answers. `received`
+/// counts the bytes of the connection.
+async fn wait_in_queue<T>(
+    received: impl Fn() -> u64,
+    message: impl Future<Output = T>,
+) -> Result<T, StorageError> {
+    let mut message = pin!(message);
+    let end_of_queue = received() + (u64::from(ASKED_KIB) << 10);
+    loop {
+        let before = received();
+        match timeout(ANSWER, &mut message).await {
+            Ok(message) => return Ok(message),
+            Err(_) if (before + BUSY_BYTES..end_of_queue).contains(&received()) => {}
+            Err(_) => return Err(failed("no answer")),
+        }
     }
 }
 
@@ -139,16 +178,19 @@ fn repeated(question: &Value) -> Value {
     question
 }
 
-/// Sends the request once. Returns the first message of the answer, and the subscription for the
+/// Sends each request once. Returns the first message that arrives, and the subscription for the
 /// others.
 async fn ask(
     client: &Client,
-    subject: String,
-    question: Bytes,
+    subject: &str,
+    questions: &[Bytes],
 ) -> Result<(Message, Subscriber), StorageError> {
     let inbox = client.new_inbox();
     let mut answers = client.subscribe(inbox.clone()).await.map_err(failed)?;
-    client.publish_with_reply(subject, inbox, question).await.map_err(failed)?;
+    for question in questions {
+        let sent = client.publish_with_reply(subject.to_owned(), inbox.clone(), question.clone());
+        sent.await.map_err(failed)?;
+    }
     let first = answers.next().await.ok_or_else(|| failed("the connection was closed"))?;
     Ok((first, answers))
 }
@@ -170,5 +212,15 @@ mod tests {
         let again = u64::from(kib(&repeated(&page))) << 10;
         let most = (u64::from(ASKED_KIB) << 10) + again * REPEATED as u64;
         assert!(most < 40 << 20, "{most}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_message_is_given_up_when_it_cannot_be_in_the_queue() {
+        for (kib_per_second, seconds) in [(0, 2), (500, 2), (1024, 12), (4096, 4), (100_000, 2)] {
+            let begun = Instant::now();
+            let received = || (begun.elapsed().as_secs() * kib_per_second) << 10;
+            assert!(wait_in_queue(received, std::future::pending::<()>()).await.is_err());
+            assert_eq!(begun.elapsed().as_secs(), seconds, "{kib_per_second} KiB/s");
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! A connection to NATS: limits on the data in transit, and whether its server confirms writes.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -33,9 +34,9 @@ pub struct NatsLink {
     /// The client's connection count when the server's version was last checked.
     checked: AtomicU64,
     /// Limits the bytes that were requested and not received yet, in KiB.
-    pub(crate) asked: Semaphore,
+    pub(crate) asked: Arc<Semaphore>,
     /// Limits the requests that are repeated.
-    pub(crate) repeated: Semaphore,
+    pub(crate) repeated: Arc<Semaphore>,
     /// Limits the bytes that were sent and not acknowledged yet, in KiB.
     pub(crate) sent: Semaphore,
 }
@@ -56,8 +57,8 @@ impl NatsLink {
             client,
             confirmations: Confirmations::default(),
             checked: AtomicU64::new(0),
-            asked: Semaphore::new(ASKED_KIB as usize),
-            repeated: Semaphore::new(REPEATED),
+            asked: Arc::new(Semaphore::new(ASKED_KIB as usize)),
+            repeated: Arc::new(Semaphore::new(REPEATED)),
             sent: Semaphore::new(SENT_KIB),
         };
         link.check_version();

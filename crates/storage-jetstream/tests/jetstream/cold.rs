@@ -1,41 +1,82 @@
 //! Many readers of history that is not in memory.
+//!
+//! A NATS server closes a connection for which too much waits to be sent, and with it goes whatever
+//! else was on its way.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use streamkeeper_conformance::NatsServers;
-use streamkeeper_storage_jetstream::{JetStreamOptions, NatsOptions};
+use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions};
+use tokio::time::timeout;
 
 use crate::wire::Wire;
 use crate::world::{Writer, is_there, options, owner};
 
-const READERS: usize = 60;
 const BYTES: usize = 2_000_000;
 
-/// A NATS server closes a connection for which too much waits to be sent, and with it goes whatever
-/// else was on its way.
+/// Streams that their owner has not read yet, behind a slow network.
+struct Cold {
+    storage: JetStreamStorage,
+    streams: Vec<Writer>,
+    servers: NatsServers,
+}
+
+impl Cold {
+    async fn new(count: usize, per_megabyte: Duration) -> Self {
+        let servers = NatsServers::start_with(1, "max_pending: 48MB").expect("it starts");
+        let mut options = JetStreamOptions { shards: 4, ..options(&servers, 1) };
+        let first = owner(&options, "a").await;
+        let mut streams = Vec::new();
+        for number in 0..count {
+            let mut writer = Writer::created(&first, &format!("s/{number}")).await;
+            writer.append(&first, &"x".repeat(BYTES)).await.expect("it is written");
+            streams.push(writer);
+        }
+        drop(first);
+        let wire = Wire::new(servers.ports().next().expect("a server"), per_megabyte).await;
+        options.nats = NatsOptions { servers: vec![wire.url()], ..NatsOptions::default() };
+        Self { storage: owner(&options, "b").await, streams, servers }
+    }
+
+    async fn read(&self, stream: &Writer) {
+        let messages = stream.read(&self.storage).await;
+        assert!(messages.len() == 1 && messages[0].len() == BYTES);
+    }
+
+    /// A counter of the NATS server.
+    fn counter(&self, name: &str) -> u64 {
+        let counters = self.servers.monitor(0, "/varz").expect("the server answers");
+        counters[name].as_u64().expect("a number")
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_of_cold_history_do_not_overrun_the_connection() {
     if !is_there() {
         return;
     }
-    let servers = NatsServers::start_with(1, "max_pending: 48MB").expect("it starts");
-    let mut options = JetStreamOptions { shards: 4, ..options(&servers, 1) };
-    let first = owner(&options, "a").await;
-    let mut writers = Vec::new();
-    for number in 0..READERS {
-        let mut writer = Writer::created(&first, &format!("s/{number}")).await;
-        writer.append(&first, &"x".repeat(BYTES)).await.expect("it is written");
-        writers.push(writer);
+    // In the second case, answers wait in the queue for longer than the timeout of a request.
+    for (count, milliseconds) in [(30, 40), (12, 200)] {
+        let cold = Cold::new(count, Duration::from_millis(milliseconds)).await;
+        join_all(cold.streams.iter().map(|stream| cold.read(stream))).await;
+        assert_eq!(cold.counter("slow_consumers"), 0, "it has closed connections");
+        // Each stream is fetched twice: for its state, and for its reader.
+        let sent = cold.counter("out_bytes");
+        assert!(sent < (3 * count * BYTES) as u64, "{sent} bytes for {count} streams");
     }
-    drop(first);
-    // The server reads from its files faster than this.
-    let port = servers.ports().next().expect("a server");
-    let wire = Wire::new(port, Duration::from_millis(20)).await;
-    options.nats = NatsOptions { servers: vec![wire.url()], ..NatsOptions::default() };
-    let second = owner(&options, "b").await;
-    let read = join_all(writers.iter().map(|writer| writer.read(&second))).await;
-    assert!(read.iter().all(|messages| messages.len() == 1 && messages[0].len() == BYTES));
-    let varz = servers.monitor(0, "/varz").expect("the server answers");
-    assert_eq!(varz["slow_consumers"], 0, "it has closed connections");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn readers_that_leave_do_not_overrun_the_connection() {
+    if !is_there() {
+        return;
+    }
+    let cold = Cold::new(30, Duration::from_millis(100)).await;
+    for stream in cold.streams.iter().cycle().take(200) {
+        // Whether a reader gets its data in time does not matter.
+        let _ = timeout(Duration::from_millis(10), cold.read(stream)).await;
+    }
+    cold.read(&cold.streams[0]).await;
+    assert_eq!(cold.counter("slow_consumers"), 0, "it has closed connections");
 }

@@ -3,10 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use async_nats::jetstream::{self, stream};
+use serde_json::json;
+use streamkeeper_conformance::NatsServers;
 use streamkeeper_storage::Storage;
-use streamkeeper_storage_jetstream::{JetStreamStorage, NatsOptions};
+use streamkeeper_storage_jetstream::{JetStreamStorage, NatsOptions, direct_get};
 
-use crate::wire::Wire;
+use crate::wire::{FRAGILE, Wire};
 use crate::world::{Writer, is_there, options, owner, shared};
 
 /// Wherever the gap is, the stream is loaded as it is, and all of its messages are read.
@@ -42,4 +45,23 @@ async fn a_message_that_is_lost_inside_an_answer_is_asked_for_again() {
         wire.until_loss.store(lost, Ordering::SeqCst);
         assert_eq!(writer.read(&storage).await, expected, "lost: {lost}");
     }
+}
+
+/// This depends on NATS answering empty requests.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_whose_whole_answer_is_lost_is_repeated() {
+    if !is_there() {
+        return;
+    }
+    let servers = NatsServers::start(1).expect("it starts");
+    let wire = Wire::new(servers.ports().next().expect("a server"), Duration::ZERO).await;
+    let client = async_nats::connect(wire.url()).await.expect("it connects");
+    let context = jetstream::new(client.clone());
+    let config = stream::Config { name: "one".into(), allow_direct: true, ..Default::default() };
+    context.create_stream(config).await.expect("it is created");
+    context.publish("one", FRAGILE.into()).await.expect("it is sent").await.expect("it is stored");
+    wire.until_loss.store(1, Ordering::SeqCst);
+    let messages = direct_get(&client, "one", &json!({ "seq": 1 })).await.expect("it is read");
+    assert_eq!(messages[0].payload, FRAGILE);
+    assert_eq!(wire.until_loss.load(Ordering::SeqCst), 0, "nothing was lost");
 }

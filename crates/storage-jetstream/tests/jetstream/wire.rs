@@ -10,6 +10,9 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
+/// A message with this text can be lost, although it is not part of a batch.
+pub(crate) const FRAGILE: &str = "fragile";
+
 /// A way to the port of a NATS server.
 pub(crate) struct Wire {
     port: u16,
@@ -62,10 +65,9 @@ async fn carry(
                 return;
             }
         }
-        let is_of_batch = is_message && String::from_utf8_lossy(&operation).contains("Sk: ");
-        let is_of_batch =
-            is_of_batch && String::from_utf8_lossy(&operation).contains("Nats-Num-Pending");
-        let is_lost = is_of_batch
+        let start = String::from_utf8_lossy(&operation[..operation.len().min(4096)]);
+        let is_of_batch = start.contains("Sk: ") && start.contains("Nats-Num-Pending");
+        let is_lost = (is_of_batch || start.contains(FRAGILE))
             && until_loss
                 .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
                 .is_ok_and(|left| left == 1);
