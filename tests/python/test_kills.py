@@ -32,7 +32,10 @@ class Users:
         self.done = threading.Event()
 
     def chat(self, chance):
-        while not self.done.is_set():
+        is_last = False
+        while not is_last:
+            # The kills may interrupt every answer, so one more begins after them.
+            is_last = self.done.is_set()
             chat, tag = Chat(), new_tag()
             try:
                 tab = chat.ask(chance.choice(self.workers), f"{tag} {WORDS} 25")
