@@ -24,7 +24,7 @@ def block(start):
 def folder(tmp_path_factory):
     folder = tmp_path_factory.mktemp("guide")
     # The other packages are those of the tests, so no network is needed.
-    pip = ["-m", "pip", "install", "--quiet", "--no-index", "--no-deps", "--target", folder, ROOT / "deploy/python"]
+    pip = ["-m", "pip", "install", "--quiet", "--no-index", "--no-deps", "--target", folder, ROOT / "sdk/python"]
     subprocess.run([sys.executable, *pip], check=True)
     for language, text in BLOCKS:
         if file := language == "python" and re.match(r"# (\w+\.py)\n", text):

@@ -122,7 +122,7 @@ def test_a_server_for_tests_ends_with_a_process_that_is_killed(tmp_path):
     code = (
         "import os, streamkeeper as s; t = s.TestServer(); t.start(); print(t.url, flush=True); os.kill(os.getpid(), 9)"
     )
-    environment = {**os.environ, "PYTHONPATH": str(ROOT / "deploy/python"), "TMPDIR": str(tmp_path)}
+    environment = {**os.environ, "PYTHONPATH": str(ROOT / "sdk/python"), "TMPDIR": str(tmp_path)}
     url = subprocess.run(
         [sys.executable, "-c", code], env=environment, stdout=subprocess.PIPE, text=True
     ).stdout.strip()

@@ -36,7 +36,7 @@ test("the chat of the guide answers in an empty folder", async (context) => {
   context.after(() => Program.endAll().then(() => rmSync(folder, { recursive: true })))
   const npm = (...words) => execFileSync("npm", [...words, "--offline", "--no-audit", "--silent"], { cwd: folder })
   writeFileSync(join(folder, "package.json"), '{"type":"module"}')
-  npm("pack", join(example, "../../deploy/npm"))
+  npm("pack", join(example, "../../sdk/js"))
   npm("install", "./streamkeeper-0.0.0.tgz")
   // Tests have no network, so the other packages are those of the example.
   for (const [name] of packages) {

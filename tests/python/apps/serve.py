@@ -11,7 +11,7 @@ from pathlib import Path
 import uvicorn
 
 ROOT = Path(__file__).resolve().parents[3]
-sys.path[1:1] = [str(ROOT / "deploy/python"), str(ROOT / "examples/chat-fastapi")]
+sys.path[1:1] = [str(ROOT / "sdk/python"), str(ROOT / "examples/chat-fastapi")]
 
 
 def end_with(parent):

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Builds a Python wheel: the module, with the binary of one platform or without a binary.
 
-deploy/python/build.py VERSION OUT linux-x64=path/to/streamkeeper
-deploy/python/build.py VERSION OUT
+sdk/python/build.py VERSION OUT linux-x64=path/to/streamkeeper
+sdk/python/build.py VERSION OUT
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import zipfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent))
+sys.path.insert(0, str(HERE.parent.parent / "deploy"))
 
 from platforms import PLATFORMS, needed_glibc, parse_binary, python_version  # noqa: E402
 
@@ -76,7 +76,7 @@ def build(version: str, out: Path, platform: str = "any", binary: bytes | None =
 
 
 def build_wheel(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
-    """Builds the wheel without a binary for `pip install deploy/python` (PEP 517), with the workspace's version."""
+    """Builds the wheel without a binary for `pip install sdk/python` (PEP 517), with the workspace's version."""
     manifest = (HERE.parent.parent / "Cargo.toml").read_text(encoding="utf-8")
     version = re.findall(r'^version = "(.+)"$', manifest, re.MULTILINE)[0]
     return build(version, Path(wheel_directory)).name

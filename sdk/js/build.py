@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Builds the npm packages: `streamkeeper`, and one package with the binary per platform.
 
-    deploy/npm/build.py VERSION OUT linux-x64=path/to/streamkeeper [PLATFORM=FILE ...]
+    sdk/js/build.py VERSION OUT linux-x64=path/to/streamkeeper [PLATFORM=FILE ...]
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import tarfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent))
+sys.path.insert(0, str(HERE.parent.parent / "deploy"))
 
 from platforms import PLATFORMS, needed_glibc, parse_binary  # noqa: E402
 
