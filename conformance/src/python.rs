@@ -1,4 +1,4 @@
-//! Finds Python on this machine, and installs the pinned packages of `tests/python` into a virtual
+//! Finds Python on this machine, and installs the pinned packages of `sdk/python/tests` into a virtual
 //! environment in the target directory.
 
 use std::fs::{self, File};
@@ -22,7 +22,7 @@ pub fn missing() -> Option<String> {
 ///
 /// `venv` or `pip install` fails; the error holds its output.
 pub fn install() -> io::Result<PathBuf> {
-    install_as("python", "../tests/python/requirements.txt")
+    install_as("python", "../sdk/python/tests/requirements.txt")
 }
 
 /// Installs moto, an S3 server, in an environment of its own, and returns its interpreter.

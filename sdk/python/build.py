@@ -7,17 +7,33 @@ sdk/python/build.py VERSION OUT
 
 from __future__ import annotations
 
-import base64
-import hashlib
-import re
+import importlib.util
+import runpy
+import shutil
+import subprocess
 import sys
-import zipfile
+import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+
+if __name__ == "__main__" and sys.modules[__name__].__spec__:
+    # In this folder, `python -m build` finds this file in place of the standard tool.
+    sys.path[:] = [folder for folder in sys.path if Path(folder).resolve() != HERE]
+    runpy.run_module("build", run_name="__main__", alter_sys=True)
+    sys.exit()
+
 sys.path.insert(0, str(HERE.parent.parent / "deploy"))
 
 from platforms import PLATFORMS, needed_glibc, parse_binary, python_version  # noqa: E402
+
+HOOK = """
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+class Binary(BuildHookInterface):
+    def initialize(self, version, build_data):
+        build_data.update(tag="{tag}", pure_python=False, shared_scripts=dict(binary="streamkeeper"))
+"""
 
 
 def platform_tag(name: str, binary: bytes) -> str:
@@ -32,54 +48,32 @@ def platform_tag(name: str, binary: bytes) -> str:
     return f"manylinux_{major}_{minor}_{platform.machine}"
 
 
-def metadata(version: str) -> str:
-    """The package's description for PyPI."""
-    readme = (HERE / "README.md").read_text()
-    return (
-        f"Metadata-Version: 2.1\nName: streamkeeper\nVersion: {version}\n"
-        "Summary: Resumable AI answers for ASGI applications, and a server for the Durable Streams protocol\n"
-        "Home-page: https://github.com/streamkeeper/streamkeeper\nLicense: MIT\n"
-        "Classifier: Typing :: Typed\nRequires-Dist: httpx>=0.27,<1\n"
-        f"Requires-Python: >=3.8\nDescription-Content-Type: text/markdown\n\n{readme}"
-    )
-
-
 def build(version: str, out: Path, platform: str = "any", binary: bytes | None = None) -> Path:
-    """Writes the wheel and returns its path."""
+    """Builds the wheel of `pyproject.toml` with this version, and returns its path."""
     version = python_version(version)
-    tag = f"py3-none-{platform}"
-    info = f"streamkeeper-{version}.dist-info"
-    tags = "".join(f"Tag: py3-none-{part}\n" for part in platform.split("."))
-    about = f"Wheel-Version: 1.0\nGenerator: streamkeeper\nRoot-Is-Purelib: {str(binary is None).lower()}\n{tags}"
-    module = [*sorted(HERE.glob("streamkeeper/*.py")), HERE / "streamkeeper/py.typed"]
-    files = [(f"streamkeeper/{file.name}", file.read_bytes(), 0o644) for file in module]
-    if binary is not None:
-        # pip installs scripts into the folder of programs, without a Python process in between.
-        files.append((f"streamkeeper-{version}.data/scripts/streamkeeper", binary, 0o755))
-    files += [(f"{info}/METADATA", metadata(version).encode(), 0o644), (f"{info}/WHEEL", about.encode(), 0o644)]
-    files.append((f"{info}/LICENSE", (HERE.parent.parent / "LICENSE").read_bytes(), 0o644))
-    record = ""
-    for path, content, _ in files:
-        digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=").decode()
-        record += f"{path},sha256={digest},{len(content)}\n"
-    files.append((f"{info}/RECORD", f"{record}{info}/RECORD,,\n".encode(), 0o644))
-
     out.mkdir(parents=True, exist_ok=True)
-    wheel = out / f"streamkeeper-{version}-{tag}.whl"
-    with zipfile.ZipFile(wheel, "w", zipfile.ZIP_DEFLATED) as archive:
-        for path, content, mode in files:
-            entry = zipfile.ZipInfo(path)
-            entry.external_attr = (0o100000 | mode) << 16
-            entry.compress_type = zipfile.ZIP_DEFLATED
-            archive.writestr(entry, content)
+    wheel = out / f"streamkeeper-{version}-py3-none-{platform}.whl"
+    with tempfile.TemporaryDirectory() as work:
+        source = Path(work, "source")
+        shutil.copytree(HERE, source, ignore=shutil.ignore_patterns(".*", "tests", "__pycache__"))
+        (source / "streamkeeper/_version.py").write_text(f'__version__ = "{version}"\n')
+        if binary is not None:
+            add_binary(source, binary, platform)
+        # An installed backend needs no network.
+        isolation = ["--no-build-isolation"] if importlib.util.find_spec("hatchling") else []
+        pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
+        subprocess.run([*pip, "wheel", "--no-deps", *isolation, str(source)], cwd=work, stdout=sys.stderr, check=True)
+        shutil.copyfile(next(Path(work).glob("*.whl")), wheel)
     return wheel
 
 
-def build_wheel(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
-    """Builds the wheel without a binary for `pip install sdk/python` (PEP 517), with the workspace's version."""
-    manifest = (HERE.parent.parent / "Cargo.toml").read_text(encoding="utf-8")
-    version = re.findall(r'^version = "(.+)"$', manifest, re.MULTILINE)[0]
-    return build(version, Path(wheel_directory)).name
+def add_binary(source: Path, binary: bytes, platform: str) -> None:
+    """Adds the binary as a script: pip installs it into the folder of programs, without Python in between."""
+    (source / "binary").write_bytes(binary)
+    (source / "binary").chmod(0o755)
+    (source / "hatch_build.py").write_text(HOOK.format(tag=f"py3-none-{platform}"))
+    with (source / "pyproject.toml").open("a") as manifest:
+        manifest.write("\n[tool.hatch.build.targets.wheel.hooks.custom]\n")
 
 
 def main(arguments: list[str]) -> None:

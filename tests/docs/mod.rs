@@ -31,7 +31,7 @@ const PAGES: &[(&str, &[&str])] = &[
 
 /// Documents whose commands need more than this server.
 const OTHERS: &[(&str, &str)] = &[
-    ("docs/answers-python.md", "needs the application of the page; tests/python runs it"),
+    ("docs/answers-python.md", "needs the application of the page; sdk/python/tests runs it"),
     ("docs/cluster.md", "needs a NATS server; tests/cluster covers it"),
     ("docs/embedding.md", "needs the program of the page, which is an example with a test"),
 ];

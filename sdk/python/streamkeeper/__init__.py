@@ -21,6 +21,7 @@ from ._options import Name
 from ._responses import AsgiRequest
 from ._sign import sign
 from ._test_server import TestServer, binary_path
+from ._version import __version__ as __version__
 from ._writer import Run, SyncWriter, Writer
 
 __all__ = [

@@ -22,6 +22,10 @@ def _log(error: Exception) -> None:
     logging.getLogger("streamkeeper").error("an answer has failed: %s", error, exc_info=error)
 
 
+def _trimmed(value: str) -> str:
+    return value.strip() if isinstance(value, str) else value
+
+
 class Answers:
     """Resumable answers on one server. It holds no resources, and works in any event loop or thread.
 
@@ -58,9 +62,9 @@ class Answers:
         credential = {"authorization": auth if auth.startswith("Bearer ") else f"Bearer {auth}"} if auth else {}
         self._options = Options(
             url=(url or os.environ.get("STREAM_URL") or _DEFAULT_URL).strip().rstrip("/"),
-            headers={**credential, **{name.lower(): value for name, value in (headers or {}).items()}},
+            headers={**credential, **{name.lower(): _trimmed(value) for name, value in (headers or {}).items()}},
             format=format,
-            ttl=ttl,
+            ttl=int(ttl) if isinstance(ttl, float) and ttl.is_integer() else ttl,
             heartbeat=heartbeat,
             dead_after=dead_after,
             start_timeout=start_timeout,

@@ -55,6 +55,21 @@ async def save(answer: Stream, incarnation: str | None, messages: Sequence[objec
     raise AnswerError("refused", f"POST {history.url}: other clients keep changing the history")
 
 
+def apply(messages: list[Any], page: bytes) -> bool:
+    """Changes the messages by a page of records. Returns whether these are records of a history."""
+    try:
+        for record in json.loads(page):
+            # An erased record may be null.
+            if record is not None:
+                start, added = record["from"], record["messages"]
+                if type(start) not in (int, float) or start < 0 or start % 1 or not isinstance(added, list):
+                    return False
+                messages[int(start) :] = added
+    except (ValueError, LookupError, TypeError):
+        return False
+    return True
+
+
 def _as_stored(messages: Sequence[object]) -> list[Any]:
     """A copy as JSON values. The server refuses halves of surrogate pairs, which a browser sends for a cut emoji."""
     if isinstance(messages, (str, bytes)) or not isinstance(messages, Sequence):
@@ -75,13 +90,8 @@ async def _read(history: Stream, patience: float) -> tuple[list[Any], Page | Non
     messages: list[Any] = []
     offset = START
     while page := await history.read(offset, patience):
-        try:
-            for record in json.loads(page.data):
-                # An erased record may be null.
-                if record is not None:
-                    messages[record["from"] :] = record["messages"]
-        except (ValueError, LookupError, TypeError):
-            raise AnswerError("refused", f"GET {history.url}: this stream is not the history of a chat") from None
+        if not apply(messages, page.data):
+            raise AnswerError("refused", f"GET {history.url}: this stream is not the history of a chat")
         if page.up_to_date:
             return messages, page
         offset = page.offset

@@ -5,16 +5,18 @@ from __future__ import annotations
 import math
 import re
 from dataclasses import dataclass, field
-from typing import Callable, Mapping, Sequence, Union, get_args
+from typing import Any, Callable, Mapping, Sequence, Union, cast, get_args
 from urllib.parse import quote, urlsplit
+from uuid import UUID
 
 from ._errors import AnswerError
 from ._events import Format
 
-Name = Union[str, Sequence[str]]
+Name = Union[str, int, UUID, Sequence[Union[str, int, UUID]]]
 """The name of an answer: a path, or its parts. A part cannot contain `/`, so it may come from a user."""
 
 _MAX_NAME_BYTES = 1024
+_NOT_IN_PART = re.compile(r"[/\x00-\x1f\x7f-\x9f]")
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _HEADER_VALUE = re.compile(r"([!-~]+([ \t]+[!-~]+)*)?")
 
@@ -48,11 +50,14 @@ class Options:
 
     def locate(self, name: Name) -> str:
         """The URL of a name. Raises `invalid_name`."""
-        parts = name.split("/") if isinstance(name, str) else name
-        if not isinstance(parts, Sequence) or not parts or not all(isinstance(part, str) for part in parts):
+        given = name.split("/") if isinstance(name, str) else [name] if _is_id(name) else name
+        is_list = isinstance(given, Sequence) and not isinstance(given, (bytes, bytearray))
+        parts: list[Any] = [str(part) if _is_id(part) else part for part in cast(Any, given)] if is_list else []
+        if not parts or not all(isinstance(part, str) for part in parts):
             raise AnswerError("invalid_name", f"a name must be a string or a list of strings, not {name!r:.200}")
-        if any(part in ("", ".", "..") or "/" in part for part in parts):
-            raise AnswerError("invalid_name", f"{name!r:.200}: a part cannot be empty, '.' or '..', or contain '/'")
+        if any(part in ("", ".", "..") or _NOT_IN_PART.search(part) for part in parts):
+            rule = "a part cannot be empty, '.' or '..', or contain '/' or a control character"
+            raise AnswerError("invalid_name", f"{name!r:.200}: {rule}")
         try:
             path = "/".join(parts).encode()
         except UnicodeEncodeError:
@@ -60,6 +65,10 @@ class Options:
         if len(path) > _MAX_NAME_BYTES:
             raise AnswerError("invalid_name", f"{name!r:.200} is longer than {_MAX_NAME_BYTES} bytes")
         return f"{self.url}/{quote(path)}"
+
+
+def _is_id(value: object) -> bool:
+    return isinstance(value, (int, UUID)) and not isinstance(value, bool)
 
 
 def _is_base_url(url: str) -> bool:

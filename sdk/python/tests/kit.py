@@ -18,10 +18,12 @@ from urllib.parse import urlsplit
 import streamkeeper
 
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
+ROOT = HERE.parents[2]
 
 LONG = bool(os.environ.get("STREAMKEEPER_LONG"))
 """Whether the tests use the default timeouts and real pauses, and check times."""
+
+SEED = int(os.environ.get("STREAMKEEPER_SEED", "1"))
 
 FOREVER = 600_000
 """A pause of the model, in milliseconds, that no test waits for."""
@@ -205,6 +207,12 @@ def user(session):
 
 def message(role, text):
     return {"id": text, "role": role, "parts": [{"type": "text", "text": text}]}
+
+
+def install(folder, *what):
+    """Installs a package into a folder, without a network."""
+    pip = ["-m", "pip", "install", "--quiet", "--no-index", "--no-deps", "--no-build-isolation", "--no-compile"]
+    subprocess.run([sys.executable, *pip, "--target", folder, *what], check=True)
 
 
 def create_key(file, *flags):

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import uvicorn
 
-ROOT = Path(__file__).resolve().parents[3]
-sys.path[1:1] = [str(ROOT / "sdk/python"), str(ROOT / "examples/chat-fastapi")]
+TESTS = Path(__file__).resolve().parents[1]
+sys.path[1:1] = [str(TESTS.parent), str(TESTS / "released")]
 
 
 def end_with(parent):

@@ -34,9 +34,17 @@ AG_UI = {
 
 
 @pytest.fixture(scope="module")
-def worker(server):
-    with Application("frameworks", server.url, HEARTBEAT=100, DEAD_AFTER=200) as worker:
-        yield worker
+def application(server):
+    with Application("frameworks", server.url, HEARTBEAT=100, DEAD_AFTER=200) as application:
+        yield application
+
+
+@pytest.fixture
+def worker(application):
+    if application.process.poll() is not None:
+        application.kill()
+        application.start()
+    return application
 
 
 def ask(worker, framework, tag, script, **query):
@@ -96,10 +104,10 @@ def test_a_django_view_can_be_stopped_before_its_response(worker, server, answer
 
 
 def test_a_shutdown_finishes_an_answer_or_reports_that_it_is_cut(worker):
-    """This test ends the worker, so it is the last one."""
     finishing, cut = new_tag(), new_tag()
     tabs = [ask(worker, "starlette", finishing, "20 50"), ask(worker, "sse-starlette", cut, f"9 0 pause=2:{FOREVER}")]
     tabs[1].shows(words(cut, 2))
     worker.process.send_signal(signal.SIGTERM)
     assert tabs[0].end().text == words(finishing, 20)
     assert (tabs[1].end().text, tabs[1].ending) == (words(cut, 2), INTERRUPTED)
+    worker.process.wait(60)

@@ -1,6 +1,6 @@
 """Random kills of the server, the workers and the readers.
 
-STREAMKEEPER_ANSWER_KILLS is their number, and STREAMKEEPER_ANSWER_SEED repeats a sequence of them.
+STREAMKEEPER_ANSWER_KILLS is their number, and STREAMKEEPER_SEED selects their sequence.
 """
 
 import http.client
@@ -14,10 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import streamkeeper
-from kit import INTERRUPTED, Application, Chat, new_tag, words
+from kit import INTERRUPTED, SEED, Application, Chat, new_tag, words
 
 KILLS = int(os.environ.get("STREAMKEEPER_ANSWER_KILLS", "9"))
-SEED = int(os.environ.get("STREAMKEEPER_ANSWER_SEED", random.randrange(1 << 32)))
 WORDS = 60
 BROKEN = (OSError, http.client.HTTPException)
 

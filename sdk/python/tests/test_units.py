@@ -4,7 +4,7 @@ import os
 import random
 import subprocess
 import sys
-from datetime import datetime, timedelta, timezone
+from datetime import timedelta
 
 import pytest
 
@@ -49,7 +49,7 @@ def test_the_last_event_has_the_format_of_the_first(data, format, begins):
 
 @pytest.mark.parametrize(
     "name",
-    ["", "a//b", "a/../b", "/a", [], ["a/b"], ["a", "."], ["a", None], None, 7, b"a", "\ud800", "ü" * 513],
+    ["", "a//b", "a/../b", "/a", [], ["a/b"], ["a", "."], ["a", None], None, 7.5, b"a", "\ud800", "ü" * 513],
     ids=ascii,
 )
 def test_a_name_cannot_leave_its_place(name):
@@ -82,25 +82,6 @@ def test_invalid_options_are_refused_without_showing_secrets(options):
     with pytest.raises(AnswerError) as raised:
         Answers(**{"url": URL, **options})
     assert (raised.value.code, "hidden" in str(raised.value)) == ("invalid_option", False)
-
-
-@pytest.mark.parametrize(
-    ("method", "url", "signature"),
-    [
-        ("GET", "/v1/stream/chat/1", "fTislOyAcETVuwUCbjCtIYSAkG0KUo2Sf3c6vRERa2o"),
-        ("head", "/v1/stream/chat/1", "fTislOyAcETVuwUCbjCtIYSAkG0KUo2Sf3c6vRERa2o"),
-        (
-            "GET",
-            "/v1/stream/users/%C3%BC(1)/chat?where=to=a+b&offset=-1&live=sse&keep-alive=15",
-            "gcWLbGPy4N37uezFES9qDiLdn1VpQo-LktdlICho52w",
-        ),
-        ("POST", "/v1/stream/chat/1?ds-header-stream-closed=true", "vviIvo5UUNRWCNQ2P4-gzeknJj2jYvAfWsA7YUeT_VY"),
-    ],
-)
-def test_signatures_are_those_of_the_server(method, url, signature):
-    signed = streamkeeper.sign(f"https://localhost{url}", KEY, datetime.fromtimestamp(1.8e9, timezone.utc), method)
-    assert signed.startswith(f"https://localhost{url}")
-    assert signed.endswith(f"&ds-signature={signature}")
 
 
 def test_signing_refuses_what_cannot_work():

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
-import { Program } from "../browser/kit.mjs"
-import { Chat, eventually, prints, question, startApplication, words } from "../frameworks/answers/kit.mjs"
+import { Program } from "../../../../tests/browser/kit.mjs"
+import { Chat, eventually, prints, question, startApplication, words } from "../../../../tests/frameworks/answers/kit.mjs"
 import { startPython } from "./kit.mjs"
 
 const server = await Program.server().start()

@@ -1,4 +1,4 @@
-"""The example `chat-fastapi` with the scripted model. `PAGE` names a folder with another page for it."""
+"""The example `chat-fastapi` of 0.1.2 with the scripted model. `PAGE` names a folder with another page for it."""
 
 import os
 from pathlib import Path

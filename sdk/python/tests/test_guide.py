@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 import streamkeeper
-from kit import ROOT, Chat, fetch, until
+from kit import ROOT, Chat, fetch, install, until
 
 BLOCKS = re.findall(r"^```(\w+)\n(.*?)^```$", (ROOT / "docs/answers-python.md").read_text(), re.MULTILINE | re.DOTALL)
 
@@ -24,8 +24,7 @@ def block(start):
 def folder(tmp_path_factory):
     folder = tmp_path_factory.mktemp("guide")
     # The other packages are those of the tests, so no network is needed.
-    pip = ["-m", "pip", "install", "--quiet", "--no-index", "--no-deps", "--target", folder, ROOT / "sdk/python"]
-    subprocess.run([sys.executable, *pip], check=True)
+    install(folder, ROOT / "sdk/python")
     for language, text in BLOCKS:
         if file := language == "python" and re.match(r"# (\w+\.py)\n", text):
             (folder / file[1]).write_text(text)

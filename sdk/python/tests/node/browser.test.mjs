@@ -1,4 +1,4 @@
-// The example `examples/chat-fastapi` in Chromium: with `useChat`, and with its own page.
+// The example `chat-fastapi` of 0.1.2 in Chromium: with `useChat`, and with its own page.
 
 import assert from "node:assert/strict"
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
@@ -6,9 +6,9 @@ import { createRequire } from "node:module"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, test } from "node:test"
-import { Program, open, until } from "../browser/kit.mjs"
-import { browserRows } from "../frameworks/answers/browser.mjs"
-import { example, prints, words } from "../frameworks/answers/kit.mjs"
+import { Program, open, until } from "../../../../tests/browser/kit.mjs"
+import { browserRows } from "../../../../tests/frameworks/answers/browser.mjs"
+import { example, prints, words } from "../../../../tests/frameworks/answers/kit.mjs"
 import { startPython } from "./kit.mjs"
 
 const PAGE = mkdtempSync(join(tmpdir(), "streamkeeper-page-"))

@@ -1,0 +1,78 @@
+"""The cases of `sdk/cases`, which the npm package passes too."""
+
+import json
+import re
+from contextlib import contextmanager
+from datetime import datetime, timezone
+from itertools import combinations_with_replacement
+from urllib.parse import unquote
+
+import pytest
+
+from kit import ROOT
+from streamkeeper import AnswerError, Answers, _history, sign
+from streamkeeper._events import Splitter, detect, last_event
+
+URL = "http://127.0.0.1:1/v1/stream"
+
+
+def cases(name):
+    return pytest.mark.parametrize("case", json.loads((ROOT / f"sdk/cases/{name}.json").read_bytes()))
+
+
+@contextmanager
+def outcome(case):
+    if "error" not in case:
+        yield
+        return
+    with pytest.raises(AnswerError) as raised:
+        yield
+    assert (raised.value.code, "hidden" in str(raised.value)) == (case["error"], False)
+
+
+@cases("splitting")
+def test_splitting(case):
+    data = case["text"].encode()
+    for a, b in combinations_with_replacement(range(len(data) + 1), 2):
+        splitter = Splitter()
+        blocks = [block.decode() for piece in (data[:a], data[a:b], data[b:]) for block in splitter.feed(piece)]
+        assert blocks == case["blocks"], (a, b)
+
+
+@cases("formats")
+def test_formats(case):
+    assert detect(Splitter().feed(case["text"].encode())) == case["format"]
+
+
+@cases("last-events")
+def test_last_events(case):
+    assert last_event(case["ending"], case["format"]).decode() == case["text"]
+
+
+@cases("names")
+def test_names(case):
+    with outcome(case):
+        path = Answers(URL).url(case["name"]).removeprefix(f"{URL}/")
+        assert list(map(unquote, path.split("/"))) == case["parts"]
+
+
+@cases("options")
+def test_options(case):
+    options = {re.sub("([A-Z])", r"_\1", name).lower(): value for name, value in case["options"].items()}
+    with outcome(case):
+        Answers(**{"url": URL, **options})
+
+
+@cases("history")
+def test_history(case):
+    messages = []
+    is_history = _history.apply(messages, json.dumps(case["records"]).encode())
+    assert (messages if is_history else None) == case.get("messages")
+
+
+@cases("signing")
+def test_signing(case):
+    with outcome(case):
+        signed = sign(case["url"], case["key"], datetime.fromtimestamp(case["expiresAt"], timezone.utc), case["method"])
+        assert signed.startswith(case["url"])
+        assert signed.endswith(f"&ds-signature={case['signature']}")
