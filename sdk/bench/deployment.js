@@ -1,0 +1,75 @@
+// Starts the store and the worker of a case.
+
+import { generateKeyPairSync, sign } from "node:crypto"
+import { writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { PYTHON_ENV, installPython } from "../suite/kit/install.js"
+import { Program, freePort, newFolder } from "../suite/kit/programs.js"
+import { newCertificate, startCluster, startRedis, startServer } from "../suite/kit/servers.js"
+
+/** @import { Case } from "./scenarios.js" */
+
+/** The measured process has one core. All others share the second. */
+export const [MEASURED_CORE, SHARED_CORE] = [0, 1]
+const PYTHON_PACKAGES = ["fastapi==0.168.5", "uvicorn[standard]==0.58.0", "redis[hiredis]==8.2.1"]
+const cwd = import.meta.dirname
+
+/** An identity provider: the server's flags, and a function that issues the token of a user. */
+function newIssuer() {
+  const { publicKey, privateKey } = generateKeyPairSync("ed25519")
+  const file = join(newFolder(), "jwks.json")
+  writeFileSync(file, JSON.stringify({ keys: [publicKey.export({ format: "jwk" })] }))
+  const grant = "create,append,close,read,delete:{sub}/"
+  return {
+    flags: ["--jwt-issuer", "bench", "--jwt-audience", "bench", "--jwks", file, "--jwt-grant", grant],
+    login(/** @type {string} */ sub) {
+      const parts = [{ alg: "EdDSA" }, { iss: "bench", aud: "bench", sub, exp: Math.round(Date.now() / 1000) + 3600 }]
+      const text = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".")
+      return `${text}.${sign(null, Buffer.from(text), privateKey).toString("base64url")}`
+    },
+  }
+}
+
+/**
+ * @param {Case} measured
+ * @returns {Promise<{ stores: Program[], env?: NodeJS.ProcessEnv, login?: (user: string) => string }>}
+ */
+async function startStore({ store, variant, load }) {
+  const core = load === "alone" ? MEASURED_CORE : SHARED_CORE
+  if (store === "redis") return { stores: [await startRedis(core)] }
+  if (variant === "cluster") {
+    const { nodes, nats } = await startCluster(3, core)
+    return { stores: [...nodes, ...nats] }
+  }
+  if (variant === "tls") {
+    const { cert, key, env } = newCertificate()
+    return { stores: [await startServer(["--tls-cert", cert, "--tls-key", key], core)], env }
+  }
+  const issuer = variant === "tokens" ? newIssuer() : undefined
+  return { stores: [await startServer(issuer?.flags, core)], login: issuer?.login }
+}
+
+/** @param {Program} target */
+async function startDistance(target) {
+  const port = await freePort()
+  return new Program([process.execPath, "distance.js", port, target.port], { port, cwd, core: SHARED_CORE }).start()
+}
+
+/** @param {Case} measured @param {NodeJS.ProcessEnv} env */
+async function startWorker({ language, store }, env) {
+  const command = language === "node" ? [process.execPath, "workers/node.js"] : [installPython("bench", PYTHON_PACKAGES), "workers/python.py"]
+  const port = await freePort()
+  return new Program([...command, store, port], { port, cwd, core: MEASURED_CORE, env: { ...PYTHON_ENV, ...env } }).start()
+}
+
+/** @typedef {Awaited<ReturnType<typeof deploy>>} Deployment */
+
+/** @param {Case} measured */
+export async function deploy(measured) {
+  const { stores, env, login } = await startStore(measured)
+  const { port } = measured.variant === "distant" ? await startDistance(stores[0]) : stores[0]
+  const scheme = measured.variant === "tls" ? "https" : "http"
+  const url = measured.store === "redis" ? `redis://127.0.0.1:${port}` : `${scheme}://127.0.0.1:${port}/v1/stream`
+  const worker = measured.load === "alone" ? undefined : await startWorker(measured, { ...env, STREAM_URL: url })
+  return { ...measured, url, stores, worker, login }
+}

@@ -1,0 +1,15 @@
+// A TCP relay that adds 10 ms in each direction: node distance.js PORT TARGET_PORT.
+
+import { connect, createServer } from "node:net"
+
+const DELAY_MS = 10
+const [port, target] = process.argv.slice(2).map(Number)
+
+createServer({ noDelay: true }, (client) => {
+  const server = connect({ host: "127.0.0.1", port: target, noDelay: true })
+  for (const [from, to] of [[client, server], [server, client]]) {
+    from.on("data", (bytes) => setTimeout(() => to.write(bytes), DELAY_MS))
+    from.on("close", () => setTimeout(() => to.end(), DELAY_MS))
+    from.on("error", () => to.destroy())
+  }
+}).listen({ host: "127.0.0.1", port, backlog: 4096 })

@@ -1,0 +1,101 @@
+// The command line of the benchmark.
+
+import { execFileSync } from "node:child_process"
+import { writeFileSync } from "node:fs"
+import { cpus } from "node:os"
+import { parseArgs } from "node:util"
+import { Program } from "../suite/kit/programs.js"
+import { SHARED_CORE, deploy } from "./deployment.js"
+import { LANGUAGES, chart, medians, table } from "./report.js"
+import { round } from "./round.js"
+import { SCENARIOS, comparisons } from "./scenarios.js"
+
+/** @import { Case, Comparison } from "./scenarios.js" */
+
+const USAGE = `Usage: sdk/bench/run [OPTION]... [SCENARIO]...
+
+  --rounds N       rounds of each case; the table has their medians (3)
+  --seconds S      measured time of a round (2)
+  --ramp S         time over which the questions arrive (7 ms for each, at most 2 s)
+  --language NAME  only node or python
+  --answers N,N    other numbers of answers
+  --json FILE      save the results
+  --chart FILE     draw the scenarios answers and server as SVG
+
+Scenarios (default: all):
+${Object.entries(SCENARIOS).map(([name, { about }]) => `  ${name.padEnd(17)}${about}`).join("\n")}`
+
+function readOptions() {
+  const text = /** @type {const} */ ({ type: "string" })
+  const { values, positionals } = parseArgs({
+    options: { rounds: text, seconds: text, ramp: text, language: text, answers: text, json: text, chart: text, help: { type: "boolean" } },
+    allowPositionals: true,
+  })
+  /** @param {string} flag @param {string} value */
+  const positive = (flag, value) => {
+    if (Number(value) > 0 && Number.isFinite(Number(value))) return Number(value)
+    throw new Error(`--${flag} needs a positive number, not "${value}"`)
+  }
+  for (const name of positionals) if (!Object.hasOwn(SCENARIOS, name)) throw new Error(`unknown scenario "${name}"`)
+  if (values.language && !Object.hasOwn(LANGUAGES, values.language)) throw new Error("--language needs node or python")
+  return {
+    ...values,
+    scenarios: positionals.length ? positionals : Object.keys(SCENARIOS),
+    rounds: positive("rounds", values.rounds ?? "3"),
+    seconds: positive("seconds", values.seconds ?? "2"),
+    ramp: values.ramp ? positive("ramp", values.ramp) : undefined,
+    counts: values.answers?.split(",").map((count) => Math.ceil(positive("answers", count))),
+  }
+}
+
+/** @param {Case} measured */
+const label = (measured) => Object.values(measured).join(" ").trim()
+
+/**
+ * Measures cases with the same load. Their rounds alternate, so a slow minute of the machine affects all of them.
+ * @param {Comparison[]} group @param {ReturnType<typeof readOptions>} options
+ */
+async function measure(group, options) {
+  const cases = new Map(group.flatMap(({ ours, baseline }) => [ours, baseline]).map((each) => [label(each), each]))
+  /** @type {Record<string, import("./round.js").Figures[]>} */
+  const figures = {}
+  const deployed = await Promise.all([...cases].map(async ([name, each]) => ({ name, deployment: await deploy(each) })))
+  await Promise.all(deployed.map(({ deployment }) => round({ ...deployment, count: 20 }, { seconds: 1 })))
+  for (let n = 1; n <= Math.ceil(options.rounds); n++) {
+    for (const { name, deployment } of deployed) {
+      console.error(`round ${n}: ${name}`)
+      const result = await round(deployment, options)
+      figures[name] = [...(figures[name] ?? []), result]
+      if (result.incomplete) console.error(deployment.worker?.log)
+    }
+  }
+  await Program.killAll()
+  return group.map(({ scenario, ours, baseline }) => {
+    const { language, count } = ours
+    return { scenario, language, count, ours: medians(figures[label(ours)]), baseline: medians(figures[label(baseline)]) }
+  })
+}
+
+async function main() {
+  const options = readOptions()
+  if (options.help) return console.log(USAGE)
+  execFileSync("taskset", ["-acp", `${SHARED_CORE}`, `${process.pid}`])
+  const all = options.scenarios.flatMap((name) => comparisons(name, options))
+  const load = (/** @type {Comparison} */ { ours }) => `${ours.load} ${ours.language} ${ours.count}`
+  const results = []
+  try {
+    for (const each of new Set(all.map(load))) results.push(...(await measure(all.filter((other) => load(other) === each), options)))
+  } finally {
+    results.sort((a, b) => options.scenarios.indexOf(a.scenario) - options.scenarios.indexOf(b.scenario))
+    console.log(`${cpus()[0].model}, Node.js ${process.version}. Medians of ${options.rounds} rounds, as ours / baseline.\n`)
+    console.log(table(results))
+    if (options.json) writeFileSync(options.json, JSON.stringify(results, null, 2))
+  }
+  if (options.chart) writeFileSync(options.chart, chart(results))
+  if (results.some(({ ours }) => ours.incomplete)) throw new Error("some answers were incomplete")
+}
+
+await main().catch((error) => {
+  console.error(`error: ${error.message}`)
+  process.exit(1)
+})

@@ -1,0 +1,43 @@
+// The cases that the benchmark measures.
+
+/**
+ * @typedef {object} Case
+ * @property {"write" | "resume" | "alone"} load the worker makes the answers, or reads them, or there is no worker
+ * @property {string} language
+ * @property {number} count answers at the same time
+ * @property {"streamkeeper" | "redis"} store
+ * @property {"" | "tls" | "distant" | "tokens" | "cluster"} variant
+ *
+ * @typedef {{ scenario: string, ours: Case, baseline: Case }} Comparison
+ */
+
+const USUAL = { node: [30, 300], python: [30, 200] }
+const MEDIUM = { node: [100], python: [100] }
+
+/** @type {Record<string, { about: string, counts: Record<string, number[]>, both?: Partial<Case>, ours?: Partial<Case> }>} */
+export const SCENARIOS = {
+  answers: { about: "keep, beside XADD", counts: USUAL },
+  resumed: { about: "resume in another process, beside XREAD BLOCK", counts: USUAL, both: { load: "resume" } },
+  one: { about: "a single answer", counts: { node: [1], python: [1] } },
+  tls: { about: "TLS to the server, beside Redis without TLS", counts: MEDIUM, ours: { variant: "tls" } },
+  distant: { about: "both stores 20 ms away", counts: MEDIUM, both: { variant: "distant" } },
+  tokens: { about: "a JWT for each user, beside Redis without a login", counts: MEDIUM, ours: { variant: "tokens" } },
+  cluster: { about: "three nodes and three NATS servers, beside one Redis", counts: { node: [100] }, ours: { variant: "cluster" } },
+  server: { about: "the store without a worker", counts: { none: [3000] }, both: { load: "alone" } },
+}
+
+/**
+ * @param {string} scenario @param {{ language?: string, counts?: number[] }} selection
+ * @returns {Comparison[]}
+ */
+export function comparisons(scenario, selection) {
+  const { counts, both, ours } = SCENARIOS[scenario]
+  const languages = Object.keys(counts).filter((name) => name === "none" || name === (selection.language ?? name))
+  return languages.flatMap((language) =>
+    (selection.counts ?? counts[language]).map((count) => {
+      /** @type {Case} */
+      const baseline = { load: "write", language, count, store: "redis", variant: "", ...both }
+      return { scenario, baseline, ours: { ...baseline, store: "streamkeeper", ...ours } }
+    }),
+  )
+}

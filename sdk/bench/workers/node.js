@@ -1,0 +1,71 @@
+// The Node.js worker. `POST /NAME/TOKENS` makes an answer, and `GET` reads one that another process writes.
+
+import { createServer } from "node:http"
+import { setTimeout as sleep } from "node:timers/promises"
+import { dueAt, now, token } from "../tokens.js"
+
+const headers = { "Content-Type": "text/event-stream" }
+
+/** @param {number} tokens */
+async function* model(tokens) {
+  const start = now()
+  for (let n = 0; n < tokens; n++) {
+    const wait = dueAt(start, n) - now()
+    if (wait > 0) await sleep(Math.ceil(wait / 1000))
+    yield Buffer.from(token(n, dueAt(start, n)))
+  }
+}
+
+/**
+ * @typedef {AsyncIterable<Uint8Array | string> | null} Body
+ * @typedef {(name: string, tokens: number, auth?: string) => Body | Promise<Body>} Route
+ * @type {Record<string, () => Promise<Record<string, Route>>>}
+ */
+const stores = {
+  async streamkeeper() {
+    const { createAnswers } = await import("streamkeeper/answers")
+    const shared = createAnswers()
+    return {
+      async POST(name, tokens, auth) {
+        const answers = auth ? createAnswers({ auth }) : shared
+        const answer = () => new Response(ReadableStream.from(model(tokens)), { headers })
+        return (await answers.keep([name, "answer"], answer)).body
+      },
+      GET: async (name) => (await shared.resume([name, "answer"])).body,
+    }
+  },
+
+  async redis() {
+    const { createClient } = await import("redis")
+    const redis = await createClient({ url: process.env.STREAM_URL }).connect()
+    return {
+      async *POST(name, tokens) {
+        for await (const event of ReadableStream.from(model(tokens))) {
+          await redis.xAdd(name, "*", { event })
+          yield event
+        }
+      },
+      async *GET(name, tokens) {
+        // A blocked read occupies its connection.
+        const connection = await redis.duplicate().connect()
+        for (let id = "0"; tokens > 0; ) {
+          const reply = await connection.xRead({ key: name, id }, { BLOCK: 0 })
+          const [{ messages }] = /** @type {{ messages: { id: string, message: { event: string } }[] }[]} */ (reply)
+          yield messages.map(({ message }) => message.event).join("")
+          id = messages[messages.length - 1].id
+          tokens -= messages.length
+        }
+        connection.destroy()
+      },
+    }
+  },
+}
+
+const routes = await stores[process.argv[2]]()
+createServer(async ({ method = "", url = "", headers: { authorization } }, response) => {
+  const [, name, tokens] = url.split("/")
+  const body = await routes[method](name, Number(tokens), authorization)
+  response.writeHead(200, headers)
+  for await (const piece of body ?? []) response.write(piece)
+  response.end()
+}).listen({ host: "127.0.0.1", port: Number(process.argv[3]), backlog: 4096 })
