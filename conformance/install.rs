@@ -32,9 +32,6 @@ fn main() -> io::Result<()> {
             eprintln!("moto: {}", python::install_moto()?.display());
         }
     }
-    match nats::missing() {
-        Some(why) => eprintln!("no NATS server: {why}"),
-        None => eprintln!("NATS server: {}", nats::install()?.display()),
-    }
+    eprintln!("NATS server: {}", nats::install()?.display());
     Ok(())
 }

@@ -78,15 +78,14 @@ async fn login(State(client): State<Client>) -> Result<&'static str, (StatusCode
 #[cfg(test)]
 mod tests {
     use streamkeeper_cluster::NatsOptions;
-    use streamkeeper_conformance::{NatsServers, is_ci, nats};
+    use streamkeeper_conformance::NatsServers;
+    use streamkeeper_conformance::rig::{self, Tool};
 
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn two_applications_share_their_streams() -> Result<(), Box<dyn Error>> {
-        if let Some(reason) = nats::missing() {
-            assert!(!is_ci(), "{reason}; NATS is required here");
-            println!("SKIPPED, it proves nothing: {reason}");
+        if !rig::require(Tool::Nats) {
             return Ok(());
         }
         // Fails if another test has installed the same provider.

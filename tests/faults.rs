@@ -7,7 +7,3 @@ mod client;
 mod cluster;
 mod crash;
 mod storm;
-
-/// Lets one campaign run at a time. Each starts several processes or keeps all cores busy, which
-/// would affect the times that another one checks.
-static ONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

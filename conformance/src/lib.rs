@@ -11,6 +11,7 @@ pub mod nats;
 pub mod node;
 pub mod python;
 pub mod report;
+pub mod rig;
 pub mod server;
 pub mod signing_proxy;
 pub mod vitest;

@@ -46,6 +46,9 @@ pub fn install() -> io::Result<()> {
 ///
 /// As for [`install`].
 pub fn install_in(dir: &Path) -> io::Result<()> {
+    if let Some(reason) = missing() {
+        return Err(io::Error::other(reason));
+    }
     // Each test may be a process of its own, and `npm ci` first deletes packages that another one
     // may be using.
     let lock_file = File::open(dir.join("package-lock.json"))?;
@@ -55,7 +58,11 @@ pub fn install_in(dir: &Path) -> io::Result<()> {
     if installed >= modified(lock_file.metadata())? {
         return Ok(());
     }
-    let output = Command::new("npm").arg("ci").current_dir(dir).stdin(Stdio::null()).output()?;
+    // Without a network, npm's default retries take minutes.
+    let mut npm = Command::new("npm");
+    npm.args(["ci", "--no-audit", "--fetch-retry-mintimeout=500", "--fetch-retry-maxtimeout=1000"]);
+    let output = npm.current_dir(dir).stdin(Stdio::null()).output();
+    let output = output.map_err(|error| io::Error::other(format!("npm: {error}")))?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
         return Err(io::Error::other(format!("npm ci: {}\n{said}", output.status)));

@@ -8,6 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use crate::rig::{self, Signal};
+
 /// Maximum time for a server to report its address. Only a broken server comes near it.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -127,11 +129,7 @@ impl Server {
     /// The process is still running after `within`. It is then killed, and the error contains its
     /// last output.
     pub fn terminate(mut self, within: Duration) -> io::Result<ExitStatus> {
-        // The standard library can only send SIGKILL; every POSIX system has `kill`.
-        let asked = Command::new("kill").args(["-TERM", &self.pid().to_string()]).status()?;
-        if !asked.success() {
-            return Err(io::Error::other(format!("kill: {asked}")));
-        }
+        rig::signal(self.pid(), Signal::TERM)?;
         for _ in 0..=within.as_millis() / EXIT_POLL.as_millis() {
             if let Some(status) = self.child.try_wait()? {
                 return Ok(status);

@@ -3,11 +3,13 @@
 
 use std::fs;
 use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
+
+use crate::rig::{self, Signal};
 
 /// Number of checks, 10 ms apart, whether nginx listens.
 const LOOKS: usize = 3000;
@@ -19,21 +21,6 @@ pub struct SigningProxy {
 }
 
 impl SigningProxy {
-    /// Whether nginx is installed.
-    pub fn is_there() -> bool {
-        Command::new("nginx").arg("-v").stderr(Stdio::null()).status().is_ok()
-    }
-
-    /// Finds a free address. The server must know it before the proxy starts, because the server
-    /// puts it into its URLs.
-    ///
-    /// # Errors
-    ///
-    /// No port is free.
-    pub fn free_address() -> io::Result<SocketAddr> {
-        TcpListener::bind("127.0.0.1:0")?.local_addr()
-    }
-
     /// Forwards requests from `address` to `server` (`host:port`) over TLS. Requests without an
     /// `Authorization` header get `token`.
     ///
@@ -60,7 +47,7 @@ impl SigningProxy {
 impl Drop for SigningProxy {
     fn drop(&mut self) {
         // nginx passes SIGTERM on to its workers. SIGKILL would leave them running.
-        let _ = Command::new("kill").arg(self.master.id().to_string()).status();
+        let _ = rig::signal(self.master.id(), Signal::TERM);
         let _ = self.master.wait();
     }
 }

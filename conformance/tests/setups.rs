@@ -4,10 +4,11 @@ mod kit;
 
 use std::process::Command;
 
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_conformance::signing_proxy::SigningProxy;
-use streamkeeper_conformance::{Balancer, NatsServers, Server, binary, is_ci, nats};
+use streamkeeper_conformance::{Balancer, NatsServers, Server, binary};
 
-use kit::{COMMON, LOG, MEMORY, Tests, official_client, official_suite, run, say};
+use kit::{COMMON, LOG, MEMORY, Tests, official_client, official_suite, run};
 
 const SMALL_PAGE: &[&str] = &["--page-size", "4KiB"];
 /// Streams are passivated between any two requests.
@@ -27,8 +28,7 @@ fn suite_log_4_kib_page_drowsy() {
 #[test]
 fn suite_memory_4_kib_page_over_tls_with_a_key() {
     let title = "suite-memory-4-kib-page-over-tls-with-a-key";
-    if !SigningProxy::is_there() {
-        say(&format!("\n*** {title} was SKIPPED: there is no nginx ***\n"));
+    if !rig::require(Tool::Program("nginx")) {
         return;
     }
     let files = tempfile::tempdir().expect("a directory");
@@ -36,7 +36,7 @@ fn suite_memory_4_kib_page_over_tls_with_a_key() {
     let mut create = Command::new(binary::path().expect("the binary"));
     let created = create.args(["key", "create", "--grant", "*:*", "--keys", &keys]).output();
     let key = String::from_utf8(created.expect("a key").stdout).expect("text");
-    let address = SigningProxy::free_address().expect("a free port");
+    let address = rig::address();
     let url = format!("http://{address}");
     let args = ["--keys", &keys, "--tls-self-signed", "--public-url", &url];
     let through = |server: &Server| {
@@ -50,7 +50,7 @@ fn suite_memory_4_kib_page_over_tls_with_a_key() {
 #[test]
 fn suite_jetstream_drowsy() {
     let title = "suite-jetstream-drowsy";
-    let Some(nats) = start_nats(title) else { return };
+    let Some(nats) = start_nats() else { return };
     let urls = nats.urls().join(",");
     let jetstream = ["--storage", "jetstream", "--nats", &urls, "--nats-replicas", "1"];
     official_suite(title, &[&jetstream, DROWSY].concat());
@@ -61,7 +61,7 @@ fn suite_jetstream_drowsy() {
 #[test]
 fn suite_cluster_of_three() {
     let title = "suite-cluster-of-three";
-    let Some(nats) = start_nats(title) else { return };
+    let Some(nats) = start_nats() else { return };
     let urls = nats.urls().join(",");
     let jetstream = ["--storage", "jetstream", "--nats", &urls, "--nats-replicas", "1"];
     let node = |name| [&jetstream[..], &["--shards", "6", "--node-name", name]].concat();
@@ -78,10 +78,8 @@ fn suite_cluster_of_three() {
 }
 
 /// Starts a NATS server; `None` if NATS is unavailable here.
-fn start_nats(title: &str) -> Option<NatsServers> {
-    if let Some(reason) = nats::missing() {
-        assert!(!is_ci(), "{title}: {reason}; NATS is required here");
-        say(&format!("\n*** {title} was SKIPPED, it proves nothing: {reason} ***\n"));
+fn start_nats() -> Option<NatsServers> {
+    if !rig::require(Tool::Nats) {
         return None;
     }
     Some(NatsServers::start(1).expect("NATS starts"))

@@ -12,12 +12,12 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use streamkeeper_archive::Restore;
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
+use streamkeeper_conformance::rig;
 use tokio::time::{Instant, sleep};
 
 use crate::archive::lag::Lag;
 use crate::archive::place::Place;
 use crate::archive::streams::Streams;
-use crate::archive::variable;
 
 /// Number of kills with one archive. Each check reads the whole history.
 const KILLS_PER_ARCHIVE: u64 = 10;
@@ -58,8 +58,8 @@ fn inject(random: &mut SmallRng, store: &S3Server, is_killed: bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_lacks_at_most_the_reported_delay() {
-    let kills = variable("STREAMKEEPER_ARCHIVE_KILLS", 5);
-    let mut random = SmallRng::seed_from_u64(variable("STREAMKEEPER_ARCHIVE_SEED", 1));
+    let kills = rig::setting("STREAMKEEPER_ARCHIVE_KILLS").unwrap_or(5);
+    let mut random = SmallRng::seed_from_u64(rig::seed());
     for first in (0..kills).step_by(KILLS_PER_ARCHIVE as usize) {
         kill_and_restore(first..kills.min(first + KILLS_PER_ARCHIVE), &mut random).await;
     }
@@ -92,7 +92,8 @@ async fn kill_and_restore(kills: std::ops::Range<u64>, random: &mut SmallRng) {
         };
         let ((), (safe, delay)) = tokio::join!(streams.write(address), end);
         store.heal();
-        let is_lost = random.random_range(0..100) < variable("STREAMKEEPER_ARCHIVE_LOST_DISKS", 70);
+        let is_lost = random.random_range(0..100)
+            < rig::setting("STREAMKEEPER_ARCHIVE_LOST_DISKS").unwrap_or(70);
         if is_lost {
             data = format!("data-{kill}");
             // The container is restarted with its directory, or the pod is replaced.

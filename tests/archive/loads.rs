@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use streamkeeper_archive::testing::S3Server;
+use streamkeeper_conformance::rig;
 use tokio::time::{Instant, interval};
 
 use crate::archive::place::{Place, URL, until};
-use crate::archive::variable;
 use crate::crash::client::{Client, Request};
 use crate::crash::server::Server;
 
@@ -98,7 +98,7 @@ fn stored(store: &S3Server) -> BTreeMap<String, usize> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn typical_loads_cause_about_one_request_a_second() {
-    let seconds = variable("STREAMKEEPER_ARCHIVE_SECONDS", 1);
+    let seconds = rig::setting("STREAMKEEPER_ARCHIVE_SECONDS").unwrap_or(1);
     let loads = [
         Load { name: "chats", writers: 10, per_second: 300, bytes: 100, creates: false },
         Load { name: "new streams", writers: 10, per_second: 100, bytes: 200, creates: true },
@@ -116,5 +116,5 @@ async fn many_small_streams_cause_few_objects() {
         bytes: 200,
         creates: true,
     };
-    load.measure(variable("STREAMKEEPER_ARCHIVE_STREAMS", 1000)).await;
+    load.measure(rig::setting("STREAMKEEPER_ARCHIVE_STREAMS").unwrap_or(1000)).await;
 }

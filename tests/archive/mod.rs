@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `STREAMKEEPER_ARCHIVE_KILLS` | number of kills in `kills` (default 5) |
 //! | `STREAMKEEPER_ARCHIVE_LOST_DISKS` | percentage of them that also lose the disk (default 70) |
-//! | `STREAMKEEPER_ARCHIVE_SEED` | their random seed; timing still varies |
+//! | `STREAMKEEPER_SEED` | their random seed; timing still varies |
 //! | `STREAMKEEPER_ARCHIVE_SECONDS` | duration of each load in `loads` (default 1) |
 //! | `STREAMKEEPER_ARCHIVE_STREAMS` | number of small streams in `loads` (default 1000) |
 //! | `STREAMKEEPER_BIN` | path of another executable to test |
@@ -24,8 +24,3 @@ mod starts;
 mod stores;
 mod streams;
 mod tiering;
-
-fn variable(name: &str, default: u64) -> u64 {
-    let Ok(value) = std::env::var(name) else { return default };
-    value.parse().unwrap_or_else(|_| panic!("{name} is a number, not {value:?}"))
-}

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
+use streamkeeper_conformance::rig::{self, Signal};
 use tokio::time::{Instant, timeout};
 
 use crate::archive::place::{self, Place, URL, fails, send, succeeds, until};
 use crate::crash::client::{Request, Response};
-use crate::crash::server::{Server, signal_process};
+use crate::crash::server::Server;
 
 async fn append(server: &Server, text: &str) -> Response {
     place::append(server, "greetings", text).await
@@ -114,11 +115,11 @@ async fn a_stop_that_leaves_data_unarchived_is_a_failure() {
 async fn a_signal_ends_the_wait_for_the_store() {
     let (store, place) = (S3Server::start(), Place::new());
     store.inject(Fault::new("/bucket", u32::MAX, Effect::Cut));
-    for signal in ["-TERM", "-INT"] {
+    for signal in [Signal::TERM, Signal::INT] {
         let mut waiting = place.spawn("data", &store, &[]);
         store.take_requests();
         until("a request", async || !store.take_requests().is_empty()).await;
-        signal_process(waiting.id().unwrap(), signal).unwrap();
+        rig::signal(waiting.id().unwrap(), signal).unwrap();
         let status = timeout(Duration::from_secs(60), waiting.wait()).await.expect("an end");
         assert!(status.unwrap().success());
     }

@@ -7,7 +7,8 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use streamkeeper_conformance::{binary, is_ci, node, python};
+use streamkeeper_conformance::rig::{self, Tool};
+use streamkeeper_conformance::{binary, python};
 use tokio::process::Child;
 
 use crate::archive::place::{Place, append, bytes_in, read_all, send, until};
@@ -97,15 +98,6 @@ async fn scenario(store: &Store<'_>, place: &Place) {
     }
 }
 
-/// Whether a tool is installed. Otherwise the test is skipped, except in CI.
-fn has(missing: Option<String>) -> bool {
-    if let Some(why) = &missing {
-        assert!(!is_ci(), "{why}");
-        eprintln!("SKIPPED: archive::stores: {why}");
-    }
-    missing.is_none()
-}
-
 /// Starts a store on a free port. Returns it with the address that it prints.
 async fn listening(command: &mut tokio::process::Command, place: &Place) -> (Child, String) {
     let path = place.path("store.log");
@@ -127,7 +119,7 @@ async fn listening(command: &mut tokio::process::Command, place: &Place) -> (Chi
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_archive_works_on_moto() {
-    if !has(python::missing()) {
+    if !rig::require(Tool::Moto) {
         return;
     }
     let python = python::install_moto().expect("moto");
@@ -149,11 +141,10 @@ async fn the_archive_works_on_moto() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_archive_works_on_azurite() {
-    if !has(node::missing()) {
+    if !rig::require(Tool::Npm("tests/archive/azurite")) {
         return;
     }
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("archive/azurite");
-    node::install_in(&dir).expect("Azurite");
     let (place, mut azurite) = (Place::new(), tokio::process::Command::new("node"));
     azurite.arg(dir.join("node_modules/azurite/dist/src/blob/main.js")).current_dir(place.path(""));
     azurite.args([

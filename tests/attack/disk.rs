@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use streamkeeper_conformance::rig;
 use streamkeeper_testkit::{Connection, Stream};
 
 use crate::attack::victim::{ADDRESS_SPACE, Victim};
@@ -21,7 +22,7 @@ impl SmallDisk {
         if mount.output().is_ok_and(|mounted| mounted.status.success()) {
             return Some(Self { dir });
         }
-        eprintln!("SKIPPED: a full disk is not tried, because this user may not mount a tmpfs");
+        rig::skip("mounting a tmpfs is not permitted");
         None
     }
 

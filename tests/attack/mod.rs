@@ -14,8 +14,9 @@ mod permits;
 mod silent;
 mod victim;
 
+use streamkeeper_conformance::rig;
+
 /// Factor by which a campaign is longer than its short form.
 fn rounds() -> usize {
-    let asked = std::env::var("STREAMKEEPER_ATTACK").ok();
-    asked.and_then(|rounds| rounds.parse().ok()).unwrap_or(1)
+    rig::setting("STREAMKEEPER_ATTACK").unwrap_or(1)
 }

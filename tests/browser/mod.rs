@@ -9,6 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_conformance::{binary, node, package_dir};
 
 #[test]
@@ -57,27 +58,22 @@ fn demo_of_token_streaming() {
 
 /// Runs one file of tests. `prepare` adds to its command.
 fn run(file: &str, prepare: impl FnOnce(&mut Command)) {
-    let chromium = chromium();
-    if let Some(why) = node::missing().or_else(|| chromium.is_none().then(no_chromium)) {
-        eprintln!("SKIPPED: {file}: {why}");
+    let Some(chromium) = chromium() else {
+        return rig::skip("Chromium is not installed, and STREAMKEEPER_CHROMIUM names none");
+    };
+    if !rig::require(Tool::Npm("tests/browser")) {
         return;
     }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("browser");
-    node::install_in(&folder).expect("the packages are installed");
     let mut command = Command::new("node");
     command.args(["--test", "--test-reporter=spec", file]).current_dir(&folder);
     command.env("STREAMKEEPER_BIN", binary::path().expect("the binary is built"));
-    command.envs(chromium.map(|path| ("STREAMKEEPER_CHROMIUM", path)));
+    command.env("STREAMKEEPER_CHROMIUM", chromium);
     prepare(&mut command);
     let output = command.output().expect("node runs");
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{file}:\n{out}\n{err}");
-}
-
-fn no_chromium() -> String {
-    "there is no Chromium: apt-get install chromium, or name one by STREAMKEEPER_CHROMIUM"
-        .to_owned()
 }
 
 fn chromium() -> Option<PathBuf> {

@@ -20,6 +20,7 @@ use streamkeeper_client::consumer::{ConsumerError, ConsumerExit};
 use streamkeeper_client::{
     BatchHandler, Client, Consumer, DataBatch, OnError, RetryPolicy, Stream, WriterError,
 };
+use streamkeeper_conformance::rig;
 use streamkeeper_testkit::spawn;
 use tokio::sync::watch;
 
@@ -33,14 +34,10 @@ const RECEIPTS_BETWEEN: u64 = 20;
 /// Writer and number.
 type Item = (usize, u64);
 
-fn setting(name: &str, default: usize) -> usize {
-    std::env::var(name).ok().map_or(default, |value| value.parse().unwrap())
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn receipts_and_consumers_survive_kills() {
-    let kills = setting("STREAMKEEPER_CLIENT_KILLS", 3);
-    let writers = setting("STREAMKEEPER_CLIENT_WRITERS", 8);
+    let kills = rig::setting("STREAMKEEPER_CLIENT_KILLS").unwrap_or(3);
+    let writers = rig::setting("STREAMKEEPER_CLIENT_WRITERS").unwrap_or(8);
     let directory = tempfile::tempdir().unwrap();
     let mut server = Server::start(directory.path());
     let forward = Forward::start(server.address).await;

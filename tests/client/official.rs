@@ -11,7 +11,8 @@ use streamkeeper::protocol::{Producer, ProducerId};
 use streamkeeper::{
     AppendOutcome, AppendRequest, CreateRequest, MemoryStorage, StreamName, Streamkeeper,
 };
-use streamkeeper_conformance::{is_ci, node, package_dir};
+use streamkeeper_conformance::package_dir;
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_http::HttpConfig;
 use streamkeeper_protocol::stream::{MAX_PRODUCERS, Record, StreamConfig, StreamId};
 use streamkeeper_protocol::{ContentType, Timestamp};
@@ -30,12 +31,9 @@ struct Bench {
 impl Bench {
     /// `None` if there is no Node.js here.
     async fn start() -> Option<Self> {
-        if let Some(why) = node::missing() {
-            assert!(!is_ci(), "{why}");
-            eprintln!("SKIPPED: the official client: {why}");
+        if !rig::require(Tool::Npm("conformance")) {
             return None;
         }
-        node::install().unwrap();
         let (storage, clock) = (Arc::new(MemoryStorage::new()), TestClock::default());
         let builder = Streamkeeper::builder().shared_storage(storage.clone()).clock(clock.clone());
         let keeper = builder.start().await.unwrap();

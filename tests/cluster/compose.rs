@@ -5,7 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use streamkeeper_conformance::{binary, is_ci, nats};
+use streamkeeper_conformance::rig::{self, Tool};
+use streamkeeper_conformance::{binary, nats};
 
 fn compose() -> String {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/cluster/compose.yaml");
@@ -29,9 +30,7 @@ fn the_nodes_know_their_flags() {
 
 #[test]
 fn the_nats_servers_know_their_configuration() {
-    if let Some(reason) = nats::missing() {
-        assert!(!is_ci(), "{reason}; NATS is required here");
-        eprintln!("\n*** the test was SKIPPED, it proves nothing: {reason} ***\n");
+    if !rig::require(Tool::Nats) {
         return;
     }
     let text = compose();

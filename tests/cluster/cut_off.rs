@@ -11,11 +11,10 @@ use streamkeeper_testkit::link::{Link, Way};
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::kit::{LEASE, SHARDS, World};
-use crate::cluster::{ONE, patient};
+use crate::cluster::patient;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_cut_off_lists_streams_created_by_others() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LEASE) else { return };
     let link = Link::new(world.nats.ports().next().unwrap());
     let node = world.node_by(&format!("nats://127.0.0.1:{}", link.port()), "n1", &[]);

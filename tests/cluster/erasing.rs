@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use streamkeeper_conformance::rig;
 use streamkeeper_conformance::{NatsServers, Server};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_storage::{Range, Storage};
@@ -13,7 +14,6 @@ use streamkeeper_testkit::stream::{MOUNT, fresh_name};
 use streamkeeper_testkit::{Connection, DEADLINE, Request, Response, Stream, until};
 use tokio::time::{Instant, sleep};
 
-use crate::ONE;
 use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
 use crate::cluster::moves::{JSON, run, serve};
 
@@ -70,7 +70,6 @@ async fn messages(stream: &Stream) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_node_serves_an_erased_message_and_forks_lose_it() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let [first, second, third] = world.three().await;
     let (source, fork) = (first.fresh("source", JSON).await, second.fresh("fork", JSON).await);
@@ -131,7 +130,6 @@ async fn no_node_serves_an_erased_message_and_forks_lose_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erasure_waits_for_a_backup_and_the_next_owner_completes_it() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let (options, path) = (world.options(), format!("{MOUNT}/chat"));
     let flags = format!(
@@ -167,7 +165,6 @@ async fn an_erasure_waits_for_a_backup_and_the_next_owner_completes_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nats_servers_overwrite_what_is_erased() {
-    let _one = ONE.lock().await;
     let Some(mut world) = World::with_servers(3, LONG_LEASE) else { return };
     let node = world.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;
@@ -187,7 +184,7 @@ async fn three_nats_servers_overwrite_what_is_erased() {
     let is_overwritten = async || blocks_with(&world.nats, "secret-").is_empty().then_some(());
     until(DEADLINE, "the overwritten blocks", is_overwritten).await;
     assert_eq!(messages(&quiet).await, "- public");
-    if std::env::var_os("STREAMKEEPER_LONG").is_none() {
+    if !rig::is_long() {
         return;
     }
 

@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use streamkeeper_client::{Client, StreamError};
+use streamkeeper_conformance::rig;
 use streamkeeper_testkit::spawn;
 use streamkeeper_testkit::until;
 use tokio::time::sleep;
 
 use crate::cluster::kit::{LEASE, SHARDS, World};
-use crate::cluster::{ONE, patient};
+use crate::cluster::patient;
 
 const WORKERS: usize = 6;
 const TAKEOVER: Duration = Duration::from_secs(90);
@@ -61,10 +62,8 @@ async fn work(client: Client, worker: usize, stop: Arc<AtomicBool>) -> Left {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forks_and_sources_agree_though_nodes_are_killed() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LEASE) else { return };
-    let kills = std::env::var("STREAMKEEPER_FORK_STORM_KILLS").ok();
-    let kills: usize = kills.map_or(3, |kills| kills.parse().expect("a number of kills"));
+    let kills: usize = rig::setting("STREAMKEEPER_FORK_STORM_KILLS").unwrap_or(3);
     let [first, second, third] = world.three().await;
     let client = first.client(patient());
     let stop = Arc::<AtomicBool>::default();

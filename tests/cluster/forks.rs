@@ -8,7 +8,6 @@ use futures::future::join_all;
 use streamkeeper_testkit::stream::{MOUNT, offset};
 use streamkeeper_testkit::{Connection, Request, Stream, eventually, spawn, until};
 
-use crate::cluster::ONE;
 use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
 
 /// Maximum time for a takeover on a busy machine.
@@ -25,7 +24,6 @@ async fn until_gone(stream: &Stream) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chain_of_forks_spans_all_nodes() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let nodes = world.three().await;
     let mut chain: Vec<Stream> = Vec::new();
@@ -68,7 +66,6 @@ async fn a_chain_of_forks_spans_all_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_elsewhere_decides_as_one_on_the_same_node() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let nodes = world.three().await;
     let json = "application/json";
@@ -105,7 +102,6 @@ async fn a_source_elsewhere_decides_as_one_on_the_same_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn inherited_data_is_read_in_pages_from_other_nodes() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let nodes = world.three().await;
     let source = nodes[0].fresh("long", "text/plain").await;
@@ -129,7 +125,6 @@ async fn inherited_data_is_read_in_pages_from_other_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_drops_what_it_may_and_keeps_what_its_forks_read() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let nodes = world.three().await;
     let source = nodes[0].fresh("short", "text/plain").await;
@@ -155,7 +150,6 @@ async fn a_source_drops_what_it_may_and_keeps_what_its_forks_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_fork_fails_because_a_node_stops() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let [first, second, third] = world.three().await;
     let stop = Arc::<AtomicBool>::default();
@@ -194,7 +188,6 @@ async fn no_fork_fails_because_a_node_stops() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forks_outlive_the_owners_of_their_sources() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LEASE) else { return };
     let [first, second, third] = world.three().await;
     let source = through(&first, &second.fresh("source", "text/plain").await);
@@ -236,7 +229,6 @@ async fn forks_outlive_the_owners_of_their_sources() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_finds_out_that_its_fork_has_ended_with_its_owner() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LEASE) else { return };
     let [first, second, third] = world.three().await;
     let source = second.fresh("source", "text/plain").await;
@@ -257,7 +249,6 @@ async fn a_source_finds_out_that_its_fork_has_ended_with_its_owner() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn questions_of_nodes_are_nothing_to_clients() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let node = world.node("n1");
     let ask = |path: &str| Request::new("POST", path).header("Content-Type", "application/json");

@@ -7,7 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use streamkeeper_client::{Client, RetryPolicy};
-use streamkeeper_conformance::{NatsServers, Server, binary, is_ci, nats};
+use streamkeeper_conformance::rig::{self, Signal, Tool};
+use streamkeeper_conformance::{NatsServers, Server, binary};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_storage_jetstream::{JetStreamOptions, NatsOptions, shard_of};
 use streamkeeper_testkit::stream::MOUNT;
@@ -33,18 +34,13 @@ pub(crate) struct World {
 impl World {
     /// Returns `None` if NATS cannot run here.
     pub(crate) fn start(lease: Duration) -> Option<Self> {
-        let servers = std::env::var("STREAMKEEPER_CLUSTER_NATS").ok();
-        let servers = servers.map_or(1, |count| count.parse().expect("a number of servers"));
+        let servers = rig::setting("STREAMKEEPER_CLUSTER_NATS").unwrap_or(1);
         Self::with_servers(servers, lease)
     }
 
     /// The same with a number of NATS servers.
     pub(crate) fn with_servers(servers: usize, lease: Duration) -> Option<Self> {
-        if let Some(reason) = nats::missing() {
-            assert!(!is_ci(), "{reason}; NATS is required here");
-            eprintln!(
-                "\n*** the test of the cluster was SKIPPED, it proves nothing: {reason} ***\n"
-            );
+        if !rig::require(Tool::Nats) {
             return None;
         }
         let nats = NatsServers::start(servers).expect("NATS starts");
@@ -142,9 +138,8 @@ impl Node {
         shards(&connection.send(&Request::new("GET", "/readyz")).await.body)
     }
 
-    pub(crate) fn signal(&self, signal: &str) {
-        let sent = Command::new("kill").args([signal, &self.server.pid().to_string()]).status();
-        assert!(sent.expect("`kill` runs").success());
+    pub(crate) fn signal(&self, signal: Signal) {
+        rig::signal(self.server.pid(), signal).expect("the node runs");
     }
 
     /// A stream that does not exist yet, with a name on a shard of this node.

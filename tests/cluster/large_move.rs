@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
+use streamkeeper_conformance::rig;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, Stream};
 use tokio::time::Instant;
 
-use crate::ONE;
 use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
 use crate::cluster::moves::{JSON, run, serve};
 
@@ -58,9 +58,8 @@ async fn resume(address: SocketAddr, (family, offset): &(usize, String)) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_streams_move_to_three_nodes_and_back() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
-    let streams = std::env::var("STREAMKEEPER_CLUSTER_STREAMS").map_or(200, |n| n.parse().unwrap());
+    let streams = rig::setting("STREAMKEEPER_CLUSTER_STREAMS").unwrap_or(200);
     let (dir, families, begun) = (tempfile::tempdir().unwrap(), streams / FAMILY, Instant::now());
     let run = |words: &str| {
         tokio::task::block_in_place(|| run(&world, dir.path(), words)).unwrap();

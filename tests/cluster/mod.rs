@@ -30,11 +30,10 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt};
 use kit::{LEASE, LONG_LEASE, SHARDS, World};
 use streamkeeper_client::{Client, Live, RetryPolicy, StreamOffset};
+use streamkeeper_conformance::rig::Signal;
 use streamkeeper_testkit::spawn;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::ONE;
 
 /// Number of streams; enough that every node owns some.
 const STREAMS: usize = 12;
@@ -50,7 +49,6 @@ fn patient() -> RetryPolicy {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_node_answers_for_every_stream() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let nodes = world.three().await;
     let clients = nodes.each_ref().map(|node| node.client(RetryPolicy::never()));
@@ -130,7 +128,6 @@ fn tail(client: &Client, name: &str) -> JoinHandle<Vec<u64>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_lost_when_owners_die_or_sleep() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LEASE) else { return };
     let [first, second, third] = world.three().await;
     let client = first.client(patient());
@@ -147,12 +144,12 @@ async fn nothing_is_lost_when_owners_die_or_sleep() {
     eprintln!("healed {:?} after the kill, with a lease of {LEASE:?}", killed.elapsed());
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
 
-    second.signal("-STOP");
+    second.signal(Signal::STOP);
     let stopped = Instant::now();
     healed(&client).await;
     eprintln!("healed {:?} after the owner fell asleep", stopped.elapsed());
     first.until_shards(&[("n1", SHARDS)]).await;
-    second.signal("-CONT");
+    second.signal(Signal::CONT);
     // The shards that it still believes to own are fenced: it serves no stale data, and gets its
     // share of the shards back.
     let woken = second.client(patient());
@@ -183,7 +180,6 @@ async fn healed(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stops_fails_no_request() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let [first, second, third] = world.three().await;
     let client = first.client(RetryPolicy::never());

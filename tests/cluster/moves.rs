@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use streamkeeper_conformance::rig;
 use streamkeeper_conformance::{Server, binary};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_storage::{Range, Storage};
@@ -19,7 +20,6 @@ use streamkeeper_storage_log::lines::ExportReader;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{DEADLINE, Request, Stream, spawn, until};
 
-use crate::ONE;
 use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
 
 pub(super) const JSON: &str = "application/json";
@@ -68,7 +68,6 @@ fn unpack(sample: &str, dir: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_export_of_a_cluster_is_that_of_the_log_that_it_imported() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     for sample in ["data-ccd8d3b", "data-format-3"] {
         let dir = tempfile::tempdir().unwrap();
@@ -85,7 +84,6 @@ async fn the_export_of_a_cluster_is_that_of_the_log_that_it_imported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_continue_at_their_offsets_after_a_move() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let dir = tempfile::tempdir().unwrap();
     let run = |words: &str| run(&world, dir.path(), words);
@@ -146,7 +144,6 @@ async fn clients_continue_at_their_offsets_after_a_move() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_node_serves_an_interrupted_import_and_it_can_be_repeated() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let dir = tempfile::tempdir().unwrap();
     let run = |words: &str| run(&world, dir.path(), words);
@@ -176,7 +173,6 @@ async fn no_node_serves_an_interrupted_import_and_it_can_be_repeated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_purge_nothing_that_a_snapshot_needs() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let node = world.node("n1");
     let deleted = stream(&node.server, "deleted");
@@ -230,7 +226,6 @@ async fn write(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_under_load_have_all_acknowledged_messages() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let [first, second] = ["n1", "n2"].map(|name| world.node(name));
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
@@ -238,7 +233,7 @@ async fn backups_under_load_have_all_acknowledged_messages() {
     let writers = ["a", "b", "c"]
         .map(|name| spawn(write(stream(&second.server, name), written.clone(), stop.clone())));
     until(DEADLINE, "forks", async || (written.lock().len() > 9).then_some(())).await;
-    let backups = std::env::var("STREAMKEEPER_CLUSTER_BACKUPS").map_or(2, |n| n.parse().unwrap());
+    let backups = rig::setting("STREAMKEEPER_CLUSTER_BACKUPS").unwrap_or(2);
     for _ in 0..backups {
         let (dir, before) = (tempfile::tempdir().unwrap(), written.lock().clone());
         tokio::task::block_in_place(|| run(&world, dir.path(), "backup NATS copy")).unwrap();

@@ -1,6 +1,5 @@
 //! Clusters whose nodes often get new names, like pods.
 
-use crate::cluster::ONE;
 use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
 
 /// More than JetStream returns in one response to a request for the last messages of subjects.
@@ -8,7 +7,6 @@ const LEFT: usize = 1100;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_serve_and_start_after_a_thousand_others_have_left() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let first = world.node("n1");
     first.until_shards(&[("n1", SHARDS)]).await;

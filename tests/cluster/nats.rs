@@ -9,9 +9,9 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 use streamkeeper_client::{Client, RetryPolicy};
-use streamkeeper_conformance::{NatsServers, Server, binary, is_ci, nats};
+use streamkeeper_conformance::rig::{self, Tool};
+use streamkeeper_conformance::{NatsServers, Server, binary};
 
-use crate::cluster::ONE;
 use crate::cluster::authority::Authority;
 
 /// Maximum time for a single server to stop.
@@ -19,9 +19,7 @@ const STOP: Duration = Duration::from_secs(30);
 
 /// Starts a NATS server with the given users; `None` if NATS cannot run here.
 fn nats(configuration: &str) -> Option<NatsServers> {
-    if let Some(reason) = nats::missing() {
-        assert!(!is_ci(), "{reason}; NATS is required here");
-        eprintln!("\n*** the test was SKIPPED, it proves nothing: {reason} ***\n");
+    if !rig::require(Tool::Nats) {
         return None;
     }
     Some(NatsServers::start_with(1, configuration).expect("NATS starts"))
@@ -55,7 +53,6 @@ fn is_refused(nats: &NatsServers, credentials: &str, flags: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn passwords_and_nkeys_over_tls_with_client_certificates() {
-    let _one = ONE.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| write(dir.path(), name, text);
     let authority = Authority::new();
@@ -82,7 +79,6 @@ async fn passwords_and_nkeys_over_tls_with_client_certificates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens() {
-    let _one = ONE.lock().await;
     let Some(nats) = nats("authorization { token: hush }") else { return };
     is_let_in(&nats, "hush@", &[]).await;
     is_refused(&nats, "hush2@", &[]);
@@ -90,7 +86,6 @@ async fn tokens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_of_an_operator() {
-    let _one = ONE.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let [operator, system] = [KeyPair::new_operator(), KeyPair::new_account()];
     let [account, user] = [KeyPair::new_account(), KeyPair::new_user()];
@@ -129,7 +124,6 @@ async fn credentials_of_an_operator() {
 /// Credentials expire. New ones are then in the same file, and take effect without a restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_are_read_again_for_each_connection() {
-    let _one = ONE.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let [old, new] = [KeyPair::new_user(), KeyPair::new_user()];
     let file = |user: &KeyPair| write(dir.path(), "user.nk", &user.seed().unwrap());

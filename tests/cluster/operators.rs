@@ -6,7 +6,6 @@ use streamkeeper_client::RetryPolicy;
 use streamkeeper_conformance::binary;
 use streamkeeper_testkit::{Connection, DEADLINE, Request, until};
 
-use crate::cluster::ONE;
 use crate::cluster::kit::{LEASE, LONG_LEASE, SHARDS, World};
 
 /// Runs `streamkeeper cluster`.
@@ -18,7 +17,6 @@ pub(super) fn cluster(world: &World, words: &[&str]) -> Output {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_is_that_of_one_node_until_it_is_dead() {
-    let _one = ONE.lock().await;
     // Long enough that a busy machine does not miss heartbeats.
     let Some(world) = World::start(2 * LEASE) else { return };
     let first = world.node("n1");
@@ -51,7 +49,6 @@ async fn a_name_is_that_of_one_node_until_it_is_dead() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_and_the_observer_tell_how_the_shards_are() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let node = world.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
     node.until_shards(&[("n1", SHARDS)]).await;
@@ -76,7 +73,6 @@ async fn metrics_and_the_observer_tell_how_the_shards_are() {
 /// Requests wait while a shard changes owners, but fail while JetStream is unavailable.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_are_refused_while_jetstream_is_away() {
-    let _one = ONE.lock().await;
     let Some(mut world) = World::start(LEASE) else { return };
     let node = world.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;

@@ -3,12 +3,10 @@
 use futures::future::join_all;
 use streamkeeper_testkit::{DEADLINE, until};
 
-use crate::ONE;
 use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quota_holds_for_all_nodes_together() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let flags = ["--quota", "streams=3:q/", "--quota", "streams=3:race/"];
     let nodes = ["n1", "n2", "n3"].map(|name| world.node_with(name, &flags));

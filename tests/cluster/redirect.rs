@@ -5,7 +5,6 @@ use std::process::Command;
 use streamkeeper_conformance::binary;
 use streamkeeper_testkit::{Connection, Request, Stream};
 
-use crate::cluster::ONE;
 use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
 
 /// Accesses the same stream through another node.
@@ -17,7 +16,6 @@ fn by(node: &Node, stream: &Stream) -> Stream {
 /// answered where they arrive.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_requests_without_credentials_are_redirected() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let dir = tempfile::tempdir().unwrap();
     let keys = dir.path().join("keys.json").display().to_string();
@@ -59,7 +57,6 @@ async fn only_requests_without_credentials_are_redirected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn live_appends_and_web_pages_are_forwarded_to_the_owner() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let [first, second] = ["n1", "n2"].map(|name| world.node_with(name, &["--cluster-redirect"]));
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;

@@ -8,7 +8,6 @@ use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
 use streamkeeper_testkit::{Receiver, Request, Subscription, eventually};
 
-use crate::cluster::ONE;
 use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
 
 /// A lease that never expires during a test.
@@ -70,7 +69,6 @@ fn ack_of(reported: &Value) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_gets_the_news_of_streams_on_other_nodes() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let nodes = world.three().await;
     let map = Map::of(&nodes[0]).await;
@@ -105,7 +103,6 @@ async fn a_worker_gets_the_news_of_streams_on_other_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_node_lists_the_subscriptions_of_all() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let nodes = world.three().await;
     let map = Map::of(&nodes[0]).await;
@@ -134,7 +131,6 @@ async fn each_node_lists_the_subscriptions_of_all() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_node_knows_the_keys_and_tokens_of_a_webhook() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let nodes = world.three().await;
     let map = Map::of(&nodes[0]).await;
@@ -166,7 +162,6 @@ async fn any_node_knows_the_keys_and_tokens_of_a_webhook() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_news_are_lost_with_the_node_of_a_subscription_or_of_a_stream() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LEASE) else { return };
     let [first, second, third] = world.three().await;
     let map = Map::of(&first).await;

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::cluster::authority::{Authority, Issued};
 use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
-use crate::cluster::{ONE, names, patient};
+use crate::cluster::{names, patient};
 
 const WORKER: &str = "spiffe://test/worker";
 
@@ -61,7 +61,6 @@ fn client(node: &Node, authority: &Authority, shown: Option<&Issued>) -> Client 
 /// restarted.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_speak_tls_with_each_other() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let (old, new) = (Authority::new(), Authority::new());
     let files = Files::new(&old);

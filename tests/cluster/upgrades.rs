@@ -8,7 +8,6 @@ use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{DEADLINE, Request, Stream, until};
 
-use crate::ONE;
 use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
 
 /// All messages of a cluster in format 1, by shard and sequence number, followed by its answers.
@@ -60,7 +59,6 @@ async fn serve(world: &World, sample: &str) -> Node {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn erased_data_of_the_second_format_is_served_and_erased_again() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let node = serve(&world, ERASED_SAMPLE).await;
     let chat = Stream::at(node.address(), format!("{MOUNT}/chat"), "application/json");
@@ -71,7 +69,6 @@ async fn erased_data_of_the_second_format_is_served_and_erased_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_of_the_first_format_is_served_and_continued() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let node = serve(&world, SAMPLE).await;
     let bucket = connect(&world).await.get_key_value("streamkeeper").await.unwrap();
@@ -84,7 +81,6 @@ async fn data_of_the_first_format_is_served_and_continued() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_refuse_data_of_a_later_format() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let running = world.node("n1");
     running.until_shards(&[("n1", SHARDS)]).await;
@@ -98,7 +94,6 @@ async fn nodes_refuse_data_of_a_later_format() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn filters_and_erasures_are_refused_while_a_node_is_older() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     let node = world.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;

@@ -10,7 +10,7 @@
 //! | `STREAMKEEPER_CLUSTER_FAULTS` | number of faults (default 1) |
 //! | `STREAMKEEPER_CLUSTER_SECONDS` | start no more faults after this time |
 //! | `STREAMKEEPER_CLUSTER_KIND` | only this fault, such as `NatsSplit` |
-//! | `STREAMKEEPER_CRASH_SEED` | seed of all random choices |
+//! | `STREAMKEEPER_SEED` | seed of all random choices |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use streamkeeper_conformance::{is_ci, nats};
+use streamkeeper_conformance::rig::{self, Signal, Tool};
 use streamkeeper_testkit::link::Way;
 use streamkeeper_testkit::spawn;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -31,7 +31,7 @@ use crate::crash::crowd::{Crowd, NOTICE_WITHIN};
 use crate::crash::eraser::{Eraser, SECRET};
 use crate::crash::nodes::{COUNT, Nodes};
 use crate::crash::world::World;
-use crate::crash::{ONE, checker, disk, probe, variable};
+use crate::crash::{checker, disk, probe};
 
 const READERS: usize = 64;
 
@@ -84,20 +84,17 @@ const FAULTS: [Fault; 11] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn what_was_acknowledged_survives_faults_of_a_cluster() {
-    let _one = ONE.lock().await;
-    if let Some(reason) = nats::missing() {
-        assert!(!is_ci(), "{reason}; NATS is required here");
-        eprintln!("\n*** the faults of a cluster were SKIPPED, they prove nothing: {reason} ***\n");
+    if !rig::require(Tool::Nats) {
         return;
     }
-    let seed = variable("STREAMKEEPER_CRASH_SEED").unwrap_or_else(rand::random);
-    let faults = variable("STREAMKEEPER_CLUSTER_FAULTS");
+    let seed = rig::seed();
+    let faults = rig::setting("STREAMKEEPER_CLUSTER_FAULTS");
     // A long run measures the recovery time that users see. In a short one, a busy machine must not
     // look like a dead node.
     let lease = if faults.is_some() { "2s" } else { "10s" };
     let faults = faults.unwrap_or(1);
-    let seconds = variable("STREAMKEEPER_CLUSTER_SECONDS").map(Duration::from_secs);
-    eprintln!("cluster: {faults} faults, STREAMKEEPER_CRASH_SEED={seed}");
+    let seconds = rig::setting("STREAMKEEPER_CLUSTER_SECONDS").map(Duration::from_secs);
+    eprintln!("cluster: {faults} faults, STREAMKEEPER_SEED={seed}");
     let mut campaign = Campaign::new(seed, lease).await;
     let kind = std::env::var("STREAMKEEPER_CLUSTER_KIND").ok();
     let is_wanted = |fault: &Fault| kind.as_ref().is_none_or(|kind| *kind == format!("{fault:?}"));
@@ -201,16 +198,16 @@ impl Campaign {
                 healed
             }
             Fault::NodePaused => {
-                self.nodes.signal(at, "-STOP").expect("SIGSTOP");
+                self.nodes.signal(at, Signal::STOP).expect("SIGSTOP");
                 self.nodes.away = Some(at);
                 let healed = self.heal_for_a_while(PAUSED).await;
-                self.nodes.signal(at, "-CONT").expect("SIGCONT");
+                self.nodes.signal(at, Signal::CONT).expect("SIGCONT");
                 self.return_and_heal(begun, healed).await
             }
             Fault::NatsPaused => {
-                self.nodes.signal_nats(at, "-STOP").expect("SIGSTOP");
+                self.nodes.signal_nats(at, Signal::STOP).expect("SIGSTOP");
                 let healed = self.heal_for_a_while(PAUSED).await;
-                self.nodes.signal_nats(at, "-CONT").expect("SIGCONT");
+                self.nodes.signal_nats(at, Signal::CONT).expect("SIGCONT");
                 self.return_and_heal(begun, healed).await
             }
             Fault::NodeCutOff | Fault::NodeNearlyCutOff => {

@@ -8,7 +8,7 @@
 //! | variable | |
 //! |---|---|
 //! | `STREAMKEEPER_CRASH_CYCLES` | number of cycles (default 12) |
-//! | `STREAMKEEPER_CRASH_SEED` | random seed; timing still varies, so repeat the run |
+//! | `STREAMKEEPER_SEED` | random seed; timing still varies, so repeat the run |
 //! | `STREAMKEEPER_BIN` | path of another executable to test |
 //!
 //! [`pipes`] does the same with live appends and raw reads.
@@ -42,10 +42,10 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use streamkeeper_conformance::rig;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use crate::ONE;
 use crate::crash::client::{Client, Request};
 use crate::crash::crowd::{Crowd, NOTICE_WITHIN};
 use crate::crash::server::{READY_WITHIN, Server};
@@ -70,18 +70,12 @@ async fn what_was_acknowledged_survives_sigterm() {
 }
 
 fn cycles(default: usize) -> usize {
-    variable("STREAMKEEPER_CRASH_CYCLES").map_or(default, |cycles| cycles as usize)
-}
-
-fn variable(name: &str) -> Option<u64> {
-    let value = std::env::var(name).ok()?;
-    Some(value.parse().unwrap_or_else(|_| panic!("{name} is a number, not {value:?}")))
+    rig::setting("STREAMKEEPER_CRASH_CYCLES").unwrap_or(default)
 }
 
 async fn run(name: &str, end: End, cycles: usize) {
-    let _one = ONE.lock().await;
-    let seed = variable("STREAMKEEPER_CRASH_SEED").unwrap_or_else(rand::random);
-    eprintln!("{name}: {cycles} cycles, STREAMKEEPER_CRASH_SEED={seed}");
+    let seed = rig::seed();
+    eprintln!("{name}: {cycles} cycles, STREAMKEEPER_SEED={seed}");
     let mut test_run = TestRun::new(seed, end);
     for cycle in 0..cycles {
         test_run.cycle = cycle;

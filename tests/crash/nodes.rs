@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
+use streamkeeper_conformance::rig::{self, Signal};
 use streamkeeper_conformance::{NatsServers, binary};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_storage_jetstream::shard_of;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::crash::client::{Client, Request};
 use crate::crash::disk;
 use crate::crash::links::Links;
-use crate::crash::server::{Server, signal_process};
+use crate::crash::server::Server;
 
 /// Number of nodes, and of NATS servers.
 pub(crate) const COUNT: usize = 3;
@@ -83,12 +84,12 @@ impl Nodes {
         self.running[at].take().expect("the node runs")
     }
 
-    pub(crate) fn signal(&self, at: usize, signal: &str) -> io::Result<()> {
+    pub(crate) fn signal(&self, at: usize, signal: Signal) -> io::Result<()> {
         self.running[at].as_ref().expect("the node runs").signal(signal)
     }
 
-    pub(crate) fn signal_nats(&self, at: usize, signal: &str) -> io::Result<()> {
-        signal_process(self.nats.pid(at).expect("the server runs"), signal)
+    pub(crate) fn signal_nats(&self, at: usize, signal: Signal) -> io::Result<()> {
+        rig::signal(self.nats.pid(at).expect("the server runs"), signal)
     }
 
     /// The owner of a shard, and the NATS server that leads the shard's stream.

@@ -18,6 +18,7 @@ use futures::future::join_all;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use streamkeeper_conformance::binary;
+use streamkeeper_conformance::rig;
 use tempfile::TempDir;
 use tokio::join;
 use tokio::process::Command;
@@ -34,12 +35,11 @@ const READERS: usize = 2;
 
 #[tokio::test]
 async fn what_was_readable_survives_kills_of_server_writer_and_reader() {
-    let _one = crate::crash::ONE.lock().await;
-    let kills = crate::crash::variable("STREAMKEEPER_CRASH_KILLS").unwrap_or(30);
-    let seed = crate::crash::variable("STREAMKEEPER_CRASH_SEED").unwrap_or_else(rand::random);
+    let kills = rig::setting("STREAMKEEPER_CRASH_KILLS").unwrap_or(30);
+    let seed = rig::seed();
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut dir = TempDir::with_prefix("streamkeeper-pipes-").expect("a directory");
-    eprintln!("{kills} kills, STREAMKEEPER_CRASH_SEED={seed}, data in {}", dir.path().display());
+    eprintln!("{kills} kills, STREAMKEEPER_SEED={seed}, data in {}", dir.path().display());
     // The data is kept if an assertion fails.
     dir.disable_cleanup(true);
 

@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use streamkeeper_conformance::rig::{self, Signal};
 use tokio::time::Instant;
 
 /// Maximum time for a start on an otherwise idle machine.
@@ -99,8 +100,8 @@ impl Server {
         complaints(&log)
     }
 
-    pub(crate) fn signal(&self, signal: &str) -> io::Result<()> {
-        signal_process(self.child.id(), signal)
+    pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
+        rig::signal(self.child.id(), signal)
     }
 
     /// Kills the process with SIGKILL. Fails if the log contains problems.
@@ -115,7 +116,7 @@ impl Server {
 
     /// Ends the process with SIGTERM and waits for it.
     pub(crate) fn terminate(mut self) -> io::Result<ExitStatus> {
-        self.signal("-TERM")?;
+        self.signal(Signal::TERM)?;
         let deadline = Instant::now() + EXIT_WITHIN;
         loop {
             if let Some(status) = self.child.try_wait()? {
@@ -127,10 +128,6 @@ impl Server {
             thread::sleep(Duration::from_millis(10));
         }
     }
-}
-
-pub(crate) fn signal_process(pid: u32, signal: &str) -> io::Result<()> {
-    Command::new("kill").args([signal, &pid.to_string()]).status().map(drop)
 }
 
 impl Drop for Server {

@@ -3,8 +3,9 @@
 use std::fs;
 
 use streamkeeper_conformance::binary;
+use streamkeeper_conformance::rig::{self, Tool};
 
-use super::{is_installed, run};
+use super::run;
 
 fn template(values: &str) -> Result<String, String> {
     run("helm", &["template", "s", "deploy/helm", "--set", values])
@@ -12,7 +13,7 @@ fn template(values: &str) -> Result<String, String> {
 
 #[test]
 fn the_probe_and_the_grace_period_follow_the_settings() {
-    if !is_installed("helm") {
+    if !rig::require(Tool::Program("helm")) {
         return;
     }
     for (values, expected) in [
@@ -32,7 +33,7 @@ fn the_probe_and_the_grace_period_follow_the_settings() {
 
 #[test]
 fn a_setting_that_cannot_take_effect_is_refused() {
-    if !is_installed("helm") {
+    if !rig::require(Tool::Program("helm")) {
         return;
     }
     for (values, said) in [
@@ -50,7 +51,7 @@ fn a_setting_that_cannot_take_effect_is_refused() {
 
 #[test]
 fn the_server_gets_the_configured_values() {
-    if !is_installed("helm") {
+    if !rig::require(Tool::Program("helm")) {
         return;
     }
     let manifests = template("config.drain-delay=20s,config.max-body=2000000").unwrap();

@@ -6,21 +6,11 @@ mod helm;
 mod monitoring;
 mod packages;
 
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
-
-/// Whether a program is installed. If not, reports the skipped test past the runner's capture.
-fn is_installed(program: &str) -> bool {
-    let is_there = Command::new(program).arg("--help").output().is_ok();
-    if !is_there {
-        let _ = writeln!(io::stderr(), "SKIPPED: a test of deploy/: {program} is not installed");
-    }
-    is_there
 }
 
 /// Runs a program in the root of the repository. Returns its output, or all that it printed if it

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use streamkeeper_conformance::Server;
+use streamkeeper_conformance::rig::{self, Tool};
 
-use super::{is_installed, root, run};
+use super::{root, run};
 
 const ALERTS: &str = include_str!("../../deploy/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../deploy/grafana.json");
@@ -58,7 +59,7 @@ fn every_metric_that_the_documents_call_an_alert_has_a_rule() {
 
 #[test]
 fn each_rule_fires_for_its_condition_and_none_for_a_healthy_server() {
-    if !is_installed("promtool") {
+    if !rig::require(Tool::Program("promtool")) {
         return;
     }
     run("promtool", &["check", "rules", "deploy/alerts.yaml"]).unwrap();
@@ -71,7 +72,7 @@ fn each_rule_fires_for_its_condition_and_none_for_a_healthy_server() {
 
 #[test]
 fn prometheus_accepts_the_queries_of_the_dashboard() {
-    if !is_installed("promtool") {
+    if !rig::require(Tool::Program("promtool")) {
         return;
     }
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();

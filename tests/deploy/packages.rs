@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use super::{is_installed, root, run};
+use streamkeeper_conformance::rig::{self, Tool};
+
+use super::{root, run};
 
 /// Writes the archive of a release, with a text in place of the binary.
 fn archive(folder: &Path, version: &str, machine: &str) {
@@ -21,7 +23,7 @@ fn build(folder: &Path) -> Result<String, String> {
 
 #[test]
 fn packages_have_the_version_of_their_archive_and_the_licence() {
-    if !is_installed("python3") {
+    if !rig::require(Tool::Program("python3")) {
         return;
     }
     for (version, python) in
@@ -45,7 +47,7 @@ fn packages_have_the_version_of_their_archive_and_the_licence() {
 
 #[test]
 fn an_unknown_kind_of_version_and_mixed_versions_are_refused() {
-    if !is_installed("python3") {
+    if !rig::require(Tool::Program("python3")) {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -61,7 +63,7 @@ fn an_unknown_kind_of_version_and_mixed_versions_are_refused() {
 
 #[test]
 fn the_secrets_of_the_compose_file_stay_out_of_git_and_of_the_image() {
-    if is_installed("git") && root().join(".git").exists() {
+    if rig::require(Tool::Program("git")) && root().join(".git").exists() {
         for secret in ["deploy/keys.json", "deploy/key.pem", "keys.json"] {
             assert!(run("git", &["check-ignore", secret]).is_ok(), "{secret} is not ignored");
         }

@@ -8,11 +8,11 @@
 //! sides.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use regex::Regex;
+use streamkeeper_conformance::rig;
 use streamkeeper_conformance::{Server, binary};
 
 use crate::docs::page::Page;
@@ -85,7 +85,7 @@ fn run(dir: &Path, steps: &[Step], authority: &str) -> Vec<String> {
     let mark = format!("printf '{MARK}'\n");
     let script: String =
         steps.iter().flat_map(|step| [step.command.as_str(), "\n", &mark]).collect();
-    let ports = OWN_PORTS.map(|port| (port, format!(":{}", free_port())));
+    let ports = OWN_PORTS.map(|port| (port, format!(":{}", rig::port())));
     let script = ports.iter().fold(script, |script, (port, free)| script.replace(port, free));
     let programs = binary::path().expect("the binary is built").parent().expect("its folder");
     let path = std::env::var("PATH").unwrap_or_default();
@@ -103,11 +103,6 @@ fn run(dir: &Path, steps: &[Step], authority: &str) -> Vec<String> {
     let mut outputs: Vec<String> = output.split(MARK).map(str::to_owned).collect();
     outputs.pop();
     outputs
-}
-
-fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("its address").port()
 }
 
 fn difference(step: &Step, output: &str) -> Option<String> {

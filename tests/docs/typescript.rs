@@ -3,16 +3,14 @@
 use std::fs;
 use std::process::Command;
 
-use streamkeeper_conformance::{Server, node, package_dir};
+use streamkeeper_conformance::rig::{self, Tool};
+use streamkeeper_conformance::{Server, package_dir};
 
 /// Runs a block against a fresh server, twice.
 pub(crate) fn check(path: &str, block: &str, flags: &[&str]) {
-    if let Some(why) = node::missing() {
-        assert!(std::env::var_os("CI").is_none(), "{why}");
-        eprintln!("SKIPPED: the TypeScript of {path}: {why}");
+    if !rig::require(Tool::Npm("conformance")) {
         return;
     }
-    node::install().expect("the official client is installed");
     let server = Server::start(&[&["--storage", "memory"], flags].concat()).expect("it starts");
     // In the package's folder, where Node.js finds the client.
     let file = tempfile::Builder::new().prefix("doc-").suffix(".mjs").tempfile_in(package_dir());

@@ -9,7 +9,7 @@
 //! | variable | meaning | default |
 //! |---|---|---|
 //! | `STREAMKEEPER_MATRIX_SEEDS` | number of seeds | 1 |
-//! | `STREAMKEEPER_MATRIX_SEED` | first seed | 0 |
+//! | `STREAMKEEPER_SEED` | first seed | 1 |
 
 mod cell;
 mod client;
@@ -19,12 +19,12 @@ mod site;
 
 use std::ops::Range;
 
+use streamkeeper_conformance::rig;
+
 use self::rules::{access, headers, lifecycle, limits};
 
 fn seeds() -> Range<u64> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let first = number("STREAMKEEPER_MATRIX_SEED").unwrap_or(0);
-    first..first + number("STREAMKEEPER_MATRIX_SEEDS").unwrap_or(1)
+    rig::seeds("STREAMKEEPER_MATRIX_SEEDS", 1)
 }
 
 /// Makes a test of each rule. A rule returns its server, with the cells that were wrong.

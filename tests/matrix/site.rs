@@ -1,7 +1,7 @@
 //! The server of one rule, with keys for each cell, and the list of cells that were wrong.
 
 use std::collections::BTreeMap;
-use std::process::{Command, ExitStatus};
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use streamkeeper::Timestamp;
 use streamkeeper_auth::keys::LockedKeyFile;
 use streamkeeper_auth::{KeyEntry, Secret};
 use streamkeeper_conformance::Server;
+use streamkeeper_conformance::rig::{self, Signal};
 use streamkeeper_testkit::{DEADLINE, eventually, until};
 use tempfile::TempDir;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
@@ -157,7 +158,7 @@ impl Site {
             entry.revoked_at = Some(PAST.to_rfc3339());
         }
         file.save().unwrap();
-        self.signal("-HUP");
+        self.signal(Signal::HUP);
         let probe = Call::new("HEAD", "/v1/stream/probe").bearer(self.cases[0].key.reveal());
         eventually("the revocation", async || {
             let exchange = self.shared.lock().begin(&probe);
@@ -166,9 +167,8 @@ impl Site {
         .await;
     }
 
-    pub(super) fn signal(&self, signal: &str) {
-        let pid = self.server.lock().as_ref().unwrap().pid().to_string();
-        assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
+    pub(super) fn signal(&self, signal: Signal) {
+        rig::signal(self.server.lock().as_ref().unwrap().pid(), signal).expect("it runs");
     }
 
     /// Starts a shutdown. The future waits for the end of the process.

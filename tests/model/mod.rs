@@ -4,7 +4,7 @@
 //! | variable | default | meaning |
 //! |---|---|---|
 //! | `STREAMKEEPER_MODEL_SEEDS` | 2 | number of runs on each backend; 1 on a cluster |
-//! | `STREAMKEEPER_MODEL_SEED` | 0 | the first seed. A failure prints its seed and its steps |
+//! | `STREAMKEEPER_SEED` | 1 | the first seed. A failure prints its seed and its steps |
 //! | `STREAMKEEPER_MODEL_STEPS` | 50 | steps of a run |
 //!
 //! A seed decides the flags, the steps and the reads. Compaction and dormancy depend on timing, so
@@ -22,7 +22,8 @@ mod view;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
-use streamkeeper_conformance::{NatsServers, is_ci, nats};
+use streamkeeper_conformance::NatsServers;
+use streamkeeper_conformance::rig::{self, Tool};
 
 use self::many::Progress;
 use self::site::{Backend, Nats, Site};
@@ -53,21 +54,15 @@ impl Run {
     }
 }
 
-fn variable(name: &str, default: u64) -> u64 {
-    let value = std::env::var(format!("STREAMKEEPER_MODEL_{name}"));
-    value.map_or(default, |value| value.parse().expect("a number"))
-}
-
 async fn runs(backend: Backend) {
-    let first = variable("SEED", 0);
     let seeds = if matches!(backend, Backend::Cluster(_)) { 1 } else { 2 };
-    for seed in first..first + variable("SEEDS", seeds) {
+    for seed in rig::seeds("STREAMKEEPER_MODEL_SEEDS", seeds) {
         // Each backend gets other steps, so that a short run tries more.
         let mut random = SmallRng::seed_from_u64(3 * seed + backend.number());
         let site = Site::start(backend.clone(), seed, &mut random).await;
         let mut run =
             Run { site, model: Model::new(backend == Backend::Log), random, progress: None };
-        for _ in 0..variable("STEPS", 50) {
+        for _ in 0..rig::setting("STREAMKEEPER_MODEL_STEPS").unwrap_or(50) {
             let changed = run.step().await;
             run.settle().await;
             let other = run.model.readable().choose(&mut run.random);
@@ -102,9 +97,7 @@ async fn a_cluster_agrees_with_the_model() {
 }
 
 async fn runs_on_nats(backend: fn(Nats) -> Backend) {
-    if let Some(reason) = nats::missing() {
-        assert!(!is_ci(), "{reason}; NATS is required here");
-        eprintln!("\n*** the test was SKIPPED, it proves nothing: {reason} ***\n");
+    if !rig::require(Tool::Nats) {
         return;
     }
     let nats = NatsServers::start(1).expect("NATS starts");

@@ -280,7 +280,7 @@ impl Drop for Site {
             let reads = &self.reads[self.reads.len().saturating_sub(4)..];
             eprintln!("server log:\n{}", self.server.as_ref().map(Server::log).unwrap_or_default());
             eprintln!("steps:\n{}\n\nlast reads:\n{}\n", self.steps.join("\n"), reads.join("\n"));
-            eprintln!("STREAMKEEPER_MODEL_SEED={} with {}", self.seed, self.flags.join(" "));
+            eprintln!("STREAMKEEPER_SEED={} with {}", self.seed, self.flags.join(" "));
         }
     }
 }

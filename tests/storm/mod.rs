@@ -7,9 +7,9 @@
 //! | variable | |
 //! |---|---|
 //! | `STREAMKEEPER_STORM_SECONDS` | the duration of a live storm (default 8) |
-//! | `STREAMKEEPER_STORM_SEED` | the seed of a live storm; it does not determine the timing |
+//! | `STREAMKEEPER_SEED` | the seed of a live storm; it does not determine the timing |
 //! | `STREAMKEEPER_SIM_SEEDS` | the number of simulated seeds (default 6) |
-//! | `STREAMKEEPER_SIM_SEED` | a single seed to simulate |
+//! | `STREAMKEEPER_SEED` | a single seed to simulate |
 
 mod kit;
 mod live;

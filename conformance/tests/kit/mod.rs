@@ -2,14 +2,11 @@
 
 use std::io::{self, Write};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use streamkeeper_conformance::gaps::{self, Expected};
-use streamkeeper_conformance::{Server, is_ci, is_isolated, node, vitest};
-
-/// The suite has its own deadlines. Two concurrent runs on a small machine would miss them.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+use streamkeeper_conformance::rig::{self, Tool};
+use streamkeeper_conformance::{Server, is_isolated, vitest};
 
 /// Time limit for the shutdown of an idle server.
 const SHUTDOWN: Duration = Duration::from_secs(10);
@@ -49,12 +46,9 @@ pub(crate) fn run<Proxy>(
     args: &[&str],
     way: impl Fn(&Server) -> io::Result<(String, Proxy)>,
 ) {
-    if let Some(reason) = node::missing() {
-        assert!(!is_ci(), "{title}: {reason}; the suite is required here");
-        say(&format!("\n*** {title} was SKIPPED, it proves nothing: {reason} ***\n"));
+    if !rig::require(Tool::Npm("conformance")) {
         return;
     }
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
 
     let data = tempfile::tempdir().expect("a directory for the data");
     let data_dir = data.path().join("data").display().to_string();
@@ -73,8 +67,8 @@ pub(crate) fn run<Proxy>(
     let report = vitest::run(filter, left_out, &url, &file).unwrap_or_else(|error| fail(error));
     drop(between);
     say(&format!("{title:<28} {report}"));
-    for test in left_out {
-        say(&format!("    left out, as it needs `tests/isolated`: {test}"));
+    if !left_out.is_empty() {
+        rig::skip("a test of the official suite needs tests/isolated");
     }
 
     let problems = match tests {
@@ -92,7 +86,7 @@ pub(crate) fn run<Proxy>(
     assert!(status.success(), "{title}: the server ended with {status}; its output:\n{log}");
 }
 
-/// Writes past the test runner's capture: counts and skips are seen in every run.
-pub(crate) fn say(line: &str) {
+/// Writes past the test runner's capture: counts are seen in every run.
+fn say(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }

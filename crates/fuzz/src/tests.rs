@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use streamkeeper_conformance::rig;
 
 use crate::TARGETS;
 
@@ -46,8 +47,7 @@ fn change(input: &mut Vec<u8>, random: &mut SmallRng) {
 
 #[test]
 fn changed_inputs_pass() {
-    let changes = std::env::var("STREAMKEEPER_FUZZ_CHANGES");
-    let changes = changes.map_or(40, |count| count.parse().expect("a number"));
+    let changes = rig::setting("STREAMKEEPER_FUZZ_CHANGES").unwrap_or(40);
     let mut failed = Vec::new();
     // These two write files for each input, which takes too long here.
     for (name, target) in TARGETS.iter().filter(|(name, _)| !["export", "journal"].contains(name)) {

@@ -35,6 +35,7 @@ pub use receiver::Receiver;
 pub use request::Request;
 pub use response::Response;
 pub use stream::Stream;
+pub use streamkeeper_conformance::rig::seed;
 pub use subscription::Subscription;
 pub use task::spawn;
 pub use token::OffsetToken;

@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use streamkeeper_conformance::Server;
+use streamkeeper_conformance::rig::{self, Signal};
 use streamkeeper_testkit::binary::{address_of, start};
 use streamkeeper_testkit::{Connection, Stream, eventually};
 use tempfile::TempDir;
@@ -27,8 +27,7 @@ impl Configured {
 
     fn reload(&self, configuration: &str) {
         fs::write(&self.file, configuration).unwrap();
-        let pid = self.server.pid().to_string();
-        assert!(Command::new("kill").args(["-HUP", &pid]).status().unwrap().success());
+        rig::signal(self.server.pid(), Signal::HUP).expect("it runs");
     }
 }
 

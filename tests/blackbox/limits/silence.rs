@@ -16,10 +16,10 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 /// Short timeout for heads, long timeout for idle connections.
-const HASTY: &[&str] = &["--header-timeout", "300ms", "--keep-alive", "60s"];
+const HASTY: &[&str] = &["--header-timeout", "2s", "--keep-alive", "60s"];
 
 /// Short timeout for idle connections, long timeout for heads.
-const FORGETFUL: &[&str] = &["--header-timeout", "60s", "--keep-alive", "300ms"];
+const FORGETFUL: &[&str] = &["--header-timeout", "60s", "--keep-alive", "2s"];
 
 /// Short timeout for writes to clients.
 const STRICT: &[&str] = &["--write-timeout", "500ms", "--sse-lifetime", "1s"];
@@ -75,11 +75,11 @@ async fn an_idle_connection_outlives_the_time_for_heads() {
     let mut connection = Connection::open(server.address()).await;
     connection.send(&stream.get("")).await.expect(200);
     // The pause is longer than the timeout for heads, but must not end the connection.
-    sleep(Duration::from_millis(900)).await;
+    sleep(Duration::from_secs(3)).await;
     connection.send(&stream.get("")).await.expect(200);
     let (mut client, _connection) = http2_client(server.address(), None).await;
     assert_eq!(get(&mut client, &stream.path).await.status(), 200);
-    sleep(Duration::from_millis(900)).await;
+    sleep(Duration::from_secs(3)).await;
     assert_eq!(get(&mut client, &stream.path).await.status(), 200);
 }
 
@@ -101,7 +101,7 @@ async fn a_request_that_waits_is_no_idle_connection() {
     let server = start(&[FORGETFUL, &["--long-poll-timeout", "30s"]].concat());
     let stream = Stream::create(address_of(&server), "text/plain").await;
     let poll = stream.long_poll("now").await;
-    sleep(Duration::from_millis(900)).await;
+    sleep(Duration::from_secs(3)).await;
     stream.append("news").await;
     assert_eq!(answer(poll).await.expect(200).text(), "news");
 }

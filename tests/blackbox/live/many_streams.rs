@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use streamkeeper::{AppendRequest, CreateRequest};
-use streamkeeper_conformance::{NatsServers, Server, is_ci, nats};
+use streamkeeper_conformance::rig::{self, Tool};
+use streamkeeper_conformance::{NatsServers, Server};
 use streamkeeper_testkit::binary::{PATIENT, Shared, address_of, start};
 use streamkeeper_testkit::stream::{MOUNT, fresh_name, offset};
 use streamkeeper_testkit::{Connection, EventReader, Request, Setup, Stream, eventually, spawn};
@@ -558,9 +559,8 @@ async fn until_two_nodes_have_shards(address: SocketAddr) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_of_a_cluster_follows_the_streams_of_all_nodes() {
-    if let Some(reason) = nats::missing() {
-        assert!(!is_ci(), "{reason}; NATS is required here");
-        return eprintln!("SKIPPED: {reason}");
+    if !rig::require(Tool::Nats) {
+        return;
     }
     let servers = NatsServers::start(1).unwrap();
     let [first, second] = ["n1", "n2"].map(|name| node(&servers, name));

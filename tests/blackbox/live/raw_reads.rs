@@ -8,6 +8,7 @@ use http_body_util::BodyExt;
 use hyper::Request as HttpRequest;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_testkit::binary::{PATIENT, Shared, address_of, start};
 use streamkeeper_testkit::{Connection, Request, Response, Stream, spawn, within};
 use tokio::net::TcpStream;
@@ -166,8 +167,7 @@ async fn a_download_is_resumed_by_its_length() {
 
 #[tokio::test]
 async fn curl_resumes_a_download() {
-    if Command::new("curl").arg("--version").output().is_err() {
-        eprintln!("SKIPPED: curl is not installed");
+    if !rig::require(Tool::Program("curl")) {
         return;
     }
     let server = Shared::with(PATIENT);

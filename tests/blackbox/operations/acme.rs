@@ -2,13 +2,14 @@
 //! renews it.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_conformance::{Server, binary};
 use streamkeeper_testkit::binary::address_of;
 use streamkeeper_testkit::spawn;
@@ -38,38 +39,26 @@ impl Pebble {
     /// Starts the authority with the certificate and key in a folder. It validates names at the
     /// port of `server`.
     async fn start(folder: &Path, server: SocketAddr) -> Self {
-        loop {
-            let free = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-            let (address, management) = (free(), free());
-            let config = serde_json::json!({ "pebble": {
-                "listenAddress": address, "managementListenAddress": management,
-                "certificate": "cert.pem", "privateKey": "key.pem",
-                "httpPort": 1, "tlsPort": server.port(), "certificateValidityPeriod": LIFE,
-            }});
-            fs::write(folder.join("pebble.json"), config.to_string()).unwrap();
-            let mut pebble = Command::new("pebble");
-            pebble.args(["-config", "pebble.json"]).current_dir(folder);
-            // Disables its random delays and errors.
-            pebble.envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
-            let process = pebble.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-            let mut pebble = Self { process, address, management };
-            if pebble.listens().await {
-                return pebble;
-            }
-        }
-    }
-
-    /// Waits until it listens; `false` if another process has taken a port.
-    async fn listens(&mut self) -> bool {
-        for address in [self.management, self.address] {
+        let (address, management) = (rig::address(), rig::address());
+        let config = serde_json::json!({ "pebble": {
+            "listenAddress": address, "managementListenAddress": management,
+            "certificate": "cert.pem", "privateKey": "key.pem",
+            "httpPort": 1, "tlsPort": server.port(), "certificateValidityPeriod": LIFE,
+        }});
+        fs::write(folder.join("pebble.json"), config.to_string()).unwrap();
+        let mut pebble = Command::new("pebble");
+        pebble.args(["-config", "pebble.json"]).current_dir(folder);
+        // Disables its random delays and errors.
+        pebble.envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
+        let process = pebble.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let mut pebble = Self { process, address, management };
+        for address in [management, address] {
             while TcpStream::connect(address).await.is_err() {
-                if self.process.try_wait().unwrap().is_some() {
-                    return false;
-                }
+                assert_eq!(pebble.process.try_wait().unwrap(), None, "pebble has ended");
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }
-        self.process.try_wait().unwrap().is_none()
+        pebble
     }
 }
 
@@ -110,8 +99,7 @@ fn certify(folder: &Path) -> Vec<u8> {
 
 #[tokio::test]
 async fn a_certificate_is_issued_served_and_renewed() {
-    if Command::new("pebble").arg("-h").output().is_err() {
-        eprintln!("SKIPPED: pebble is not installed, so no certificate is got by ACME");
+    if !rig::require(Tool::Program("pebble")) {
         return;
     }
     let folder = tempfile::tempdir().unwrap();

@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
+use streamkeeper_conformance::rig::{self, Signal};
 use streamkeeper_conformance::{Server, binary};
 use streamkeeper_testkit::binary::{address_of, start};
 use streamkeeper_testkit::{Connection, Request, Stream, eventually, within};
@@ -22,11 +23,6 @@ async fn terminate(server: Server) {
     let ended = spawn_blocking(move || server.terminate(Duration::from_secs(12)));
     let status = within("the end of the process", ended).await.unwrap().unwrap();
     assert_eq!(status.code(), Some(0), "{status}");
-}
-
-fn signal(server: &Server, name: &str) {
-    let sent = Command::new("kill").args([&format!("-{name}"), &server.pid().to_string()]).status();
-    assert!(sent.unwrap().success());
 }
 
 async fn health(server: &Server, path: &str) -> (u16, Value) {
@@ -95,7 +91,7 @@ async fn a_log_that_is_no_terminal_has_no_colours() {
 async fn a_hangup_does_not_end_the_server() {
     let server = start(&[]);
     let stream = Stream::create(address_of(&server), "text/plain").await;
-    signal(&server, "HUP");
+    rig::signal(server.pid(), Signal::HUP).unwrap();
     eventually("the signal arrives", async || server.log().contains("SIGHUP")).await;
     stream.append("still here").await;
     terminate(server).await;
@@ -106,7 +102,7 @@ async fn a_draining_server_says_so_and_serves() {
     let server = start(&["--drain-delay", "3s"]);
     let stream = Stream::create(address_of(&server), "text/plain").await;
     assert_eq!(health(&server, "/readyz").await.0, 200);
-    signal(&server, "TERM");
+    rig::signal(server.pid(), Signal::TERM).unwrap();
     eventually("it is not ready", async || {
         let (status, report) = health(&server, "/readyz").await;
         status == 503 && report["reasons"][0]["code"] == "draining"

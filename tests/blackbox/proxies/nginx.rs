@@ -6,14 +6,15 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_testkit::binary::{address_of, start};
 use streamkeeper_testkit::{Connection, Stream};
 use tokio::time::sleep;
 
-use super::process::{Proxy, free_address, is_installed};
+use super::process::Proxy;
 
 async fn nginx_before(server: SocketAddr) -> Proxy {
-    let address = free_address();
+    let address = rig::address();
     let http = format!(
         "upstream streams {{ server {server}; keepalive 16; keepalive_timeout 1s; }}\n\
          server {{ listen {address}; client_max_body_size 64m;\n\
@@ -26,7 +27,7 @@ async fn nginx_before(server: SocketAddr) -> Proxy {
 /// The file is unchanged except for the paths of certificate and key.
 #[test]
 fn nginx_takes_the_shipped_configuration() {
-    if !is_installed("nginx") {
+    if !rig::require(Tool::Program("nginx")) {
         return;
     }
     let files = tempfile::tempdir().unwrap();
@@ -46,7 +47,7 @@ fn nginx_takes_the_shipped_configuration() {
 
 #[tokio::test]
 async fn appends_and_live_reads_pass_through_nginx() {
-    if !is_installed("nginx") {
+    if !rig::require(Tool::Program("nginx")) {
         return;
     }
     // Longer than nginx keeps idle connections, as with the defaults of both.

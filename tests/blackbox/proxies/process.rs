@@ -1,8 +1,7 @@
 //! The process of a proxy.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 
 use streamkeeper_testkit::eventually;
@@ -14,23 +13,6 @@ pub(super) struct Proxy {
     pub(super) address: SocketAddr,
     process: Child,
     files: TempDir,
-}
-
-/// Whether a program is installed. If not, reports the skipped test past the runner's capture.
-pub(super) fn is_installed(program: &str) -> bool {
-    let is_there = Command::new(program).arg("-h").output().is_ok();
-    if !is_there {
-        skip(&format!("{program} is not installed"));
-    }
-    is_there
-}
-
-pub(super) fn skip(why: &str) {
-    let _ = writeln!(io::stderr(), "SKIPPED: a test of a proxy: {why}");
-}
-
-pub(super) fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
 }
 
 impl Proxy {

@@ -4,18 +4,18 @@
 //! With `STREAMKEEPER_LONG=1`, a live append and a raw read pause for 130 s, which is longer than
 //! the default timeouts of all three.
 
-use std::env;
 use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_testkit::binary::{PATIENT, Shared};
 use streamkeeper_testkit::request::chunk_of;
 use streamkeeper_testkit::{Connection, EventReader, Request, Stream, eventually};
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::process::{Proxy, free_address, is_installed, skip};
+use super::process::Proxy;
 
 /// The address of the server in the files.
 const SERVER: &str = "127.0.0.1:4437";
@@ -30,10 +30,10 @@ fn changed(file: &str, changes: &[(&str, &str)]) -> String {
 
 #[tokio::test]
 async fn nginx() {
-    if !is_installed("nginx") {
+    if !rig::require(Tool::Program("nginx")) {
         return;
     }
-    let (server, address) = (Shared::with(PATIENT), free_address());
+    let (server, address) = (Shared::with(PATIENT), rig::address());
     let changes = [
         (SERVER, &*server.address().to_string()),
         ("443 ssl http2", &address.to_string()),
@@ -47,15 +47,15 @@ async fn nginx() {
 
 #[tokio::test]
 async fn caddy() {
-    if !is_installed("caddy") {
+    if !rig::require(Tool::Program("caddy")) {
         return;
     }
     let version = Command::new("caddy").arg("version").output().unwrap().stdout;
     let version = String::from_utf8(version).unwrap();
     if version.split('.').nth(1).is_some_and(|minor| minor.parse().is_ok_and(|n: u32| n < 7)) {
-        return skip(&format!("the Caddyfile needs Caddy 2.7, not {}", version.trim()));
+        return rig::skip(&format!("the Caddyfile needs Caddy 2.7, not {}", version.trim()));
     }
-    let (server, address) = (Shared::with(PATIENT), free_address());
+    let (server, address) = (Shared::with(PATIENT), rig::address());
     let changes = [
         (SERVER, &*server.address().to_string()),
         (
@@ -74,10 +74,10 @@ async fn caddy() {
 
 #[tokio::test]
 async fn traefik() {
-    if !is_installed("traefik") {
+    if !rig::require(Tool::Program("traefik")) {
         return;
     }
-    let (server, address) = (Shared::with(PATIENT), free_address());
+    let (server, address) = (Shared::with(PATIENT), rig::address());
     let changes = [(":443", &*address.to_string()), ("/etc/traefik/", "")];
     let main = changed(include_str!("../../../deploy/traefik/traefik.yaml"), &changes);
     assert!(main.contains("readTimeout: 0\n"), "the default would cut live appends");
@@ -140,7 +140,7 @@ async fn pieces_pass_at_once_and_a_cut_stays_a_cut(proxy: SocketAddr) {
         let head = reader.head().await.unwrap();
         assert_eq!(head.header("stream-live"), Some("raw"), "{head:?}");
         for number in 0..3 {
-            if number == 1 && !is_deleted && env::var_os("STREAMKEEPER_LONG").is_some() {
+            if number == 1 && !is_deleted && rig::is_long() {
                 sleep(Duration::from_secs(130)).await;
             }
             let event = format!("data: {number}\n\n");

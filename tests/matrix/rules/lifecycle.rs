@@ -1,5 +1,6 @@
 //! Rules about the end of a stream or of the server, while requests are open.
 
+use streamkeeper_conformance::rig::Signal;
 use streamkeeper_testkit::eventually;
 
 use super::{can_last, is_live};
@@ -55,7 +56,7 @@ pub(in crate::matrix) async fn deletion(seed: u64) -> Site {
 pub(in crate::matrix) async fn drain(seed: u64) -> Site {
     let site = Site::start(seed, &["--drain-delay", "10m"]).await;
     let cells = site.cells().await;
-    site.signal("-TERM");
+    site.signal(Signal::TERM);
     let is_draining = async || site.as_root(Call::new("GET", "/readyz")).await.status == 503;
     eventually("the server drains", is_draining).await;
     for cell in cells {

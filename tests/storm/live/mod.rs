@@ -21,6 +21,7 @@ use futures::future::join_all;
 use streamkeeper::MemoryStorage;
 use streamkeeper::storage::Storage;
 use streamkeeper::{CreateRequest, Streamkeeper, SystemConfig};
+use streamkeeper_conformance::rig;
 use streamkeeper_storage_log::{LogOptions, LogStorage, OpenReport};
 use streamkeeper_testkit::eventually;
 use streamkeeper_testkit::spawn;
@@ -46,25 +47,16 @@ const QUARANTINE: Duration = Duration::from_secs(1);
 
 /// Returns the duration of the storm: `STREAMKEEPER_STORM_SECONDS`, or 8 seconds.
 fn duration() -> Duration {
-    let seconds = std::env::var("STREAMKEEPER_STORM_SECONDS").ok();
-    Duration::from_secs(seconds.and_then(|seconds| seconds.parse().ok()).unwrap_or(8))
-}
-
-/// Returns the seed. It does not determine the timing, so repeat a seed a few times.
-fn seed() -> u64 {
-    let seed = std::env::var("STREAMKEEPER_STORM_SEED").ok();
-    seed.and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random)
+    Duration::from_secs(rig::setting("STREAMKEEPER_STORM_SECONDS").unwrap_or(8))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn upon_memory() {
-    let _one = crate::ONE.lock().await;
     storm("memory", Arc::new(MemoryStorage::new())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn upon_the_log() {
-    let _one = crate::ONE.lock().await;
     let dir = tempfile::tempdir().expect("a directory");
     // Small segments, so that they are compacted and merged during the storm.
     let options = LogOptions { segment_bytes: 4 << 20, ..LogOptions::default() };
@@ -91,8 +83,8 @@ async fn open_again(dir: &Path, options: LogOptions) -> (LogStorage, OpenReport)
 
 async fn storm(backend: &str, storage: Arc<dyn Storage>) -> Finale {
     prepare();
-    let seed = seed();
-    eprintln!("storm on {backend}: STREAMKEEPER_STORM_SEED={seed}");
+    let seed = rig::seed();
+    eprintln!("storm on {backend}: STREAMKEEPER_SEED={seed}");
     let world = begin(storage, seed).await;
     let writers: Vec<_> =
         (0..WRITERS).map(|id| spawn(Writer::new(&world, id, seed).run())).collect();

@@ -12,6 +12,8 @@ mod verdict;
 
 use std::time::Duration;
 
+use streamkeeper_conformance::rig;
+
 use self::sim::run;
 use crate::storm::kit::prepare;
 
@@ -21,21 +23,12 @@ const STORM: Duration = Duration::from_secs(12);
 /// The default number of seeds; `STREAMKEEPER_SIM_SEEDS` changes it.
 const SEEDS: u64 = 6;
 
-fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok().and_then(|value| value.parse().ok())
-}
-
 #[test]
 fn the_same_seed_is_the_same_storm() {
-    let _one = crate::ONE.blocking_lock();
     prepare();
-    let seeds = match variable("STREAMKEEPER_SIM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 1..1 + variable("STREAMKEEPER_SIM_SEEDS").unwrap_or(SEEDS),
-    };
-    for seed in seeds {
+    for seed in rig::seeds("STREAMKEEPER_SIM_SEEDS", SEEDS) {
         // Shown if the test fails.
-        eprintln!("STREAMKEEPER_SIM_SEED={seed}");
+        eprintln!("STREAMKEEPER_SEED={seed}");
         let first = run(seed);
         let second = run(seed);
         for (one, other) in first.lines.iter().zip(&second.lines) {

@@ -4,6 +4,7 @@ use ring::rand::SystemRandom;
 use streamkeeper_auth::keys::LockedKeyFile;
 use streamkeeper_auth::signed_url::{self, SignedUrl};
 use streamkeeper_auth::{Grants, KeyEntry, KeyFile, KeyTable, Permission, Rejected, Secret};
+use streamkeeper_conformance::rig;
 use streamkeeper_protocol::Timestamp;
 
 const NOW: Timestamp = Timestamp::from_millis(1_800_000_000_000);
@@ -195,7 +196,7 @@ fn a_file_of_keys_keeps_its_owner_and_mode_when_it_is_replaced() {
         (found.uid(), found.gid(), found.mode() & 0o777)
     };
     if chown(dir.path(), Some(4437), Some(4438)).is_err() {
-        eprintln!("SKIPPED: only root can give files to others");
+        rig::skip("only root can give files to others");
         return;
     }
     // A new one belongs to the owner of its folder.

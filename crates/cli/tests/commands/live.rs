@@ -1,7 +1,9 @@
 //! `append --live`: readers see data as it comes.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Stdio};
+
+use streamkeeper_conformance::rig::{self, Signal};
 
 use crate::kit::Server;
 use crate::kit::client::{Started, text};
@@ -80,8 +82,7 @@ fn an_input_that_does_not_end_properly_leaves_the_stream_open() {
     let mut line = String::new();
     let mut seen = BufReader::new(follow.0.stdout.take().expect("its output"));
     while server.does(&["read", "a"]) != "1\n4\n" {}
-    let id = append.0.id().to_string();
-    assert!(Command::new("kill").args(["-s", "INT", &id]).status().expect("kill runs").success());
+    rig::signal(append.0.id(), Signal::INT).expect("it runs");
     let said = ended(append, 130);
     assert!(said.contains("acknowledged: 2 B"), "{said}");
     assert!(server.does(&["head", "a"]).contains("closed: false"));

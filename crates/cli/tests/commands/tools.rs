@@ -10,6 +10,8 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use streamkeeper_conformance::rig::{self, Signal};
+
 use crate::kit::{BINARY, Server};
 
 fn serve(dir: &Path) -> Server {
@@ -45,8 +47,7 @@ impl Server {
     }
 
     fn stop(mut self) {
-        let id = self.process.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &id]).status().expect("kill runs").success());
+        rig::signal(self.process.id(), Signal::TERM).expect("it runs");
         assert!(self.process.wait().expect("it ends").success());
     }
 }
@@ -392,7 +393,7 @@ fn tools_work_on_mounts() {
     fs::create_dir(home.join("mount")).expect("a directory");
     let may_mount = in_namespace("mount -t tmpfs none mount");
     if !may_mount.is_ok_and(|output| output.status.success()) {
-        eprintln!("SKIPPED: mounting is not permitted here");
+        rig::skip("mounting a tmpfs is not permitted");
         return;
     }
     written(home);

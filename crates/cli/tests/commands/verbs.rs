@@ -5,6 +5,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
+use streamkeeper_conformance::rig::{self, Signal};
+
 use crate::kit::client::{Started, command, read_head, text};
 use crate::kit::{BINARY, Server};
 
@@ -144,8 +146,7 @@ fn the_export_of_a_log_is_written_to_a_server() {
     };
     run(&["append", "orders", "--json", "[1,2]"]);
     run(&["create", "text", "--data", "hello", "--closed"]);
-    let id = server.0.id().to_string();
-    assert!(Command::new("kill").args(["-TERM", &id]).status().expect("kill runs").success());
+    rig::signal(server.0.id(), Signal::TERM).expect("it runs");
     assert!(server.0.wait().expect("it ends").success());
 
     let other = serve(&[]);
@@ -240,12 +241,11 @@ fn a_broken_pipe_ends_a_verb_without_a_word() {
 }
 
 fn interrupt(child: &Child) {
-    send(child, "INT");
+    send(child, Signal::INT);
 }
 
-fn send(child: &Child, signal: &str) {
-    let id = child.id().to_string();
-    assert!(Command::new("kill").args(["-s", signal, &id]).status().expect("kill runs").success());
+fn send(child: &Child, signal: Signal) {
+    rig::signal(child.id(), signal).expect("it runs");
 }
 
 fn rest_of(child: &mut Child) -> String {
@@ -374,7 +374,7 @@ fn a_worker_gives_its_work_back_when_it_stops() {
     let unknown = server.run(&["sub", "work", "s", "--", "/nonexistent/program"]);
     assert_eq!(unknown.status.code(), Some(2), "{}", text(&unknown.stderr));
     assert!(text(&unknown.stderr).contains("cannot start"), "{}", text(&unknown.stderr));
-    let work = |script: &str, signal: &str| {
+    let work = |script: &str, signal: Signal| {
         let mut work = server.command(&["sub", "work", "s", "--", "sh", "-c", script]);
         work.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut work = Started(work.spawn().expect("it starts"));
@@ -388,7 +388,7 @@ fn a_worker_gives_its_work_back_when_it_stops() {
     };
     // Each finds the work at once, although a lease lasts for 30 s.
     let command = "echo \"$STREAM_PATH $(cat)\"; exec sleep 60";
-    for signal in ["INT", "TERM", "INT"] {
+    for signal in [Signal::INT, Signal::TERM, Signal::INT] {
         work(command, signal);
     }
     let gone = server.run(&["sub", "work", "nothing", "--", "true"]);

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use streamkeeper_conformance::NatsServers;
+use streamkeeper_conformance::rig::{self, Tool};
 
-use crate::world::{Writer, is_there, options, owner};
+use crate::world::{Writer, options, owner};
 
 /// Writes continue after the leader is killed. Each record exists once, in order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_lost_or_doubled_when_the_leader_is_killed() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let mut servers = NatsServers::start(3).expect("the servers start");

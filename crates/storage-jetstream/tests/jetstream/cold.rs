@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use streamkeeper_conformance::NatsServers;
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions};
 use tokio::time::timeout;
 
 use crate::wire::Wire;
-use crate::world::{Writer, is_there, options, owner};
+use crate::world::{Writer, options, owner};
 
 const BYTES: usize = 2_000_000;
 
@@ -53,7 +54,7 @@ impl Cold {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_of_cold_history_do_not_overrun_the_connection() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     // In the second case, answers wait in the queue for longer than the timeout of a request.
@@ -69,7 +70,7 @@ async fn readers_of_cold_history_do_not_overrun_the_connection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_that_leave_do_not_overrun_the_connection() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let cold = Cold::new(30, Duration::from_millis(100)).await;

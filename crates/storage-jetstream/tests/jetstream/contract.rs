@@ -1,9 +1,11 @@
 //! The tests that every backend passes.
 
-use crate::world::{Served, is_there};
+use streamkeeper_conformance::rig::{self, Tool};
+
+use crate::world::Served;
 
 streamkeeper_storage::storage_contract!({
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     Served::new()

@@ -2,22 +2,21 @@
 //! both nodes.
 //!
 //! `STREAMKEEPER_JETSTREAM_SECONDS` changes the duration (default: 8 s).
-//! `STREAMKEEPER_JETSTREAM_SEED` repeats the faults of a run.
+//! `STREAMKEEPER_SEED` repeats the faults of a run.
 
-use std::env;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use streamkeeper_conformance::NatsServers;
+use streamkeeper_conformance::rig::{self, Signal, Tool};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_storage::{Storage, StorageError};
 use streamkeeper_storage_jetstream::JetStreamStorage;
 use tokio::time::{Instant, sleep};
 
-use crate::world::{Writer, is_there, options, owner};
+use crate::world::{Writer, options, owner};
 
 const WRITERS: u64 = 16;
 const SERVERS: usize = 3;
@@ -28,13 +27,12 @@ type Nodes = [Arc<JetStreamStorage>; 2];
 /// most once, a rejected one never.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_survive_any_owner_and_any_server() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
-    let number = |name: &str| env::var(name).ok().and_then(|value| value.parse().ok());
-    let seconds = number("STREAMKEEPER_JETSTREAM_SECONDS").unwrap_or(8);
-    let seed = number("STREAMKEEPER_JETSTREAM_SEED").unwrap_or_else(rand::random);
-    eprintln!("STREAMKEEPER_JETSTREAM_SEED={seed}");
+    let seconds = rig::setting("STREAMKEEPER_JETSTREAM_SECONDS").unwrap_or(8);
+    let seed = rig::seed();
+    eprintln!("STREAMKEEPER_SEED={seed}");
     let mut servers = NatsServers::start(SERVERS).expect("the servers start");
     let options = options(&servers, 3);
     let first = owner(&options, "a").await;
@@ -86,11 +84,9 @@ async fn disturb(servers: &mut NatsServers, nodes: &Nodes, rng: &mut SmallRng) {
             servers.wait(at).expect("it is back");
         }
         1 => {
-            let pid = servers.pid(at).expect("it runs").to_string();
-            for (signal, pause) in [("-STOP", rng.random_range(0..3000)), ("-CONT", 0)] {
-                assert!(
-                    Command::new("kill").args([signal, &pid]).status().expect("kill").success()
-                );
+            let pid = servers.pid(at).expect("it runs");
+            for (signal, pause) in [(Signal::STOP, rng.random_range(0..3000)), (Signal::CONT, 0)] {
+                rig::signal(pid, signal).expect("it runs");
                 sleep(Duration::from_millis(pause)).await;
             }
         }

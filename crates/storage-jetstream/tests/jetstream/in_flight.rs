@@ -1,15 +1,16 @@
 //! Loading a stream waits for its own commits, but not for those of other streams.
 
 use futures::FutureExt;
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_storage::Storage;
 
-use crate::world::{Served, Writer, is_there};
+use crate::world::{Served, Writer};
 
 /// Otherwise each new stream would wait for a commit round of other streams before its own.
 #[tokio::test]
 async fn a_stream_is_loaded_with_what_it_has_in_flight_and_without_waiting_for_others() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let storage = Served::new().await;

@@ -1,15 +1,16 @@
 //! Data that forks inherit from streams on shards of other nodes.
 
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_storage::{Range, Storage, StorageError};
 use streamkeeper_storage_jetstream::JetStreamStorage;
 
-use crate::world::{Writer, is_there, options, owner, shared};
+use crate::world::{Writer, options, owner, shared};
 
 /// Only the id is known, as for the ancestors of a fork, and the stream grows after its first
 /// lookup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_is_read_by_its_id_without_the_owner_of_the_shard() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = shared();

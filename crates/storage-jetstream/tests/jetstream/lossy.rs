@@ -6,16 +6,17 @@ use std::time::Duration;
 use async_nats::jetstream::{self, stream};
 use serde_json::json;
 use streamkeeper_conformance::NatsServers;
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_jetstream::{JetStreamStorage, NatsOptions, direct_get};
 
 use crate::wire::{FRAGILE, Wire};
-use crate::world::{Writer, is_there, options, owner, shared};
+use crate::world::{Writer, options, owner, shared};
 
 /// Wherever the gap is, the stream is loaded as it is, and all of its messages are read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_that_is_lost_inside_an_answer_is_asked_for_again() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = shared();
@@ -50,7 +51,7 @@ async fn a_message_that_is_lost_inside_an_answer_is_asked_for_again() {
 /// This depends on NATS answering empty requests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_whose_whole_answer_is_lost_is_repeated() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = NatsServers::start(1).expect("it starts");

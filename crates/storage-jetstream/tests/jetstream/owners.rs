@@ -4,19 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::jetstream::stream::State;
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_protocol::StreamSeq;
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::{Storage, StorageError};
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, shard_of};
 use tokio::time::timeout;
 
-use crate::world::{Writer, is_there, options, owner, shared};
+use crate::world::{Writer, options, owner, shared};
 
 /// Of two nodes that acquire a shard, the last one owns it, and has everything that the first one
 /// acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_owner_fences_the_old_one_and_nothing_acknowledged_is_lost() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = shared();
@@ -58,7 +59,7 @@ async fn a_new_owner_fences_the_old_one_and_nothing_acknowledged_is_lost() {
 /// A shard can be released to another node, and acquired again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_is_handed_over_and_back() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = shared();
@@ -85,7 +86,7 @@ async fn a_shard_is_handed_over_and_back() {
 /// node may own the shard.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_announcement_deposes_no_owner() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = shared();
@@ -110,7 +111,7 @@ async fn a_late_announcement_deposes_no_owner() {
 /// know what became of its write: it says so, and can own the shard again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_owner_ends_if_what_it_may_have_written_was_dropped() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = shared();
@@ -139,7 +140,7 @@ async fn an_owner_ends_if_what_it_may_have_written_was_dropped() {
 /// crash.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_records_survive_and_ended_streams_are_dropped_by_the_next_owner() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = shared();
@@ -169,7 +170,7 @@ async fn large_records_survive_and_ended_streams_are_dropped_by_the_next_owner()
 /// earlier one while everything before it is dropped.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_is_found_whose_state_is_in_a_large_record() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = shared();

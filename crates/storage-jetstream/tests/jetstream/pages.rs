@@ -1,14 +1,15 @@
 //! Pages of a growing stream.
 
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::{Range, Storage};
 
-use crate::world::{Served, Writer, is_there};
+use crate::world::{Served, Writer};
 
 /// A short stream is one page, no matter how often it was read while it was shorter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_has_what_was_appended_since_it_was_read() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let storage = Served::new().await;
@@ -26,7 +27,7 @@ async fn a_page_has_what_was_appended_since_it_was_read() {
 /// Listing a million names must not read a million states from JetStream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_time_cannot_change_is_known_by_its_name() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let storage = Served::new().await;

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use streamkeeper_conformance::NatsServers;
+use streamkeeper_conformance::rig::{self, Tool};
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::{Storage, StorageError};
 use streamkeeper_storage_jetstream::JetStreamOptions;
 use tokio::time::timeout;
 
-use crate::world::{Writer, is_there, options, owner};
+use crate::world::{Writer, options, owner};
 
 const MB: usize = 1_000_000;
 
@@ -21,7 +22,7 @@ fn one_shard(servers: &NatsServers) -> JetStreamOptions {
 /// middle of a large append, and there is space again a moment later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_that_was_stored_in_part_is_refused_and_loses_nothing() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let limit = format!("max_file_store: {}", 40 * MB);
@@ -48,7 +49,7 @@ async fn a_batch_that_was_stored_in_part_is_refused_and_loses_nothing() {
 /// take records again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_owner_goes_back_to_the_last_group_that_is_complete() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = crate::world::shared();
@@ -84,7 +85,7 @@ async fn a_new_owner_goes_back_to_the_last_group_that_is_complete() {
 /// the first, the last and smaller one still fits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_append_that_does_not_fit_into_the_account_stops_no_other_writes() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let account = format!(
@@ -106,7 +107,7 @@ async fn an_append_that_does_not_fit_into_the_account_stops_no_other_writes() {
 /// A batch has at most 1,000 messages, and here each has at most 56 KiB.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_of_more_messages_than_a_batch_takes_is_too_large() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let servers = NatsServers::start_with(1, "max_payload: 64KB").expect("it starts");
@@ -122,7 +123,7 @@ async fn a_record_of_more_messages_than_a_batch_takes_is_too_large() {
 /// The server may be set to smaller batches than usual: many streams are then written in several.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_may_take_smaller_batches() {
-    if !is_there() {
+    if !rig::require(Tool::Nats) {
         return;
     }
     let limits = "limits { batch { max_msgs: 8 } }";

@@ -5,19 +5,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use async_trait::async_trait;
-use streamkeeper_conformance::{NatsServers, is_ci, nats};
+use streamkeeper_conformance::NatsServers;
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, ContentType, StreamName, StreamSeq, Timestamp};
 use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions};
-
-/// Whether NATS servers can be started. If not, prints the reason, or panics in CI.
-pub(crate) fn is_there() -> bool {
-    let Some(reason) = nats::missing() else { return true };
-    assert!(!is_ci(), "{reason}; NATS is required here");
-    eprintln!("\n*** the tests of JetStream were SKIPPED, they prove nothing: {reason} ***\n");
-    false
-}
 
 /// The server shared by all tests. Weak, so that the last test stops it.
 static SHARED: Mutex<Weak<NatsServers>> = Mutex::new(Weak::new());

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `STREAMKEEPER_ARCHIVE_HISTORIES` | number of histories (default 4; `.ci/run` has 25) |
 //! | `STREAMKEEPER_ARCHIVE_THREADS` | number of histories that run at a time (default 1) |
-//! | `STREAMKEEPER_ARCHIVE_SEED` | seed of the first one (default 0) |
+//! | `STREAMKEEPER_SEED` | seed of the first one (default 1) |
 //!
 //! The logs are real, so a seed gives the same actions, but not always the same compactions.
 
@@ -22,16 +22,12 @@ use std::panic::catch_unwind;
 use std::thread;
 
 use parking_lot::Mutex;
+use streamkeeper_conformance::rig;
 
 use self::world::World;
 
 /// Number of actions in a history.
 const ACTIONS: usize = 40;
-
-fn variable(name: &str, default: u64) -> u64 {
-    let Ok(value) = std::env::var(name) else { return default };
-    value.parse().unwrap_or_else(|_| panic!("{name} is a number, not {value:?}"))
-}
 
 /// Runs one history. Returns what has happened in it.
 fn run(seed: u64) -> Vec<&'static str> {
@@ -64,8 +60,8 @@ fn a_late_answer_may_report_what_a_take_over_has_given_up() {
 
 #[test]
 fn no_history_loses_what_was_reported_as_archived() {
-    let first = variable("STREAMKEEPER_ARCHIVE_SEED", 0);
-    let histories = variable("STREAMKEEPER_ARCHIVE_HISTORIES", 4);
+    let first = rig::seed();
+    let histories = rig::setting("STREAMKEEPER_ARCHIVE_HISTORIES").unwrap_or(4);
     let (seeds, results) = (Mutex::new(first..first + histories), Mutex::default());
     let work = || {
         for seed in std::iter::from_fn(|| seeds.lock().next()) {
@@ -79,7 +75,7 @@ fn no_history_loses_what_was_reported_as_archived() {
             }
         }
     };
-    let threads = variable("STREAMKEEPER_ARCHIVE_THREADS", 1);
+    let threads = rig::setting("STREAMKEEPER_ARCHIVE_THREADS").unwrap_or(1);
     thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     let (outcomes, failed) = results.into_inner();
     eprintln!("{histories} histories: {outcomes:?}");

@@ -14,6 +14,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use streamkeeper::protocol::subscription::{ClaimRequest, Claimed};
 use streamkeeper::{AckError, Offset, ReadFrom, Streamkeeper};
+use streamkeeper_conformance::rig;
 use streamkeeper_testkit::spawn;
 use tokio::time::Instant;
 
@@ -49,7 +50,7 @@ fn stream(number: usize) -> String {
 }
 
 fn rounds() -> usize {
-    std::env::var("FLEET_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(3)
+    rig::setting("FLEET_ROUNDS").unwrap_or(3)
 }
 
 #[tokio::test(start_paused = true)]

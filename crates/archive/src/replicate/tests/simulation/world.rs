@@ -65,7 +65,7 @@ pub(super) struct World {
 impl Drop for World {
     fn drop(&mut self) {
         if thread::panicking() {
-            eprintln!("STREAMKEEPER_ARCHIVE_SEED={}\n{}", self.seed, self.trace.join("\n"));
+            eprintln!("STREAMKEEPER_SEED={}\n{}", self.seed, self.trace.join("\n"));
         }
     }
 }
