@@ -47,7 +47,7 @@ const NEVER_SAYS: &[(&str, &[&str], &[&str])] = &[
         &["SystemTime", "std::time::Instant", "Utc::now", "Local::now"],
         &[
             "crates/archive/src/restore.rs",
-            "crates/storage-log/src/engine/storage/history.rs",
+            "crates/storage-log/src/storage/history.rs",
             "crates/client/src/clock.rs",
             "crates/protocol/src/timestamp.rs",
             "crates/streamkeeper/src/runtime/clock.rs",

@@ -5,19 +5,20 @@ pub mod env;
 mod error;
 mod files;
 mod ids;
+mod storage;
 #[cfg(test)]
 mod testing;
 mod tools;
 
 use streamkeeper_storage::codec;
 
-pub use engine::storage::LogStorage;
-pub use engine::storage::follow::{FiledFile, JournalFollower};
 pub use engine::{LogOptions, OpenReport};
 pub use error::{ImportError, OpenError};
 pub use files::format::check_format;
 pub use files::history::History;
 pub use files::journal::{JournalPosition, JournalRange};
+pub use storage::LogStorage;
+pub use storage::follow::{FiledFile, JournalFollower};
 pub use tools::backup::{
     BackupError, BackupReport, HeldFile, HeldFiled, HeldJournal, HeldLog, backup, hold,
 };

@@ -9,13 +9,10 @@ mod versions;
 
 pub(crate) use self::sim::SimEnv;
 
-/// The number in an environment variable.
-pub(crate) fn from_env(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
+use streamkeeper_conformance::rig;
 
 /// A test damages or interrupts every seventh of its places, unless `STREAMKEEPER_SIM_STRIDE` sets
 /// another distance.
 pub(crate) fn stride() -> usize {
-    from_env("STREAMKEEPER_SIM_STRIDE").map_or(7, |stride| stride as usize)
+    rig::setting("STREAMKEEPER_SIM_STRIDE").unwrap_or(7)
 }

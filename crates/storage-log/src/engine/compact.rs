@@ -4,13 +4,20 @@
 //! Waiting segments are compacted together, up to a size limit. They share the cost of making a
 //! file durable, so compaction catches up even if segments are small.
 
+pub(super) mod erase;
+mod folding;
+mod merge;
+mod merge_choice;
+mod segment_writer;
+
 use std::io;
 use std::sync::atomic::Ordering;
 
 use streamkeeper_storage::{IoFailure, StorageError};
 
-use super::condition::report_damage;
-use super::{Engine, Erasures, pace};
+use super::upkeep::condition::report_damage;
+use super::upkeep::pace;
+use super::{Engine, Erasures};
 use crate::files::filed::{self, Cover};
 use crate::files::journal::{self, Segment, Spare};
 
@@ -18,7 +25,7 @@ use crate::files::journal::{self, Segment, Spare};
 /// memory at that time.
 const GROUP_BYTES: u64 = 32 << 20;
 /// Maximum number of segments that are compacted together.
-pub(super) const GROUP_SEGMENTS: usize = 512;
+pub(crate) const GROUP_SEGMENTS: usize = 512;
 /// Compaction keeps up with any commit rate once 1/8 of the maximum backlog waits.
 const HASTE_PART: u64 = 8;
 /// Pauses after reading are this many times shorter than after writing the same number of bytes.
@@ -42,7 +49,7 @@ impl Engine {
 
     /// Runs a step of compaction. If there is no space, retries without the spare file, and then
     /// with the space of the reserve.
-    pub(super) fn with_reserve<T>(
+    pub(crate) fn with_reserve<T>(
         &self,
         step: impl Fn() -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
@@ -151,21 +158,21 @@ impl Engine {
     }
 
     /// Pauses after reading, for a fraction of the time that writing the same amount may take.
-    pub(super) fn throttle_reading(&self, bytes: u64) -> io::Result<()> {
+    pub(crate) fn throttle_reading(&self, bytes: u64) -> io::Result<()> {
         let written = bytes / READING_PART;
         self.pace.wrote(&*self.env, written, self.compaction_rate(written))
     }
 
     /// Pauses after writing, to keep a rate. Returns the number of bytes to write before the next
     /// sync.
-    pub(super) fn wrote_at(&self, rate: u64, bytes: u64) -> io::Result<u64> {
+    pub(crate) fn wrote_at(&self, rate: u64, bytes: u64) -> io::Result<u64> {
         self.pace.wrote(&*self.env, bytes, rate)?;
         Ok(rate / SYNCS_A_SECOND)
     }
 
     /// The compaction rate in bytes per second after writing `written` bytes. It is reduced while
     /// requests are served.
-    pub(super) fn compaction_rate(&self, written: u64) -> u64 {
+    pub(crate) fn compaction_rate(&self, written: u64) -> u64 {
         let most = self.options.compaction_bytes_per_second;
         let (commits, reads) =
             (self.traffic.commits.since_last(written), self.traffic.reads.since_last(written));
@@ -219,7 +226,7 @@ impl Engine {
     }
 
     /// Handles a failed compaction. The journal is unchanged, and compaction is retried later.
-    pub(super) fn compaction_failed(&self, error: &io::Error) -> StorageError {
+    pub(crate) fn compaction_failed(&self, error: &io::Error) -> StorageError {
         // The unfinished file only takes space. If it cannot be removed now, the next compaction
         // removes it.
         if let Err(error) = filed::discard(&*self.env, &self.filed_dir) {

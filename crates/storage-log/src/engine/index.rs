@@ -3,6 +3,10 @@
 //! Both tables contain only pointers, and nearly all streams are asleep, so that millions of them
 //! fit into memory.
 
+pub(super) mod large_state;
+pub(super) mod slot;
+pub(super) mod stream;
+
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
@@ -14,8 +18,8 @@ use parking_lot::{Mutex, RwLock};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 
-use super::slot::Slot;
-use super::stream::Stream;
+use self::slot::Slot;
+use self::stream::Stream;
 use crate::ids::hash;
 
 /// Number of shards of the id table, so that growing one is fast and readers rarely wait for a

@@ -3,6 +3,9 @@
 //! Opening changes only what a crash has left incomplete, and may itself be interrupted at any
 //! point. The steps are listed in the crate's documentation.
 
+mod footers;
+mod recover;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -12,13 +15,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use parking_lot::{Mutex, RwLock};
 use streamkeeper_storage::{Durations, StorageError};
 
+use self::recover::Recovery;
 use super::compact::GROUP_SEGMENTS;
-use super::condition::Condition;
 use super::index::Index;
-use super::listing::{self, Listing};
-use super::pace::{Pace, Pauses, Traffic};
-use super::recover::Recovery;
-use super::reserve::{self, Reserve};
+use super::upkeep::condition::Condition;
+use super::upkeep::listing::{self, Listing};
+use super::upkeep::pace::{Pace, Pauses, Traffic};
+use super::upkeep::reserve::{self, Reserve};
 use super::{CurrentSegment, Engine, Filed, LogOptions};
 use crate::OpenError;
 use crate::env::{Env, LockGuard};
@@ -115,7 +118,7 @@ impl Engine {
             pauses: Pauses::default(),
             traffic: Traffic::default(),
             commits: Durations::default(),
-            listing: Mutex::new(listing),
+            listing,
             // Otherwise, the next opening would let a merged segment supersede a damaged one.
             merging_stopped: AtomicBool::new(is_unproven),
             lock: RwLock::new(Some(lock.into())),

@@ -4,6 +4,7 @@
 //! `STREAMKEEPER_PRODUCERS=200000 cargo test -p streamkeeper-storage-log large` tries a state of 50
 //! MB instead of 5 MB.
 
+use streamkeeper_conformance::rig;
 use streamkeeper_protocol::stream::{ProducerState, Record, StreamConfig, StreamState};
 use streamkeeper_protocol::{Batch, ProducerId, StreamName, Timestamp};
 use streamkeeper_storage::{Entry, Storage};
@@ -41,8 +42,7 @@ pub(crate) fn state(producers: usize) -> StreamState {
 async fn a_large_state_is_filed_opened_checked_and_exported() {
     let dir = tempfile::tempdir().unwrap();
     let (log, filed) = (dir.path().join("log"), dir.path().join("log/filed"));
-    let producers = std::env::var("STREAMKEEPER_PRODUCERS").ok();
-    let producers = producers.map_or(PRODUCERS, |number| number.parse().unwrap());
+    let producers = rig::setting("STREAMKEEPER_PRODUCERS").unwrap_or(PRODUCERS);
     let (name, mut expected) = (StreamName::new("busy").unwrap(), state(producers));
     for folder in [&filed, &log.join("journal")] {
         std::fs::create_dir_all(folder).unwrap();

@@ -4,7 +4,7 @@
 //! ```text
 //! cargo test -p streamkeeper-storage-log random_damage                       a few seeds
 //! STREAMKEEPER_DAMAGE_SEEDS=20000 cargo test --release ... random_damage      a campaign
-//! STREAMKEEPER_DAMAGE_SEED=4711 STREAMKEEPER_DAMAGE_SEEDS=1 cargo test ...   one run again
+//! STREAMKEEPER_SEED=4711 STREAMKEEPER_DAMAGE_SEEDS=1 cargo test ...   one run again
 //! ```
 //!
 //! The test finds the damaged streams independently of the code under test: it looks up which
@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use streamkeeper_conformance::rig;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Record, StreamState};
 use streamkeeper_storage::{Range, Storage};
@@ -26,7 +27,7 @@ use streamkeeper_storage::{Range, Storage};
 use self::loss::{ExpectedLoss, damage, loss_of_changes};
 use crate::env::Env;
 use crate::testing::fixture::{Fixture, options, wait};
-use crate::testing::{SimEnv, from_env, stride};
+use crate::testing::{SimEnv, stride};
 use crate::tools::check::{Repair, check_in};
 use crate::tools::import::import_in;
 use crate::{LogStorage, export_in};
@@ -51,8 +52,8 @@ struct Content {
 
 #[test]
 fn only_damaged_data_is_lost() {
-    let first = from_env("STREAMKEEPER_DAMAGE_SEED").unwrap_or(1);
-    let runs = from_env("STREAMKEEPER_DAMAGE_SEEDS").unwrap_or(RUNS);
+    let first = rig::seed();
+    let runs = rig::setting("STREAMKEEPER_DAMAGE_SEEDS").unwrap_or(RUNS);
     let base = base();
     let before = contents(&disk(&base)).expect("the log opens");
     assert!(before.len() > 12, "{:?}", before.keys());
@@ -61,7 +62,7 @@ fn only_damaged_data_is_lost() {
         let run = std::panic::catch_unwind(|| run(seed, &base, &before));
         repaired += run.unwrap_or_else(|panic| {
             let what = panic.downcast_ref::<String>().map_or("", |text| text);
-            panic!("STREAMKEEPER_DAMAGE_SEED={seed}: {what}")
+            panic!("STREAMKEEPER_SEED={seed}: {what}")
         });
     }
     assert!(repaired > runs / 2 || runs < 20, "most damage is found: {repaired} of {runs}");
@@ -70,8 +71,8 @@ fn only_damaged_data_is_lost() {
 /// Uses another random log every few runs.
 #[test]
 fn only_damaged_data_is_lost_in_random_histories() {
-    let first = from_env("STREAMKEEPER_DAMAGE_SEED").unwrap_or(1);
-    let runs = from_env("STREAMKEEPER_DAMAGE_SEEDS").unwrap_or(RUNS);
+    let first = rig::seed();
+    let runs = rig::setting("STREAMKEEPER_DAMAGE_SEEDS").unwrap_or(RUNS);
     let mut log: Option<(u64, Files, Contents)> = None;
     for seed in first..first + runs {
         let which = seed / RUNS_OF_ONE_HISTORY;
@@ -83,7 +84,7 @@ fn only_damaged_data_is_lost_in_random_histories() {
         let run = std::panic::catch_unwind(|| run(seed, &base, &before));
         if let Err(panic) = run {
             let what = panic.downcast_ref::<String>().map_or("", |text| text);
-            panic!("STREAMKEEPER_DAMAGE_SEED={seed}: {what}")
+            panic!("STREAMKEEPER_SEED={seed}: {what}")
         }
         log = Some((which, base, before));
     }

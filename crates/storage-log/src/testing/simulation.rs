@@ -8,7 +8,7 @@
 //! ```text
 //! cargo test -p streamkeeper-storage-log simulation                    a few seeds
 //! STREAMKEEPER_SIM_SEEDS=100000 cargo test --release ... simulation    a hunt
-//! STREAMKEEPER_SIM_SEED=4711 STREAMKEEPER_SIM_SEEDS=1 cargo test ...   one run again
+//! STREAMKEEPER_SEED=4711 STREAMKEEPER_SIM_SEEDS=1 cargo test ...   one run again
 //! ```
 //!
 //! A failing run prints its seed, its last operations and the disk. `scripts` cuts the power at

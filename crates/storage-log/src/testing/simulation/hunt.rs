@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use parking_lot::Mutex;
+use streamkeeper_conformance::rig;
 
 use super::stats::Stats;
 use super::world::World;
-use crate::testing::from_env;
 
 /// Number of operations that are printed for a failing run.
 const MAX_OPERATIONS: usize = 40;
@@ -20,8 +20,8 @@ const MAX_FAILURES: usize = 5;
 /// Runs a program with the number of seeds given by the environment, or `count` by default. Panics
 /// with the seeds that fail.
 pub(super) fn run(what: &str, count: u64, program: fn(&mut World)) -> Stats {
-    let first = from_env("STREAMKEEPER_SIM_SEED").unwrap_or(1);
-    let count = from_env("STREAMKEEPER_SIM_SEEDS").unwrap_or(count);
+    let first = rig::seed();
+    let count = rig::setting("STREAMKEEPER_SIM_SEEDS").unwrap_or(count);
     let next = AtomicU64::new(first);
     let total = Mutex::new(Stats::default());
     let failures = Mutex::new(Vec::new());
@@ -57,7 +57,7 @@ pub(super) fn run(what: &str, count: u64, program: fn(&mut World)) -> Stats {
 fn attempt(seed: u64, program: fn(&mut World), is_traced: bool) -> Result<Stats, String> {
     let mut world = World::new(seed);
     world.trace = is_traced.then(Vec::new);
-    observe(&mut world, &format!("STREAMKEEPER_SIM_SEED={seed}"), program)
+    observe(&mut world, &format!("STREAMKEEPER_SEED={seed}"), program)
 }
 
 /// Runs a program in a world. If it fails, returns the latest operations and the state of the disk.

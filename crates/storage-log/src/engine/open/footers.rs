@@ -12,16 +12,16 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::StorageError;
 
-use super::slot::Slot;
-use super::stream::Stream;
-use super::{Filed, Runs};
 use crate::OpenError;
 use crate::codec::{self, Malformed};
+use crate::engine::index::slot::Slot;
+use crate::engine::index::stream::Stream;
+use crate::engine::{Filed, Runs};
 use crate::files::filed::{Cover, FiledState, FooterEntry, Run, entries, identity, read_footer};
 use crate::files::format;
 
 /// The entry of a stream in the footer of a filed segment.
-pub(super) enum StreamEntry {
+pub(crate) enum StreamEntry {
     /// The stream existed when the segment was written. Includes the location of its messages.
     Live(Arc<Stream>),
     Ended(StreamId),
@@ -36,7 +36,7 @@ type Decoded = (Vec<Result<StreamEntry, OpenError>>, Runs);
 /// one of the states. The producers of states from `large_bytes` on stay on the disk.
 ///
 /// Only this thread reads the disk, sequentially. Several threads decode.
-pub(super) fn read(
+pub(crate) fn read(
     filed: &mut BTreeMap<Cover, Filed>,
     large_bytes: usize,
     mut take: impl FnMut(Vec<StreamEntry>),

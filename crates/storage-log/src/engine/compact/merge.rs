@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 
 use streamkeeper_storage::StorageError;
 
-use super::Engine;
-use super::condition::report_damage;
 use super::erase::Erasures;
+use crate::engine::Engine;
+use crate::engine::upkeep::condition::report_damage;
 use crate::files::filed::{Cover, FiledReader};
 
 impl Engine {
@@ -28,7 +28,7 @@ impl Engine {
     }
 
     /// Merges segments, and erases messages in them.
-    pub(super) fn merge_once(
+    pub(crate) fn merge_once(
         &self,
         covers: &[Cover],
         erasures: &Erasures,
@@ -60,7 +60,7 @@ impl Engine {
 
     /// Reports damage, and records it, so that other segments are merged without this one. Damaged
     /// data must stay where a repair can find it.
-    pub(super) fn mark_damaged(&self, cover: Cover, error: &StorageError) {
+    pub(crate) fn mark_damaged(&self, cover: Cover, error: &StorageError) {
         if let (StorageError::Corrupt(what), Some(filed)) = (error, self.filed.read().get(&cover))
             && !filed.damaged.swap(true, Ordering::Relaxed)
         {

@@ -39,7 +39,7 @@ use self::in_flight::{CounterId, InFlight};
 use self::queue::{Queue, QueueReceiver};
 use self::spacing::Spacing;
 use crate::OpenError;
-use crate::engine::condition::CLOSED;
+use crate::engine::CLOSED;
 use crate::engine::{Engine, LogOptions, OpenReport, Submission};
 use crate::env::Env;
 use crate::env::real::RealEnv;

@@ -7,8 +7,8 @@ use std::sync::atomic::AtomicBool;
 
 use streamkeeper_storage::{Chunk, FilePart, StorageError};
 
-use super::Engine;
-use super::slot::{JournalRef, Slot};
+use crate::engine::Engine;
+use crate::engine::index::slot::{JournalRef, LARGE_BYTES, Slot};
 use crate::env::NoWait;
 use crate::files::filed::{FiledReader, Run, Source};
 use crate::files::journal::Segment;
@@ -17,21 +17,17 @@ use crate::files::journal::Segment;
 /// costs time and memory in addition to its bytes.
 const MAX_LOCATIONS: usize = 4096;
 
-/// A journal record of this size in bytes is read alone. If it does not fit into a page as a whole,
-/// it is left for the next one.
-pub(super) const LARGE_BYTES: u64 = 64 * 1024;
-
 /// The requested range of positions, and the maximum number of bytes.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Span {
-    pub(super) from: u64,
-    pub(super) until: u64,
-    pub(super) max_bytes: u64,
+pub(crate) struct Span {
+    pub(crate) from: u64,
+    pub(crate) until: u64,
+    pub(crate) max_bytes: u64,
 }
 
 /// The purpose of a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Seeking {
+pub(crate) enum Seeking {
     /// To read the messages.
     Messages,
     /// To send large messages directly from their files. The search ends at the first small one.
@@ -39,7 +35,7 @@ pub(super) enum Seeking {
 }
 
 /// The location of messages, with a handle that keeps their file open.
-pub(super) enum Location {
+pub(crate) enum Location {
     /// In the cache.
     Cached(Chunk),
     Filed(FiledReader, Run),
@@ -50,7 +46,7 @@ pub(super) enum Location {
 impl Engine {
     /// Finds the locations of a page, in order. Also returns the stream's tail. There may be more
     /// locations than the page needs, because runs are not measured here.
-    pub(super) fn locate(
+    pub(crate) fn locate(
         &self,
         slot: &mut Slot,
         range: &mut Span,
@@ -129,7 +125,7 @@ impl Location {
     }
 
     /// Number of records to read.
-    pub(super) fn records(&self) -> usize {
+    pub(crate) fn records(&self) -> usize {
         match self {
             Self::Journal(_, records, _) => records.len(),
             Self::Cached(_) | Self::Filed(..) => 1,
@@ -158,7 +154,7 @@ fn group_of(journal: &[JournalRef], at: usize) -> Range<usize> {
 
 /// Makes reads of these locations fail instead of waiting for the disk. The returned flag is set if
 /// one did.
-pub(super) fn do_not_wait(locations: &mut [Location]) -> Arc<AtomicBool> {
+pub(crate) fn do_not_wait(locations: &mut [Location]) -> Arc<AtomicBool> {
     let would_wait = Arc::new(AtomicBool::new(false));
     for location in locations {
         if let Location::Filed(FiledReader { file, .. }, _)

@@ -8,8 +8,8 @@ use streamkeeper_protocol::stream::Record;
 
 use super::faults::Stream;
 use super::*;
-use crate::engine::storage::follow::JournalFollower;
 use crate::files::journal::{self, JournalPosition, JournalRange};
+use crate::storage::follow::JournalFollower;
 use crate::testing::SimEnv;
 use crate::testing::sim::Rng;
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use streamkeeper_conformance::rig;
 use streamkeeper_protocol::stream::Record;
 
 use super::faults::Stream;
@@ -211,7 +212,7 @@ impl Drop for Mount {
 #[tokio::test]
 async fn deleting_frees_a_real_disk() {
     let Some(mount) = Mount::new(12 << 20) else {
-        eprintln!("SKIPPED: mounting a tmpfs is not permitted here");
+        rig::skip("mounting a tmpfs is not permitted");
         return;
     };
     let data = mount.0.path().join("data");

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use streamkeeper_storage::{FileStats, StorageStats};
 
-use super::Engine;
+use crate::engine::Engine;
 
 impl Engine {
     /// Figures of the files, the cache and the commits. Does not wait for a commit or a sync.

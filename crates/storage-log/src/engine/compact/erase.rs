@@ -12,7 +12,7 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamConfig, StreamId, StreamState};
 use streamkeeper_storage::{IoFailure, StorageError};
 
-use super::{Engine, Filed};
+use crate::engine::{Engine, Filed};
 use crate::files::filed::{Cover, FiledReader, FooterEntry};
 
 /// The messages to erase in one pass.
@@ -20,22 +20,22 @@ use crate::files::filed::{Cover, FiledReader, FooterEntry};
 pub(crate) struct Erasures {
     streams: BTreeMap<StreamId, Erasure>,
     /// The names whose earlier incarnations are erased.
-    pub(super) ended: BTreeSet<StreamName>,
+    pub(crate) ended: BTreeSet<StreamName>,
     /// The number of this pass among all of the log, from 1; 0 for a plain merge.
-    pub(super) number: u64,
+    pub(crate) number: u64,
 }
 
 /// The messages to erase in one stream.
-pub(super) struct Erasure {
-    pub(super) config: StreamConfig,
+pub(crate) struct Erasure {
+    pub(crate) config: StreamConfig,
     /// The position before which the stream has dropped its messages.
     kept: u64,
     /// Sorted, and without overlaps.
-    pub(super) ranges: Vec<Range<u64>>,
+    pub(crate) ranges: Vec<Range<u64>>,
 }
 
 impl Erasures {
-    pub(super) fn of(&self, id: StreamId) -> Option<&Erasure> {
+    pub(crate) fn of(&self, id: StreamId) -> Option<&Erasure> {
         self.streams.get(&id)
     }
 

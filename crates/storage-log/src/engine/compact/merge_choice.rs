@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{Engine, Filed};
+use crate::engine::{Engine, Filed};
 use crate::files::filed::Cover;
 
 /// Segments have a similar size if none is this many times smaller than another.
@@ -18,7 +18,7 @@ const MIN_GARBAGE_BYTES: u64 = 64 * 1024;
 const MIN_GARBAGE_PART: u64 = 4;
 
 impl Filed {
-    pub(super) fn is_damaged(&self) -> bool {
+    pub(crate) fn is_damaged(&self) -> bool {
         self.damaged.load(Ordering::Relaxed)
     }
 

@@ -32,7 +32,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// Backpressure: the pause after a batch of `bytes`, which lets compaction catch up. Zero until
 /// half of the journal limit waits for compaction, then growing with the square of the excess.
-pub(super) fn throttle(bytes: u64, waiting: u64, limit: u64, most: u64) -> Duration {
+pub(crate) fn throttle(bytes: u64, waiting: u64, limit: u64, most: u64) -> Duration {
     let half = (limit / 2).max(1);
     let step = waiting.saturating_sub(half).min(half).saturating_mul(STEPS) / half;
     duration(bytes.saturating_mul(THROTTLE_FACTOR * step.pow(2) / STEPS.pow(2)), most)
@@ -47,13 +47,13 @@ fn duration(bytes: u64, bytes_per_second: u64) -> Duration {
 
 /// The postponed pauses of one thread.
 #[derive(Default)]
-pub(super) struct Pauses {
+pub(crate) struct Pauses {
     nanos: AtomicU64,
 }
 
 impl Pauses {
     /// Pauses now, or postpones a short pause.
-    pub(super) fn add(&self, env: &dyn Env, pause: Duration) {
+    pub(crate) fn add(&self, env: &dyn Env, pause: Duration) {
         let pause = pause + Duration::from_nanos(self.nanos.load(Ordering::Relaxed));
         let (now, later) =
             if pause < MIN_PAUSE { (Duration::ZERO, pause.as_nanos() as u64) } else { (pause, 0) };
@@ -67,7 +67,7 @@ impl Pauses {
 /// The compaction rate in bytes per second while requests are served. It follows the commit rate
 /// `income` up to a bound. The bound grows with the square of the backlog `behind`, and reaches
 /// `most` at `haste`.
-pub(super) fn throttled_rate(most: u64, income: u64, behind: u64, haste: u64) -> u64 {
+pub(crate) fn throttled_rate(most: u64, income: u64, behind: u64, haste: u64) -> u64 {
     let step = behind.min(haste).saturating_mul(STEPS) / haste.max(1);
     let bound = most / STEPS.pow(2) * step.pow(2).max(STEPS);
     income.saturating_mul(COMMIT_RATE_FACTOR).min(bound).max(most / MIN_RATE_PART)
@@ -75,15 +75,15 @@ pub(super) fn throttled_rate(most: u64, income: u64, behind: u64, haste: u64) ->
 
 /// The requests that are served while compaction runs.
 #[derive(Default)]
-pub(super) struct Traffic {
+pub(crate) struct Traffic {
     /// Bytes written to the journal.
-    pub(super) commits: Served,
+    pub(crate) commits: Served,
     /// Number of pages read.
-    pub(super) reads: Served,
+    pub(crate) reads: Served,
 }
 
 /// A counter of served requests.
-pub(super) struct Served {
+pub(crate) struct Served {
     count: AtomicU64,
     seen: AtomicU64,
     /// Number of bytes that compaction has written since the last traffic.
@@ -98,13 +98,13 @@ impl Default for Served {
 
 impl Served {
     /// Adds to the counter.
-    pub(super) fn note(&self, more: u64) {
+    pub(crate) fn note(&self, more: u64) {
         self.count.fetch_add(more, Ordering::Relaxed);
     }
 
     /// The traffic since the last call, during which compaction wrote `written` bytes. `None` if
     /// there was none for a while.
-    pub(super) fn since_last(&self, written: u64) -> Option<u64> {
+    pub(crate) fn since_last(&self, written: u64) -> Option<u64> {
         let count = self.count.load(Ordering::Relaxed);
         let came = count.wrapping_sub(self.seen.swap(count, Ordering::Relaxed));
         let quiet = match came {
@@ -140,7 +140,7 @@ impl Pace {
 
     /// Estimates the commit rate in bytes per second: `came` bytes arrived while compaction wrote
     /// `written`.
-    pub(super) fn income(&self, came: u64, written: u64) -> u64 {
+    pub(crate) fn income(&self, came: u64, written: u64) -> u64 {
         let rate = u128::from(self.rate.load(Ordering::Relaxed));
         u64::try_from(rate * u128::from(came) / u128::from(written.max(1))).unwrap_or(u64::MAX)
     }

@@ -8,9 +8,9 @@ use streamkeeper_storage::{Entry, StorageError};
 use tokio::time::Instant;
 
 use super::batch::{Batch, Staged, Submission};
-use super::slot::{JournalRef, Slot};
-use super::stream::Stream;
-use super::{CurrentSegment, Engine};
+use crate::engine::index::slot::{JournalRef, Slot};
+use crate::engine::index::stream::Stream;
+use crate::engine::{CurrentSegment, Engine};
 use crate::files::frame::RecordFrame;
 use crate::files::journal::{Journal, WriteError};
 
@@ -219,7 +219,7 @@ impl Engine {
 
     /// Truncates the current segment at its end, after which a reused file has older data. Seals it
     /// if it has the number `sealed`.
-    pub(super) fn end_journal(&self, sealed: Option<u64>) -> Result<(), StorageError> {
+    pub(crate) fn end_journal(&self, sealed: Option<u64>) -> Result<(), StorageError> {
         let mut writing = self.journal.lock();
         self.health()?;
         let CurrentSegment::Open(journal) = &mut *writing else { return Ok(()) };
@@ -341,7 +341,7 @@ impl Engine {
 }
 
 /// The location of a record's messages, if it has any.
-pub(super) fn reference(
+pub(crate) fn reference(
     frame: &RecordFrame,
     segment: u64,
     offset: u64,

@@ -2,9 +2,9 @@
 
 use streamkeeper_storage::{FilePart, Range, StorageError};
 
-use super::Engine;
 use super::locate::{Location, Seeking, Span, do_not_wait};
-use super::read::read_records;
+use super::read_records;
+use crate::engine::Engine;
 use crate::files::filed::{InFile, Source};
 
 impl Engine {

@@ -4,27 +4,29 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{CurrentSegment, Engine, Filed};
+use parking_lot::Mutex;
+
+use crate::engine::{CurrentSegment, Engine, Filed};
 use crate::env::Env;
 use crate::files::filed::Cover;
 use crate::files::manifest::{Manifest, StoredManifest};
 
 /// The content of the manifest.
-pub(super) struct Listing {
-    written: Option<Manifest>,
+pub(crate) struct Listing {
+    written: Mutex<Option<Manifest>>,
     /// Files that were already missing when the log was opened. They stay listed, so that they are
     /// reported until a repair.
     missing: Manifest,
 }
 
-pub(super) fn read(env: &dyn Env, dir: &Path) -> io::Result<StoredManifest> {
+pub(crate) fn read(env: &dyn Env, dir: &Path) -> io::Result<StoredManifest> {
     Manifest::read(env, dir)
 }
 
 impl Listing {
     /// Creates the listing of a log that is being opened, from its manifest and the existing
     /// segments.
-    pub(super) fn new(
+    pub(crate) fn new(
         listed: StoredManifest,
         journals: &[u64],
         filed: &BTreeMap<Cover, Filed>,
@@ -37,46 +39,46 @@ impl Listing {
             StoredManifest::Intact(listed) => (listed.missing(&there), Some(listed)),
             StoredManifest::Missing | StoredManifest::Damaged => (Manifest::default(), None),
         };
-        Self { written, missing }
+        Self { written: Mutex::new(written), missing }
     }
 
     /// The entry of a journal segment at the time when the log was opened; it may include the
     /// length.
-    pub(super) fn journal(&self, number: u64) -> Option<Option<u64>> {
-        self.written.as_ref()?.journals.get(&number).copied()
+    pub(crate) fn journal(&self, number: u64) -> Option<Option<u64>> {
+        self.written.lock().as_ref()?.journals.get(&number).copied()
     }
 
     /// The missing files, relative to the directory of the log.
-    pub(super) fn missing(&self) -> Vec<PathBuf> {
+    pub(crate) fn missing(&self) -> Vec<PathBuf> {
         self.missing.paths().collect()
     }
 }
 
 impl Engine {
     /// Whether a filed segment that covers this range would hide that a file is missing.
-    pub(super) fn hides_missing_file(&self, first: u64, last: u64) -> bool {
-        self.listing.lock().missing.reaches_into(first, last)
+    pub(crate) fn hides_missing_file(&self, first: u64, last: u64) -> bool {
+        self.listing.missing.reaches_into(first, last)
     }
 
     /// Writes the manifest if the set of files has changed. `closing` means that the journal is
     /// complete.
     ///
     /// A failure is harmless: the manifest is then out of date, which is allowed.
-    pub(super) fn list_files(&self, closing: bool) {
-        let mut listing = self.listing.lock();
+    pub(crate) fn list_files(&self, closing: bool) {
+        let mut written = self.listing.written.lock();
         let listed = match self.files(closing) {
             Ok(mut listed) => {
-                listed.journals.extend(&listing.missing.journals);
-                listed.filed.extend(&listing.missing.filed);
+                listed.journals.extend(&self.listing.missing.journals);
+                listed.filed.extend(&self.listing.missing.filed);
                 listed
             }
             Err(error) => return tracing::warn!(%error, "cannot list the files of the log"),
         };
-        if listing.written.as_ref() == Some(&listed) {
+        if written.as_ref() == Some(&listed) {
             return;
         }
         match listed.write(&*self.env, &self.dir) {
-            Ok(()) => listing.written = Some(listed),
+            Ok(()) => *written = Some(listed),
             Err(error) => tracing::warn!(%error, "cannot write the manifest of the log"),
         }
     }

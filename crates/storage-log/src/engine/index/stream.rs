@@ -43,12 +43,12 @@ impl Stream {
     }
 
     /// Whether the stream is awake and has not ended.
-    pub(super) fn is_awake_and_alive(&self) -> bool {
+    pub(crate) fn is_awake_and_alive(&self) -> bool {
         matches!(&*self.slot.lock(), StreamData::Awake(slot) if !slot.ended)
     }
 
     /// Whether the stream is asleep and has at least this many bytes of data.
-    pub(super) fn is_asleep_with(&self, bytes: usize) -> bool {
+    pub(crate) fn is_asleep_with(&self, bytes: usize) -> bool {
         matches!(&*self.slot.lock(), StreamData::Asleep(data) if data.len() >= bytes)
     }
 
@@ -66,7 +66,7 @@ impl Stream {
     }
 
     /// Wakes a stream and uses it. Also returns whether it was asleep.
-    pub(super) fn wake<T>(&self, using: impl FnOnce(&mut Slot) -> T) -> (T, bool) {
+    pub(crate) fn wake<T>(&self, using: impl FnOnce(&mut Slot) -> T) -> (T, bool) {
         let mut data = self.slot.lock();
         let woken = match &*data {
             StreamData::Asleep(bytes) => {
@@ -82,14 +82,14 @@ impl Stream {
     }
 
     /// Number of producers that are in memory, if the stream is awake.
-    pub(super) fn awake_producers(&self) -> usize {
+    pub(crate) fn awake_producers(&self) -> usize {
         match &*self.slot.lock() {
             StreamData::Awake(slot) => slot.producers_in_memory(),
             StreamData::Asleep(_) => 0,
         }
     }
 
-    pub(super) fn sleep(&self) {
+    pub(crate) fn sleep(&self) {
         let mut data = self.slot.lock();
         if let StreamData::Awake(slot) = &*data {
             *data = StreamData::Asleep(asleep(self.id, slot));

@@ -4,8 +4,8 @@
 use streamkeeper_protocol::stream::{Numbered, StreamId};
 use streamkeeper_storage::{Range, StorageError};
 
-use super::Engine;
-use super::slot::Slot;
+use crate::engine::Engine;
+use crate::engine::index::slot::Slot;
 use crate::files::filed::{FiledReader, Run};
 
 /// A boundary whose number is known, and the runs between it and a position.

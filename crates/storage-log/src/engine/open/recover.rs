@@ -8,16 +8,16 @@ use std::sync::Arc;
 use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
 use streamkeeper_storage::StorageError;
 
-use super::commit::reference;
-use super::condition::report_damage;
+use super::OpenReport;
 use super::footers::{self, StreamEntry};
-use super::index::Index;
-use super::listing::Listing;
-use super::open::OpenReport;
-use super::slot::{Garbage, JournalRef, Slot};
-use super::stream::Stream;
-use super::{Filed, Runs};
 use crate::OpenError;
+use crate::engine::index::Index;
+use crate::engine::index::slot::{Garbage, JournalRef, Slot};
+use crate::engine::index::stream::Stream;
+use crate::engine::upkeep::condition::report_damage;
+use crate::engine::upkeep::listing::Listing;
+use crate::engine::write::commit::reference;
+use crate::engine::{Filed, Runs};
 use crate::env::Env;
 use crate::files::filed::{self, Cover, FiledReader};
 use crate::files::format::expect_known_records;
@@ -25,12 +25,12 @@ use crate::files::frame::RecordFrame;
 use crate::files::journal::{self, Opened, Scan, Segment};
 
 /// The state of a recovery.
-pub(super) struct Recovery {
-    pub(super) index: Index,
+pub(crate) struct Recovery {
+    pub(crate) index: Index,
     /// Garbage in filed segments.
-    pub(super) garbage: Garbage,
+    pub(crate) garbage: Garbage,
     /// The first journal segment whose header is damaged.
-    pub(super) unreadable_segment: Option<u64>,
+    pub(crate) unreadable_segment: Option<u64>,
     /// Streams that have ended. Earlier records may still refer to them.
     ended: HashSet<StreamId>,
     /// Streams in the order in which they took their names.
@@ -45,7 +45,7 @@ pub(super) struct Recovery {
 
 impl Recovery {
     /// Starts a recovery with an empty index.
-    pub(super) fn new(index: Index) -> Self {
+    pub(crate) fn new(index: Index) -> Self {
         Self {
             index,
             garbage: Garbage::new(),
@@ -61,7 +61,7 @@ impl Recovery {
 
     /// Reads the filed segments. Also returns whether one of them that should replace others is
     /// damaged, so that the others are used.
-    pub(super) fn read_filed(
+    pub(crate) fn read_filed(
         &mut self,
         env: &dyn Env,
         dir: &Path,
@@ -102,7 +102,7 @@ impl Recovery {
 
     /// Replays the journal segments with these numbers, oldest first. Truncates a torn batch at the
     /// end of the last one. Returns the readable segments.
-    pub(super) fn read_journal(
+    pub(crate) fn read_journal(
         &mut self,
         env: &dyn Env,
         dir: &Path,
@@ -210,7 +210,7 @@ impl Recovery {
 
     /// Reports the records of streams whose creation is unreadable. Streams that have ended also
     /// leave such records, once all older records are gone.
-    pub(super) fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         let orphans = std::mem::take(&mut self.orphans);
         for (id, (location, _)) in orphans.into_iter().filter(|(_, (_, ended))| !ended) {
             self.damage(format!(
@@ -221,12 +221,12 @@ impl Recovery {
         self.index.name_all(std::mem::take(&mut self.named));
     }
 
-    pub(super) fn damage(&mut self, what: String) {
+    pub(crate) fn damage(&mut self, what: String) {
         report_damage(&what);
         self.damage.push(what);
     }
 
-    pub(super) fn report(&mut self) -> OpenReport {
+    pub(crate) fn report(&mut self) -> OpenReport {
         OpenReport {
             streams: self.index.len(),
             replayed: self.replayed,
@@ -318,7 +318,7 @@ enum Replayed {
 }
 
 impl Slot {
-    pub(super) fn created(record: &Record) -> Option<Self> {
+    pub(crate) fn created(record: &Record) -> Option<Self> {
         let mut state = None;
         StreamState::fold(&mut state, record);
         Some(Self::new(state?))

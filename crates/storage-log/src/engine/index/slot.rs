@@ -3,9 +3,12 @@
 use streamkeeper_protocol::stream::{Numbered, Producers, Record, StreamId, StreamState};
 use streamkeeper_storage::StorageError;
 
-use super::locate::LARGE_BYTES;
 use crate::codec::{self, Malformed, Reader, Writer};
 use crate::files::filed::{Cover, FiledState, Run};
+
+/// A journal record of this size in bytes is read alone. If it does not fit into a page as a whole,
+/// it is left for the next one.
+pub(crate) const LARGE_BYTES: u64 = 64 * 1024;
 
 /// The distance between the numbers that a replay notes for a filed state grows up to this many
 /// times [`LARGE_BYTES`], because each record changes all of them.

@@ -21,7 +21,7 @@ const MAX_RANGES: usize = 1 << 20;
 const TRANSACTION_TIME: Duration = Duration::from_secs(60);
 
 /// The search for the changes of a table that readers do not need, from the newest to the oldest.
-pub(super) struct Folding {
+pub(crate) struct Folding {
     fold: Fold,
     /// The position from which changes with a `txid` stay.
     awaited_from: u64,
@@ -34,7 +34,7 @@ impl Folding {
     ///
     /// The state must be newer than the messages. A fork that is created afterwards then contains
     /// all of them, because it begins at the tail. An existing fork may not.
-    pub(super) fn of(state: &[u8]) -> Option<Self> {
+    pub(crate) fn of(state: &[u8]) -> Option<Self> {
         let state = codec::is_folded(state).then(|| codec::decode_state(state).ok())??;
         let since = state.appended_at.as_millis() - TRANSACTION_TIME.as_millis() as i64;
         let awaited_from = state.position_at(Timestamp::from_millis(since));
@@ -43,7 +43,7 @@ impl Folding {
     }
 
     /// Examines messages that are older than all before them.
-    pub(super) fn examine(&mut self, chunk: &Chunk) {
+    pub(crate) fn examine(&mut self, chunk: &Chunk) {
         let messages: Vec<(u64, u64)> = chunk.messages().collect();
         for (begin, end) in messages.into_iter().rev() {
             // The casts are safe, because the chunk is in memory. The comma is left away.
@@ -69,7 +69,7 @@ impl Folding {
     }
 
     /// The sorted ranges of the messages to leave out.
-    pub(super) fn into_ranges(mut self) -> Vec<Range<u64>> {
+    pub(crate) fn into_ranges(mut self) -> Vec<Range<u64>> {
         self.ranges.reverse();
         self.ranges
     }

@@ -9,15 +9,15 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
 use streamkeeper_storage::{Completer, Entry, StorageError};
 
-use super::Engine;
-use super::stream::Stream;
+use crate::engine::Engine;
+use crate::engine::index::stream::Stream;
 use crate::files::frame::RecordFrame;
 use crate::files::journal::Frames;
 use crate::ids::hash;
 
 /// The largest record in bytes: its messages, and 5 bytes for the length of each. Well below the
 /// limit of a frame, so that every acknowledged record can be read.
-pub(super) const MAX_RECORD_BYTES: u64 = 1 << 30;
+pub(crate) const MAX_RECORD_BYTES: u64 = 1 << 30;
 
 /// An accepted commit and the completer for its outcome.
 pub(crate) struct Submission {
@@ -28,18 +28,18 @@ pub(crate) struct Submission {
 }
 
 /// A commit that is valid after the earlier ones of its batch.
-pub(super) struct Staged {
-    pub(super) frame: RecordFrame,
+pub(crate) struct Staged {
+    pub(crate) frame: RecordFrame,
     /// Index of its stream in `Batch::streams`.
-    pub(super) stream: usize,
+    pub(crate) stream: usize,
     frees_space: bool,
 }
 
 /// The state of a stream after the commits of the batch so far.
-pub(super) struct Pending {
+pub(crate) struct Pending {
     id: StreamId,
     /// `None` until its creation is applied, if the batch creates it.
-    pub(super) stream: Option<Arc<Stream>>,
+    pub(crate) stream: Option<Arc<Stream>>,
     version: u64,
     tail: u64,
     /// Folded only if the whole state is needed to decide whether the stream ends.
@@ -49,15 +49,15 @@ pub(super) struct Pending {
 
 /// Commits that are written together. The batch is reused, so that a commit allocates little.
 #[derive(Default)]
-pub(super) struct Batch {
-    pub(super) staged: Vec<Staged>,
+pub(crate) struct Batch {
+    pub(crate) staged: Vec<Staged>,
     /// The encoded frames of `staged`.
-    pub(super) frames: Frames,
+    pub(crate) frames: Frames,
     /// The completers of `staged`, in the same order.
-    pub(super) completers: Vec<Completer>,
+    pub(crate) completers: Vec<Completer>,
     /// Rejected commits.
-    pub(super) refused: Vec<(Completer, StorageError)>,
-    pub(super) streams: Vec<Pending>,
+    pub(crate) refused: Vec<(Completer, StorageError)>,
+    pub(crate) streams: Vec<Pending>,
     /// Indexes into `streams`, by stream id.
     by_id: HashTable<usize>,
     /// Names that the batch takes (`Some`) or frees (`None`).
@@ -66,16 +66,16 @@ pub(super) struct Batch {
 
 impl Batch {
     /// Whether any record frees space.
-    pub(super) fn frees_space(&self) -> bool {
+    pub(crate) fn frees_space(&self) -> bool {
         self.staged.iter().any(|staged| staged.frees_space)
     }
 
     /// Whether any record adds data.
-    pub(super) fn holds_data(&self) -> bool {
+    pub(crate) fn holds_data(&self) -> bool {
         self.staged.iter().any(|staged| staged.frame.record.batch().is_some())
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.staged.clear();
         self.frames.clear();
         self.completers.clear();
@@ -104,7 +104,7 @@ impl Batch {
 
 impl Engine {
     /// Adds a commit to the batch if it is valid there, otherwise to the refused ones.
-    pub(super) fn stage(&self, batch: &mut Batch, submission: Submission) {
+    pub(crate) fn stage(&self, batch: &mut Batch, submission: Submission) {
         let Submission { entry, completer, stream } = submission;
         match self.accept(batch, entry, stream) {
             Ok(staged) => {

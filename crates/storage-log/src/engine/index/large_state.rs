@@ -5,10 +5,10 @@
 use streamkeeper_protocol::stream::{Producers, StreamState};
 use streamkeeper_storage::StorageError;
 
-use super::Engine;
 use super::slot::Slot;
 use super::stream::Stream;
 use crate::codec;
+use crate::engine::Engine;
 use crate::files::filed::{Cover, FiledReader, FiledState};
 
 /// A state from memory, and the location of the producers that it lacks.
@@ -18,12 +18,12 @@ pub(crate) struct FoundState {
 }
 
 /// A state to write to a filed segment.
-pub(super) struct StateToFile {
-    pub(super) encoded: Vec<u8>,
+pub(crate) struct StateToFile {
+    pub(crate) encoded: Vec<u8>,
     /// The earliest kept position.
-    pub(super) kept: u64,
+    pub(crate) kept: u64,
     /// The producers that memory held, if it does not need them once the state is filed.
-    pub(super) producers: Option<Producers>,
+    pub(crate) producers: Option<Producers>,
 }
 
 impl FoundState {
@@ -49,7 +49,7 @@ impl FoundState {
 impl Engine {
     /// Adds the location of the missing producers to a state. Call it while the stream is locked,
     /// so that their segment exists.
-    pub(super) fn with_location(
+    pub(crate) fn with_location(
         &self,
         state: StreamState,
         filed: Option<(Cover, FiledState)>,
@@ -64,7 +64,7 @@ impl Engine {
 
     /// The durable state of a stream as it is written to a filed segment. Only the thread that
     /// removes filed segments may call it.
-    pub(super) fn state_to_file(&self, stream: &Stream) -> Result<StateToFile, StorageError> {
+    pub(crate) fn state_to_file(&self, stream: &Stream) -> Result<StateToFile, StorageError> {
         let found = stream.peek(|slot| match slot.producers {
             None => Err(small_state(slot, self.options.large_state_bytes())),
             Some(filed) => Ok((slot.without_messages(), filed)),

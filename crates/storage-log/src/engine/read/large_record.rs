@@ -8,7 +8,7 @@ use streamkeeper_protocol::{Batch, Lengths};
 use streamkeeper_storage::Chunk;
 
 use super::locate::Span;
-use super::slot::JournalRef;
+use crate::engine::index::slot::JournalRef;
 use crate::files::filed::{CheckedBlocks, Source};
 use crate::files::frame::{self, HEADER_BYTES};
 use crate::files::journal::Segment;
@@ -19,14 +19,14 @@ const MIN_BYTES: u64 = 512 << 10;
 const MIN_PAGES: u64 = 2;
 
 /// Whether a record may be read in parts for pages of this size in bytes.
-pub(super) fn is_large(record: &JournalRef, page_bytes: u64) -> bool {
+pub(crate) fn is_large(record: &JournalRef, page_bytes: u64) -> bool {
     let size = u64::from(record.size);
     size >= MIN_BYTES && size / MIN_PAGES >= page_bytes
 }
 
 /// Reads the messages of a record in a range. Returns `None` if the whole record must be read: it
 /// was not verified recently, or it is a single message.
-pub(super) fn read_part(
+pub(crate) fn read_part(
     segment: &Segment,
     record: &JournalRef,
     range: Span,

@@ -13,10 +13,10 @@ use streamkeeper_storage::{Chunk, StorageError};
 
 use super::erase::{Erasure, Erasures};
 use super::folding::Folding;
-use super::large_state::StateToFile;
-use super::slot::all_of;
-use super::stream::Stream;
-use super::{Engine, Filed, Runs};
+use crate::engine::index::large_state::StateToFile;
+use crate::engine::index::slot::all_of;
+use crate::engine::index::stream::Stream;
+use crate::engine::{Engine, Filed, Runs};
 use crate::files::filed::{BlockCache, Cover, FiledReader, FiledState, FiledWriter, Run};
 
 /// Number of bytes of a run that are copied at once.
@@ -33,7 +33,7 @@ struct Part {
 impl Engine {
     /// Writes and installs a segment. Each stream comes with whether it needs a tombstone if it has
     /// ended, and with its chunks. `rate` gives the bytes per second after a write.
-    pub(super) fn write_segment(
+    pub(crate) fn write_segment(
         &self,
         cover: Cover,
         replaced: &[FiledReader],

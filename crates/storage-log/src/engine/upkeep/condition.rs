@@ -7,14 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::RwLock;
 use streamkeeper_storage::{IoFailure, StorageError, StorageHealth, StorageProblemKind};
 
-use super::{CurrentSegment, Engine, LogOptions, pace};
+use super::pace;
+use crate::engine::{CurrentSegment, Engine, LogOptions};
 
 /// The reason why a closed log refuses a call.
-pub(super) const CLOSED: &str = "the log is closed";
+pub(crate) const CLOSED: &str = "the log is closed";
 
 /// The current problems of the log.
 #[derive(Default)]
-pub(super) struct Condition {
+pub(crate) struct Condition {
     /// A write or a sync failed. This is final.
     poisoned: RwLock<Option<(StorageProblemKind, String)>>,
     /// The last commit failed because the disk was full.
@@ -31,7 +32,7 @@ pub(super) struct Condition {
 }
 
 /// The guard of [`Condition::begin_erasing`].
-pub(super) struct Erasing<'a>(&'a AtomicBool);
+pub(crate) struct Erasing<'a>(&'a AtomicBool);
 
 impl Drop for Erasing<'_> {
     fn drop(&mut self) {
@@ -41,16 +42,16 @@ impl Drop for Erasing<'_> {
 
 impl Condition {
     /// Marks an erasure as running until the guard is dropped.
-    pub(super) fn begin_erasing(&self) -> Erasing<'_> {
+    pub(crate) fn begin_erasing(&self) -> Erasing<'_> {
         self.erasing.store(true, Ordering::Relaxed);
         Erasing(&self.erasing)
     }
 
-    pub(super) fn is_erasing(&self) -> bool {
+    pub(crate) fn is_erasing(&self) -> bool {
         self.erasing.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_full(&self, full: bool) {
+    pub(crate) fn set_full(&self, full: bool) {
         self.full.store(full, Ordering::Relaxed);
     }
 
@@ -58,22 +59,22 @@ impl Condition {
         self.full.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_unsealed(&self, reason: Option<String>) {
+    pub(crate) fn set_unsealed(&self, reason: Option<String>) {
         *self.unsealed.write() = reason;
     }
 
-    pub(super) fn is_unsealed(&self) -> bool {
+    pub(crate) fn is_unsealed(&self) -> bool {
         self.unsealed.read().is_some()
     }
 
     /// Records the damaged journal segment that stops compaction, or that there is none. Returns
     /// whether this is new.
-    pub(super) fn set_damaged(&self, number: Option<u64>) -> bool {
+    pub(crate) fn set_damaged(&self, number: Option<u64>) -> bool {
         std::mem::replace(&mut *self.damaged.write(), number) != number
     }
 
     /// Records a successful write, which ends any shortage.
-    pub(super) fn wrote(&self) {
+    pub(crate) fn wrote(&self) {
         if self.shortage.read().is_some() {
             *self.shortage.write() = None;
         }
@@ -91,12 +92,12 @@ impl Engine {
     }
 
     /// Fails once the log is closed, because its successor may overwrite the open files.
-    pub(super) fn check_open(&self) -> Result<(), StorageError> {
+    pub(crate) fn check_open(&self) -> Result<(), StorageError> {
         if self.is_closing() { Err(StorageError::NotReady(CLOSED.into())) } else { Ok(()) }
     }
 
     /// Stops all further writes and unlocks the directory. The threads must have ended.
-    pub(super) fn release_directory(&self) {
+    pub(crate) fn release_directory(&self) {
         self.free_spare();
         // Waits for a caller that is sealing a segment.
         let _writing = self.journal.lock();
@@ -105,7 +106,7 @@ impl Engine {
     }
 
     /// Number of journal bytes that wait for compaction, counted in whole segments.
-    pub(super) fn backlog(&self) -> u64 {
+    pub(crate) fn backlog(&self) -> u64 {
         let sealed = self.segments.read().len().saturating_sub(1) as u64;
         // A health check must not wait for a sync.
         let written = match self.journal.try_lock().as_deref() {
@@ -116,7 +117,7 @@ impl Engine {
     }
 
     /// Maximum number of journal bytes that may wait for compaction.
-    pub(super) fn max_backlog(&self) -> u64 {
+    pub(crate) fn max_backlog(&self) -> u64 {
         let LogOptions { max_journal_bytes, max_files, segment_bytes, .. } = self.options;
         let of_files = (max_files as u64 / 2).saturating_mul(segment_bytes);
         max_journal_bytes.min(of_files).max(2 * segment_bytes)
@@ -124,7 +125,7 @@ impl Engine {
 
     /// Fails if too much of the journal waits for compaction, which costs memory, and time at the
     /// next start.
-    pub(super) fn check_backlog(&self) -> Result<(), StorageError> {
+    pub(crate) fn check_backlog(&self) -> Result<(), StorageError> {
         let (waiting, limit) = (self.backlog(), self.max_backlog());
         if waiting < limit {
             return Ok(());
@@ -136,9 +137,9 @@ impl Engine {
 
     /// Fails if the log has too many files open, because other parts need descriptors, too. Merging
     /// reduces the number.
-    pub(super) fn check_files(&self) -> Result<(), StorageError> {
+    pub(crate) fn check_files(&self) -> Result<(), StorageError> {
         let (files, limit) =
-            (self.segments.read().len() + self.filed.read().len(), self.options.max_files);
+            (self.filed.read().len() + self.segments.read().len(), self.options.max_files);
         if files < limit {
             return Ok(());
         }
@@ -199,7 +200,7 @@ impl Engine {
     }
 
     /// Fails if the directory of the log was moved or replaced: new data could be lost.
-    pub(super) fn check_place(&self) -> Result<(), StorageError> {
+    pub(crate) fn check_place(&self) -> Result<(), StorageError> {
         self.check_directory().map_err(StorageError::NotReady)
     }
 
@@ -210,7 +211,7 @@ impl Engine {
     }
 
     /// Records a temporary shortage. Nothing was written.
-    pub(super) fn record_shortage(&self, what: &str, error: &io::Error) -> StorageError {
+    pub(crate) fn record_shortage(&self, what: &str, error: &io::Error) -> StorageError {
         let reason = format!("{what}: {error}");
         tracing::warn!(%error, what, "temporary shortage, cannot write to the log");
         *self.condition.shortage.write() = Some(reason.clone());
@@ -218,7 +219,7 @@ impl Engine {
     }
 
     /// Stops all further writes. Returns the reason.
-    pub(super) fn poison(&self, what: &str, error: &io::Error) -> String {
+    pub(crate) fn poison(&self, what: &str, error: &io::Error) -> String {
         let reason =
             format!("{what} failed, and nothing is written until the log is reopened: {error}");
         tracing::error!(%error, what, class = ?IoFailure::of(error), "log poisoned");
@@ -232,7 +233,7 @@ impl Engine {
 }
 
 /// Reports damage in a file of the log, once for each file or frame.
-pub(super) fn report_damage(what: &str) {
+pub(crate) fn report_damage(what: &str) {
     metrics::counter!("streamkeeper_log_damage_total").increment(1);
     tracing::error!(
         what,
