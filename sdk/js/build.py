@@ -60,11 +60,12 @@ def platform_package(version: str, out: Path, name: str, binary: Path) -> Path:
 
 def main_package(version: str, out: Path, platforms: list[str]) -> Path:
     """The package that users install. npm picks the fitting binary from its optional dependencies."""
-    fields: dict[str, object] = json.loads((HERE / "package.json").read_text())
+    fields = json.loads((HERE / "package.json").read_text())
     fields["version"] = version
     fields["optionalDependencies"] = {f"{SCOPE}/{name}": version for name in platforms}
     files = {"package.json": manifest(fields)}
-    for path in [HERE / "README.md", *HERE.rglob("*.js"), *HERE.rglob("*.d.ts")]:
+    patterns = ["README.md", *fields["files"], *(f"{folder}/**/*" for folder in fields["files"])]
+    for path in (path for pattern in patterns for path in HERE.glob(pattern) if path.is_file()):
         name = path.relative_to(HERE).as_posix()
         files[name] = (path.read_bytes(), 0o755 if name.startswith("bin/") else 0o644)
     return pack(out / f"streamkeeper-{version}.tgz", files)

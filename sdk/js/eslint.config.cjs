@@ -1,4 +1,3 @@
-// Run by ./check, which installs these packages.
 "use strict"
 
 const js = require("@eslint/js")
@@ -10,7 +9,11 @@ module.exports = [
     languageOptions: { sourceType: "commonjs" },
     rules: { eqeqeq: "error", "no-var": "error", "prefer-const": "error", strict: ["error", "global"] },
   },
-  { ignores: ["answers/", "client/", "resumable-stream/"].map((folder) => `${folder}**`), languageOptions: { globals: globals.node } },
+  { files: ["**/*.mjs"], languageOptions: { sourceType: "module" } },
+  {
+    ignores: ["answers/", "client/", "resumable-stream/"].map((folder) => `${folder}**`),
+    languageOptions: { globals: globals.node },
+  },
   {
     // This code also runs where there are only web APIs.
     files: ["answers/**", "client/**", "resumable-stream/**"],

@@ -1,9 +1,7 @@
 // What the browser tests share: servers that can be killed, a browser that reports what is wrong, screenshots.
 
-import { execFileSync, spawn } from "node:child_process"
-import { mkdtempSync, mkdirSync, readFileSync, rmSync } from "node:fs"
+import { mkdirSync, readFileSync } from "node:fs"
 import { createRequire } from "node:module"
-import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { fileURLToPath } from "node:url"
 import assert from "node:assert/strict"
@@ -15,78 +13,7 @@ const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.mi
 /** Set to a folder to keep the screenshots. */
 const images = process.env.STREAMKEEPER_SCREENSHOTS
 
-/** A program that says `listening on URL`; it can be killed and started again at the same address. */
-export class Program {
-  static #all = new Set()
-  #command
-  #child
-
-  constructor(command) {
-    this.#command = command
-    this.said = ""
-  }
-
-  /** A server of ours with a directory of its own. */
-  static server(...flags) {
-    const data = mkdtempSync(join(tmpdir(), "streamkeeper-browser-"))
-    const program = new Program((address) => [
-      process.env.STREAMKEEPER_BIN,
-      ["--listen", address, "--data-dir", data, "--long-poll-timeout", "5s", ...flags],
-    ])
-    program.data = data
-    return program
-  }
-
-  /** Runs a command of the binary and returns its standard output. */
-  static run(...flags) {
-    return execFileSync(process.env.STREAMKEEPER_BIN, flags, { encoding: "utf8" })
-  }
-
-  async start() {
-    const address = this.url ? new URL(this.url).host : "127.0.0.1:0"
-    const [path, flags] = this.#command(address)
-    this.#child = spawn(path, flags, { stdio: ["ignore", "pipe", "pipe"] })
-    Program.#all.add(this)
-    this.said = ""
-    const said = (chunk) => (this.said += chunk)
-    this.#child.stderr.on("data", said)
-    const exit = new Promise((resolve) => this.#child.once("exit", resolve))
-    this.#child.stdout.on("data", said)
-    const line = new Promise((resolve) => {
-      this.#child.stdout.on("data", () => {
-        const found = /listening on (http:\S+)[^\n]*\n/.exec(this.said)
-        if (found) resolve(found[1])
-      })
-    })
-    const url = await Promise.race([line, exit.then(() => null)])
-    assert.ok(url, `the program did not start:\n${this.said}`)
-    this.url = url
-    this.exit = exit
-    return this
-  }
-
-  /** What else it says on standard output. */
-  async says(pattern) {
-    for (;;) {
-      const found = pattern.exec(this.said)
-      if (found) return found[1]
-      await new Promise((resolve) => this.#child.stdout.once("data", resolve))
-    }
-  }
-
-  /** As `kill -9` does. */
-  async kill() {
-    this.#child.kill("SIGKILL")
-    await this.exit
-  }
-
-  static async endAll() {
-    for (const program of Program.#all) {
-      await program.kill()
-      if (program.data) rmSync(program.data, { recursive: true, force: true })
-    }
-  }
-}
+export { Program } from "../../sdk/js/test/kit.mjs"
 
 /** A stream of a server, by the protocol. */
 export class Stream {

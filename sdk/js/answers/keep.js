@@ -44,7 +44,14 @@ class Recording {
     this.#format = settings.format
     const { heartbeatMs, retryMs } = settings
     const onFailure = (/** @type {unknown} */ error) => this.#abort(error)
-    this.#writer = new Writer(life, { contentType: CONTENT_TYPE, join, heartbeat: ": heartbeat\n", heartbeatMs, retryMs, onFailure })
+    this.#writer = new Writer(life, {
+      contentType: CONTENT_TYPE,
+      join,
+      heartbeat: ": heartbeat\n",
+      heartbeatMs,
+      retryMs,
+      onFailure,
+    })
     /** @type {import("../answers").Run} */
     this.run = { signal: this.#aborted.signal, save: (messages) => this.#save(messages) }
   }

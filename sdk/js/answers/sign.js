@@ -5,14 +5,26 @@
 const { AnswerError } = require("../client/error.js")
 
 /** Parameters that only shape the response. The holder of a URL may change them. */
-const UNSIGNED = ["offset", "live", "cursor", "timeout", "missing", "closed", "keep-alive", "page-size", "message-offsets", "view"]
+const UNSIGNED = [
+  "offset",
+  "live",
+  "cursor",
+  "timeout",
+  "missing",
+  "closed",
+  "keep-alive",
+  "page-size",
+  "message-offsets",
+  "view",
+]
 
 const encoder = new TextEncoder()
 
 /** @type {typeof import("../answers").sign} */
 async function sign(url, key, expires, method = "GET") {
   const id = /^sk_([0-9a-f]{12})_[\w-]+$/.exec(key)?.[1]
-  if (!id) throw new AnswerError("invalid_option", "the key has the form sk_ID_SECRET, as `streamkeeper key create --sign` prints it")
+  if (!id)
+    throw new AnswerError("invalid_option", "the key has the form sk_ID_SECRET, as `streamkeeper key create --sign` prints it")
   const seconds = Math.floor(expires instanceof Date ? expires.getTime() / 1000 : Date.now() / 1000 + expires)
   if (!(expires instanceof Date || typeof expires === "number") || !Number.isSafeInteger(seconds) || seconds < 0) {
     throw new AnswerError("invalid_option", `\`expires\` is a number of seconds from now, or a Date, not ${expires}`)

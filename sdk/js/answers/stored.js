@@ -43,7 +43,8 @@ async function open(stream, { format }, offset = "-1") {
 }
 
 /** Whether a read has found no stream. Any other 404 comes from a wrong URL. @param {unknown} error */
-const isMissing = (error) => (hasStatus(error, 404) ? String(error).includes(" 404 stream_not_found:") : hasStatus(error, ...GONE))
+const isMissing = (error) =>
+  hasStatus(error, 404) ? String(error).includes(" 404 stream_not_found:") : hasStatus(error, ...GONE)
 
 /** A name that is used by mistake must not close or delete other data. @param {Life} life */
 function expectAnswer({ stream, contentType }) {

@@ -1,4 +1,4 @@
-// The routes of `examples/chat-aisdk`, with a real server and two workers, while things go wrong.
+// The routes of the example of 0.1.2, with a real server and two workers, while things go wrong.
 
 import assert from "node:assert/strict"
 import { mkdtempSync, rmSync } from "node:fs"

@@ -9,7 +9,8 @@ import { test } from "node:test"
 import { Program } from "../../browser/kit.mjs"
 import { Chat, example } from "./kit.mjs"
 
-const guide = readFileSync(join(example, "../../docs/answers-typescript.md"), "utf8")
+const root = join(import.meta.dirname, "../../..")
+const guide = readFileSync(join(root, "docs/answers-typescript.md"), "utf8")
 const files = [...guide.matchAll(/^`(\w+\.jsx?)` .*\n\n```jsx?\n([^]*?)^```$/gm)].map(([, name, text]) => [name, text])
 const packages = [.../^npm install \S+ (.*)$/m.exec(guide)[1].matchAll(/(\S+)@(\S+)/g)].map(([, name, version]) => [name, version])
 
@@ -18,13 +19,13 @@ test("the guide has the files and the packages of the example, and its routes ta
   for (const [name, text] of files) assert.equal(text, readFileSync(join(example, name), "utf8"), name)
   assert.ok(files[0][1].trimEnd().split("\n").length <= 20)
   for (const [name, version] of packages) {
-    const installed = JSON.parse(readFileSync(join(example, "node_modules", name, "package.json"), "utf8"))
+    const installed = JSON.parse(readFileSync(join(example, "../node_modules", name, "package.json"), "utf8"))
     assert.ok(`${installed.version}.`.startsWith(`${version}.`), `${name} is ${installed.version}`)
   }
 })
 
 test("no document shows a streamed request whose body Node.js would keep for a redirect", () => {
-  const docs = join(example, "../../docs")
+  const docs = join(root, "docs")
   const pages = readdirSync(docs).filter((name) => name.endsWith(".md"))
   const calls = pages.flatMap((name) => readFileSync(join(docs, name), "utf8").match(/fetch\(.*duplex.*/g) ?? [])
   assert.ok(calls.length)
@@ -36,13 +37,13 @@ test("the chat of the guide answers in an empty folder", async (context) => {
   context.after(() => Program.endAll().then(() => rmSync(folder, { recursive: true })))
   const npm = (...words) => execFileSync("npm", [...words, "--offline", "--no-audit", "--silent"], { cwd: folder })
   writeFileSync(join(folder, "package.json"), '{"type":"module"}')
-  npm("pack", join(example, "../../sdk/js"))
+  npm("pack", join(root, "sdk/js"))
   npm("install", "./streamkeeper-0.0.0.tgz")
   // Tests have no network, so the other packages are those of the example.
   for (const [name] of packages) {
     const link = join(folder, "node_modules", name)
     mkdirSync(dirname(link), { recursive: true })
-    symlinkSync(join(example, "node_modules", name), link)
+    symlinkSync(join(example, "../node_modules", name), link)
   }
   for (const [name, text] of files) writeFileSync(join(folder, name), text)
 

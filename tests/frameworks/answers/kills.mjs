@@ -1,5 +1,5 @@
 // Kills the server, workers and readers at random while answers are written. Any application with the routes of
-// `examples/chat-aisdk` can be tested. STREAMKEEPER_KILLS is the number of kills, and STREAMKEEPER_SEED chooses them.
+// the example of 0.1.2 can be tested. STREAMKEEPER_KILLS is the number of kills, and STREAMKEEPER_SEED chooses them.
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
@@ -8,7 +8,7 @@ import { Program } from "../../browser/kit.mjs"
 import { Chat, eventually, words } from "./kit.mjs"
 
 const KILLS = Number(process.env.STREAMKEEPER_KILLS ?? 9)
-const SEED = Number(process.env.STREAMKEEPER_SEED ?? Date.now() % 1_000_000)
+const SEED = Number(process.env.STREAMKEEPER_SEED ?? 1)
 const WORDS = 40
 const RUNNING = 3
 

@@ -1,4 +1,4 @@
-// Random kills around the example `examples/chat-aisdk`.
+// Random kills around the example of 0.1.2.
 
 import { killCampaign } from "./kills.mjs"
 import { startApplication } from "./kit.mjs"

@@ -1,12 +1,11 @@
-// Shared by the tests of answers: the example as a process, and a client of its routes that notes all that it gets.
+// Shared by the tests of answers: the example of 0.1.2 as a process, and a client of its routes that notes all that it gets.
 
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { join } from "node:path"
-import { setTimeout as sleep } from "node:timers/promises"
-import { Program } from "../../browser/kit.mjs"
+import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
 
-export const example = join(import.meta.dirname, "../../../examples/chat-aisdk")
+export const example = join(import.meta.dirname, "apps/released")
 
 /** With `STREAMKEEPER_LONG` the tests use the default times of the packages, and take minutes. */
 export const isLong = Boolean(process.env.STREAMKEEPER_LONG)
@@ -22,14 +21,7 @@ export function startApplication(env) {
 /** The text of the scripted model. */
 export const words = (tag, count) => Array.from({ length: count }, (_, word) => `${tag}${word} `).join("")
 
-/** Waits until a condition holds. */
-export async function eventually(what, holds, ms = 60_000) {
-  const deadline = Date.now() + ms
-  while (!(await holds())) {
-    assert.ok(Date.now() < deadline, `not within ${ms} ms: ${what}`)
-    await sleep(10)
-  }
-}
+export { eventually }
 
 /** Waits until a program has printed a line. */
 export const prints = (program, line) => eventually(line, () => program.said.includes(`${line}\n`))

@@ -6,7 +6,7 @@ import { once } from "node:events"
 import { join } from "node:path"
 import { describe, test } from "node:test"
 
-const command = join(import.meta.dirname, "../../sdk/js/bin/streamkeeper.js")
+const command = join(import.meta.dirname, "../bin/streamkeeper.js")
 
 /** Starts a server in a process group of its own. `closed` settles when no process has its output any more. */
 async function start(context) {
@@ -23,7 +23,10 @@ async function start(context) {
 
 describe("signals", { concurrency: true }, () => {
   for (const signal of ["SIGTERM", "SIGINT"]) {
-    for (const [target, sign] of [["process", 1], ["group", -1]]) {
+    for (const [target, sign] of [
+      ["process", 1],
+      ["group", -1],
+    ]) {
       test(`one ${signal} to the ${target} shuts the server down in order`, async (context) => {
         const server = await start(context)
         process.kill(sign * server.pid, signal)

@@ -14,8 +14,7 @@ import { runInNewContext } from "node:vm"
 import { gzipSync } from "node:zlib"
 import { DurableStreamTestServer } from "streamkeeper"
 import { AnswerError, createAnswers, sign } from "streamkeeper/answers"
-import { Program } from "../../browser/kit.mjs"
-import { eventually } from "./kit.mjs"
+import { Program, eventually } from "./kit.mjs"
 
 const folder = mkdtempSync(join(tmpdir(), "streamkeeper-answers-"))
 const keys = join(folder, "keys.json")
@@ -30,11 +29,19 @@ const login = ["--jwt-issuer", "https://login.example", "--jwt-audience", "strea
 /** An ordinary login token, without grants. */
 function tokenOf(sub) {
   const claims = { iss: "https://login.example", aud: "streams", sub, exp: Math.floor(Date.now() / 1000) + 600 }
-  const text = [{ alg: "EdDSA", typ: "JWT" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".")
+  const text = [{ alg: "EdDSA", typ: "JWT" }, claims]
+    .map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"))
+    .join(".")
   return `${text}.${signBytes(null, Buffer.from(text), issuer.privateKey).toString("base64url")}`
 }
 
-const server = await Program.server("--keys", keys, ...login, "--jwt-grant", "create,append,close,read,delete:users/{sub}/").start()
+const server = await Program.server(
+  "--keys",
+  keys,
+  ...login,
+  "--jwt-grant",
+  "create,append,close,read,delete:users/{sub}/",
+).start()
 const url = `${server.url}/v1/stream`
 after(async () => {
   await Program.endAll()
@@ -43,10 +50,13 @@ after(async () => {
 
 const create = (options) => createAnswers({ url, auth, onError: assert.ifError, ...options })
 const { keep, load, resume, stop } = create()
-const http = (name, method, headers, body) => fetch(`${url}/${name}`, { method, headers: { Authorization: `Bearer ${auth}`, ...headers }, body })
+const http = (name, method, headers, body) =>
+  fetch(`${url}/${name}`, { method, headers: { Authorization: `Bearer ${auth}`, ...headers }, body })
 const sse = (body, headers) => new Response(body, { headers: { "Content-Type": "text/event-stream", ...headers } })
 const never = () => assert.fail("no model is asked")
-const code = (code, message = /./) => (error) => (assert.match(error.message, message), error instanceof AnswerError && error.code === code)
+const code =
+  (code, message = /./) =>
+  (error) => (assert.match(error.message, message), error instanceof AnswerError && error.code === code)
 const afterId = (id) => new Request("http://localhost/", { headers: { "Last-Event-ID": id } })
 
 /** The data of the events of a response. */
@@ -75,7 +85,8 @@ describe("events", () => {
     for (const byte of new TextEncoder().encode(text)) write(Uint8Array.of(byte))
     controller.close()
     const first = await response.text()
-    const expected = ": streamkeeper\n: ping\nevent: a\ndata: ä🌊\ndata: 2\nid: R:1\n\ndata: b\nid: R:2\n\nid: own\ndata: c\n\ndata: last\nid: R:4\n\n"
+    const expected =
+      ": streamkeeper\n: ping\nevent: a\ndata: ä🌊\ndata: 2\nid: R:1\n\ndata: b\nid: R:2\n\nid: own\ndata: c\n\ndata: last\nid: R:4\n\n"
     assert.equal(first.replace(/[0-9a-f]{32}/g, "R"), expected)
     assert.equal(await (await resume(name)).text(), first)
   })
@@ -98,7 +109,9 @@ describe("events", () => {
   })
 
   test("the compressed refusal of a provider is passed on readable", async (context) => {
-    const provider = createServer((_, response) => response.writeHead(429, { "Content-Encoding": "gzip" }).end(gzipSync("slow down")))
+    const provider = createServer((_, response) =>
+      response.writeHead(429, { "Content-Encoding": "gzip" }).end(gzipSync("slow down")),
+    )
     context.after(() => provider.close())
     await once(provider.listen(0, "127.0.0.1"), "listening")
     const response = await keep("refusal", () => fetch(`http://127.0.0.1:${provider.address().port}`))
@@ -106,7 +119,10 @@ describe("events", () => {
   })
 
   test("the first client gets the headers of the application, without those of the old body", async () => {
-    const response = await keep("headers", sse("data: 1\n\n", { "Set-Cookie": "a=1", "Content-Length": "9", "Content-Encoding": "gzip" }))
+    const response = await keep(
+      "headers",
+      sse("data: 1\n\n", { "Set-Cookie": "a=1", "Content-Length": "9", "Content-Encoding": "gzip" }),
+    )
     assert.deepEqual([...response.headers.keys()], ["cache-control", "content-type", "set-cookie", "x-accel-buffering"])
     assert.deepEqual(await data(response), ["1"])
     assert.equal((await resume("headers")).headers.get("set-cookie"), null)
@@ -115,7 +131,8 @@ describe("events", () => {
   const [stopped, failed] = ['"The answer was stopped."', '"The answer failed."']
   const openai = (code, message) =>
     `event: error\ndata: {"type":"error","code":"${code}","message":${message},"param":null,"error":{"type":"server_error","code":"${code}","message":${message}}}`
-  const anthropic = (code, message) => `event: error\ndata: {"type":"error","error":{"type":"api_error","code":"${code}","message":${message}}}`
+  const anthropic = (code, message) =>
+    `event: error\ndata: {"type":"error","error":{"type":"api_error","code":"${code}","message":${message}}}`
   const agUi = (code, message) => `data: {"type":"RUN_ERROR","message":${message},"code":"${code}"}`
   const [abort, error] = ['data: {"type":"abort","reason":"stopped"}', `data: {"type":"error","errorText":${failed}}`]
   for (const [first, format, ...expected] of [
@@ -162,14 +179,20 @@ describe("ends", () => {
   })
 
   test("a function that throws fails the answer, and a response that is no answer leaves none", async () => {
-    await assert.rejects(keep("throws", () => Promise.reject(new RangeError("no model"))), RangeError)
+    await assert.rejects(
+      keep("throws", () => Promise.reject(new RangeError("no model"))),
+      RangeError,
+    )
     assert.match(await (await resume("throws")).text(), /streamkeeper failed/)
     const refusal = new Response("slow down", { status: 429 })
     assert.equal(await keep("none", () => refusal), refusal)
     assert.equal((await resume("none")).status, 204)
     await assert.rejects(keep("none", Response.json({})), code("not_event_stream", /application\/json/))
     assert.equal((await resume("none")).status, 204)
-    await assert.rejects(keep("none", () => {}), code("not_event_stream"))
+    await assert.rejects(
+      keep("none", () => {}),
+      code("not_event_stream"),
+    )
   })
 
   test("a deleted answer is an error for its readers, and stops its model", async () => {
@@ -190,7 +213,10 @@ describe("ends", () => {
       const all = await Promise.all(answers.map(({ response }) => data(response)))
       const stored = await data(await resume("race"))
       assert.match(stored.join(), /^(\d),\1$/)
-      assert.deepEqual(all, all.map((_, number) => (String(number) === stored[0] ? stored : ['{"type":"abort","reason":"replaced"}'])))
+      assert.deepEqual(
+        all,
+        all.map((_, number) => (String(number) === stored[0] ? stored : ['{"type":"abort","reason":"replaced"}'])),
+      )
     }
   })
 
@@ -225,7 +251,10 @@ describe("limits", () => {
       }
     }
     let recorded
-    const response = await create({ waitUntil: (promise) => (recorded = promise) }).keep("long", sse(ReadableStream.from(events())))
+    const response = await create({ waitUntil: (promise) => (recorded = promise) }).keep(
+      "long",
+      sse(ReadableStream.from(events())),
+    )
     await recorded
     assert.ok(most < 25e6, `${most} bytes are held for an answer of 65 MB`)
     const { headers } = await http("long", "HEAD")
@@ -246,7 +275,10 @@ describe("limits", () => {
     for (const end of ["\n\n", ""]) {
       const errors = []
       const answers = create({ onError: (error) => errors.push(error.code) })
-      assert.match(await (await answers.keep("wide", sse(`data: ${"語".repeat(3 << 20)}${end}`))).text(), /^.{0,99}streamkeeper failed/s)
+      assert.match(
+        await (await answers.keep("wide", sse(`data: ${"語".repeat(3 << 20)}${end}`))).text(),
+        /^.{0,99}streamkeeper failed/s,
+      )
       await eventually("the error", () => errors.includes("event_too_large"))
     }
   })
@@ -271,7 +303,10 @@ describe("limits", () => {
     assert.match(await answer.response.text(), /streamkeeper unavailable/)
     await eventually("the abort", () => answer.signal.aborted)
     assert.deepEqual(errors, ["unavailable", "unavailable"])
-    for (const call of [() => answers.keep("a", never), ...[answers.resume, answers.stop, answers.load].map((verb) => () => verb("a"))]) {
+    for (const call of [
+      () => answers.keep("a", never),
+      ...[answers.resume, answers.stop, answers.load].map((verb) => () => verb("a")),
+    ]) {
       await assert.rejects(call, code("unavailable", /127\.0\.0\.1.*does not answer.*ECONNREFUSED/))
     }
   })
@@ -279,7 +314,12 @@ describe("limits", () => {
 
 describe("mistakes", () => {
   test("a key that is missing, wrong or too weak is named before a model is asked", async () => {
-    for (const [auth, expected] of [["", "unauthorized"], ["wrong", "unauthorized"], [readKey, "forbidden"], [blindKey, "forbidden"]]) {
+    for (const [auth, expected] of [
+      ["", "unauthorized"],
+      ["wrong", "unauthorized"],
+      [readKey, "forbidden"],
+      [blindKey, "forbidden"],
+    ]) {
       await assert.rejects(create({ auth }).keep(randomUUID(), never), code(expected, /the key/))
     }
     let isCancelled = false
@@ -290,14 +330,29 @@ describe("mistakes", () => {
   test("the server refuses the login token of one user for the answer of another", async () => {
     const answer = await start(create({ auth: tokenOf("ada") }), "users/ada/1")
     const bob = create({ auth: tokenOf("bob") })
-    for (const verb of [bob.resume, bob.stop, bob.load, bob.keep]) await assert.rejects(verb("users/ada/1", never), code("forbidden"))
+    for (const verb of [bob.resume, bob.stop, bob.load, bob.keep])
+      await assert.rejects(verb("users/ada/1", never), code("forbidden"))
     answer.write("data: 1\n\n")
     answer.controller.close()
     assert.deepEqual(await data(answer.response), ["1"])
   })
 
   test("a name cannot leave its place, and any other text is a name of its own", async () => {
-    const wrong = ["", "a//b", "a/../b", "/a", [], ["a", "b/c"], ["a", ".."], ["a", undefined], ["a", 1], ["a\n"], ["\ud800"], undefined, "x".repeat(2000)]
+    const wrong = [
+      "",
+      "a//b",
+      "a/../b",
+      "/a",
+      [],
+      ["a", "b/c"],
+      ["a", ".."],
+      ["a", undefined],
+      ["a", 1],
+      ["a\n"],
+      ["\ud800"],
+      undefined,
+      "x".repeat(2000),
+    ]
     for (const name of wrong) await assert.rejects(keep(name, never), code("invalid_name"), JSON.stringify(name))
     const parts = ["a#1", "a#2", "a?1", "a%31", "a1", "%2e%2e", "a%2Fb", "a\\b", "auth0|ü 🌊"]
     for (const part of parts) await (await keep(["names", part], sse(`data: ${part}\n\n`))).text()
@@ -306,7 +361,8 @@ describe("mistakes", () => {
 
   test("a wrong URL is an error, and not an empty chat", async () => {
     const lost = create({ url: `${server.url}/v1/streams` })
-    for (const verb of [lost.keep, lost.resume, lost.stop, lost.load]) await assert.rejects(verb("a", never), code("refused", /404/))
+    for (const verb of [lost.keep, lost.resume, lost.stop, lost.load])
+      await assert.rejects(verb("a", never), code("refused", /404/))
   })
 
   test("a token may come with its scheme, as in the header of a request", async () => {
@@ -324,7 +380,15 @@ describe("mistakes", () => {
   test("a wrong option is refused, without quoting a secret", () => {
     const urls = ["localhost:4437", "http://ada:secret@localhost/", "http://localhost/?secret"].map((url) => ({ url }))
     const times = [{ ttl: 1.5 }, { heartbeat: 0 }, { heartbeat: "5" }, { heartbeat: 20 }, { retryTimeout: Infinity }]
-    for (const options of [...urls, ...times, { key: "secret" }, { format: "xml" }, { onError: "log" }, { waitUntil: 1 }, { auth: "secret\nsecret" }]) {
+    for (const options of [
+      ...urls,
+      ...times,
+      { key: "secret" },
+      { format: "xml" },
+      { onError: "log" },
+      { waitUntil: 1 },
+      { auth: "secret\nsecret" },
+    ]) {
       assert.throws(() => create(options), code("invalid_option", /^(?!.*secret)/s), JSON.stringify(options))
     }
   })
@@ -338,7 +402,10 @@ describe("history", () => {
     await save(["edited", "c"])
     assert.deepEqual(await load(name), ["edited", "c"])
     const changes = [[0, "q"], [1, "a"], [1], [1, "b\ufffd"], [0, "edited", "c"]]
-    assert.deepEqual(await (await http(`${name}/history`)).json(), changes.map(([from, ...messages]) => ({ from, messages })))
+    assert.deepEqual(
+      await (await http(`${name}/history`)).json(),
+      changes.map(([from, ...messages]) => ({ from, messages })),
+    )
     controller.close()
   })
 
@@ -357,9 +424,15 @@ describe("signed URLs", () => {
   test("the signature is that of the specification", async () => {
     const key = "sk_0123456789ab_NHfdM_s9Ix34sXpQyFXVTBnryqNWgxUnDh6F1TQfTmk"
     const path = "http://localhost/v1/stream/users/ü(1)/chat?where=to=a+b&offset=-1&live=sse&keep-alive=15"
-    const added = "&ds-key=0123456789ab&ds-expires=1800000000&ds-v=2&ds-live=sse&ds-signature=gcWLbGPy4N37uezFES9qDiLdn1VpQo-LktdlICho52w"
+    const added =
+      "&ds-key=0123456789ab&ds-expires=1800000000&ds-v=2&ds-live=sse&ds-signature=gcWLbGPy4N37uezFES9qDiLdn1VpQo-LktdlICho52w"
     assert.equal(await sign(path, key, new Date(1_800_000_000_000)), encodeURI(path) + added)
-    for (const wrong of [["secret", 60], [key, "60"], [key, undefined]]) await assert.rejects(sign(path, ...wrong), code("invalid_option"))
+    for (const wrong of [
+      ["secret", 60],
+      [key, "60"],
+      [key, undefined],
+    ])
+      await assert.rejects(sign(path, ...wrong), code("invalid_option"))
   })
 
   test("they let a browser read or stop one answer, until they expire", async () => {

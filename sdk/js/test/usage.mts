@@ -1,4 +1,4 @@
-// The declarations as an application sees them. ./check compiles this file; it is never run.
+// The declarations as an application sees them. `npm run check` compiles this file; it is never run.
 
 import { AnswerError, createAnswers, sign } from "streamkeeper/answers"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
