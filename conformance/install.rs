@@ -1,37 +1,24 @@
-//! Installs the programs and packages that tests otherwise install at their first use. Afterwards
-//! the tests need no network: `cargo run -p streamkeeper-conformance --example install`
+//! Installs the programs and packages that tests otherwise install at their first use. The
+//! arguments are folders with npm packages. `.ci/install` runs it.
 
-use std::io;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::{env, fs, io, thread};
 
-use streamkeeper_conformance::{nats, node, package_dir, python};
-
-/// Folders with npm packages, relative to this package.
-const FOLDERS: [&str; 7] = [
-    ".",
-    "../tests/archive/azurite",
-    "../tests/browser",
-    "../tests/frameworks",
-    "../tests/frameworks/flue",
-    "../examples/chat-aisdk",
-    "../examples/livestore",
-];
+use streamkeeper_conformance::{nats, node, python};
 
 fn main() -> io::Result<()> {
-    match node::missing() {
-        Some(why) => eprintln!("no npm packages: {why}"),
-        None => {
-            for folder in FOLDERS {
-                node::install_in(&package_dir().join(folder))?;
-            }
+    let npm = || env::args().skip(1).try_for_each(|folder| node::install_in(Path::new(&folder)));
+    let npm = thread::spawn(npm);
+    python::install()?;
+    python::install_moto()?;
+    let nats = nats::install()?;
+    // The tests of the packages find the server by this variable.
+    if let Some(link) = env::var_os("STREAMKEEPER_NATS") {
+        if fs::read_link(&link).is_ok() {
+            fs::remove_file(&link)?;
         }
+        symlink(nats, link)?;
     }
-    match python::missing() {
-        Some(why) => eprintln!("no Python packages: {why}"),
-        None => {
-            eprintln!("Python packages: {}", python::install()?.display());
-            eprintln!("moto: {}", python::install_moto()?.display());
-        }
-    }
-    eprintln!("NATS server: {}", nats::install()?.display());
-    Ok(())
+    npm.join().expect("the installation does not panic")
 }

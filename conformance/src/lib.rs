@@ -39,11 +39,6 @@ fn target_dir() -> io::Result<PathBuf> {
     Ok(profile.and_then(Path::parent).ok_or(io::ErrorKind::NotFound)?.to_owned())
 }
 
-/// Whether this is a run in CI, where a missing tool is an error.
-pub fn is_ci() -> bool {
-    env::var("CI").is_ok_and(|value| !value.is_empty() && value != "false")
-}
-
 /// Whether this machine has no network. `tests/isolated COMMAND` runs a command without one.
 pub fn is_isolated() -> bool {
     // The file has a heading, and a line for each route. Loopback needs no route.

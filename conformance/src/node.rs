@@ -10,7 +10,7 @@ use std::time::SystemTime;
 pub const OLDEST: (u32, u32) = (20, 19);
 
 /// The reason why the JavaScript tests cannot run here; `None` if they can.
-pub fn missing() -> Option<String> {
+fn missing() -> Option<String> {
     let output = match Command::new("node").arg("--version").stdin(Stdio::null()).output() {
         Ok(output) => output,
         Err(error) => return Some(format!("node --version: {error}")),

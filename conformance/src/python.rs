@@ -8,13 +8,7 @@ use std::process::{Command, Stdio};
 
 /// Exits with a message unless this Python can run the pinned packages.
 const CHECK: &str = "import sys, ensurepip, venv
-sys.exit(sys.version_info < (3, 11) and f'found {sys.version}')";
-
-/// The reason why the Python tests cannot run here; `None` if they can.
-pub fn missing() -> Option<String> {
-    let error = run(Command::new("python3").args(["-c", CHECK])).err()?;
-    Some(format!("Python 3.11 or newer with venv is needed: {error}"))
-}
+sys.exit(sys.version_info < (3, 11) and f'Python 3.11 or newer is needed, found {sys.version}')";
 
 /// Installs the packages, unless they are installed already, and returns their interpreter.
 ///
@@ -43,9 +37,11 @@ fn install_as(name: &str, requirements: &str) -> io::Result<PathBuf> {
     lock_file.lock()?;
     let wanted = fs::read(&requirements)?;
     if !interpreter.exists() || !fs::read(&installed).is_ok_and(|pinned| pinned == wanted) {
+        run(Command::new("python3").args(["-c", CHECK]))?;
         run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&dir))?;
         // The tests import few of the modules, so compiling all of them would waste time.
-        let pip = ["-m", "pip", "install", "--quiet", "--no-deps", "--no-compile", "-r"];
+        let pip =
+            ["-m", "pip", "install", "--quiet", "--retries=1", "--no-deps", "--no-compile", "-r"];
         run(Command::new(&interpreter).args(pip).arg(&requirements))?;
         fs::write(installed, wanted)?;
     }

@@ -1,6 +1,6 @@
 //! The files of `deploy/` with the programs that read them. `blackbox/proxies` has the proxies.
 //!
-//! A test without its program is skipped, with a message.
+//! A test without its program is skipped with a message, and fails in CI.
 
 mod helm;
 mod monitoring;

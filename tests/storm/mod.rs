@@ -7,9 +7,8 @@
 //! | variable | |
 //! |---|---|
 //! | `STREAMKEEPER_STORM_SECONDS` | the duration of a live storm (default 8) |
-//! | `STREAMKEEPER_SEED` | the seed of a live storm; it does not determine the timing |
-//! | `STREAMKEEPER_SIM_SEEDS` | the number of simulated seeds (default 6) |
-//! | `STREAMKEEPER_SEED` | a single seed to simulate |
+//! | `STREAMKEEPER_SEED` | the first seed; it does not determine the timing of a live storm |
+//! | `STREAMKEEPER_STORM_SEEDS` | the number of simulated seeds (default 6) |
 
 mod kit;
 mod live;

@@ -1,5 +1,5 @@
-//! Checks for things that the code must not contain: forbidden words, map guards across awaits,
-//! channels in a public API, and duplicate type names.
+//! Checks for things that the code must not contain: forbidden words, channels in a public API,
+//! and duplicate type names. `clippy.toml` has the rules for clocks and map guards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,18 +42,12 @@ const NEVER_SAYS: &[(&str, &[&str], &[&str])] = &[
             "crates/server/src/storage.rs",
         ],
     ),
-    (
-        "crates",
-        &["SystemTime", "std::time::Instant", "Utc::now", "Local::now"],
-        &[
-            "crates/archive/src/restore.rs",
-            "crates/storage-log/src/storage/history.rs",
-            "crates/client/src/clock.rs",
-            "crates/protocol/src/timestamp.rs",
-            "crates/streamkeeper/src/runtime/clock.rs",
-        ],
-    ),
-    // Tasks outside of a scope lose their panics.
+    // Tasks outside of a scope lose their panics. Clippy would forbid them in tests, too.
+    ("crates/server/src", &["tokio::spawn(", "task::spawn("], &[]),
+    ("crates/cluster/src", &["tokio::spawn(", "task::spawn("], &[]),
+    ("crates/archive/src", &["tokio::spawn("], &["crates/archive/src/replicate.rs"]),
+    ("crates/webhook/src", &["tokio::spawn(", "task::spawn("], &[]),
+    ("crates/observer/src", &["tokio::spawn(", "task::spawn("], &[]),
     ("crates/streamkeeper/src", &["tokio::spawn(", "task::spawn("], &[]),
     ("crates/http/src", &["tokio::spawn(", "task::spawn("], &[]),
     ("crates/client/src", &["tokio::spawn("], &["crates/client/src/task.rs"]),
@@ -65,10 +59,11 @@ const NEVER_SAYS: &[(&str, &[&str], &[&str])] = &[
 
 #[test]
 fn absences_hold_in_the_code() {
+    let is_product = |file: &String| file.contains("/src/") && !file.contains("/tests");
     let mut wrong = Vec::new();
     for (folder, words, except) in NEVER_SAYS {
         let mut excused = BTreeSet::new();
-        for file in sources(folder).into_iter().filter(|file| file.contains("/src/")) {
+        for file in sources(folder).into_iter().filter(is_product) {
             let code = code(&file);
             for word in words.iter().filter(|word| code.contains(*word)) {
                 if except.contains(&file.as_str()) {
@@ -82,15 +77,6 @@ fn absences_hold_in_the_code() {
         wrong.extend(idle.map(|file| format!("{file} needs no exception for {words:?}")));
     }
     report(wrong);
-}
-
-#[test]
-fn no_map_guard_lives_across_an_await() {
-    let files = sources("crates").into_iter().filter(|file| file.contains("/src/"));
-    let users: Vec<String> = files.filter(|file| code(file).contains("dashmap")).collect();
-    assert!(!users.is_empty(), "no code uses a map any more: drop this check");
-    let awaits = users.iter().filter(|file| code(file).contains(".await"));
-    report(awaits.map(|file| format!("{file} has a concurrent map and an await")).collect());
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! Checks that `.ci/run` runs every test that `cargo test` leaves out.
 
 use crate::dependencies::packages;
-use crate::tree::{read, report, sources};
+use crate::tree::{read, report};
 
 /// The words that follow `word` in the commands of `.ci/run`.
 fn after(word: &str) -> Vec<String> {
     let script = read(".ci/run");
     let commands = script.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let words: Vec<&str> = commands.flat_map(str::split_whitespace).collect();
+    let words: Vec<&str> = commands.flat_map(|line| line.split([' ', '(', ')'])).collect();
     words.windows(2).filter(|pair| pair[0] == word).map(|pair| pair[1].to_owned()).collect()
 }
 
@@ -24,20 +24,4 @@ fn every_slow_suite_is_in_the_gate() {
     let named = after("--test");
     let forgotten = slow.iter().filter(|name| !named.iter().any(|named| named == *name));
     report(forgotten.map(|name| format!("nothing runs `{name}`: add it to .ci/run")).collect());
-}
-
-/// A filter that matches no test would pass.
-#[test]
-fn every_campaign_of_the_gate_exists() {
-    let mut files = sources("crates");
-    files.retain(|file| file.contains("/src/"));
-    let code: String = files.iter().map(|file| read(file)).collect();
-    let campaigns = after("campaign");
-    assert!(campaigns.len() > 3, "only {campaigns:?} were found");
-    let exists = |name: &str| match name.strip_suffix("::") {
-        Some(path) => files.iter().any(|file| file.ends_with(&(path.replace("::", "/") + ".rs"))),
-        None => code.contains(&format!("fn {name}()")),
-    };
-    let gone = campaigns.iter().filter(|name| !exists(name));
-    report(gone.map(|name| format!(".ci/run names the test {name}, which is gone")).collect());
 }

@@ -20,13 +20,13 @@ use crate::storm::kit::prepare;
 /// The duration of a storm in simulated time.
 const STORM: Duration = Duration::from_secs(12);
 
-/// The default number of seeds; `STREAMKEEPER_SIM_SEEDS` changes it.
+/// The default number of seeds; `STREAMKEEPER_STORM_SEEDS` changes it.
 const SEEDS: u64 = 6;
 
 #[test]
 fn the_same_seed_is_the_same_storm() {
     prepare();
-    for seed in rig::seeds("STREAMKEEPER_SIM_SEEDS", SEEDS) {
+    for seed in rig::seeds("STREAMKEEPER_STORM_SEEDS", SEEDS) {
         // Shown if the test fails.
         eprintln!("STREAMKEEPER_SEED={seed}");
         let first = run(seed);

@@ -7,7 +7,7 @@
 //!
 //! | variable | |
 //! |---|---|
-//! | `STREAMKEEPER_ARCHIVE_HISTORIES` | number of histories (default 4; `.ci/run` has 25) |
+//! | `STREAMKEEPER_ARCHIVE_HISTORIES` | number of histories (default 4; `.ci/long` has 25) |
 //! | `STREAMKEEPER_ARCHIVE_THREADS` | number of histories that run at a time (default 1) |
 //! | `STREAMKEEPER_SEED` | seed of the first one (default 1) |
 //!
