@@ -15,8 +15,18 @@ export interface AnswersOptions {
   auth?: string
   /** Further headers of each request to the server. */
   headers?: Record<string, string>
-  /** Default: detected from the first event. */
-  format?: AnswerFormat
+  /** Default: detected from the first event. With `ai-sdk-tools`, `useChat` sends nothing by itself after a stop. */
+  format?: AnswerFormat | "ai-sdk-tools"
+  /** Passes the application's bytes on unchanged, without ids and comments. Set it for NDJSON and plain text, too. */
+  exact?: boolean
+  /** Whether a reader sends its own heartbeats in a silence. Default: true, except for exact answers. */
+  keepAlive?: boolean
+  /** Least time between two appends of an answer, for platforms that count requests. Default: 0. */
+  flushInterval?: number
+  /** Runs once at each end, in the writer's process, before readers see the end. Its failure goes to `onError`. */
+  onEnd?: (end: AnswerEnd) => unknown
+  /** Time after which an answer ends although `onEnd` still runs. Default: 10. */
+  endTimeout?: number
   /** Time after its last use at which an answer is deleted. Default: 86400. */
   ttl?: number
   /** Silence after which a writer stores a heartbeat. Default: 5. */
@@ -41,21 +51,60 @@ export interface Run {
   readonly save: (messages: readonly unknown[]) => Promise<void>
 }
 
+/** The reason of an end: `done`, or the code of the last event. */
+export type EndReason = "done" | "stopped" | "replaced" | "failed" | "interrupted" | "lost" | "unavailable"
+
+/** The argument of `onEnd`. */
+export interface AnswerEnd extends Pick<Run, "save"> {
+  readonly name: AnswerName
+  readonly reason: EndReason
+  /** The cause of a failure. */
+  readonly error?: unknown
+  /** Reads the stored part of the body from the server, without comments, added ids and the last event. */
+  readonly text: () => Promise<string>
+}
+
+/** The request of a client: a `Request`, or that of Node.js, Express or Fastify. */
+export type ClientRequest =
+  | Pick<Request, "url" | "headers">
+  | { url?: string; headers: Record<string, string | string[] | undefined> }
+
+/** Options of one question. A question that joins an answer is served as by `resume`, and its function is not called. */
+export interface KeepOptions extends Pick<AnswersOptions, "onEnd" | "exact"> {
+  /** Joins the answer that has the event in its `Last-Event-ID`. */
+  request?: ClientRequest
+  /** Names the question, in at most 1024 characters. Joins the answer with this key, unless that has failed or was interrupted. */
+  key?: string | null
+  /** Joins any answer that is running. */
+  join?: boolean
+}
+
+/** Options of `resume`. */
+export interface ResumeOptions {
+  /** Responds with 204 for an answer that has ended as `done`. A function is called only for such an answer. */
+  skipFinished?: boolean | (() => boolean | Promise<boolean>)
+}
+
 /** The functions for answers. They reject with {@link AnswerError}, and may be used without their object. */
 export interface Answers {
   /**
-   * Records a response of server-sent events, and returns it for the first client. The answer continues when that client
-   * leaves. An earlier answer with this name is stopped and replaced.
+   * Records a response of server-sent events, NDJSON or plain text, and returns it for the first client. The answer continues
+   * when that client leaves. An earlier answer with this name is stopped and replaced once there is such a response.
    *
-   * A function is called once the stream exists, so no model is asked if the answer cannot be stored. A response with
-   * another status than 200 is returned as it is.
+   * A function is called after a first write, so no model is asked while the server cannot be used. A refusal, such as
+   * a 429, is returned as it is.
    */
-  keep(this: void, name: AnswerName, answer: Response | ((run: Run) => Response | Promise<Response>)): Promise<Response>
+  keep(
+    this: void,
+    name: AnswerName,
+    answer: Response | ((run: Run) => Response | Promise<Response>),
+    options?: KeepOptions | ClientRequest,
+  ): Promise<Response>
   /**
    * The answer from its start, and live until its end. With a request that has `Last-Event-ID` or `starting_after`, it
    * continues after that event. The status is 204 if there is nothing to send.
    */
-  resume(this: void, name: AnswerName, request?: Pick<Request, "url" | "headers">): Promise<Response>
+  resume(this: void, name: AnswerName, request?: ClientRequest, options?: ResumeOptions): Promise<Response>
   /** Ends the answer for its model and all readers, in whichever process they are. The status is always 204. */
   stop(this: void, name: AnswerName): Promise<Response>
   /** The messages that were saved last with {@link Run.save}, or none. They are not validated. */
@@ -64,6 +113,28 @@ export interface Answers {
 
 /** Creates the functions. They hold no state, so each process or request may create its own. */
 export function createAnswers(options?: AnswersOptions): Answers
+
+/**
+ * Waits for all answers that this process writes, and ends those that are left after `timeout` (25 s) as `interrupted`.
+ * Call it at SIGTERM, and exit afterwards.
+ */
+export function shutdown(options?: { timeout?: number }): Promise<{ interrupted: number }>
+
+/** The part of a `ServerResponse` of Node.js that {@link pipe} uses. */
+export interface NodeResponse {
+  statusCode: number
+  readonly destroyed: boolean
+  getHeader(name: string): unknown
+  setHeader(name: string, value: string | string[]): unknown
+  flushHeaders?(): void
+  write(bytes: Uint8Array): boolean
+  end(): unknown
+  destroy(): unknown
+  on(event: "close" | "drain", listener: () => void): unknown
+}
+
+/** Sends a response through the `res` of Node.js or Express. Resolves when it is sent, or the client has left. */
+export function pipe(response: Response | Promise<Response>, res: NodeResponse): Promise<void>
 
 /**
  * Signs the URL of a stream, so that a browser can use it without a key. Needs Node.js 20 or newer.

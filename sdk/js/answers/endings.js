@@ -4,11 +4,11 @@
 
 const { dataOf } = require("./events.js")
 
-/** @typedef {import("../answers").AnswerFormat} Format */
+/** @typedef {import("../answers").AnswerFormat | "ai-sdk-tools"} Format */
 /** @typedef {keyof typeof MESSAGES} Ending */
 
 /** @type {Format[]} */
-const FORMATS = ["ai-sdk", "openai", "anthropic", "ag-ui", "plain"]
+const FORMATS = ["ai-sdk", "ai-sdk-tools", "openai", "anthropic", "ag-ui", "plain"]
 
 /** Readers get fixed texts: the error of a model may have secrets. */
 const MESSAGES = {
@@ -19,6 +19,18 @@ const MESSAGES = {
   lost: "The answer was deleted.",
   unavailable: "The answer cannot be read at the moment.",
 }
+
+const INTERRUPTED = 'data: {"type":"finish","finishReason":"interrupted"}\n'
+
+/** A sequence number after all others. A client that stops an answer cannot know the last one. */
+const LAST_NUMBER = 2 ** 31 - 1
+
+/** @param {string | undefined} code @returns {code is Ending} */
+const isEnding = (code) => code !== undefined && Object.hasOwn(MESSAGES, code)
+
+/** An ending as a chunk of the AI SDK. @param {Ending} code */
+const lastChunk = (code) =>
+  code === "stopped" || code === "replaced" ? { type: "abort", reason: code } : { type: "error", errorText: MESSAGES[code] }
 
 /**
  * The format of the first block that has data, if there is one.
@@ -45,27 +57,40 @@ function detect(blocks) {
  * @param {Ending} code
  * @param {Format} [format]
  */
-function lastBlocks(code, format = "plain") {
+function lastBlocks(code, format) {
   const message = MESSAGES[code]
   /** @param {string} event @param {object} data */
   const block = (event, data) => `: streamkeeper ${code}\n${event && `event: ${event}\n`}data: ${JSON.stringify(data)}\n`
-  const isAbort = code === "stopped" || code === "replaced"
-  const chunk = isAbort ? { type: "abort", reason: code } : { type: "error", errorText: message }
+  const chunk = lastChunk(code)
   switch (format) {
     case "ai-sdk":
       return [block("", chunk), "data: [DONE]\n"]
+    case "ai-sdk-tools":
+      // `useChat` takes an abort for a normal end, and would send the results of tools again.
+      return [block("", chunk), ...(chunk.type === "abort" ? [INTERRUPTED] : []), "data: [DONE]\n"]
     case "openai":
       // The Responses API has the members at the top. The SDKs throw for `error`.
-      return [block("error", { type: "error", code, message, param: null, error: { type: "server_error", code, message } })]
+      return [
+        block("error", {
+          type: "error",
+          code,
+          message,
+          param: null,
+          sequence_number: LAST_NUMBER,
+          error: { type: "server_error", code, message },
+        }),
+      ]
     case "anthropic":
       return [block("error", { type: "error", error: { type: "api_error", code, message } })]
     case "ag-ui":
       // Its client refuses RUN_FINISHED while a message or a tool call is open.
       return [block("", { type: "RUN_ERROR", message, code })]
     case "plain":
-      // Before the first event the format is unknown, so this is valid for the AI SDK, too.
       return [block(chunk.type, chunk)]
+    case undefined:
+      // Before the first event the format is unknown. This is an error for the AI SDK and for the SDKs of OpenAI.
+      return [block(chunk.type, chunk.type === "error" ? { ...chunk, error: { code, message } } : chunk)]
   }
 }
 
-module.exports = { FORMATS, detect, lastBlocks }
+module.exports = { FORMATS, MESSAGES, detect, isEnding, lastBlocks, lastChunk }

@@ -2,6 +2,8 @@
 // The syntax of server-sent events. A block is the lines between two empty lines, each with its line feed.
 "use strict"
 
+const { parseObject } = require("../client/text.js")
+
 /** Cuts text into blocks, wherever its pieces end and whichever line ends it has. */
 class Splitter {
   #block = ""
@@ -13,9 +15,20 @@ class Splitter {
     return this.#block.length + this.#line.length
   }
 
+  /** Whether the text ends inside a `data` line, and its data does not show that it is whole. */
+  get isCut() {
+    if (!this.#line || !"data:".startsWith(this.#line.slice(0, 5))) return false
+    const data = values(this.#block + this.#line, "data").join("\n")
+    return data !== "[DONE]" && !parseObject(data)
+  }
+
   /** Returns the blocks that this text completes. @param {string} text */
   push(text) {
     if (!text) return []
+    // Fast path: most pieces are one whole block.
+    if (!this.pending && !this.#isAfterReturn && text[0] !== "\n" && !text.includes("\r")) {
+      if (text.length > 2 && text.indexOf("\n\n") === text.length - 2) return [text.slice(0, -1)]
+    }
     const lines = (this.#isAfterReturn ? text.replace(/^\n/, "") : text).split(/\r\n|\r|\n/)
     this.#isAfterReturn = text.endsWith("\r")
     lines[0] = this.#line + lines[0]
@@ -47,6 +60,9 @@ function values(block, name) {
   return lines.map((line) => line.slice(name.length + 1).replace(/^ /, ""))
 }
 
+/** @param {string} block */
+const hasId = (block) => /(^|\n)id[:\n]/.test(block)
+
 /** The id that the application has given to an event. @param {string} block */
 const idOf = (block) => values(block, "id").at(-1)
 
@@ -58,15 +74,18 @@ const idOf = (block) => values(block, "id").at(-1)
  */
 function dataOf(block) {
   const lines = values(block, "data")
-  if (!lines.length) return undefined
-  try {
-    return Object(JSON.parse(lines.join("\n")))
-  } catch {
-    return {}
-  }
+  return lines.length ? (parseObject(lines.join("\n")) ?? {}) : undefined
 }
 
 /** @param {string | null} contentType */
 const isEventStream = (contentType) => /^text\/event-stream\s*(;|$)/i.test(contentType ?? "")
 
-module.exports = { Splitter, dataOf, idOf, isEvent, isEventStream }
+/** The kind of a body, if it can be kept. @param {string | null} contentType */
+function kindOf(contentType) {
+  if (isEventStream(contentType)) return "events"
+  if (!contentType || /charset=(?!"?(utf-?8|us-ascii))/i.test(contentType)) return undefined
+  if (/^application\/(x-)?(ndjson|jsonl|jsonlines)\s*(;|$)/i.test(contentType)) return "lines"
+  return /^text\/plain\s*(;|$)/i.test(contentType) ? "text" : undefined
+}
+
+module.exports = { Splitter, dataOf, hasId, idOf, isEvent, isEventStream, kindOf }

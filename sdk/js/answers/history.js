@@ -60,23 +60,23 @@ async function load(answer) {
 }
 
 /**
- * Copies the messages now, and returns the function that makes them the history.
+ * Copies the messages now, and returns the function that makes them the history and returns its end.
  *
  * The append is conditional on the end that was read before the check of the answer's life. So a late save of a replaced
  * answer either comes before those of the next answer, or is dropped.
  *
- * @param {Life} answer
+ * @param {{ stream: Stream }} answer
  * @param {readonly unknown[]} messages
+ * @param {() => Promise<boolean>} [isCurrent]
  */
-function save(answer, messages) {
+function save(answer, messages, isCurrent = async () => true) {
   if (!Array.isArray(messages)) throw new AnswerError("invalid_option", "`save` takes the array of all messages of the chat")
   const texts = messages.map((message) => toJson(message ?? null))
   const stream = historyOf(answer.stream)
   return async () => {
     for (let round = 0; round < ROUNDS; round++) {
       const history = await read(stream)
-      const current = await find(answer.stream)
-      if (!current || current.id !== answer.id) return
+      if (!(await isCurrent())) return undefined
       if (!history) {
         await request(stream, { method: "PUT", headers: JSON_TYPE })
         continue
@@ -84,13 +84,17 @@ function save(answer, messages) {
       const saved = history.messages.map(toJson)
       let from = 0
       while (from < texts.length && texts[from] === saved[from]) from++
-      if (from === texts.length && from === saved.length) return
+      if (from === texts.length && from === saved.length) return history.tail
       const body = `{"from":${from},"messages":[${texts.slice(from).join(",")}]}`
       const headers = { ...JSON_TYPE, "If-Match": history.tail }
-      if ((await history.life.write({ method: "POST", headers, body, accept: GONE })).ok) return
+      const reply = await history.life.write({ method: "POST", headers, body, accept: GONE })
+      if (reply.ok) return reply.headers.get("stream-next-offset") ?? undefined
     }
     throw new AnswerError("refused", `${stream.url} was changed by other requests ${ROUNDS} times in a row. Nothing was saved`)
   }
 }
 
-module.exports = { load, save }
+/** The end of a history. @param {Stream} answer */
+const tailOf = async (answer) => (await find(historyOf(answer)))?.offset
+
+module.exports = { load, save, tailOf }

@@ -3,33 +3,49 @@
 "use strict"
 
 const { AnswerError } = require("../client/error.js")
+const { drain } = require("../client/running.js")
 const { load } = require("./history.js")
-const { discardBody, keep } = require("./keep.js")
-const { locate, settle } = require("./options.js")
+const { discardBody, pipe } = require("./http.js")
+const { keep } = require("./keep.js")
+const { stopMarked } = require("./marker.js")
+const { check, keepOptions, locate, milliseconds, settle } = require("./options.js")
 const { resume } = require("./resume.js")
 const { sign } = require("./sign.js")
-const { end, open } = require("./stored.js")
+const { halt, open } = require("./stored.js")
 
 /** @type {typeof import("../answers").createAnswers} */
 function createAnswers(options = {}) {
   const settings = settle(options)
   return {
-    async keep(name, answer) {
+    async keep(name, answer, options) {
       try {
-        return await keep(locate(settings, name), settings, answer)
+        return await keep(locate(settings, name), settings, answer, { ...keepOptions(options), name })
       } catch (error) {
         discardBody(answer)
         throw error
       }
     },
-    resume: async (name, request) => resume(locate(settings, name), settings, request),
+    async resume(name, request, options) {
+      check(Object(options), { skipFinished: "boolean or function" })
+      return resume(locate(settings, name), settings, request, options)
+    },
     async stop(name) {
-      const stored = await open(locate(settings, name), settings)
-      if (stored && !stored.page.isClosed) await end(stored.life, "stopped", stored.format)
+      const stream = locate(settings, name)
+      // In this order, a stop finds a question that moves from its marker to its name.
+      await stopMarked(stream)
+      const stored = await open(stream, settings)
+      if (stored) await halt(stored, "stopped")
       return new Response(null, { status: 204 })
     },
     load: async (name) => /** @type {never[]} */ (await load(locate(settings, name))),
   }
 }
 
-module.exports = { AnswerError, createAnswers, sign }
+/** @type {typeof import("../answers").shutdown} */
+async function shutdown(options = {}) {
+  // As a listener of `process`, it gets the name of the signal.
+  if (typeof options !== "string") check(options, { timeout: "" })
+  return drain(milliseconds("timeout", options.timeout ?? 25))
+}
+
+module.exports = { AnswerError, createAnswers, pipe, shutdown, sign }

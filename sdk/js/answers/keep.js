@@ -1,227 +1,256 @@
 // @ts-check
-// Records the response of an application, and aborts its model when the answer is ended from outside.
+// Takes a question from its request to its running answer: joins an answer, or asks the application and takes the name.
 "use strict"
 
-const { AnswerError, hasStatus } = require("../client/error.js")
-const { GONE, replace } = require("../client/lives.js")
-const { readPage } = require("../client/pages.js")
-const { sleep } = require("../client/request.js")
-const { Writer, isReplaced } = require("../client/writer.js")
-const { detect, lastBlocks } = require("./endings.js")
-const { Splitter, isEventStream } = require("./events.js")
-const { save } = require("./history.js")
-const { eventResponse, respond, withoutBodyHeaders } = require("./resume.js")
-const { CONTENT_TYPE, end, expectAnswer, join, open } = require("./stored.js")
+const { AnswerError, isAbort } = require("../client/error.js")
+const { ROUNDS, create, find, replace } = require("../client/lives.js")
+const { OPENER, noteBlock } = require("./blocks.js")
+const { isEventStream } = require("./events.js")
+const { save, tailOf } = require("./history.js")
+const { discardBody, isAnswer, passOn, positionOf } = require("./http.js")
+const { Marker, openMarker, untilUnmarked } = require("./marker.js")
+const { Recording } = require("./recording.js")
+const { countSeen, respond, respondEnded, respondTyped, storedText } = require("./resume.js")
+const { CONTENT_TYPE, expectAnswer, halt, join, open, outcomeOf, whyGone } = require("./stored.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
-/** @typedef {import("../client/lives.js").Life} Life */
+/** @typedef {import("./stored.js").Stored} Stored */
+/** @typedef {import("../client/request.js").Stream} Stream */
 /** @typedef {Parameters<import("../answers").Answers["keep"]>[1]} Answer */
+/** @typedef {import("../answers").KeepOptions & { name?: import("../answers").AnswerName }} Options */
 
-/** Bytes of one event. It is held in memory until it is complete. */
-const LARGEST_EVENT = 8 << 20
-
-/** Silence after which a writer watches its stream. A busy one learns of a stop from its next append. */
-const WATCH_MS = 200
-
-/** Time for a response to end by itself after the abort, so that its callbacks run. Then it is cancelled. */
-const GRACE_MS = 200
-
-/** The writing half of one answer. */
-class Recording {
-  #life
+class Question {
+  #stream
   #settings
-  #format
-  #writer
-  #aborted = new AbortController()
-  #ended = new AbortController()
-  /** Writes besides the appends, one after the other. It never rejects. @type {Promise<unknown>} */
-  #chores = Promise.resolve()
+  #options
+  #recording
+  #note
+  #shape
+  /** @type {Stored | undefined} */
+  #previous
+  /** @type {Marker | undefined} */
+  #marker
+  /** The last save before the name was taken. @type {{ write: () => Promise<unknown>, tail?: string } | undefined} */
+  #earlySave
+  /** The start of the answer's stream. */
+  #start = "-1"
 
-  /** @param {Life} life @param {Settings} settings */
-  constructor(life, settings) {
-    this.#life = life
-    this.#settings = settings
-    this.#format = settings.format
-    const { heartbeatMs, retryMs } = settings
-    const onFailure = (/** @type {unknown} */ error) => this.#abort(error)
-    this.#writer = new Writer(life, {
-      contentType: CONTENT_TYPE,
-      join,
-      heartbeat: ": heartbeat\n",
-      heartbeatMs,
-      retryMs,
-      onFailure,
+  /** @param {Stream} stream @param {Settings} settings @param {Options} options */
+  constructor(stream, settings, options) {
+    const { name = "", key, onEnd = settings.onEnd, exact = settings.exact } = options
+    this.#stream = stream
+    this.#settings = { ...settings, exact }
+    this.#options = options
+    const text = () => storedText(this.#recording.life, this.#start)
+    /** @type {Recording} */
+    const recording = new Recording(settings, {
+      name,
+      onEnd: onEnd && ((cause) => onEnd({ name, ...cause, text, save: this.#save })),
     })
-    /** @type {import("../answers").Run} */
-    this.run = { signal: this.#aborted.signal, save: (messages) => this.#save(messages) }
+    this.#recording = recording
+    this.#note = { writer: recording.producer, key, hook: onEnd && settings.endMs / 1000 }
+    const body = onEnd || this.#mayRepeat ? join([noteBlock(this.#note)]) : undefined
+    this.#shape = { contentType: CONTENT_TYPE, ttl: settings.ttl, body }
   }
 
-  /** Writes and reads once, so that a missing grant is found before the model is asked. Returns the answer if it exists. */
-  async open() {
+  get #mayRepeat() {
+    return Boolean(this.#options.key || this.#options.join)
+  }
+
+  /** Whether another request has asked the same. @param {Stored | undefined} other */
+  #isSame = (other) => Boolean(other && (this.#options.join || (this.#note.key && other.note?.key === this.#note.key)))
+
+  /** The response for the client. Nothing if the same question waits in another request. @param {Answer} answer */
+  async run(answer) {
     try {
-      await this.#writer.open(": streamkeeper\n")
-      const stored = await open(this.#life.stream, this.#settings, this.#life.offset)
-      if (!stored || stored.page.isClosed) this.#abort()
-      // After other errors the next heartbeat finds out what is wrong.
-      this.#watch().catch((error) => hasStatus(error, ...GONE) && this.#writer.isOpen && this.#abort())
-      return stored
+      const claim = await this.#claim(typeof answer === "function")
+      if (claim === "claimed") return await this.#answer(answer)
+      this.#recording.abandon()
+      if (claim === "repeated") return undefined
+      discardBody(answer)
+      return claim
     } catch (error) {
-      this.#writer.abandon()
+      this.#recording.abortModel("failed")
+      this.#recording.abandon()
+      throw error
+    } finally {
+      await this.#marker?.remove().catch(this.#settings.onError)
+    }
+  }
+
+  /** Takes the name or its marker. @param {boolean} mayBeRefused @returns {Promise<"claimed" | "repeated" | Response>} */
+  async #claim(mayBeRefused) {
+    const life = await create(this.#stream, this.#shape)
+    if (life) {
+      // The name is also free for a moment while a waiting question takes it.
+      const [hasBegun, marker] = await Promise.all([this.#begin(life), this.#mayRepeat ? openMarker(this.#stream) : undefined])
+      if (!this.#isSame(marker)) return hasBegun ? "claimed" : this.#respond()
+      this.#recording.abandon()
+      await life.delete()
+      return "repeated"
+    }
+    const joined = await this.#join()
+    if (joined) return joined
+    if (this.#previous?.life.id && (mayBeRefused || this.#mayRepeat)) {
+      const marker = new Marker(this.#previous.life, this.#settings, this.#note)
+      const placement = await marker.place(this.#isSame)
+      if (placement === "repeated") return placement
+      if (placement) this.#marker = marker
+      // The same question may have taken the name meanwhile.
+      if (placement) return (this.#mayRepeat && (await this.#join())) || "claimed"
+    } else if (!this.#previous && this.#mayRepeat) {
+      return "repeated"
+    }
+    return (await this.#takeName()) ? "claimed" : this.#respond()
+  }
+
+  /** Reads the previous answer, and serves it if this request repeats its question. */
+  async #join() {
+    const stored = (this.#previous = await open(this.#stream, this.#settings))
+    if (!stored) return undefined
+    if (stored.note?.writer === this.#note.writer) {
+      // This question has created it, and the response to that was lost.
+      await stored.life.delete()
+      return (this.#previous = undefined)
+    }
+    const seen = await countSeen(stored, { id: positionOf(this.#options.request).id })
+    if (!seen) {
+      if (!this.#isSame(stored)) return undefined
+      const outcome = await outcomeOf(stored)
+      const hasKey = this.#note.key && stored.note?.key === this.#note.key
+      if (outcome && !(hasKey && ["done", "stopped"].includes(outcome))) return undefined
+    }
+    return respondTyped(stored, this.#settings, seen)
+  }
+
+  /** @param {import("../client/lives.js").Life} life */
+  #begin(life) {
+    this.#start = life.offset
+    return this.#recording.begin(life)
+  }
+
+  /** Replaces the previous answer. Returns whether the new one runs. */
+  async #takeName() {
+    // The model may be running by now, so an outage gets the time of a running answer.
+    const stream = this.#marker ? { ...this.#stream, retryMs: this.#settings.retryMs } : this.#stream
+    if (this.#previous?.page.isClosed) await this.#previous.life.retrying(stream.retryMs).delete()
+    this.#previous = undefined
+    const life = await replace(stream, this.#shape, async (old) => {
+      expectAnswer(old)
+      const stored = old.isClosed ? undefined : await open(stream, this.#settings)
+      if (stored && stored.note?.writer !== this.#note.writer) await halt(stored, "replaced")
+    })
+    const [hasBegun, isStopped] = await Promise.all([this.#begin(life), this.#marker?.remove()])
+    if (!hasBegun) this.#recording.abortModel("replaced")
+    // The previous answer may have saved after this question.
+    this.#recording.chore(async () => {
+      const early = this.#earlySave
+      this.#earlySave = undefined
+      if (early && (!early.tail || early.tail !== (await tailOf(stream)))) await early.write()
+    })
+    if (isStopped) this.#recording.end("stopped")
+    return hasBegun
+  }
+
+  /** @param {Answer} answer */
+  async #answer(answer) {
+    const recording = this.#recording
+    const response = await this.#ask(answer)
+    try {
+      if (response && !isAnswer(response)) return await this.#refuse(response)
+      if (this.#marker && !recording.signal.aborted) {
+        const ending = await this.#marker.look()
+        if (ending) recording.abortModel(ending)
+        if (ending === "replaced" || (!ending && !response)) recording.end("replaced")
+        else if ((await this.#takeName()) && ending) recording.end(ending)
+      }
+    } catch (error) {
+      if (response) discardBody(response)
       throw error
     }
+    const type = response?.headers.get("content-type") ?? CONTENT_TYPE
+    const exactType = this.#settings.exact || !isEventStream(type) ? type : undefined
+    const reply = this.#respond(response, exactType)
+    const ended = response ? recording.record(response, exactType) : recording.ended
+    this.#settings.waitUntil?.(ended)
+    return reply
   }
 
-  /** The response of the application, unless the answer has ended before there was one. @param {Answer} answer */
-  async ask(answer) {
-    const { signal } = this.run
-    if (signal.aborted) return discardBody(answer)
+  /** The response of the application, unless the question ends before there is one. @param {Answer} answer */
+  async #ask(answer) {
+    if (typeof answer !== "function") return answer
+    const { signal, ended } = this.#recording
+    const asked = (async () => checked(await answer({ signal, save: this.#save })))()
+    const outrun = Promise.race([ended, this.#marker?.watch() ?? ended]).then(() => undefined)
     try {
-      const response = typeof answer === "function" ? await answer(this.run) : answer
-      if (!response?.headers) throw new AnswerError("not_event_stream", "`keep` takes a Response, or a function that returns one")
-      return response
+      const response = await Promise.race([asked, outrun])
+      if (response) return response
     } catch (error) {
       if (!signal.aborted) {
-        await this.#fail()
+        asked.then(discardBody, () => {})
+        if (!this.#marker) await this.#recording.end("failed", error)
         throw error
       }
-      if (!isAbort(error)) this.#settings.onError(error)
-      return undefined
     }
+    asked.then(discardBody, (error) => isAbort(error) || this.#settings.onError(error))
+    return undefined
   }
 
-  /** Stores a body, and closes the stream. Never rejects. @param {ReadableStream<Uint8Array>} body */
-  async record(body) {
-    try {
-      await this.#writer.close(...(await this.#copy(body)))
-    } catch (error) {
-      const isExpected = this.run.signal.aborted && isAbort(error)
-      await this.#fail()
-      if (!isExpected) this.#settings.onError(error)
-    }
-    this.#ended.abort()
-    await this.#chores
+  /** @param {Response} response */
+  async #refuse(response) {
+    this.#recording.abandon()
+    await this.#recording.life?.delete().catch(this.#settings.onError)
+    return passOn(response)
   }
 
-  /** Ends the answer as failed, after the events so far. */
-  async #fail() {
-    this.#aborted.abort(new DOMException("The answer has failed.", "AbortError"))
-    await this.#writer.close(...lastBlocks("failed", this.#format))
-    this.#ended.abort()
-  }
-
-  /** Deletes the stream of an answer that has not begun. */
-  async discard() {
-    this.#writer.abandon()
-    this.#ended.abort()
-    await this.#life.delete().catch(this.#settings.onError)
-  }
-
-  /** Queues each complete block, and returns the rest. @param {ReadableStream<Uint8Array>} body */
-  async #copy(body) {
-    const reader = body.getReader()
-    const cancel = () => sleep(GRACE_MS).then(() => reader.cancel(this.run.signal.reason).catch(() => {}))
-    if (this.run.signal.aborted) cancel()
-    else this.run.signal.addEventListener("abort", cancel)
-
-    const decoder = new TextDecoder()
-    const splitter = new Splitter()
-    for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
-      const blocks = splitter.push(decoder.decode(piece.value, { stream: true }))
-      this.#format ??= detect(blocks)
-      for (const block of blocks) {
-        this.#writer.add(checked(block))
-      }
-      checkLength(splitter.pending)
-      // Without the writer, a source that never waits would starve the timer that cancels it.
-      await (this.run.signal.aborted ? sleep(0) : this.#writer.ready())
-    }
-    return [...splitter.push(decoder.decode()), ...splitter.end()].map(checked)
-  }
-
-  async #watch() {
-    const { signal } = this.#ended
-    const { stream } = this.#life.retrying(this.#settings.retryMs)
-    while (!signal.aborted) {
-      const { offset } = this.#writer
-      await sleep(WATCH_MS, signal)
-      if (offset !== this.#writer.offset) continue
-      const page = await readPage(stream, offset, { waitMs: this.#settings.heartbeatMs, signal })
-      if (page.isClosed && this.#writer.isOpen) return this.#abort()
-    }
-  }
-
-  /** Stops the model. @param {unknown} [error] the failure of the writer, unless another client has ended the answer */
-  #abort(error) {
-    this.#writer.abandon()
-    this.#ended.abort()
-    const isFailure = error !== undefined && !isReplaced(error)
-    // Frameworks know an abort by the name of its reason.
-    this.#aborted.abort(new DOMException(isFailure ? "The answer cannot be stored." : "The answer was stopped.", "AbortError"))
-    if (!isFailure) return
-    // If this fails too, readers notice that the heartbeats are missing.
-    this.#chores = this.#chores.then(() => end(this.#life, "failed", this.#format)).catch(() => {})
-    this.#settings.onError(error)
+  /** Serves the first client from the writer's position, before which there are only comments. @param {Response} [response] @param {string} [exactType] */
+  async #respond(response, exactType) {
+    const { life, feed, ended } = this.#recording
+    if (!life || !feed) return respondEnded(await ended, this.#settings, exactType)
+    const page = { text: join([OPENER]), offset: feed.offset, isClosed: false, isUpToDate: false }
+    const { headers, status } = response ?? {}
+    return respond({ life, page, format: this.#settings.format, exactType }, this.#settings, { headers, status, feed })
   }
 
   /** @param {readonly unknown[]} messages */
-  #save(messages) {
-    const write = save(this.#life.retrying(this.#settings.retryMs), messages)
-    const saved = this.#chores.then(write)
-    this.#chores = saved.catch(() => {})
-    return saved
+  #save = (messages) => {
+    const stream = { ...this.#stream, retryMs: this.#settings.retryMs }
+    const write = save({ stream }, messages, () => this.#isCurrent(stream))
+    return this.#recording.chore(async () => {
+      const isEarly = !this.#recording.life
+      const tail = await write()
+      this.#earlySave = isEarly ? { write, tail } : undefined
+    })
+  }
+
+  /** Whether the history is still that of this question. @param {Stream} stream */
+  async #isCurrent(stream) {
+    const { life } = this.#recording
+    if (!life) return (await this.#marker?.look()) !== "replaced"
+    if ((await this.#recording.refusal()) === "replaced") return false
+    const current = await find(stream)
+    if (current) return !current.id || !life.id || current.id === life.id
+    const reason = await whyGone(life)
+    if (reason === "lost") this.#settings.onError(new AnswerError("refused", `${stream.url} was deleted, so nothing was saved`))
+    return reason === "failed"
   }
 }
 
-/** @param {unknown} error */
-const isAbort = (error) => error instanceof Error && error.name === "AbortError"
-
-/** @param {number} length */
-function checkLength(length) {
-  if (length > LARGEST_EVENT) throw new AnswerError("event_too_large", `an event has more than ${LARGEST_EVENT} bytes`)
+/** @param {Response} response */
+function checked(response) {
+  if (response?.headers) return response
+  throw new AnswerError("not_event_stream", "`keep` takes a Response, or a function that returns one")
 }
 
-/** Checks the size of a block. Each of its code units has at most three bytes. @param {string} block */
-function checked(block) {
-  if (3 * block.length > LARGEST_EVENT) checkLength(new TextEncoder().encode(block).length)
-  return block
-}
-
-/** @param {import("../client/request.js").Stream} stream @param {Settings} settings @param {Answer} answer */
-async function keep(stream, settings, answer) {
-  const life = await replace(stream, { contentType: CONTENT_TYPE, ttl: settings.ttl }, (old) => retire(old, settings))
-  const recording = new Recording(life, settings)
-  const stored = await recording.open()
-  const response = await recording.ask(answer)
-  if (!stored) return eventResponse(join(lastBlocks("replaced", settings.format)), settings.format)
-  if (!response) return respond(stored, settings, {})
-
-  const contentType = response.headers.get("content-type")
-  if (response.status !== 200 || !response.body || !isEventStream(contentType)) {
-    await recording.discard()
-    if (response.status !== 200) return passOn(response)
-    discardBody(response)
-    throw new AnswerError("not_event_stream", `only server-sent events can be kept, and the response has the type ${contentType}`)
+/** @param {Stream} stream @param {Settings} settings @param {Answer} answer @param {Options} [options] */
+async function keep(stream, settings, answer, options = {}) {
+  if (typeof answer !== "function" && !isAnswer(checked(answer))) return passOn(answer)
+  for (let round = 0; round < ROUNDS; round++) {
+    const response = await new Question(stream, settings, options).run(answer)
+    if (response) return response
+    await untilUnmarked(stream)
   }
-  const recorded = recording.record(response.body)
-  settings.waitUntil?.(recorded)
-  return respond(stored, settings, { headers: response.headers })
-}
-
-/** `fetch` decompresses a body, but keeps the headers that describe the compressed one. @param {Response} response */
-function passOn(response) {
-  if (!response.url || !response.headers.has("content-encoding")) return response
-  return new Response(response.body, { status: response.status, headers: withoutBodyHeaders(response.headers) })
-}
-
-/** Gives the readers of a running answer its last event, before it is deleted. @param {Life} old @param {Settings} settings */
-async function retire(old, settings) {
-  expectAnswer(old)
-  if (!old.isClosed) await end(old, "replaced", (await open(old.stream, settings))?.format)
-}
-
-/** Stops the model behind a response that will not be read. @param {Answer} answer @returns {undefined} */
-function discardBody(answer) {
-  if (typeof answer !== "function") answer?.body?.cancel().catch(() => {})
+  throw new AnswerError("replaced", `${stream.url} was asked for by other requests ${ROUNDS} times in a row`)
 }
 
 module.exports = { discardBody, keep }

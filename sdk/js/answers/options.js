@@ -2,14 +2,30 @@
 // Checks options and names, and has the defaults.
 "use strict"
 
-const { AnswerError } = require("../client/error.js")
+const { AnswerError, guarded, guardedOnError } = require("../client/error.js")
+const { byteLength } = require("../client/text.js")
 const { FORMATS } = require("./endings.js")
 
 /** @typedef {ReturnType<typeof settle>} Settings */
 
 /** In seconds. */
-const TIMES = { ttl: 86_400, heartbeat: 5, deadAfter: 20, startTimeout: 5, retryTimeout: 60 }
-const OTHERS = ["url", "auth", "headers", "format", "onError", "waitUntil"]
+const TIMES = { ttl: 86_400, heartbeat: 5, deadAfter: 20, startTimeout: 5, retryTimeout: 60, endTimeout: 10, flushInterval: 0 }
+const OTHERS = {
+  url: "",
+  auth: "",
+  headers: "",
+  format: "",
+  onError: "function",
+  onEnd: "function",
+  waitUntil: "function",
+  exact: "boolean",
+  keepAlive: "boolean",
+}
+
+const LONGEST_KEY = 1024
+
+/** Bytes of a name that the server accepts. */
+const LONGEST_NAME = 1024
 
 /** Seconds that a timer can wait. Longer ones fire at once. */
 const LONGEST_TIMER = 2_000_000
@@ -19,17 +35,18 @@ const invalid = (message) => new AnswerError("invalid_option", message)
 
 /** @param {import("../answers").AnswersOptions} options */
 function settle(options) {
-  const known = [...OTHERS, ...Object.keys(TIMES)]
-  const unknown = Object.keys(options).find((name) => !known.includes(name))
-  if (unknown) throw invalid(`there is no option \`${unknown}\`. The options are ${known.join(", ")}`)
-  const { format, ttl = TIMES.ttl, onError = console.error, waitUntil } = options
+  check(options, { ...OTHERS, ...Object.fromEntries(Object.keys(TIMES).map((name) => [name, ""])) })
+  const { format, ttl = TIMES.ttl, onEnd, exact = false, keepAlive, waitUntil } = options
+  const onError = guardedOnError(options.onError ?? console.error)
+  /** @param {keyof typeof TIMES} name @param {number} [least] */
+  const time = (name, least) => milliseconds(name, options[name] ?? TIMES[name], least)
   if (format !== undefined && !FORMATS.includes(format)) throw invalid(`\`format\` is one of ${FORMATS.join(", ")}`)
-  if (typeof onError !== "function") throw invalid("`onError` is a function")
-  if (waitUntil !== undefined && typeof waitUntil !== "function") throw invalid("`waitUntil` is a function")
   if (!Number.isSafeInteger(ttl) || ttl < 1) throw invalid(`\`ttl\` is a whole number of seconds, not ${ttl}`)
-  const heartbeatMs = milliseconds(options, "heartbeat")
-  const deadAfterMs = milliseconds(options, "deadAfter")
+  const heartbeatMs = time("heartbeat", 0.001)
+  const deadAfterMs = time("deadAfter")
   if (deadAfterMs <= heartbeatMs) throw invalid("`deadAfter` must be longer than `heartbeat`")
+  const flushMs = time("flushInterval")
+  if (flushMs > heartbeatMs) throw invalid("`flushInterval` cannot be longer than `heartbeat`")
 
   /** @type {Record<string, string | undefined>} */
   const env = globalThis.process?.env ?? {}
@@ -40,18 +57,42 @@ function settle(options) {
     ttl,
     heartbeatMs,
     deadAfterMs,
-    startMs: milliseconds(options, "startTimeout"),
-    retryMs: milliseconds(options, "retryTimeout"),
+    startMs: time("startTimeout"),
+    retryMs: time("retryTimeout"),
+    endMs: time("endTimeout", 0.001),
+    flushMs,
+    exact,
+    keepAlive,
+    onEnd,
     onError,
-    waitUntil,
+    waitUntil: waitUntil && guarded(waitUntil, onError),
   }
 }
 
-/** @param {import("../answers").AnswersOptions} options @param {keyof typeof TIMES} name */
-function milliseconds(options, name) {
-  const seconds = options[name] ?? TIMES[name]
-  if (typeof seconds === "number" && seconds >= 0.001 && seconds <= LONGEST_TIMER) return 1000 * seconds
-  throw invalid(`\`${name}\` is a number of seconds from 0.001 to ${LONGEST_TIMER}, not ${seconds}`)
+/** @param {object} options @param {Record<string, string>} types of the known options. An empty one is checked elsewhere */
+function check(options, types) {
+  for (const [name, value] of Object.entries(options)) {
+    if (!Object.hasOwn(types, name))
+      throw invalid(`there is no option \`${name}\`. The options are ${Object.keys(types).join(", ")}`)
+    if (types[name] && value !== undefined && !types[name].includes(typeof value))
+      throw invalid(`\`${name}\` is a ${types[name]}`)
+  }
+}
+
+/** The third argument of `keep`. @param {unknown} given @returns {import("../answers").KeepOptions} */
+function keepOptions(given) {
+  const object = Object(given)
+  // A missing header is null.
+  const options = "headers" in object ? { request: given } : { ...object, key: object.key ?? undefined }
+  check(options, { request: "object", key: "string", join: "boolean", onEnd: "function", exact: "boolean" })
+  if (options.key?.length > LONGEST_KEY) throw invalid(`\`key\` has more than ${LONGEST_KEY} characters`)
+  return options
+}
+
+/** @param {string} name @param {unknown} seconds */
+function milliseconds(name, seconds, least = 0) {
+  if (typeof seconds === "number" && seconds >= least && seconds <= LONGEST_TIMER) return 1000 * seconds
+  throw invalid(`\`${name}\` is a number of seconds from ${least} to ${LONGEST_TIMER}, not ${seconds}`)
 }
 
 /** The URL is not quoted in the error: it may have a password. @param {string} text */
@@ -81,15 +122,18 @@ function allHeaders(auth, given) {
  * @returns {import("../client/request.js").Stream}
  */
 function locate({ url, headers, startMs }, name) {
-  const parts = typeof name === "string" ? name.split("/") : name
-  if (!Array.isArray(parts) || !parts.length || !parts.every(isPart)) {
+  const parts = typeof name === "string" ? name.split("/") : [name].flat()
+  if (!parts.length || !parts.every(isPart)) {
     const rule = 'each part is text without slashes and control characters, and is not empty, "." or ".."'
     throw new AnswerError("invalid_name", `an answer cannot have the name ${JSON.stringify(name)}: ${rule}`)
   }
+  if (byteLength(parts.join("/")) > LONGEST_NAME)
+    throw new AnswerError("invalid_name", `a name has at most ${LONGEST_NAME} bytes`)
   return { url: `${url}/${parts.map(encodeURIComponent).join("/")}`, headers, retryMs: startMs }
 }
 
 /** @param {unknown} part */
-const isPart = (part) => typeof part === "string" && !/^\.{0,2}$|[/\p{Cc}\p{Surrogate}]/u.test(part)
+const isPart = (part) =>
+  Number.isSafeInteger(part) || (typeof part === "string" && !/^\.{0,2}$|[/\p{Cc}\p{Surrogate}]/u.test(part))
 
-module.exports = { locate, settle }
+module.exports = { check, keepOptions, locate, milliseconds, settle }

@@ -2,54 +2,71 @@
 // Serves a stored answer as a response. The first client is served in the same way as all later ones.
 "use strict"
 
-const { hasStatus } = require("../client/error.js")
-const { GONE, find } = require("../client/lives.js")
-const { livePages, readable, storedPages } = require("../client/pages.js")
-const { sleep } = require("../client/request.js")
-const { detect, lastBlocks } = require("./endings.js")
-const { Splitter, dataOf, idOf, isEvent } = require("./events.js")
-const { end, join, open } = require("./stored.js")
+const { AnswerError, hasStatus } = require("../client/error.js")
+const { follow } = require("../client/follow.js")
+const { GONE } = require("../client/lives.js")
+const { Outlet } = require("../client/outlet.js")
+const { readPage, storedPages } = require("../client/pages.js")
+const { OPENER, endingOf, parsed, unwrap } = require("./blocks.js")
+const { Splitter, dataOf, idOf, isEvent, isEventStream } = require("./events.js")
+const { eventResponse, positionOf, withoutBodyHeaders } = require("./http.js")
+const { hasMarker, untilUnmarked } = require("./marker.js")
+const { Presenter, eventId, keepAliveOf } = require("./presenter.js")
+const { CONTENT_TYPE, end, open, outcomeOf, whyGone } = require("./stored.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
 /** @typedef {import("./stored.js").Stored} Stored */
+/** @typedef {Omit<Stored, "page"> & { page: import("../client/follow.js").Start }} Source */
 /** @typedef {import("../client/request.js").Stream} Stream */
+/** @typedef {import("../client/feed.js").Feed} Feed */
 
-/** Time between the deletion of an answer and the creation of the one that replaces it. */
-const REPLACEMENT_MS = 500
+const nothing = () => new Response(null, { status: 204, headers: { "Cache-Control": "no-store" } })
 
-/** @param {Stream} stream @param {Settings} settings @param {Pick<Request, "url" | "headers">} [request] */
-async function resume(stream, settings, request) {
-  const stored = await open(stream, settings)
-  const seen = stored && (await countSeen(stored, request))
-  if (!stored || seen === "all") return new Response(null, { status: 204, headers: { "Cache-Control": "no-store" } })
-  return respond(stored, settings, { seen })
+/**
+ * @param {Stream} stream
+ * @param {Settings} settings
+ * @param {import("../answers").ClientRequest} [request]
+ * @param {import("../answers").ResumeOptions} [options]
+ */
+async function resume(stream, settings, request, { skipFinished } = {}) {
+  /** @param {Stored | undefined} stored */
+  async function unlessSkipped(stored) {
+    const isFinished = stored && skipFinished && (await outcomeOf(stored)) === "done"
+    return isFinished && (typeof skipFinished !== "function" || (await skipFinished())) ? undefined : stored
+  }
+  /** @param {AbortSignal} [signal] */
+  async function next(signal) {
+    const patient = { ...stream, retryMs: settings.retryMs }
+    await untilUnmarked(patient, signal)
+    return unlessSkipped(await open(patient, settings))
+  }
+
+  // A HEAD has no explanation, so the read reports what is wrong.
+  const [stored, isMarked] = await Promise.all([open(stream, settings), hasMarker(stream).catch(() => false)])
+  const seen = stored && (await countSeen(stored, positionOf(request)))
+  if (seen) return respondTyped(stored, settings, seen)
+  if (!isMarked) return respondTyped(await unlessSkipped(stored), settings)
+  return settings.exact || stored?.exactType ? respondTyped(await next(), settings) : respondLater(next, settings)
 }
-
-/** The id of an event that has none of its own. @param {Stored} stored @param {number} number */
-const eventId = ({ life }, number) => `${life.id}:${number}`
-
-/** Browsers send an id as UTF-8, and a header has one character for each byte. @param {string} header */
-const decodeHeader = (header) => new TextDecoder().decode(Uint8Array.from(header, (byte) => byte.charCodeAt(0)))
 
 /**
  * The number of events that the client has. It has none if it names an event that this answer lacks.
  *
  * @param {Stored} stored
- * @param {Pick<Request, "url" | "headers">} [request]
+ * @param {import("./http.js").Position} position
  * @returns {Promise<number | "all">}
  */
-async function countSeen(stored, request) {
-  const id = decodeHeader(request?.headers.get("last-event-id") ?? "")
-  const sequence = request && new URL(request.url).searchParams.get("starting_after")
+async function countSeen({ life, page: first, exactType }, { id, sequence }) {
   if (!id && !sequence) return 0
   const splitter = new Splitter()
   let count = 0
   let seen = 0
-  for await (const page of storedPages(stored.life.stream, stored.page)) {
+  for await (const page of storedPages(life.stream, first)) {
     for (const block of splitter.push(page.text).filter(isEvent)) {
       if (seen) return seen
       count++
-      if (id ? id === (idOf(block) ?? eventId(stored, count)) : sequence === String(dataOf(block)?.sequence_number)) seen = count
+      const event = exactType ? parsed(block) : block
+      if (id ? id === (idOf(event) ?? eventId(life.id, count)) : sequence === String(dataOf(event)?.sequence_number)) seen = count
     }
     if (seen && page.isClosed) return "all"
   }
@@ -57,82 +74,125 @@ async function countSeen(stored, request) {
 }
 
 /**
- * @param {Stored} stored
+ * Responds when the content type is known. An exact answer stores it when the application has responded.
+ *
+ * @param {Stored | undefined} stored
  * @param {Settings} settings
- * @param {{ seen?: number, headers?: Headers }} options the events to skip, and the headers of the application
+ * @param {number | "all"} [seen]
  */
-function respond(stored, settings, { seen = 0, headers }) {
-  const encoder = new TextEncoder()
-  const body = readable(async function* (signal) {
-    for await (const text of texts(stored, settings, seen, signal)) if (text) yield encoder.encode(text)
-  })
-  return eventResponse(body, stored.format, headers)
-}
-
-/** @param {ReadableStream<Uint8Array> | string} body @param {Stored["format"]} format @param {Headers} [given] */
-function eventResponse(body, format, given) {
-  const headers = withoutBodyHeaders(given)
-  headers.set("Content-Type", "text/event-stream")
-  headers.set("Cache-Control", "no-cache, no-transform")
-  headers.set("X-Accel-Buffering", "no")
-  if (!given && (format ?? "ai-sdk") === "ai-sdk") headers.set("X-Vercel-AI-UI-Message-Stream", "v1")
-  return new Response(body, { headers })
-}
-
-/** A copy without the headers that describe the body as the application had it. @param {Headers} [given] */
-function withoutBodyHeaders(given) {
-  const headers = new Headers(given)
-  for (const name of ["content-length", "content-encoding", "transfer-encoding", "etag"]) headers.delete(name)
-  return headers
+async function respondTyped(stored, settings, seen = 0) {
+  while (settings.exact && stored && !stored.exactType && !stored.page.isClosed && !/^[^:\n]/m.test(stored.page.text)) {
+    const { life, page } = stored
+    // The next read finds a deletion or an outage, too.
+    await readPage(life.stream, page.offset, { waitMs: settings.deadAfterMs }).catch(() => {})
+    stored = await open(life.stream, settings)
+    if (stored?.page.offset === page.offset) break
+  }
+  if (!stored || seen === "all") return nothing()
+  return respond({ ...stored, exactType: stored.exactType ?? (settings.exact ? CONTENT_TYPE : undefined) }, settings, { seen })
 }
 
 /**
- * The text of a response. It never throws: the client learns of each failure by a last event.
- *
- * @param {Stored} stored
+ * @param {Source} source
  * @param {Settings} settings
- * @param {number} seen
- * @param {AbortSignal} signal
- * @returns {AsyncGenerator<string, void, void>}
+ * @param {{ seen?: number, headers?: Headers, status?: number, feed?: Feed }} options `seen` events are skipped
  */
-async function* texts(stored, { heartbeatMs, deadAfterMs, retryMs, onError }, seen, signal) {
-  const life = stored.life.retrying(retryMs)
-  const splitter = new Splitter()
-  let { format } = stored
-  let count = 0
+function respond(source, settings, { seen, headers, status, feed }) {
+  const outlet = outletFor(settings, source.exactType)
+  serve(source, settings, outlet, { seen, feed })
+  return eventResponse(outlet.body, source.format, headers, { type: source.exactType, status })
+}
+
+/** Responds now, with an answer that comes later. @param {(signal: AbortSignal) => Promise<Stored | undefined>} next @param {Settings} settings */
+function respondLater(next, settings) {
+  const outlet = outletFor(settings)
+  outlet.write(OPENER)
+  next(outlet.signal).then(
+    (stored) => (stored ? serve({ ...stored, exactType: undefined }, settings, outlet, {}) : outlet.close()),
+    (error) => {
+      settings.onError(error)
+      finish(outlet, new Presenter(settings), "unavailable")
+    },
+  )
+  return eventResponse(outlet.body, settings.format)
+}
+
+/** The response for a question that has ended without a stream. @param {import("../answers").EndReason} reason @param {Settings} settings @param {string} [exactType] */
+function respondEnded(reason, { format }, exactType) {
+  const outlet = new Outlet()
+  finish(outlet, new Presenter({ format, exactType }), reason === "done" ? undefined : reason)
+  return eventResponse(outlet.body, format, undefined, { type: exactType })
+}
+
+/** @param {Settings} settings @param {string} [exactType] @returns {Outlet} */
+const outletFor = ({ keepAlive, heartbeatMs }, exactType) =>
+  new Outlet({ keepAlive: (keepAlive ?? !exactType) ? keepAliveOf(exactType) : "", keepAliveMs: 1.5 * heartbeatMs })
+
+/**
+ * Writes the body of a response. It never rejects: the client learns of each failure by the ending.
+ *
+ * @param {Source} source
+ * @param {Settings} settings
+ * @param {Outlet} outlet
+ * @param {{ seen?: number, feed?: Feed }} options
+ */
+async function serve({ life: found, page, format, exactType, note }, settings, outlet, { seen, feed }) {
+  const life = found.retrying(settings.retryMs)
+  const presenter = new Presenter({ id: life.id, format, exactType, seen })
+  const hasEvents = isEventStream(exactType ?? CONTENT_TYPE)
   let isDead = false
 
-  /** @param {string} block */
-  function numbered(block) {
-    // After an id, OpenAI's Python SDK takes the empty line of a comment for an event.
-    if (!isEvent(block)) return block
-    if (++count <= seen) return ""
-    return idOf(block) === undefined ? `${block}id: ${eventId(stored, count)}\n\n` : `${block}\n`
+  /** @param {string} text */
+  function onText(text) {
+    const shown = presenter.push(text)
+    if (presenter.hasEvents === hasEvents) return outlet.write(shown)
+    throw new AnswerError(
+      "not_event_stream",
+      `${life.stream.url} was resumed before its type was known. Set the option \`exact\``,
+    )
+  }
+
+  /** @param {number} ms @param {string} offset */
+  async function onSilence(ms, offset) {
+    // A writer that was asked to end cannot send heartbeats during its hook.
+    const hookMs = presenter.isEnding ? (note?.hook ? 1000 * note.hook : settings.endMs) : 0
+    isDead = ms >= settings.deadAfterMs + hookMs
+    // The next page has the last event, or the data of a writer that was only slow.
+    if (isDead) await end(life, "interrupted", presenter.format, offset)
+    isDead = false
   }
 
   try {
-    for await (const page of livePages(life.stream, stored.page, { waitMs: heartbeatMs, signal })) {
-      const blocks = splitter.push(page.text)
-      format ??= detect(blocks)
-      yield blocks.map(numbered).join("")
-      isDead = page.silenceMs >= deadAfterMs
-      // The next page has the last event, or the data of a writer that was only slow.
-      if (isDead) await end(life, "interrupted", format, page.offset)
-      isDead = false
-    }
+    await follow(life, page, { signal: outlet.signal, waitMs: settings.heartbeatMs, feed, onText, onSilence })
+    finish(outlet, presenter)
   } catch (error) {
-    if (signal.aborted) return
-    if (hasStatus(error, ...GONE)) return yield join(lastBlocks(await whyGone(life), format))
+    if (hasStatus(error, ...GONE)) return finish(outlet, presenter, await whyGone(life))
     // A reader needs no grant to close.
-    if (!(isDead && hasStatus(error, 403))) onError(error)
-    yield join(lastBlocks(isDead ? "interrupted" : "unavailable", format))
+    if (!(isDead && hasStatus(error, 403))) settings.onError(error)
+    finish(outlet, presenter, isDead ? "interrupted" : "unavailable")
   }
 }
 
-/** @param {import("../client/lives.js").Life} life @returns {Promise<"replaced" | "lost">} */
-async function whyGone({ stream }) {
-  const exists = () => find({ ...stream, retryMs: 0 }).catch(() => undefined)
-  return (await exists()) || (await sleep(REPLACEMENT_MS).then(exists)) ? "replaced" : "lost"
+/** Text has no last event that its clients know, so a cut one breaks. @param {Outlet} outlet @param {Presenter} presenter @param {import("./endings.js").Ending} [ending] */
+function finish(outlet, presenter, ending) {
+  if (ending) outlet.write(presenter.end(ending))
+  if (presenter.hasEvents || !presenter.ending) outlet.close()
+  else outlet.fail(new Error(`the answer is incomplete (${presenter.ending})`))
 }
 
-module.exports = { eventResponse, respond, resume, withoutBodyHeaders }
+/** The stored part of the application's body. @param {import("../client/lives.js").Life | undefined} life @param {string} start */
+async function storedText(life, start) {
+  const stored = life && (await open(life.stream, {}, start))
+  if (!stored) return ""
+  const splitter = new Splitter()
+  let text = ""
+  for await (const page of storedPages(life.stream, stored.page)) {
+    for (const block of splitter.push(page.text).filter(isEvent)) {
+      if (endingOf(block)) return text
+      text += stored.exactType ? unwrap(block) : `${block}\n`
+    }
+  }
+  return text
+}
+
+module.exports = { countSeen, eventResponse, respond, respondEnded, respondTyped, resume, storedText, withoutBodyHeaders }

@@ -22,7 +22,8 @@ const encoder = new TextEncoder()
 
 /** @type {typeof import("../answers").sign} */
 async function sign(url, key, expires, method = "GET") {
-  const id = /^sk_([0-9a-f]{12})_[\w-]+$/.exec(key)?.[1]
+  key = String(key).trim()
+  const id = /^sk_([0-9a-f]{12})_[\w-]{43}$/.exec(key)?.[1]
   if (!id)
     throw new AnswerError("invalid_option", "the key has the form sk_ID_SECRET, as `streamkeeper key create --sign` prints it")
   const seconds = Math.floor(expires instanceof Date ? expires.getTime() / 1000 : Date.now() / 1000 + expires)

@@ -2,23 +2,36 @@
 // An answer as its stream has it: opens it, and ends it from outside of its writer.
 "use strict"
 
+const { headersOf } = require("../client/channel.js")
 const { AnswerError, hasStatus } = require("../client/error.js")
-const { GONE, Life } = require("../client/lives.js")
-const { readPage } = require("../client/pages.js")
+const { Feed } = require("../client/feed.js")
+const { GONE, Life, find } = require("../client/lives.js")
+const { readPage, storedPages } = require("../client/pages.js")
+const { sleep } = require("../client/time.js")
+const { directive, endingOf, noteOf, parseDirective, parsed } = require("./blocks.js")
 const { detect, lastBlocks } = require("./endings.js")
 const { Splitter, isEventStream } = require("./events.js")
 
 /** @typedef {import("../client/request.js").Stream} Stream */
 /** @typedef {import("./endings.js").Format} Format */
+/** @typedef {import("./endings.js").Ending} Ending */
 
 /**
  * @typedef {object} Stored
  * @property {Life} life
  * @property {import("../client/pages.js").Page} page the first one
  * @property {Format | undefined} format
+ * @property {import("./blocks.js").Note} [note]
+ * @property {string} [exactType] the content type of an exact answer
  */
 
 const CONTENT_TYPE = "text/event-stream"
+
+/** Time between the deletion of an answer and the creation of the one that replaces it. */
+const REPLACEMENT_MS = 500
+
+/** Time for a writer to notice that it should end, and to close its stream, besides the time of its hook. */
+const HANDOVER_MS = 2000
 
 /** The body of an append. @param {string[]} blocks */
 const join = (blocks) => `${blocks.join("\n")}\n`
@@ -35,16 +48,24 @@ async function open(stream, { format }, offset = "-1") {
     const page = await readPage(stream, offset)
     const life = new Life(stream, page.headers)
     expectAnswer(life)
-    return { life, page, format: format ?? detect(new Splitter().push(page.text)) }
+    const start = describeStart(page.text)
+    return { life, page, ...start, format: format ?? start.format }
   } catch (error) {
     if (isMissing(error)) return undefined
     throw error
   }
 }
 
+/** The facts in the blocks up to the first data. @param {string} text */
+function describeStart(text) {
+  const end = text.indexOf("\n\n", text.search(/^data: ?[^ "]/m) >>> 0)
+  const blocks = new Splitter().push(end < 0 ? text : text.slice(0, end + 2))
+  const exactType = blocks.map(parseDirective).find(([word]) => word === "exact")?.[1]
+  return { note: noteOf(blocks[0] ?? ""), exactType, format: detect(exactType ? blocks.map(parsed) : blocks) }
+}
+
 /** Whether a read has found no stream. Any other 404 comes from a wrong URL. @param {unknown} error */
-const isMissing = (error) =>
-  hasStatus(error, 404) ? String(error).includes(" 404 stream_not_found:") : hasStatus(error, ...GONE)
+const isMissing = (error) => (hasStatus(error, 404) ? Object(error).problem === "stream_not_found" : hasStatus(error, ...GONE))
 
 /** A name that is used by mistake must not close or delete other data. @param {Life} life */
 function expectAnswer({ stream, contentType }) {
@@ -52,17 +73,72 @@ function expectAnswer({ stream, contentType }) {
   throw new AnswerError("not_event_stream", `${stream.url} is not an answer: its type is ${contentType}. It was left as it is`)
 }
 
+/** The ending that is stored or asked for, `done` for a plain close, and nothing while it runs. @param {Stored} stored */
+async function outcomeOf({ life, page }) {
+  const splitter = new Splitter()
+  let asked
+  for await (const { text, isClosed } of storedPages(life.stream, page)) {
+    for (const block of splitter.push(text)) {
+      const ending = endingOf(block)
+      if (ending && parseDirective(block)[0] === ending) return ending
+      asked ??= ending
+    }
+    if (isClosed) return "done"
+  }
+  return asked
+}
+
+/** The reason why the offsets of a life no longer work. Never rejects. @param {Life} life @returns {Promise<Ending>} */
+async function whyGone({ stream, id }) {
+  const look = () => find({ ...stream, retryMs: 0 }).catch(() => undefined)
+  const current = (await look()) ?? (await sleep(REPLACEMENT_MS).then(look))
+  if (!current) return "lost"
+  // The same life has lost data, as after a restore.
+  return id && current.id === id ? "failed" : "replaced"
+}
+
 /**
  * Closes an answer with its last event. Does nothing if it has ended, or if it no longer ends at `tail`.
  *
  * @param {Life} life
- * @param {import("./endings.js").Ending} ending
+ * @param {Ending | "done"} ending
  * @param {Format | undefined} format
  * @param {string} [tail]
  */
 async function end(life, ending, format, tail) {
-  const headers = { "Content-Type": life.contentType || CONTENT_TYPE, "Stream-Closed": "true", ...(tail && { "If-Match": tail }) }
-  await life.write({ method: "POST", headers, body: join(lastBlocks(ending, format)), accept: [409, ...GONE] })
+  const headers = headersOf({ contentType: life.contentType || CONTENT_TYPE, close: true, ifMatch: tail })
+  const body = ending === "done" ? undefined : join(lastBlocks(ending, format))
+  await life.write({ method: "POST", headers, body, accept: [409, ...GONE] })
+  Feed.of(life)?.alert()
 }
 
-module.exports = { CONTENT_TYPE, end, expectAnswer, isMissing, join, open }
+/** Ends a running answer. A writer with a hook gets the time to run it first. @param {Stored} stored @param {Ending} ending */
+async function halt({ life, page, format, note }, ending) {
+  if (page.isClosed) return
+  if (note?.hook && note.writer) {
+    // The newer epoch makes the server refuse the next append of the writer.
+    const headers = headersOf({ contentType: life.contentType, producer: { id: note.writer, epoch: 1, seq: 0 } })
+    const reply = await life.write({ method: "POST", headers, body: join([directive("ending", ending)]), accept: [409, ...GONE] })
+    Feed.of(life)?.alert()
+    const offset = reply.headers.get("stream-next-offset") ?? page.offset
+    if (!reply.ok || (await endsWithin(1000 * note.hook + HANDOVER_MS, life, offset))) return
+  }
+  await end(life, ending, format)
+}
+
+/** @param {number} ms @param {Life} life @param {string} offset */
+async function endsWithin(ms, { stream }, offset) {
+  try {
+    for (const deadline = performance.now() + ms; performance.now() < deadline; ) {
+      const page = await readPage(stream, offset, { waitMs: Math.max(1, deadline - performance.now()) })
+      if (page.isClosed) return true
+      offset = page.offset
+    }
+    return false
+  } catch (error) {
+    if (isMissing(error)) return true
+    throw error
+  }
+}
+
+module.exports = { CONTENT_TYPE, end, expectAnswer, halt, isMissing, join, open, outcomeOf, whyGone }

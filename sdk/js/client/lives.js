@@ -3,10 +3,12 @@
 "use strict"
 
 const { AnswerError } = require("./error.js")
-const { refusal, request } = require("./request.js")
+const { isFromServer, refusal, request } = require("./request.js")
 
 /** @typedef {import("./request.js").Stream} Stream */
-/** @typedef {{ contentType: string, ttl: number }} Settings `ttl` is in seconds. */
+/** @typedef {import("./request.js").Init} Init */
+/** @typedef {import("./request.js").Reply} Reply */
+/** @typedef {{ contentType: string, ttl?: number, body?: string }} Settings `ttl` is in seconds. */
 
 /** Statuses of a stream that does not exist, or no longer has this life. */
 const GONE = [404, 410, 412]
@@ -14,11 +16,13 @@ const GONE = [404, 410, 412]
 /** Attempts to take a name that other writers take at the same time. */
 const ROUNDS = 10
 
+const ASK_FOR_BATCH = { "Stream-Batch": "true" }
+
 /** One life of a stream. All writes of the package go through this class. */
 class Life {
   #headers
 
-  /** @param {Stream} stream @param {Headers} headers of a response about this life */
+  /** @param {Stream} stream @param {Reply["headers"]} headers of a response about this life */
   constructor(stream, headers) {
     this.#headers = headers
     this.stream = stream
@@ -28,11 +32,20 @@ class Life {
     this.isClosed = headers.get("stream-closed") === "true"
     /** The end of the stream at the time of the response. */
     this.offset = headers.get("stream-next-offset") ?? "-1"
+    this.batch = batchRoute(stream.url, headers.get("stream-batch-name"))
   }
 
-  /** Sends a write, which the server refuses with 412 if the name has another life. @param {import("./request.js").Init} init */
+  /** Binds a write: the server refuses it with 412 if the name has another life. @param {Init} init @returns {Init} */
+  bound(init) {
+    const headers = { ...init.headers, ...(this.id && { "Stream-Incarnation": this.id }) }
+    const isGenuine = (/** @type {Reply} */ reply) =>
+      init.method === "DELETE" && reply.ok ? reply.status === 204 : isFromServer(reply, Boolean(this.id))
+    return { ...init, headers, isGenuine }
+  }
+
+  /** @param {Init} init */
   write(init) {
-    return request(this.stream, { ...init, headers: { ...init.headers, ...(this.id && { "Stream-Incarnation": this.id }) } })
+    return request(this.stream, this.bound(init))
   }
 
   /** The same life, with another time for which its requests are repeated. @param {number} retryMs @returns {Life} */
@@ -45,18 +58,37 @@ class Life {
   }
 }
 
+/** The batch route, and the name that a stream has there. @param {string} url @param {string | null} name */
+function batchRoute(url, name) {
+  if (!name) return undefined
+  const segments = url.split("/")
+  const own = segments.splice(-name.split("/").length).join("/")
+  try {
+    // A gateway may have changed the path.
+    const isSame = segments.length >= 3 && decodeURIComponent(own) === decodeURIComponent(name)
+    return isSame ? { url: `${segments.join("/")}/__ds/batch`, name } : undefined
+  } catch {
+    return undefined
+  }
+}
+
 /** The current life of a stream, if it exists. @param {Stream} stream */
 async function find(stream) {
-  const { ok, headers } = await request(stream, { method: "HEAD", accept: GONE })
+  const { ok, headers } = await request(stream, { method: "HEAD", headers: ASK_FOR_BATCH, accept: GONE, isGenuine: isFromServer })
   return ok ? new Life(stream, headers) : undefined
 }
 
 /** Creates a stream, unless it exists. @param {Stream} stream @param {Settings} settings */
-async function create(stream, { contentType, ttl }) {
-  const headers = { "Content-Type": contentType, "Stream-TTL": String(ttl), "If-None-Match": "*" }
+async function create(stream, { contentType, ttl, body }) {
+  const headers = {
+    "Content-Type": contentType,
+    ...(ttl && { "Stream-TTL": String(ttl) }),
+    "If-None-Match": "*",
+    ...ASK_FOR_BATCH,
+  }
   // Servers that ignore the condition answer 200 or 409 for a stream that exists.
-  const reply = await request(stream, { method: "PUT", headers, accept: [409, 412] })
-  if (reply.text.includes("stream_soft_deleted")) throw refusal(stream, "PUT", reply)
+  const reply = await request(stream, { method: "PUT", headers, body, accept: [409, 412], isGenuine: isFromServer })
+  if (reply.problem === "stream_soft_deleted") throw refusal(stream, "PUT", reply)
   return reply.status === 201 ? new Life(stream, reply.headers) : undefined
 }
 
@@ -82,4 +114,4 @@ async function replace(stream, settings, beforeDelete) {
 /** A random text that distinguishes writers. It is no secret. */
 const uniqueId = () => Array.from({ length: 3 }, () => Math.random().toString(36).slice(2, 10)).join("")
 
-module.exports = { GONE, Life, create, find, replace, uniqueId }
+module.exports = { GONE, Life, ROUNDS, create, find, replace, uniqueId }

@@ -2,7 +2,7 @@
 // Reads a stream page by page. Long-polls pass every proxy, and a slow reader holds only one page.
 "use strict"
 
-const { request } = require("./request.js")
+const { isFromServer, request } = require("./request.js")
 
 /** @typedef {import("./request.js").Stream} Stream */
 
@@ -12,7 +12,7 @@ const { request } = require("./request.js")
  * @property {string} offset the position after the text
  * @property {boolean} isUpToDate
  * @property {boolean} isClosed
- * @property {Headers} headers
+ * @property {import("./transport.js").ReplyHeaders} headers
  * @property {boolean} isRepeated whether the server was away meanwhile
  */
 
@@ -26,14 +26,14 @@ const LONG_POLL_MS = 30_000
  *
  * @param {Stream} stream
  * @param {string} offset
- * @param {{ waitMs?: number, cursor?: string | null, signal?: AbortSignal }} [options]
+ * @param {{ waitMs?: number, cursor?: string | null, signal?: AbortSignal, isKnown?: boolean }} [options]
  * @returns {Promise<Page>}
  */
-async function readPage(stream, offset, { waitMs, cursor, signal } = {}) {
+async function readPage(stream, offset, { waitMs, cursor, signal, isKnown } = {}) {
   const live = waitMs && { live: "long-poll", timeout: (waitMs / 1000).toFixed(3), ...(cursor && { cursor }) }
   const query = { offset, "page-size": String(PAGE_BYTES), ...live }
   const init = { method: "GET", query, signal, waitMs: waitMs && Math.max(waitMs, LONG_POLL_MS) }
-  const { text, headers, isRepeated } = await request(stream, init)
+  const { text, headers, isRepeated } = await request(stream, { ...init, isGenuine: (reply) => isFromServer(reply, isKnown) })
   const isClosed = headers.get("stream-closed") === "true"
   const isUpToDate = isClosed || headers.has("stream-up-to-date")
   return { text, offset: headers.get("stream-next-offset") ?? offset, isUpToDate, isClosed, headers, isRepeated }

@@ -2,14 +2,23 @@
 // Appends to one life of a stream, in order and exactly once, also across restarts of the server.
 "use strict"
 
-const { AnswerError } = require("./error.js")
+const { Channel, sendAlone } = require("./channel.js")
+const { AnswerError, hasStatus } = require("./error.js")
+const { Feed } = require("./feed.js")
 const { GONE, uniqueId } = require("./lives.js")
+const { Backoff, deferred } = require("./time.js")
+
+/** @typedef {import("./channel.js").Entry} Entry */
+/** @typedef {import("./error.js").Failure} Failure */
 
 /** Characters that may wait for an append before the source should pause. */
 const FULL = 1 << 20
 
 /** Characters of the messages that share an append. Even at three bytes each, they pass the 1 MB that nginx allows. */
 const BATCH = 1 << 18
+
+/** Period of the checks for silence. All writers make them at the same moments, so their requests are shared. */
+const TICK_MS = 500
 
 /**
  * @typedef {object} Options
@@ -18,6 +27,9 @@ const BATCH = 1 << 18
  * @property {string} heartbeat a message that readers ignore
  * @property {number} heartbeatMs
  * @property {number} retryMs
+ * @property {number} [flushMs] least time between two appends
+ * @property {boolean} [watches] whether it looks for an end from outside while it is silent. This needs the grant `read`
+ * @property {string} [producer]
  * @property {(error: unknown) => void} onFailure is called once. The code `replaced` means that another client has ended the stream
  */
 
@@ -25,29 +37,66 @@ const BATCH = 1 << 18
 class Writer {
   #life
   #options
-  #producer = uniqueId()
+  #producer
+  #channel
+  /** @type {import("./channel.js").Job} */
+  #job
   #number = 0
   /** @type {string[]} */
   #waiting = []
   #waitingLength = 0
   /** @type {"open" | "closing" | "ended"} */
   #state = "open"
-  /** The append in flight. It never rejects. @type {Promise<void> | undefined} */
-  #sending
+  /** Whether an append is scheduled or in flight. */
+  #isBusy = false
+  /** The append in flight. It is repeated unchanged. @type {Entry | undefined} */
+  #entry
+  /** @type {Backoff | undefined} */
+  #backoff
+  /** Set during the first append. @type {{ ifMatch?: string, error?: unknown } | undefined} */
+  #opening
+  /** Resolves after the next append. It exists only while it is awaited. @type {ReturnType<typeof deferred<void>> | undefined} */
+  #progress
+  #sentAt = 0
+  #lookedAt = 0
   /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #heartbeat
+  #ticker
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #pause
 
   /** @param {import("./lives.js").Life} life @param {Options} options */
   constructor(life, options) {
     this.#life = life
     this.#options = options
-    /** The end of the stream after the last append. */
-    this.offset = life.offset
+    this.#producer = options.producer ?? uniqueId()
+    this.#channel = Channel.join(life)
+    this.#job = { life, take: () => this.#take(), settle: (outcome) => this.#settle(outcome) }
+    this.feed = new Feed(life, () => this.add(options.heartbeat))
+  }
+
+  /** The end of an append, usually of the last one. */
+  get offset() {
+    return this.feed.offset
   }
 
   /** Whether it takes more messages. */
   get isOpen() {
     return this.#state === "open"
+  }
+
+  /** Whether the source should wait for `ready`. */
+  get isFull() {
+    return this.#waitingLength >= FULL
+  }
+
+  /** Whether messages wait for an append. */
+  get hasUnsent() {
+    return this.#waiting.length > 0
+  }
+
+  /** Whether the server was away during the last append. */
+  get wasAway() {
+    return this.#backoff !== undefined
   }
 
   /**
@@ -57,15 +106,17 @@ class Writer {
    * are a gap, and `Stream-Seq` accepts only one first append.
    *
    * @param {string} message
+   * @param {{ ifMatch?: string }} [condition]
    */
-  async open(message) {
-    try {
-      await this.#append([message], { "Stream-Seq": "0" }, this.#life)
-      this.#next()
-    } catch (error) {
-      if (!isReplaced(error)) throw error
-      this.#fail(error)
-    }
+  async open(message, { ifMatch } = {}) {
+    this.#opening = { ifMatch }
+    this.add(message)
+    await this.flush()
+    if (this.#opening.error) throw this.#opening.error
+    this.#opening = undefined
+    if (!this.isOpen) return
+    if (this.#life.id) this.feed.open()
+    this.#tickLater()
   }
 
   /** Queues a message. After a failure it is dropped. @param {string} message */
@@ -73,57 +124,82 @@ class Writer {
     if (this.#state !== "open") return
     this.#waiting.push(message)
     this.#waitingLength += message.length
-    if (!this.#sending) this.#next()
+    if (!this.#isBusy) this.#next()
   }
 
   /** Resolves when the queue has room. */
   async ready() {
-    while (this.#sending && this.#waitingLength >= FULL) await this.#sending
+    while (this.isFull) await this.#hurry()
+  }
+
+  /** Resolves when all messages are stored, or the writer has failed. */
+  async flush() {
+    while (this.#isBusy) await this.#hurry()
   }
 
   /** Closes the stream with its last append. Resolves when that is stored or has failed. @param {string[]} last */
   async close(...last) {
     if (this.#state === "open") {
+      for (const message of last) this.add(message)
       this.#state = "closing"
-      this.#waiting.push(...last)
-      if (!this.#sending) this.#next()
+      if (!this.#isBusy) this.#next()
     }
-    while (this.#sending) await this.#sending
+    await this.flush()
   }
 
   /** Stops writing, and leaves the stream as it is. */
   abandon() {
+    if (this.#state === "ended") return
     this.#state = "ended"
     this.#waiting = []
     this.#waitingLength = 0
-    clearTimeout(this.#heartbeat)
+    this.#isBusy = false
+    clearTimeout(this.#ticker)
+    clearTimeout(this.#pause)
+    this.#channel.leave()
+    this.feed.close()
+    this.#progress?.resolve()
   }
 
-  /** @param {unknown} error */
-  #fail(error) {
-    if (this.#state === "ended") return
-    this.abandon()
-    this.#options.onFailure(error)
+  /** Ends the wait for more messages, and resolves after the next append. */
+  #hurry() {
+    if (this.#pause && !this.#backoff) this.#send()
+    return (this.#progress ??= deferred()).promise
   }
 
-  /** Starts the next append, or the timer of the heartbeat. */
   #next() {
-    this.#sending = undefined
-    clearTimeout(this.#heartbeat)
-    if (this.#state === "ended") return
-    if (this.#state === "open" && !this.#waiting.length) {
-      this.#heartbeat = setTimeout(() => this.add(this.#options.heartbeat), this.#options.heartbeatMs)
-      return
-    }
+    this.#isBusy = this.#waiting.length > 0 || this.#state === "closing"
+    if (!this.#isBusy) return
+    const { flushMs } = this.#options
+    if (flushMs && this.#number > 1) this.#pause = setTimeout(this.#send, Math.max(0, this.#sentAt + flushMs - performance.now()))
+    else this.#send()
+  }
+
+  #send = () => {
+    if (this.#pause) clearTimeout(this.#pause)
+    this.#pause = undefined
+    // Some attempts go alone, in case that only the batch route fails.
+    if (this.#backoff && this.#backoff.failures % 4 === 0) sendAlone(this.#job)
+    else this.#channel.send(this.#job, !this.#backoff && (this.#number < 2 || this.#waitingLength >= BATCH))
+  }
+
+  #take() {
+    if (this.#state === "ended") return undefined
+    if (this.#entry) return this.#entry
     const messages = this.#batch()
-    const closes = this.#state === "closing" && !this.#waiting.length
-    const life = this.#life.retrying(this.#options.retryMs)
-    this.#sending = this.#append(messages, closes ? { "Stream-Closed": "true" } : {}, life)
-      .then(
-        () => (closes ? this.abandon() : undefined),
-        (error) => this.#fail(error),
-      )
-      .finally(() => this.#next())
+    const text = messages.length ? this.#options.join(messages) : undefined
+    const isFirst = this.#number === 0
+    this.#sentAt = performance.now()
+    return (this.#entry = {
+      stream: this.#life.batch?.name,
+      incarnation: this.#life.id,
+      contentType: text && this.#options.contentType,
+      text,
+      producer: { id: this.#producer, epoch: 0, seq: this.#number++ },
+      seq: isFirst ? "0" : undefined,
+      ifMatch: isFirst ? this.#opening?.ifMatch : undefined,
+      close: (this.#state === "closing" && !this.#waiting.length) || undefined,
+    })
   }
 
   #batch() {
@@ -138,23 +214,74 @@ class Writer {
     return this.#waiting.splice(0, count)
   }
 
-  /** @param {string[]} messages @param {Record<string, string>} extra @param {import("./lives.js").Life} life */
-  async #append(messages, extra, life) {
-    const body = messages.length ? this.#options.join(messages) : undefined
-    const headers = {
-      ...extra,
-      ...(body && { "Content-Type": this.#options.contentType }),
-      "Producer-Id": this.#producer,
-      "Producer-Epoch": "0",
-      "Producer-Seq": String(this.#number++),
-    }
-    const reply = await life.write({ method: "POST", headers, body, accept: [409, ...GONE] })
-    if (!reply.ok) {
-      const message = `POST ${life.stream.url}: ${reply.status} another client has closed, deleted or replaced the stream`
-      throw new AnswerError("replaced", message, { status: reply.status })
-    }
-    this.offset = reply.headers.get("stream-next-offset") ?? this.offset
+  /** @param {import("./channel.js").Outcome} outcome */
+  #settle(outcome) {
+    if (this.#state === "ended" || !this.#entry) return
+    if (outcome instanceof Error) return this.#retry(outcome)
+    const { text = "", close = false } = this.#entry
+    this.#entry = this.#backoff = undefined
+    // A repeated append gets 204 with the present end, which may be that of another client.
+    this.feed.publish(text, outcome.status === 200 || !text ? outcome.offset : undefined, close)
+    if (close) return this.abandon()
+    this.#next()
+    this.#progress?.resolve()
+    this.#progress = undefined
   }
+
+  /** @param {Failure} error */
+  #retry(error) {
+    if (error.code === "unavailable") {
+      this.#backoff ??= new Backoff(this.#opening ? this.#life.stream.retryMs : this.#options.retryMs)
+      const pause = this.#backoff.next(error.retryAfter)
+      if (pause !== undefined) return void (this.#pause = setTimeout(this.#send, pause))
+      this.feed.detach(error)
+    }
+    this.abandon()
+    const failure = explain(this.#life, error)
+    if (this.#opening && !isReplaced(failure)) this.#opening.error = failure
+    else this.#options.onFailure(failure)
+  }
+
+  #tickLater() {
+    const period = Math.min(TICK_MS, this.#options.heartbeatMs / 2)
+    this.#ticker = setTimeout(() => this.#tick(period), Math.ceil(period - (performance.now() % period)) + 1)
+  }
+
+  /** @param {number} period */
+  #tick(period) {
+    this.#tickLater()
+    if (this.#isBusy) return
+    const { heartbeat, heartbeatMs, flushMs = 0, watches } = this.#options
+    const now = performance.now()
+    if (now - this.#sentAt > heartbeatMs - period) this.add(heartbeat)
+    else if (watches && now - Math.max(this.#sentAt, this.#lookedAt) > Math.max(0.4 * TICK_MS, flushMs)) this.#look()
+  }
+
+  /** Looks at the stream. If it has changed, the result of a heartbeat shows how. */
+  #look() {
+    const [life, number] = [this.#life, this.#number]
+    this.#lookedAt = Infinity
+    this.#channel.send({
+      life,
+      take: () => ({ stream: life.batch?.name, incarnation: life.id, head: true }),
+      settle: (outcome) => {
+        this.#lookedAt = performance.now()
+        const hasChanged = outcome instanceof Error || outcome.closed || outcome.offset !== this.offset
+        if (hasChanged && number === this.#number && !this.#isBusy) this.add(this.#options.heartbeat)
+      },
+    })
+  }
+}
+
+/** Distinguishes an end by another client from a failure. @param {import("./lives.js").Life} life @param {Failure} error */
+function explain(life, error) {
+  const { status, problem } = error
+  const start = `POST ${life.stream.url}: ${status}`
+  if (life.id && problem === "sequence_gap") {
+    return new AnswerError("refused", `${start} the server has lost appends, as after a restore`, { status, problem })
+  }
+  if (!hasStatus(error, 409, ...GONE) && problem !== "stale_epoch") return error
+  return new AnswerError("replaced", `${start} another client has closed, deleted or replaced the stream`, { status, problem })
 }
 
 /** @param {unknown} error */

@@ -3,7 +3,9 @@
 "use strict"
 
 const { AnswerError } = require("../client/error.js")
-const { livePages, readPage, readable } = require("../client/pages.js")
+const { follow: followStream } = require("../client/follow.js")
+const { Outlet } = require("../client/outlet.js")
+const { readPage } = require("../client/pages.js")
 
 /** A producer is taken for dead after this number of missing heartbeats. */
 const MISSED_HEARTBEATS = 3
@@ -20,26 +22,43 @@ const lifeOf = (contentType) => /life="?(\w+)/.exec(contentType ?? "")?.[1]
  * @param {number} heartbeatMs
  * @returns {ReadableStream<string>}
  */
-function follow({ stream, contentType }, skip, heartbeatMs) {
-  return readable(async function* (signal) {
-    const first = await readPage(stream, "-1", { signal })
-    for await (const page of livePages(stream, first, { waitMs: heartbeatMs, signal })) {
-      if (page.silenceMs >= MISSED_HEARTBEATS * heartbeatMs) {
-        throw new Error(`${stream.url} is incomplete: its producer has ended without closing it`)
-      }
-      if (!page.text) continue
-      const life = lifeOf(page.headers.get("content-type"))
-      if (life && life !== lifeOf(contentType)) throw new AnswerError("replaced", `${stream.url} was replaced`)
-      /** @type {(string | { error: string })[]} */
-      const messages = JSON.parse(page.text)
-      for (const message of messages) {
-        if (typeof message !== "string") throw new Error(message.error)
-        const text = message.slice(skip)
-        skip -= message.length - text.length
-        if (text) yield text
-      }
+function follow(life, skip, heartbeatMs) {
+  const { url } = life.stream
+  /** @type {Outlet<string>} */
+  const outlet = new Outlet({ hasStrings: true })
+  const { signal } = outlet
+
+  /** @param {import("../client/pages.js").Page} page */
+  function checkPage({ text, headers }) {
+    const named = text && lifeOf(headers.get("content-type"))
+    if (named && named !== lifeOf(life.contentType)) throw new AnswerError("replaced", `${url} was replaced`)
+  }
+
+  /** @param {string} page */
+  function onText(page) {
+    let drained
+    for (const message of /** @type {(string | { error: string })[]} */ (JSON.parse(page))) {
+      if (typeof message !== "string") throw new Error(message.error)
+      const text = message.slice(skip)
+      skip -= message.length - text.length
+      drained = outlet.write(text) ?? drained
     }
-  })
+    return drained
+  }
+
+  /** @param {number} ms */
+  function onSilence(ms) {
+    if (ms >= MISSED_HEARTBEATS * heartbeatMs) throw new Error(`${url} is incomplete: its producer has ended without closing it`)
+  }
+
+  async function run() {
+    const first = await readPage(life.stream, "-1", { signal })
+    checkPage(first)
+    await followStream(life, first, { signal, waitMs: heartbeatMs, checkPage, onText, onSilence })
+    outlet.close()
+  }
+  run().catch((error) => outlet.fail(error))
+  return outlet.body
 }
 
 module.exports = { follow }

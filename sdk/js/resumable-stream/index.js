@@ -2,6 +2,7 @@
 // The functions of the npm package `resumable-stream`, with a Durable Streams server in place of Redis.
 "use strict"
 
+const { guardedOnError } = require("../client/error.js")
 const { create, find, replace, uniqueId } = require("../client/lives.js")
 const { follow } = require("./follower.js")
 const { produce } = require("./producer.js")
@@ -18,7 +19,7 @@ function createResumableStreamContext({ url, headers = {}, keyPrefix = "resumabl
     throw new TypeError("createResumableStreamContext needs the option `url`, such as http://localhost:4437/v1/stream")
   }
   const heartbeatMs = options.heartbeatMs ?? 10_000
-  const onError = options.onError ?? console.error
+  const onError = guardedOnError(options.onError ?? console.error)
   const waitUntil = options.waitUntil ?? (() => {})
   if (keyPrefix.split("/").some(isDots)) throw new TypeError(`keyPrefix cannot be ${JSON.stringify(keyPrefix)}`)
   const base = `${url.replace(/\/+$/, "")}/${encodeURI(keyPrefix).replace(/[#?]/g, encodeURIComponent)}`
@@ -26,7 +27,7 @@ function createResumableStreamContext({ url, headers = {}, keyPrefix = "resumabl
   /** @param {string} id */
   function locate(id) {
     if (isDots(id)) throw new TypeError(`a stream cannot have the id ${JSON.stringify(id)}`)
-    return { url: `${base}/${encodeURIComponent(id)}`, headers, retryMs: RETRY_MS }
+    return { url: `${base}/${encodeURIComponent(id)}`, headers: Object.fromEntries(new Headers(headers)), retryMs: RETRY_MS }
   }
 
   /** @param {typeof create} makeLife @param {string} id @param {() => ReadableStream<string>} makeStream */

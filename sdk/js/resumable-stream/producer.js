@@ -5,6 +5,7 @@
 // life, and an object is the error with which the source has ended.
 "use strict"
 
+const { track } = require("../client/running.js")
 const { toJson } = require("../client/text.js")
 const { Writer } = require("../client/writer.js")
 
@@ -78,7 +79,9 @@ async function produce(life, makeStream, { contentType, heartbeatMs, onError }) 
       if (isRead) copy.error(error)
     }
   }
-  return { stream, stored: run() }
+  /** @type {() => void} */
+  const untrack = track(() => writer.close(toJson({ error: "its producer was shut down" })).then(untrack))
+  return { stream, stored: run().finally(untrack) }
 }
 
 module.exports = { produce }

@@ -89,7 +89,8 @@ class Proxy {
         agent: this.#agent,
         method: incoming.method,
         path: incoming.url,
-        headers: incoming.rawHeaders,
+        // Faults belong to the path of a stream, so clients must not learn of the batch route.
+        headers: incoming.rawHeaders.filter((_, at, all) => all[at - (at % 2)].toLowerCase() !== "stream-batch"),
       })
       forwarded.once("response", resolve).once("error", reject)
       outgoing.once("close", () => forwarded.destroy())

@@ -81,7 +81,7 @@ async function start(answers = create(), name = randomUUID()) {
 describe("events", () => {
   test("line ends and the borders of pieces do not matter, and every reader gets the same bytes", async () => {
     const { name, write, controller, response } = await start()
-    const text = "\ufeff: ping\r\n\r\nevent: a\r\ndata: ä🌊\r\ndata: 2\r\n\r\n\n\ndata: b\r\rid: own\ndata: c\n\ndata: last"
+    const text = "\ufeff: ping\r\n\r\nevent: a\r\ndata: ä🌊\r\ndata: 2\r\n\r\n\n\ndata: b\r\rid: own\ndata: c\n\ndata: last\n"
     for (const byte of new TextEncoder().encode(text)) write(Uint8Array.of(byte))
     controller.close()
     const first = await response.text()
@@ -130,7 +130,7 @@ describe("events", () => {
 
   const [stopped, failed] = ['"The answer was stopped."', '"The answer failed."']
   const openai = (code, message) =>
-    `event: error\ndata: {"type":"error","code":"${code}","message":${message},"param":null,"error":{"type":"server_error","code":"${code}","message":${message}}}`
+    `event: error\ndata: {"type":"error","code":"${code}","message":${message},"param":null,"sequence_number":2147483647,"error":{"type":"server_error","code":"${code}","message":${message}}}`
   const anthropic = (code, message) =>
     `event: error\ndata: {"type":"error","error":{"type":"api_error","code":"${code}","message":${message}}}`
   const agUi = (code, message) => `data: {"type":"RUN_ERROR","message":${message},"code":"${code}"}`
@@ -347,7 +347,7 @@ describe("mistakes", () => {
       ["a", "b/c"],
       ["a", ".."],
       ["a", undefined],
-      ["a", 1],
+      ["a", 1.5],
       ["a\n"],
       ["\ud800"],
       undefined,

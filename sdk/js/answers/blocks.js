@@ -1,0 +1,46 @@
+// @ts-check
+// The blocks that the package adds to a stored answer. sdk/FORMAT.md specifies them.
+"use strict"
+
+const { parseObject, toJson } = require("../client/text.js")
+const { isEnding } = require("./endings.js")
+const { Splitter } = require("./events.js")
+
+/** @typedef {{ writer?: string, key?: string | null, hook?: number }} Note `hook` is the time limit of `onEnd`, in seconds. */
+
+const OPENER = ": streamkeeper\n"
+const HEARTBEAT = ": heartbeat\n"
+const WRAPPER = "event: streamkeeper\ndata: "
+
+/** @param {"note" | "exact" | "ending"} word @param {string} value */
+const directive = (word, value) => `: streamkeeper ${word} ${value}\n`
+
+/** The word and the value of a directive. A last event has its code as the word. @param {string} block @returns {(string | undefined)[]} */
+const parseDirective = (block) => /^: streamkeeper (\w+) ?([^\n]*)/.exec(block)?.slice(1) ?? []
+
+/** @param {Note} note */
+const noteBlock = (note) => directive("note", toJson(note))
+
+/** @param {string} block @returns {Note | undefined} */
+function noteOf(block) {
+  const [word, value = ""] = parseDirective(block)
+  return word === "note" ? parseObject(value) : undefined
+}
+
+/** The ending that a block stores, or asks the writer for. @param {string} block */
+function endingOf(block) {
+  const [word, value] = parseDirective(block)
+  const code = word === "ending" ? value : word
+  return isEnding(code) ? code : undefined
+}
+
+/** The block that stands for any text in an exact answer. @param {string} text */
+const wrap = (text) => `${WRAPPER}${JSON.stringify(text)}\n`
+
+/** The text that a block of an exact answer stands for. @param {string} block @returns {string} */
+const unwrap = (block) => (block.startsWith(WRAPPER) ? JSON.parse(block.slice(WRAPPER.length)) : `${block}\n`)
+
+/** A block of an exact answer as a client parses it. @param {string} block */
+const parsed = (block) => new Splitter().push(unwrap(block).replace(/^\ufeff/, ""))[0] ?? ""
+
+module.exports = { HEARTBEAT, OPENER, directive, endingOf, noteBlock, noteOf, parseDirective, parsed, unwrap, wrap }

@@ -1,0 +1,118 @@
+// @ts-check
+// A question under a name that has an answer waits in the stream NAME/.next until it has a response. So a refused question
+// leaves the previous answer, and stops, reloads and newer questions still find the waiting one.
+"use strict"
+
+const { hasStatus } = require("../client/error.js")
+const { create, find, replace } = require("../client/lives.js")
+const { sleep } = require("../client/time.js")
+const { noteBlock } = require("./blocks.js")
+const { CONTENT_TYPE, halt, join, open, outcomeOf } = require("./stored.js")
+
+/** @typedef {import("../client/request.js").Stream} Stream */
+/** @typedef {import("../client/lives.js").Life} Life */
+
+/** Period of the owner's reads. They also keep the marker from expiring. */
+const WATCH_MS = 400
+
+/** Longest pause between two looks of a waiting reader. */
+const WAIT_MS = 200
+
+/** @param {Stream} stream */
+const markerOf = (stream) => ({ ...stream, url: `${stream.url}/.next` })
+
+/** Grants, quotas or the length of a name may allow an answer, and not its marker. @param {unknown} error @returns {undefined} */
+function ignoreRefusal(error) {
+  if (!hasStatus(error, 400, 403, 404, 414, 507)) throw error
+}
+
+/** @param {Stream} stream of the answer */
+const openMarker = (stream) => open(markerOf(stream), {}).catch(ignoreRefusal)
+
+/** Whether a question waits. This does not keep the marker of a dead process alive. @param {Stream} stream */
+const hasMarker = (stream) => find(markerOf(stream)).catch(ignoreRefusal).then(Boolean)
+
+/** Resolves when no question waits. @param {Stream} stream @param {AbortSignal} [signal] */
+async function untilUnmarked(stream, signal) {
+  for (let pause = 10; !signal?.aborted && (await hasMarker(stream)); pause *= 2) await sleep(Math.min(pause, WAIT_MS), signal)
+}
+
+/** Stops the question that waits, if there is one. @param {Stream} stream */
+async function stopMarked(stream) {
+  const marker = await openMarker(stream)
+  if (marker) await halt(marker, "stopped")
+}
+
+class Marker {
+  #previous
+  #stream
+  #writer
+  #shape
+  #removed = new AbortController()
+  /** It never rejects. @type {Promise<unknown> | undefined} */
+  #watching
+
+  /** @param {Life} previous @param {import("./options.js").Settings} settings @param {import("./blocks.js").Note} note */
+  constructor(previous, { deadAfterMs, retryMs }, { writer, key }) {
+    this.#previous = previous.retrying(retryMs)
+    this.#stream = markerOf(previous.stream)
+    this.#writer = writer
+    this.#shape = { contentType: CONTENT_TYPE, ttl: Math.ceil(deadAfterMs / 1000), body: join([noteBlock({ writer, key })]) }
+  }
+
+  /**
+   * Creates the marker, in place of that of an older question.
+   *
+   * @param {(other: import("./stored.js").Stored) => boolean} isSame whether the older question is this one
+   * @returns {Promise<"placed" | "repeated" | undefined>} nothing if the server refuses it
+   */
+  async place(isSame) {
+    try {
+      if (await create(this.#stream, this.#shape)) return "placed"
+      const other = await open(this.#stream, {})
+      if (other?.note?.writer === this.#writer) return "placed"
+      if (other && isSame(other)) return "repeated"
+      await replace(this.#stream, this.#shape)
+      return "placed"
+    } catch (error) {
+      return ignoreRefusal(error)
+    }
+  }
+
+  /** The ending of the question, if it has one. @returns {Promise<"stopped" | "replaced" | undefined>} */
+  async look() {
+    const { stream, id } = this.#previous
+    const marker = await openMarker(stream)
+    if (marker?.note?.writer !== this.#writer) {
+      // A newer question counts only when it has taken the name: it may be refused.
+      if (((await find(stream))?.id ?? id) !== id) return "replaced"
+      if (!marker && !this.#removed.signal.aborted) await create(this.#stream, this.#shape)
+    }
+    return marker && (await outcomeOf(marker)) === "stopped" ? "stopped" : undefined
+  }
+
+  /** Resolves when the question has an ending, or the marker is removed. */
+  watch() {
+    const { signal } = this.#removed
+    const watch = async () => {
+      do await sleep(WATCH_MS, signal)
+      while (!signal.aborted && !(await this.look()))
+    }
+    const watching = watch()
+    this.#watching = watching.catch(() => {})
+    return watching
+  }
+
+  /** Deletes the marker, and returns whether it was stopped. */
+  async remove() {
+    if (this.#removed.signal.aborted) return false
+    this.#removed.abort()
+    await this.#watching
+    const marker = await open(this.#stream, {})
+    if (!marker || marker.note?.writer !== this.#writer) return false
+    await marker.life.delete()
+    return (await outcomeOf(marker)) === "stopped"
+  }
+}
+
+module.exports = { Marker, hasMarker, openMarker, stopMarked, untilUnmarked }

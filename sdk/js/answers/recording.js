@@ -1,0 +1,257 @@
+// @ts-check
+// The writing half of one answer. However it ends, the steps are the same: abort the model, store what there is, run the
+// hook, close the stream.
+"use strict"
+
+const { AnswerError, isAbort } = require("../client/error.js")
+const { uniqueId } = require("../client/lives.js")
+const { track } = require("../client/running.js")
+const { deferred, sleep, within } = require("../client/time.js")
+const { Writer, isReplaced } = require("../client/writer.js")
+const { HEARTBEAT, OPENER, directive, parsed } = require("./blocks.js")
+const { Cutter } = require("./cutters.js")
+const { MESSAGES, detect, lastBlocks } = require("./endings.js")
+const { CONTENT_TYPE, end, join, open, outcomeOf, whyGone } = require("./stored.js")
+
+/** @typedef {import("../client/lives.js").Life} Life */
+/** @typedef {import("../answers").EndReason} Reason */
+/** @typedef {{ reason: Reason, error?: unknown }} Cause */
+
+/**
+ * @typedef {object} Options
+ * @property {unknown} [name] for messages
+ * @property {(cause: Cause) => unknown} [onEnd]
+ * @property {(block: string) => string} [map] changes a block before it is stored
+ */
+
+/** Time for a response to end by itself after the abort, so that its callbacks run. Then it is cancelled. */
+const GRACE_MS = 200
+
+/** A source that never waits for I/O would hold up all appends and stops. It is paused after this time. */
+const TURN_MS = 50
+
+class Recording {
+  #settings
+  #options
+  #format
+  #untrack
+  #aborted = new AbortController()
+  /** @type {"starting" | "running" | "ending"} */
+  #state = "starting"
+  #ended = /** @type {typeof deferred<Reason>} */ (deferred)()
+  /** @type {Writer | undefined} */
+  #writer
+  /** The cause of the writer's failure, once it has failed. @type {Promise<Cause> | undefined} */
+  #failure
+  /** @type {{ reader: ReadableStreamDefaultReader<Uint8Array>, cutter: Cutter, copied: Promise<void> } | undefined} */
+  #source
+  /** Writes besides the appends, one after the other. It never rejects. @type {Promise<unknown>} */
+  #chores = Promise.resolve()
+
+  producer = uniqueId()
+  signal = this.#aborted.signal
+  /** Resolves with the reason after the stream is closed. */
+  ended = this.#ended.promise
+  /** Set by `begin`. @type {Life | undefined} */
+  life
+
+  /** @param {import("./options.js").Settings} settings @param {Options} [options] */
+  constructor(settings, options = {}) {
+    this.#settings = settings
+    this.#options = options
+    this.#format = settings.format
+    this.#untrack = track(() => this.end("interrupted"), options.onEnd ? settings.endMs : 0)
+  }
+
+  /** The acknowledged appends, for the first client. */
+  get feed() {
+    return this.#writer?.feed
+  }
+
+  /**
+   * Writes and reads once, so that a missing grant is found before the model is asked. Unless it returns true, the recording
+   * is abandoned: another client has taken or ended the stream.
+   *
+   * @param {Life} life
+   * @param {{ ifMatch?: string }} [condition]
+   */
+  async begin(life, condition) {
+    if (this.#state === "ending") {
+      await end(life, await this.ended, this.#format, condition?.ifMatch)
+      return false
+    }
+    const { heartbeatMs, retryMs, flushMs } = this.#settings
+    const format = { contentType: CONTENT_TYPE, join, heartbeat: HEARTBEAT, producer: this.producer }
+    const onFailure = (/** @type {unknown} */ error) => this.#onFailure(life, writer, error)
+    /** @type {Writer} */
+    const writer = new Writer(life, { ...format, heartbeatMs, retryMs, flushMs, watches: true, onFailure })
+    this.#writer = writer
+    try {
+      const [stored] = await Promise.all([open(life.stream, {}, life.offset), writer.open(OPENER, condition)])
+      // Servers before 0.1.2 name a life only in a read.
+      this.life = life.id ? life : stored?.life
+      if (stored && !stored.page.isClosed && writer.isOpen && this.#state === "starting") this.#state = "running"
+      return this.#state === "running"
+    } finally {
+      if (this.#state === "starting") this.abandon()
+    }
+  }
+
+  /**
+   * Stores a body, and closes the stream. Never rejects.
+   *
+   * @param {Pick<Response, "body">} response
+   * @param {string} [exactType] its content type, if its bytes must stay as they are
+   */
+  record({ body }, exactType) {
+    try {
+      if (!body) throw new AnswerError("not_event_stream", "the response has no body")
+      const [reader, cutter] = [body.getReader(), new Cutter(exactType)]
+      if (exactType) this.#writer?.add(directive("exact", exactType))
+      this.#source = { reader, cutter, copied: this.#copy(reader, cutter, Boolean(exactType)) }
+      if (this.#state === "ending") return this.#closeSource().then(() => this.ended)
+    } catch (error) {
+      this.fail(error)
+    }
+    return this.ended
+  }
+
+  /** Reports an error, and ends the answer after the events so far. Never rejects. @param {unknown} error */
+  fail(error) {
+    if (!(this.signal.aborted && isAbort(error))) this.#settings.onError(error)
+    return this.end("failed", error)
+  }
+
+  /** Ends the answer, unless it is ending already. Never rejects. @param {Reason} reason @param {unknown} [error] */
+  end(reason, error) {
+    if (this.#state === "ending") return this.ended
+    this.#state = "ending"
+    if (reason !== "done") this.abortModel(reason)
+    this.#finish({ reason, error }).then(this.#ended.resolve).finally(this.#untrack)
+    return this.ended
+  }
+
+  /** Frameworks know an abort by the name of its reason. @param {import("./endings.js").Ending} ending */
+  abortModel(ending) {
+    this.#aborted.abort(new DOMException(MESSAGES[ending], "AbortError"))
+  }
+
+  /** Gives up an answer that has not begun, without a hook or a last event. */
+  abandon() {
+    if (this.#state === "ending") return
+    this.#state = "ending"
+    this.#writer?.abandon()
+    this.#untrack()
+    this.#ended.resolve("replaced")
+  }
+
+  /** Runs a write after the earlier ones, and before the stream is closed. @param {() => Promise<void>} write */
+  chore(write) {
+    const written = this.#chores.then(write)
+    // The caller may not wait for it.
+    this.#chores = written.catch(this.#settings.onError)
+    return written
+  }
+
+  /** The reason for which the stream has refused this writer, if it has. */
+  async refusal() {
+    return (await this.#failure)?.reason
+  }
+
+  /** Never rejects. @param {ReadableStreamDefaultReader<Uint8Array>} reader @param {Cutter} cutter @param {boolean} isExact */
+  async #copy(reader, cutter, isExact) {
+    const [writer, { map }] = [this.#writer, this.#options]
+    const emit = (/** @type {string} */ block) => {
+      this.#format ??= detect([isExact ? parsed(block) : block])
+      writer?.add(map ? map(block) : block)
+    }
+    try {
+      for (let piece = await reader.read(), pausedAt = 0; !piece.done; piece = await reader.read()) {
+        const isBehind = writer?.hasUnsent
+        if (this.#state === "running") cutter.push(piece.value, emit)
+        if (writer?.isFull) await writer.ready()
+        if (this.#state !== "running" || (isBehind && performance.now() - pausedAt > TURN_MS)) {
+          await sleep(0)
+          pausedAt = performance.now()
+        }
+      }
+      if (this.#state === "running") cutter.end(emit)
+      this.end("done")
+    } catch (error) {
+      this.fail(error)
+    }
+  }
+
+  /** @param {Life} life @param {Writer} writer @param {unknown} error */
+  #onFailure(life, writer, error) {
+    if (this.#state === "starting") return
+    this.#failure = causeOf(life, writer, error).then((cause) => {
+      if (cause.error) this.#settings.onError(cause.error)
+      return cause
+    })
+    this.end(isReplaced(error) ? "stopped" : "failed")
+  }
+
+  /** Never rejects. @param {Cause} own the cause, unless the writer fails */
+  async #finish(own) {
+    const { onEnd } = this.#options
+    if (own.reason !== "done") await this.#closeSource()
+    if (onEnd) await this.#writer?.flush()
+    let cause = (await this.#failure) ?? own
+    if (onEnd) await this.#runHook(onEnd, cause)
+    await this.#chores
+    await this.#writer?.close(...(cause.reason === "done" ? [] : lastBlocks(cause.reason, this.#format)))
+    const failure = await this.#failure
+    if (failure && this.life) {
+      // A stop that comes during the hook is too late.
+      if (!onEnd || failure.error) cause = failure
+      // The failure is reported. If this fails too, readers notice that the heartbeats are missing.
+      await end(this.life, cause.reason === "unavailable" ? "failed" : cause.reason, this.#format).catch(() => {})
+    }
+    await this.#chores
+    return cause.reason
+  }
+
+  async #closeSource() {
+    if (!this.#source) return
+    const { reader, cutter, copied } = this.#source
+    if (cutter.isUnframed) {
+      const advice = "Events end with an empty line. Give other text the type text/plain or application/x-ndjson"
+      this.#settings.onError(
+        new AnswerError("not_event_stream", `the body had no complete event, so its text was dropped. ${advice}`),
+      )
+    }
+    await within(GRACE_MS, copied)
+    // It rejects for a body that has failed, which is reported already.
+    await within(GRACE_MS, reader.cancel(this.signal.reason)).catch(() => {})
+  }
+
+  /** @param {NonNullable<Options["onEnd"]>} onEnd @param {Cause} cause */
+  async #runHook(onEnd, cause) {
+    const { endMs, onError } = this.#settings
+    if (await within(endMs, Promise.resolve(cause).then(onEnd).catch(onError))) return
+    const message = `\`onEnd\` of ${JSON.stringify(this.#options.name)} takes longer than \`endTimeout\` (${endMs / 1000} s)`
+    onError(new DOMException(`${message}. The answer ends without it`, "TimeoutError"))
+  }
+}
+
+/** Finds out why an append was refused. Never rejects. @param {Life} life @param {Writer} writer @param {unknown} error @returns {Promise<Cause>} */
+async function causeOf(life, writer, error) {
+  if (!isReplaced(error)) return { reason: Object(error).code === "unavailable" ? "unavailable" : "failed", error }
+  try {
+    const rest = await open(life.stream, {}, writer.offset)
+    const outcome = rest ? ((await outcomeOf(rest)) ?? "replaced") : await whyGone(life)
+    // A browser with a signed URL stops an answer by a plain close.
+    const reason = outcome === "done" ? "stopped" : outcome
+    const isIntended = reason === "stopped" || reason === "replaced" || (reason === "lost" && !writer.wasAway)
+    if (isIntended) return { reason }
+    return {
+      reason,
+      error: new AnswerError("refused", `${life.stream.url} has ended as ${reason} while it was written`, { cause: error }),
+    }
+  } catch (error) {
+    return { reason: "failed", error }
+  }
+}
+
+module.exports = { Recording }

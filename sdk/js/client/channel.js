@@ -1,0 +1,176 @@
+// @ts-check
+// Sends the appends of all writers that have the same server and the same credentials in shared requests.
+"use strict"
+
+const { AnswerError } = require("./error.js")
+const { attempt, describe } = require("./request.js")
+const { parseObject } = require("./text.js")
+const { canShare } = require("./transport.js")
+
+/** @typedef {import("./lives.js").Life} Life */
+
+/**
+ * @typedef {object} Entry An append, or with `head` a look at the stream, as the batch route takes it.
+ * @property {string} [stream]
+ * @property {string} [incarnation]
+ * @property {string} [contentType]
+ * @property {string} [text]
+ * @property {{ id: string, epoch: number, seq: number }} [producer]
+ * @property {string} [ifMatch]
+ * @property {string} [seq]
+ * @property {boolean} [close]
+ * @property {boolean} [head]
+ */
+
+/** @typedef {{ status: number, offset?: string, closed?: boolean }} Result */
+/** @typedef {Result | import("./error.js").Failure} Outcome */
+
+/**
+ * @typedef {object} Job
+ * @property {Life} life
+ * @property {() => Entry | undefined} take is called when the request leaves, so the entry has all that waits by then
+ * @property {(outcome: Outcome) => void} settle
+ */
+
+/** Least time between two shared requests. A request costs as much as several tokens. */
+const PACE_MS = 12
+
+/** Shared requests in flight. Beyond them entries wait, so requests grow under overload. Urgent ones may double it. */
+const IN_FLIGHT = 4
+
+/** Characters of a request. Even at three bytes each, they pass the 1 MB that nginx allows. */
+const REQUEST_LENGTH = 1 << 18
+
+/** Characters of an entry besides its name and text. This also keeps a request below the server's 1,000 entries. */
+const ENTRY_LENGTH = 270
+
+/** Time with single appends after the batch route was refused, as by a gateway or an older node. */
+const SINGLE_MS = 5000
+
+/** @type {Map<string, Channel>} */
+const channels = new Map()
+
+/** Runs a function after the events that are due now, whose tokens can then share its request. @type {(run: () => void) => unknown} */
+const soon = globalThis.process?.versions?.node && canShare ? (Reflect.get(globalThis, "setImmediate") ?? setTimeout) : setTimeout
+
+class Channel {
+  #key
+  #route
+  #writers = 0
+  /** @type {Job[]} */
+  #waiting = []
+  #isUrgent = false
+  #isDue = false
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer
+  #inFlight = 0
+  #sentAt = -Infinity
+  #singleUntil
+  #longest = REQUEST_LENGTH
+
+  /** @param {string} key @param {Life} life */
+  constructor(key, { batch, stream }) {
+    this.#key = key
+    this.#route = { ...stream, url: batch?.url ?? "" }
+    this.#singleUntil = batch ? -Infinity : Infinity
+  }
+
+  /** The channel for one more writer, which calls `leave` at its end. @param {Life} life */
+  static join(life) {
+    const key = canShare && life.batch ? JSON.stringify([life.batch.url, life.stream.headers]) : ""
+    const channel = channels.get(key) ?? new Channel(key, life)
+    if (key) channels.set(key, channel)
+    channel.#writers++
+    return channel
+  }
+
+  leave() {
+    if (--this.#writers === 0) channels.delete(this.#key)
+  }
+
+  /** @param {Job} job @param {boolean} [isUrgent] whether it must not wait for others */
+  send(job, isUrgent) {
+    if (isUrgent) this.#waiting.unshift(job)
+    else this.#waiting.push(job)
+    this.#isUrgent ||= Boolean(isUrgent)
+    if (isUrgent || !this.#timer) this.#schedule()
+  }
+
+  #schedule() {
+    if (this.#isDue || !this.#waiting.length || this.#inFlight >= (this.#isUrgent ? 2 : 1) * IN_FLIGHT) return
+    const pause = this.#isUrgent || this.#writers < 2 ? 0 : this.#sentAt + PACE_MS - performance.now()
+    this.#isDue = pause <= 0
+    if (this.#isDue) soon(this.#flush)
+    else this.#timer ??= setTimeout(this.#flush, Math.ceil(pause))
+  }
+
+  #flush = () => {
+    clearTimeout(this.#timer)
+    this.#timer = undefined
+    this.#isDue = false
+    this.#sentAt = performance.now()
+    const isSingle = this.#sentAt < this.#singleUntil || this.#writers < 2
+    const [jobs, entries] = /** @type {[Job[], Entry[]]} */ ([[], []])
+    let [taken, length] = [0, 0]
+    while (taken < this.#waiting.length && length < this.#longest) {
+      const job = this.#waiting[taken++]
+      const entry = job.take()
+      if (!entry) continue
+      const own = ENTRY_LENGTH + (entry.stream?.length ?? 0) + (entry.text?.length ?? 0)
+      if (isSingle || own > this.#longest / 8) {
+        sendAlone(job)
+      } else {
+        length += own
+        jobs.push(job)
+        entries.push(entry)
+      }
+    }
+    this.#waiting.splice(0, taken)
+    this.#isUrgent = this.#waiting.length > 0
+    if (jobs.length) this.#post(jobs, JSON.stringify({ entries }))
+    this.#schedule()
+  }
+
+  /** Never rejects. @param {Job[]} jobs @param {string} body */
+  async #post(jobs, body) {
+    this.#inFlight++
+    const headers = { "Content-Type": "application/json" }
+    const reply = await attempt(this.#route, { method: "POST", headers, body, isFrequent: true })
+    this.#inFlight--
+    const results = reply instanceof Error ? undefined : parseObject(reply.text)?.results
+    if (Array.isArray(results) && results.length === jobs.length && results.every((result) => result?.status >= 200)) {
+      jobs.forEach(({ life, settle }, at) =>
+        settle(results[at].status < 300 ? results[at] : describe(life.stream, "POST", results[at])),
+      )
+    } else if (reply instanceof AnswerError && reply.code === "unavailable") {
+      for (const job of jobs) job.settle(reply)
+    } else {
+      if (reply.status === 413) this.#longest = Math.min(this.#longest, body.length / 2)
+      else this.#singleUntil = performance.now() + SINGLE_MS
+      for (const job of jobs) sendAlone(job)
+    }
+    this.#schedule()
+  }
+}
+
+/** Sends an entry as the request that every server of the protocol knows. Never rejects. @param {Job} job */
+async function sendAlone({ life, take, settle }) {
+  const entry = take()
+  if (!entry) return
+  const init = { method: entry.head ? "HEAD" : "POST", headers: headersOf(entry), body: entry.text, isFrequent: true }
+  const reply = await attempt(life.stream, life.bound(init))
+  if (reply instanceof Error) return settle(reply)
+  const { status, headers } = reply
+  settle({ status, offset: headers.get("stream-next-offset") ?? undefined, closed: headers.get("stream-closed") === "true" })
+}
+
+/** @param {Entry} entry @returns {Record<string, string>} */
+const headersOf = ({ contentType, producer, ifMatch, seq, close }) => ({
+  ...(contentType && { "Content-Type": contentType }),
+  ...(producer && { "Producer-Id": producer.id, "Producer-Epoch": `${producer.epoch}`, "Producer-Seq": `${producer.seq}` }),
+  ...(ifMatch && { "If-Match": ifMatch }),
+  ...(seq && { "Stream-Seq": seq }),
+  ...(close && { "Stream-Closed": "true" }),
+})
+
+module.exports = { Channel, headersOf, sendAlone }

@@ -1,0 +1,227 @@
+// @ts-check
+// Follows a stream by the cheapest way: the feed of a writer in this process, one connection of server-sent events, or
+// long-polls. The first two only carry data. Whenever they end, a long-poll finds out why.
+"use strict"
+
+const { Feed } = require("./feed.js")
+const { readPage } = require("./pages.js")
+const { Decoder, parseObject } = require("./text.js")
+const { deferred } = require("./time.js")
+const { exchange } = require("./transport.js")
+
+/** @typedef {import("./lives.js").Life} Life */
+/** @typedef {Pick<import("./pages.js").Page, "text" | "offset" | "isClosed" | "isUpToDate">} Start */
+
+/**
+ * @typedef {object} Options
+ * @property {AbortSignal} signal
+ * @property {number} waitMs time of one long-poll
+ * @property {(text: string, offset: string) => unknown} onText returns a promise to pause
+ * @property {(ms: number, offset: string) => unknown} [onSilence] gets the time without data during which the server was
+ *   reachable: while it is away, the writer cannot send heartbeats either
+ * @property {(page: import("./pages.js").Page) => void} [checkPage]
+ * @property {Feed} [feed] of a writer that belongs to the same request
+ */
+
+/** The server sends a first event at once. Without it in this time, a proxy holds the events back. */
+const FIRST_EVENT_MS = 1000
+
+/** Time with long-polls after a connection that has brought no event. */
+const POLLING_MS = 30_000
+
+class Follower {
+  #life
+  #options
+  #isClosed = false
+  #isUpToDate = false
+  #heardAt = performance.now()
+  #pollsUntil = -Infinity
+  /** @type {string | null} */
+  #cursor = null
+  /** @type {unknown} */
+  #paused
+  offset = ""
+  /** Leaves the feed or the connection. @type {(error?: unknown) => void} */
+  detach = () => {}
+
+  /** @param {Life} life @param {Options} options */
+  constructor(life, options) {
+    this.#life = life
+    this.#options = options
+  }
+
+  /** @param {Start} page */
+  async run(page) {
+    const { signal } = this.#options
+    this.#isUpToDate = page.isUpToDate
+    this.accept(page.text, page.offset, page.isClosed)
+    for (let mayListen = true; ; ) {
+      if (this.#paused) await this.#resume()
+      if (this.#isClosed || signal.aborted) return
+      const feed = this.#feed()
+      if (mayListen && (feed || this.#mayConnect())) {
+        await this.#listen(feed)
+        mayListen = !feed && Boolean(this.#feed())
+      } else {
+        mayListen = await this.#poll()
+      }
+    }
+  }
+
+  /** @param {string} text @param {string} offset @param {boolean} isClosed */
+  accept(text, offset, isClosed) {
+    this.offset = offset
+    this.#isClosed = isClosed
+    try {
+      const result = text && this.#options.onText(text, offset)
+      if (result instanceof Promise) this.#paused = result
+    } catch (error) {
+      // The caller may be a writer, which must not fail for its readers.
+      this.#paused = Promise.reject(error)
+    }
+    if (this.#paused || isClosed) this.detach()
+  }
+
+  async #resume() {
+    await this.#paused
+    this.#paused = undefined
+    this.#heardAt = performance.now()
+  }
+
+  /** The feed of the stream, if this reader is not behind it. */
+  #feed() {
+    const feed = this.#options.feed ?? Feed.of(this.#life)
+    return feed?.isOpen && this.offset >= feed.offset ? feed : undefined
+  }
+
+  /** The events of other servers do not show that a stream was replaced. */
+  #mayConnect() {
+    return Boolean(this.#life.id) && this.#isUpToDate && performance.now() >= this.#pollsUntil
+  }
+
+  /** Returns whether there was data. */
+  async #poll() {
+    const { signal, waitMs, onSilence, checkPage } = this.#options
+    const page = await readPage(this.#life.stream, this.offset, {
+      waitMs,
+      signal,
+      cursor: this.#cursor,
+      isKnown: !!this.#life.id,
+    })
+    checkPage?.(page)
+    this.#cursor = page.headers.get("stream-cursor")
+    this.#isUpToDate = page.isUpToDate
+    this.accept(page.text, page.offset, page.isClosed)
+    if (page.text || page.isRepeated || page.isClosed) this.#heardAt = performance.now()
+    else await onSilence?.(performance.now() - this.#heardAt, this.offset)
+    return Boolean(page.text)
+  }
+
+  /** @param {Feed | undefined} feed */
+  async #listen(feed) {
+    const { signal } = this.#options
+    const ended = /** @type {typeof deferred<unknown>} */ (deferred)()
+    let leave = () => void feed?.listeners.delete(this)
+    const abort = () => this.detach()
+    this.detach = (error) => {
+      this.detach = () => {}
+      leave()
+      ended.resolve(error)
+    }
+    signal.addEventListener("abort", abort)
+    if (feed) feed.listeners.add(this)
+    else leave = this.#connect()
+    const error = await ended.promise
+    signal.removeEventListener("abort", abort)
+    if (error) throw error
+    if (feed) this.#heardAt = performance.now()
+  }
+
+  /** Reads server-sent events until they pause for longer than a heartbeat. Returns the function that disconnects. */
+  #connect() {
+    const { url, headers } = this.#life.stream
+    const isLocal = Boolean(Feed.of(this.#life))
+    let [isConnected, hasEvent] = [true, false]
+    const end = () => isConnected && this.detach()
+    const events = new Events((text, offset, isClosed) => {
+      if (!isConnected) return
+      hasEvent = true
+      if (text) this.#heardAt = performance.now()
+      this.accept(text, offset, isClosed)
+      if (isLocal && this.#feed()) end()
+    })
+    const check = () => {
+      const left = this.#heardAt + 1.2 * this.#options.waitMs - performance.now()
+      if (hasEvent && left > 0) timer = setTimeout(check, Math.ceil(left))
+      else end()
+    }
+    let timer = setTimeout(check, Math.min(FIRST_EVENT_MS, 1.2 * this.#options.waitMs))
+    const target = `${url}?${new URLSearchParams({ offset: this.offset, live: "sse" })}`
+    const outgoing = { method: "GET", headers: { ...headers, "accept-encoding": "identity" }, isFrequent: true }
+    const abort = exchange(target, outgoing, {
+      onHead: (status, head) => (status !== 200 || head.has("stream-sse-data-encoding")) && end(),
+      onData: (bytes) => events.push(bytes),
+      onEnd: end,
+    })
+    return () => {
+      isConnected = false
+      if (!hasEvent) this.#pollsUntil = performance.now() + POLLING_MS
+      clearTimeout(timer)
+      abort()
+      return undefined
+    }
+  }
+}
+
+/** Decodes a live read. Data counts only with the control event after it, which has its offset. */
+class Events {
+  #decoder = new Decoder()
+  #onPage
+  #line = ""
+  #isControl = false
+  /** @type {string | undefined} */
+  #data
+
+  /** @param {(text: string, offset: string, isClosed: boolean) => void} onPage */
+  constructor(onPage) {
+    this.#onPage = onPage
+  }
+
+  /** @param {Uint8Array} bytes */
+  push(bytes) {
+    const lines = this.#decoder.push(bytes).split("\n")
+    lines[0] = this.#line + lines[0]
+    this.#line = lines.pop() ?? ""
+    for (const line of lines) {
+      if (line.startsWith("event:")) this.#isControl = !line.endsWith("data")
+      if (!line.startsWith("data:")) continue
+      const value = line.slice(line[5] === " " ? 6 : 5)
+      if (this.#isControl) this.#control(parseObject(value) ?? {})
+      else this.#data = this.#data === undefined ? value : `${this.#data}\n${value}`
+    }
+  }
+
+  /** @param {Record<string, unknown>} control */
+  #control({ streamNextOffset, streamClosed }) {
+    if (typeof streamNextOffset !== "string") return
+    this.#onPage(this.#data ?? "", streamNextOffset, streamClosed === true)
+    this.#data = undefined
+  }
+}
+
+/**
+ * Passes on the text of a page, and all that follows. Resolves when the stream is closed or the signal is aborted.
+ *
+ * @param {Life} life
+ * @param {Start} page
+ * @param {Options} options
+ */
+async function follow(life, page, options) {
+  try {
+    await new Follower(life, options).run(page)
+  } catch (error) {
+    if (!options.signal.aborted) throw error
+  }
+}
+
+module.exports = { follow }

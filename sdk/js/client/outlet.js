@@ -1,0 +1,100 @@
+// @ts-check
+// The body of a response, written without a promise or a timer for each piece.
+"use strict"
+
+const { deferred, sleep } = require("./time.js")
+
+/** Bytes that may wait for a slow client. */
+const FULL = 1 << 16
+
+/** Time for the last bytes to reach the client. Servers and browsers drop what they hold when a body breaks. */
+const LINGER_MS = 100
+
+const encoder = new TextEncoder()
+
+/** @template {Uint8Array | string} [Piece=Uint8Array] */
+class Outlet {
+  #options
+  #left = new AbortController()
+  #isOpen = true
+  /** @type {ReadableStreamDefaultController<Piece> | undefined} */
+  #controller
+  /** @type {ReturnType<typeof deferred<void>> | undefined} */
+  #drained
+  /** @type {ReturnType<typeof setInterval> | undefined} */
+  #timer
+  #quietTicks = 0
+  /** Aborted when the client leaves. */
+  signal = this.#left.signal
+
+  /** @param {{ keepAlive?: string, keepAliveMs?: number, hasStrings?: boolean }} [options] `keepAlive` is sent in a silence */
+  constructor(options = {}) {
+    this.#options = options
+    /** @type {ReadableStream<Piece>} */
+    this.body = new ReadableStream(
+      {
+        start: (controller) => void (this.#controller = controller),
+        pull: () => this.#wake(),
+        cancel: () => {
+          this.#end()
+          this.#left.abort()
+          this.#wake()
+        },
+      },
+      { highWaterMark: 0, size: (piece) => piece.length },
+    )
+    this.#keepAlive()
+  }
+
+  /** Returns a promise only if the caller should wait for the client. @param {string} text */
+  write(text) {
+    if (!text || !this.#isOpen) return undefined
+    this.#quietTicks = 0
+    this.#controller?.enqueue(/** @type {Piece} */ (this.#options.hasStrings ? text : encoder.encode(text)))
+    return this.#queued() > FULL ? this.#drain() : undefined
+  }
+
+  close() {
+    if (this.#isOpen) this.#controller?.close()
+    this.#end()
+  }
+
+  /** Breaks the body after the client has read what was written. Never rejects. @param {unknown} error */
+  async fail(error) {
+    if (!this.#isOpen) return
+    this.#end()
+    if (this.#queued()) await this.#drain()
+    await sleep(LINGER_MS)
+    this.#controller?.error(error)
+  }
+
+  #queued() {
+    return -(this.#controller?.desiredSize ?? 0)
+  }
+
+  #drain() {
+    // A timer would keep a body in memory that is never read.
+    clearInterval(this.#timer)
+    return (this.#drained ??= deferred()).promise
+  }
+
+  #wake() {
+    if (!this.#drained) return
+    this.#drained.resolve()
+    this.#drained = undefined
+    this.#keepAlive()
+  }
+
+  #keepAlive() {
+    const { keepAlive, keepAliveMs } = this.#options
+    if (!keepAlive || !keepAliveMs || !this.#isOpen) return
+    this.#timer = setInterval(() => ++this.#quietTicks >= 4 && this.write(keepAlive), keepAliveMs / 4)
+  }
+
+  #end() {
+    this.#isOpen = false
+    clearInterval(this.#timer)
+  }
+}
+
+module.exports = { Outlet }
