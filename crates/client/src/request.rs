@@ -48,6 +48,11 @@ impl Call {
         RequestContext { method: self.method.clone(), url: self.url.clone() }
     }
 
+    /// The value of a header that [`Self::header`] has added.
+    pub(crate) fn text_of(&self, name: &str) -> Option<String> {
+        Some(String::from_utf8_lossy(self.headers.get(name)?.as_bytes()).into_owned())
+    }
+
     /// Adds a header with a value from the caller, which may be invalid.
     pub(crate) fn header(&mut self, name: &'static str, value: &str) -> Result<(), RequestError> {
         let value = HeaderValue::try_from(value).map_err(|_| RequestError::Invalid {

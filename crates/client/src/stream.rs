@@ -1,6 +1,7 @@
 //! A handle for one stream, and its operations.
 
 mod append;
+mod append_many;
 mod binding;
 mod create;
 mod erase;

@@ -1,5 +1,6 @@
 //! Routes the requests of clients to the nodes that can answer them.
 
+pub(crate) mod batch;
 pub(crate) mod group;
 pub(crate) mod listing;
 pub(crate) mod router;

@@ -73,6 +73,13 @@ pub trait Authorizer: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Accepts or rejects an entry of a batch after the first, for a limit on the rate of requests.
+    /// Called before the entry is authorized. Must not block. Default: accepts every entry.
+    fn admit_entry(&self, caller: &Caller, request: &Parts) -> Result<(), Denied> {
+        let _ = (caller, request);
+        Ok(())
+    }
+
     /// Reserves room for what an allowed request is about to store: a stream with `bytes` of
     /// messages ([`Action::Create`]), more messages ([`Action::Append`]), or a subscription
     /// ([`Action::Subscribe`]). The write may still fail. Default: there is always room.
@@ -203,6 +210,9 @@ pub enum Action {
     Acknowledge,
     /// A request that the protocol does not define. It is rejected after this check.
     Unknown,
+    /// A batch request, before its body is read. Each entry is then checked as the single request
+    /// that it stands for, with the URL and the headers of that request.
+    Batch,
 }
 
 impl Action {

@@ -25,7 +25,7 @@ names! {
     STREAM_RETENTION_MAX_MESSAGES, STREAM_RETENTION_MAX_BYTES, STREAM_MAX_BYTES,
     STREAM_CREATED_AT, STREAM_MESSAGE_COUNT, STREAM_BYTES, STREAM_EARLIEST_OFFSET,
     STREAM_NEXT_MESSAGE, STREAM_EARLIEST_MESSAGE, STREAM_ERASE, STREAM_FOLD, STREAM_INCARNATION,
-    STREAM_APPEND, STREAM_LIVE,
+    STREAM_APPEND, STREAM_LIVE, STREAM_BATCH, STREAM_BATCH_NAME,
 }
 
 pub(crate) const STREAM_FORK_COUNT: HeaderName = HeaderName::from_static("stream-fork-count");
@@ -57,6 +57,11 @@ pub(crate) const TRUE: HeaderValue = HeaderValue::from_static("true");
 /// The raw value of a header, if it is present.
 pub(crate) fn get<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a [u8]> {
     headers.get(name).map(HeaderValue::as_bytes)
+}
+
+/// The names and values of the headers that are text.
+pub(crate) fn texts(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
+    headers.iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)))
 }
 
 /// The value of an offset.

@@ -68,6 +68,8 @@ pub use request::cors::CorsPolicy;
 #[doc(hidden)]
 pub use request::operation::{Closure, Operation};
 pub use request_context::{RequestContext, RequestId};
+#[doc(hidden)]
+pub use service::{BatchRouter, EntryResults, StreamEntries};
 pub use service::{Located, ResponseFuture, StreamService, not_found};
 pub use write::live::LiveAppended;
 

@@ -1,10 +1,13 @@
 //! The streams of a system as one tower [`Service`]: its construction, options and routers.
 
 mod authorize;
+mod batch;
 mod dispatch;
+mod entries;
 mod locate;
 mod mount;
 mod response_future;
+mod route;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,6 +32,8 @@ use crate::request::host::Addressing;
 use crate::write::live::LiveAppends;
 use crate::{Action, Api, Authorizer, HttpConfig, LiveReaderLimits, Problem, Resource};
 
+pub use self::batch::BatchRouter;
+pub use self::entries::{EntryResults, StreamEntries};
 pub use self::locate::Located;
 pub use self::response_future::ResponseFuture;
 

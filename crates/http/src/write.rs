@@ -1,6 +1,6 @@
 //! Writes: creates, appends to, closes, trims, erases in and deletes streams.
 
-mod binding;
+pub(crate) mod binding;
 mod erase;
 pub(crate) mod live;
 mod position;

@@ -5,6 +5,8 @@
 //! to it.
 
 mod batch;
+#[doc(hidden)]
+pub mod batch_request;
 pub mod blank;
 mod charset;
 mod content_type;

@@ -315,11 +315,8 @@ impl Inner {
 #[async_trait]
 impl Authorizer for Gatekeeper {
     async fn authenticate(&self, request: &Parts) -> Result<Caller, Denied> {
-        let sender = self.inner.sender(request).await;
-        if let Some(rate) = self.inner.rate() {
-            rate.check(sender.principal(), request.extensions.get::<Peer>().map(|peer| peer.0))?;
-        }
-        Ok(sender.caller())
+        let caller = self.inner.sender(request).await.caller();
+        self.admit_entry(&caller, request).map(|()| caller)
     }
 
     /// Recognizes senders by tokens that were verified earlier.
@@ -395,6 +392,12 @@ impl Authorizer for Gatekeeper {
             rate.check_bytes(principal, peer, bytes)?;
         }
         Ok(())
+    }
+
+    fn admit_entry(&self, caller: &Caller, request: &Parts) -> Result<(), Denied> {
+        let Some(rate) = self.inner.rate() else { return Ok(()) };
+        let principal = caller.identity::<Sender>().and_then(Sender::principal);
+        rate.check(principal, request.extensions.get::<Peer>().map(|peer| peer.0))
     }
 
     async fn reserve(&self, access: Access<'_>, bytes: usize) -> Result<Reservation, Denied> {

@@ -67,6 +67,7 @@ pub(crate) fn http_options(config: &ServerConfig, is_public: bool) -> HttpConfig
         .allowed_hosts(allowed_hosts(config))
         .allowed_origins(allowed_origins(config, is_public))
         .listing(!config.web.no_listing)
+        .batch(!config.routes.no_batch)
         .outgoing_bytes(config.limits.max_outgoing)
         .max_body_bytes(config.limits.max_body)
         .body_timeout(config.limits.body_timeout)

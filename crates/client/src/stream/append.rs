@@ -13,7 +13,7 @@ use streamkeeper_protocol::header_name::{
 
 use super::Stream;
 use crate::error::BufferedResponse;
-use crate::request::Repeatable;
+use crate::request::{Call, Repeatable};
 use crate::{AppendError, StreamError, StreamOffset};
 
 /// An append, sent when it is awaited.
@@ -39,7 +39,7 @@ use crate::{AppendError, StreamError, StreamOffset};
 #[derive(Debug, Clone)]
 #[must_use = "an append is sent when it is awaited"]
 pub struct Append {
-    stream: Stream,
+    pub(super) stream: Stream,
     data: Bytes,
     content_type: Option<String>,
     /// The other options, as the headers that they are sent in.
@@ -141,35 +141,55 @@ impl Append {
         self,
         attempts: &mut Attempts,
     ) -> Result<Appended, AppendError> {
+        let mut call = self.call().await?;
+        let response = if self.is_plain_close() {
+            self.stream.execute_bound(call.clone()).await?
+        } else {
+            call = self.stream.bound(call)?;
+            self.stream.client.execute(&call).await?
+        };
+        *attempts = Attempts { in_doubt: response.in_doubt, incarnation: response.incarnation() };
+        self.outcome(&call, &response)
+    }
+
+    /// Whether it closes the stream, without data and without a producer.
+    pub(super) fn is_plain_close(&self) -> bool {
+        let has = |name| self.headers.contains_key(name);
+        has(STREAM_CLOSED) && self.data.is_empty() && !has(PRODUCER_ID)
+    }
+
+    /// Creates the request, without the binding of the stream.
+    pub(super) async fn call(&self) -> Result<Call, AppendError> {
         let content_type = match (&self.content_type, self.data.is_empty()) {
             (Some(content_type), _) => content_type.as_str().into(),
             (None, true) => "".into(),
             (None, false) => self.stream.content_type().await.map_err(AppendError::from)?,
         };
-        let has = |name| self.headers.contains_key(name);
-        let (by_producer, only_closes) =
-            (has(PRODUCER_ID), has(STREAM_CLOSED) && self.data.is_empty());
         let mut call = self.stream.call(Method::POST);
         call.body = self.data.clone();
         // Closing without data is idempotent. A conditional append cannot succeed twice.
-        if !(by_producer || only_closes || self.repeat) {
+        if !(self.headers.contains_key(PRODUCER_ID) || self.is_plain_close() || self.repeat) {
             call.repeatable = Repeatable::IfNotExecuted;
         }
         if !self.data.is_empty() {
             call.header("content-type", &content_type)?;
         }
         self.headers.iter().try_for_each(|(name, value)| call.header(name, value))?;
-        let context = call.context();
-        let response = if only_closes && !by_producer {
-            self.stream.execute_bound(call).await?
-        } else {
-            self.stream.client.execute(&self.stream.bound(call)?).await?
-        };
-        *attempts = Attempts { in_doubt: response.in_doubt, incarnation: response.incarnation() };
+        Ok(call)
+    }
+
+    /// Interprets the response to the request.
+    pub(super) fn outcome(
+        &self,
+        call: &Call,
+        response: &BufferedResponse,
+    ) -> Result<Appended, AppendError> {
+        let has = |name| self.headers.contains_key(name);
         if response.status.is_success() {
-            return Ok(appended(&response, by_producer));
+            return Ok(appended(response, has(PRODUCER_ID)));
         }
-        let error = AppendError::from_response(context, &response, &content_type, has(STREAM_SEQ));
+        let sent = call.text_of("content-type").unwrap_or_default();
+        let error = AppendError::from_response(call.context(), response, &sent, has(STREAM_SEQ));
         if matches!(
             error,
             AppendError::ContentTypeMismatch { .. }

@@ -1,6 +1,7 @@
 //! Processes requests: answers them on this node, forwards them to the owner of their stream, or
 //! refuses them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -14,7 +15,7 @@ use http::{Method, Request, StatusCode};
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use streamkeeper::StreamName;
-use streamkeeper_http::{Located, Operation, Problem, StreamService};
+use streamkeeper_http::{BatchRouter, Located, Operation, Problem, StreamService};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::{Instant, sleep};
 
@@ -24,6 +25,7 @@ use crate::membership::roster::Owner;
 use crate::membership::state::Route;
 use crate::peers::arrival::Arrival;
 use crate::peers::relay::{ForwardError, MAX_HOPS};
+use crate::routing::batch::ToOwners;
 use crate::routing::listing::Listing;
 
 /// Pause before an unreachable node is tried again.
@@ -45,7 +47,7 @@ impl Cluster {
         arrival: Arrival,
     ) -> Response {
         let (parts, body) = request.into_parts();
-        let (parts, located) = streams.locate(parts).await;
+        let (mut parts, located) = streams.locate(parts).await;
         if let Some(problem) = self.check_versions(&parts, &located) {
             return refuse(streams, parts, body, problem).await;
         }
@@ -61,7 +63,11 @@ impl Cluster {
             Located::Subscriptions { limit } => {
                 return self.list(streams, parts, Listing::Subscriptions, limit, arrival).await;
             }
-            _ => {
+            other => {
+                if other == Located::Batch {
+                    let router = ToOwners { cluster: self.clone(), arrival };
+                    parts.extensions.insert::<Arc<dyn BatchRouter>>(Arc::new(router));
+                }
                 let Ok(response) = streams.serve(Request::from_parts(parts, body)).await;
                 return response;
             }

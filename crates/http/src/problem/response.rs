@@ -7,9 +7,10 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use serde::Serialize;
 use streamkeeper::Streamkeeper;
 use streamkeeper::server::ServerExt;
+use streamkeeper_protocol::batch_request::EntryResult;
 
 use crate::problem::PROBLEM_JSON;
-use crate::{Problem, RequestContext};
+use crate::{Problem, RequestContext, header};
 
 #[derive(Serialize)]
 struct ProblemBody<'a> {
@@ -26,8 +27,25 @@ struct ProblemBody<'a> {
 impl Problem {
     /// Creates the response. Server errors are logged with an id that the client also receives.
     pub(crate) fn respond(self, keeper: &Streamkeeper) -> Response {
+        match self.log(keeper) {
+            Some(request_id) => self.with_id(Some(&request_id)),
+            None => self.into_response(),
+        }
+    }
+
+    /// Creates the result for an entry of a batch. Server errors are logged.
+    pub(crate) fn into_result(self, keeper: &Streamkeeper) -> EntryResult {
+        self.log(keeper);
+        let headers = self.headers.into_iter().collect();
+        let mut result = EntryResult::of(self.status.as_u16(), header::texts(&headers), &[]);
+        (result.code, result.detail) = (Some(self.code.into()), Some(self.detail.into()));
+        result
+    }
+
+    /// Logs a server error, and returns the id of its request.
+    fn log(&self, keeper: &Streamkeeper) -> Option<String> {
         if !self.status.is_server_error() {
-            return self.into_response();
+            return None;
         }
         let request_id = match RequestContext::current() {
             Some(context) => context.id().to_string(),
@@ -38,7 +56,7 @@ impl Problem {
         let (status, code) = (self.status.as_u16(), self.code);
         let cause = self.cause.as_deref().unwrap_or(&self.detail);
         tracing::warn!(status, code, request_id, cause, "request failed");
-        self.with_id(Some(&request_id))
+        Some(request_id)
     }
 
     /// The error that aborts a body whose head is sent already.

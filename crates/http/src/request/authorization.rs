@@ -137,6 +137,11 @@ impl Authorization {
         authorizer.admit_body(self.access(action, Resource::Stream(stream), request), bytes)
     }
 
+    /// Counts an entry of a batch as a request.
+    pub(crate) fn admit_entry(&self, request: &Parts) -> Result<(), Denied> {
+        self.authorizer.as_ref().map_or(Ok(()), |one| one.admit_entry(&self.caller, request))
+    }
+
     /// Reserves room for a write. Keep the result until the write has ended.
     pub(crate) async fn reserve(
         &self,

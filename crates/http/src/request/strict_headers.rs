@@ -35,8 +35,12 @@ pub(crate) fn check(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 fn is_singular(name: &HeaderName) -> bool {
-    let ours = ["stream-", "producer-"].iter().any(|prefix| name.as_str().starts_with(prefix));
-    ours || *name == CONTENT_TYPE
+    is_of_protocol(name) || *name == CONTENT_TYPE
+}
+
+/// Whether a header belongs to the protocol or its extensions.
+pub(crate) fn is_of_protocol(name: &HeaderName) -> bool {
+    ["stream-", "producer-"].iter().any(|prefix| name.as_str().starts_with(prefix))
 }
 
 /// The whole list of a header that may be spread over several lines (RFC 9110, section 5.3).

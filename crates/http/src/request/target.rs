@@ -15,6 +15,7 @@ pub(crate) enum Destination {
     Stream(StreamName),
     Listing(Box<Query>),
     Control(ControlRoute),
+    Batch,
 }
 
 /// A request and the position of the stream name in its path.

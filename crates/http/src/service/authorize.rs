@@ -47,6 +47,10 @@ pub(crate) async fn check(
                 .authorize(Action::List, Resource::Streams { prefix: &prefix }, request)
                 .await?)
         }
+        Destination::Batch => {
+            let streams = Resource::Streams { prefix: &target.prefix };
+            Ok(authorization.authorize(Action::Batch, streams, request).await?)
+        }
         Destination::Control(route) => {
             let action = route.access(&request.method);
             Ok(authorization.authorize(action, Resource::Subscription(route.id()), request).await?)

@@ -14,12 +14,12 @@ use http_body_util::BodyExt;
 use streamkeeper::StreamName;
 
 use super::mount::{self, Mount};
-use super::{ResponseFuture, StreamService, authorize, not_found};
+use super::route::route;
+use super::{ResponseFuture, StreamService, authorize, batch, not_found};
 use crate::read::live::group;
 use crate::read::{self, head, listing, page};
 use crate::request::authorization::Authorization;
 use crate::request::body::{self, Ticket};
-use crate::request::control_route::ControlRoute;
 use crate::request::cors::{self, CorsPolicy};
 use crate::request::host::{self, Addressing};
 use crate::request::query::Query;
@@ -95,47 +95,6 @@ fn serve<B: RequestBody>(api: Arc<Api>, mount: usize, request: http::Request<B>)
     }
 }
 
-/// Classifies a request, and finds its resource. The stream name starts `mount` bytes into the
-/// path. The target is boxed, because it is passed through many functions.
-pub(super) fn route(
-    api: &Api,
-    request: Parts,
-    mount: usize,
-    authorization: Authorization,
-) -> (Box<Target>, Result<Destination, Problem>) {
-    let prefix = api.names.as_ref().map_or(Some(String::new()), |names| names(&request));
-    let has_streams = prefix.is_some();
-    let prefix = prefix.unwrap_or_default() + authorization.name_prefix();
-    let operation = Operation::of(&request.method, &request.uri, &request.headers);
-    let mut target = Box::new(Target { request, operation, mount, prefix, authorization });
-    if !has_streams {
-        return (target, Err(Problem::nothing_here()));
-    }
-    let destination = destination(&mut target, &api.options);
-    (target, destination)
-}
-
-fn destination(target: &mut Target, options: &HttpConfig) -> Result<Destination, Problem> {
-    let uri = &target.request.uri;
-    if let Some(route) = ControlRoute::of(uri, target.mount) {
-        target.operation = Operation::Control;
-        // Subscriptions use full stream names and could match streams with other prefixes.
-        let route = Some(route).filter(|_| target.prefix.is_empty());
-        return route.map(Destination::Control).ok_or_else(Problem::nothing_here);
-    }
-    let below = &uri.path()[target.mount..];
-    let at_mount = target.operation.at_mount();
-    if matches!(below, "" | "/") && matches!(at_mount, Operation::List | Operation::Follow) {
-        let query = Query::parse(at_mount, uri)?;
-        // Following streams by name lists nothing.
-        if options.listing || query.prefix.is_none() {
-            target.operation = at_mount;
-            return Ok(Destination::Listing(Box::new(query)));
-        }
-    }
-    target.name(below.strip_prefix('/').unwrap_or(below)).map(Destination::Stream)
-}
-
 /// Whether the request addresses this server.
 pub(super) fn admit(api: &Api, request: &Parts, given: Addressing<'_>) -> Result<(), Problem> {
     let HttpConfig { allowed_hosts, public_url, .. } = &api.options;
@@ -180,7 +139,7 @@ impl Call {
     /// as the largest, and would store the request once for every function that it passes through.
     fn dispatch<B: RequestBody>(
         self,
-        target: Box<Target>,
+        mut target: Box<Target>,
         destination: Destination,
         body: B,
     ) -> ResponseFuture {
@@ -196,6 +155,14 @@ impl Call {
                 api.respond(match target.operation {
                     Operation::Follow => Box::pin(group::handle(&api, target, *query)).await,
                     _ => listing::handle(&api, &target, *query).await,
+                })
+            }),
+            Destination::Batch => later(self.cors, async move {
+                // Batches share a path, but must not wait for each other.
+                drop(Ticket::take_from(&mut target.request));
+                api.respond(match body::read(&api, &target, body, None).await {
+                    Ok(body) => batch::handle(&api, target, body).await,
+                    Err(problem) => Err(problem),
                 })
             }),
             Destination::Control(route) => later(self.cors, async move {
@@ -224,8 +191,9 @@ impl Call {
                 live::handle(&api, target, name, body, ticket).await
             }),
             (Operation::Create { .. }, ticket) => later(cors, async move {
+                let offer = batch::offer(&api, &target);
                 api.respond(match body::read_in_turn(&api, &target, body, ticket.as_ref()).await {
-                    Ok(body) => put::handle(&api, target, name, body).await,
+                    Ok(body) => put::handle(&api, target, name, body).await.map(offer),
                     Err(problem) => Err(problem),
                 })
             }),
@@ -262,7 +230,10 @@ impl Call {
                 )
             }
             (Operation::Head, None) => {
-                later(cors, async move { api.respond(head::handle(&api, &name, &query).await) })
+                let offer = batch::offer(&api, &target);
+                later(cors, async move {
+                    api.respond(head::handle(&api, &name, &query).await.map(offer))
+                })
             }
             _ => match page::try_now(&api, target, &name, &query) {
                 Ok(answer) => Self { api, cors }.now(answer),

@@ -10,7 +10,8 @@ use http_body::Body as _;
 use streamkeeper::StreamName;
 use streamkeeper::protocol::subscription::SubscriptionId;
 
-use super::dispatch::{self, Call};
+use super::dispatch::Call;
+use super::route::route;
 use crate::read::live::group;
 use crate::request::body::{self, HeldBack, Ticket};
 use crate::request::control_route::{ControlAction, ControlRoute};
@@ -38,6 +39,8 @@ pub enum Located {
     },
     /// Not about a single stream, or invalid: every server gives the same answer.
     Nothing,
+    /// A batch request, whose body names its streams.
+    Batch,
 }
 
 impl StreamService {
@@ -52,14 +55,14 @@ impl StreamService {
         let Ok(authorization) = self.sender(&request).await else {
             return (request, Located::Nothing);
         };
-        let (target, destination) =
-            dispatch::route(&self.api, request, mount, authorization.clone());
+        let (target, destination) = route(&self.api, request, mount, authorization.clone());
         let located = match destination {
             Ok(Destination::Stream(name)) => Located::Stream(name),
             Ok(Destination::Listing(query)) => {
                 Located::Listing { limit: query.limit.unwrap_or(DEFAULT_LIMIT) }
             }
             Ok(Destination::Control(route)) => self.locate_control(&target.request, &route),
+            Ok(Destination::Batch) => Located::Batch,
             Err(_) => Located::Nothing,
         };
         let mut request = target.request;

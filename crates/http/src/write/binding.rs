@@ -8,7 +8,7 @@ use streamkeeper_protocol::stream::StreamId;
 use crate::{Api, Problem, header};
 
 /// The system as a bound request sees it.
-pub(super) struct Binding(Option<Box<Streamkeeper>>);
+pub(crate) struct Binding(Option<Box<Streamkeeper>>);
 
 impl Binding {
     /// Reads the header of a request.
@@ -16,9 +16,13 @@ impl Binding {
         Self::parse(api, header::get(headers, &header::STREAM_INCARNATION))
     }
 
-    /// Parses the value of the header: an id, or the entity tag of a read, which begins with one.
     pub(super) fn parse(api: &Api, value: Option<&[u8]>) -> Result<Self, Problem> {
-        let Some(value) = value else { return Ok(Self(None)) };
+        Ok(Self::id(value)?.map_or(Self(None), |id| Self::to(api, id)))
+    }
+
+    /// Parses the value of the header: an id, or the entity tag of a read, which begins with one.
+    pub(crate) fn id(value: Option<&[u8]>) -> Result<Option<StreamId>, Problem> {
+        let Some(value) = value else { return Ok(None) };
         let text = std::str::from_utf8(value).unwrap_or_default();
         let id = text.trim_start_matches("W/").trim_start_matches('"').split([':', '"']).next();
         let id = id.and_then(|id| id.parse().ok()).ok_or_else(|| {
@@ -26,7 +30,7 @@ impl Binding {
                           nothing was done";
             Problem::invalid("invalid_incarnation", detail)
         })?;
-        Ok(Self::to(api, id))
+        Ok(Some(id))
     }
 
     pub(super) fn to(api: &Api, incarnation: StreamId) -> Self {
@@ -48,10 +52,15 @@ impl Binding {
         if !is_missed || Box::pin(api.keeper.metadata(name)).await.is_err() {
             return problem;
         }
-        let detail = "the stream of Stream-Incarnation no longer exists, and another one has its name; \
-                      nothing was done";
-        Problem::new(StatusCode::PRECONDITION_FAILED, "stream_replaced", detail)
+        replaced()
     }
+}
+
+/// 412: another stream has the name.
+pub(crate) fn replaced() -> Problem {
+    let detail = "the stream of Stream-Incarnation no longer exists, and another one has its name; \
+                  nothing was done";
+    Problem::new(StatusCode::PRECONDITION_FAILED, "stream_replaced", detail)
 }
 
 /// Refuses the header for a creation, which would have to ignore it.

@@ -12,6 +12,8 @@ pub(super) fn allows(principal: &Principal, access: &Access<'_>) -> bool {
         }
         // The request is rejected afterwards, and the response reveals no stream.
         Action::Unknown => !principal.grants.is_empty(),
+        // Each entry is checked later.
+        Action::Batch => !principal.grants.is_empty(),
         Action::ReadKeys | Action::Acknowledge => true,
         action => {
             needed(action).is_some_and(|all| all.iter().all(|one| has(principal, *one, access)))

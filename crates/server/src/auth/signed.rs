@@ -57,6 +57,7 @@ pub(super) fn uncovered(access: &Access<'_>) -> Option<String> {
         })
     };
     match action {
+        Action::Batch => Some(BODY.to_owned()),
         Action::Fork => needs("stream-forked-from"),
         Action::EraseInherited => Some("the URL is signed for the fork, not for its source".into()),
         // A signature of an earlier release may have been made for any of the following.

@@ -26,6 +26,10 @@ pub struct RouteConfig {
     )]
     pub base_path: Vec<String>,
 
+    /// Do not serve `POST __ds/batch`. Needed if a proxy protects streams by their paths
+    #[arg(long, value_parser = clap::builder::BoolishValueParser::new())]
+    pub no_batch: bool,
+
     /// Grants for every valid token of --jwt-issuer, in addition to its own. {sub} stands for its
     /// subject, such as in `read:users/{sub}/`. May be repeated, or be a list with spaces
     // Not in `JwtConfig`, because programs that write all fields of that struct must still compile.

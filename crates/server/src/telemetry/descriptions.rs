@@ -29,6 +29,8 @@ const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Gauge, Later, "streamkeeper_build_info", "Always 1, with the version of the server as a label"),
     (Counter, Later, "streamkeeper_requests_total", "Requests, by operation and class of status"),
     (Histogram, Later, "streamkeeper_request_duration_seconds", "Time from the head of a request to the head of its response"),
+    (Counter, Later, "streamkeeper_batch_entries_total", "Entries of batch requests, by class of status"),
+    (Counter, Later, "streamkeeper_batches_refused_total", "Batch requests that are malformed or have too many entries, by error code"),
     (Counter, Zero, "streamkeeper_received_bytes_total", "Bytes read from the sockets of clients"),
     (Counter, Zero, "streamkeeper_sent_bytes_total", "Bytes written to the sockets of clients"),
     (Counter, Zero, "streamkeeper_page_cache_hits_total", "Reads that found their page in the response cache"),

@@ -209,6 +209,7 @@ const SWITCHES: &[&str] = &[
     "--cluster-redirect",
     "--conceal",
     "--proxy-protocol",
+    "--no-batch",
     "--no-listing",
     "--no-pages",
     "--tls-self-signed",

@@ -1,0 +1,173 @@
+//! Runs the entries that a batch has for one stream, in their order.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::body::to_bytes;
+use axum::response::Response;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt, poll};
+use http::StatusCode;
+use http::request::Parts;
+use streamkeeper::{Permit, StreamName, Unavailable};
+use streamkeeper_protocol::batch_request::{BatchEntry, EntryResult};
+use tokio::task::unconstrained;
+use tokio::time::timeout;
+
+use super::authorize;
+use crate::fairness::budget::SMALL_BYTES;
+use crate::request::body::ReadBody;
+use crate::request::target::{Destination, Target};
+use crate::write::binding::{self, Binding};
+use crate::write::post;
+use crate::{Api, Problem, header, response};
+
+/// Results with the positions of their entries in the batch.
+pub type EntryResults = Vec<(usize, EntryResult)>;
+
+/// An entry that is within the limits.
+pub(super) struct Entry {
+    pub(super) index: usize,
+    pub(super) given: BatchEntry,
+    /// The single request that the entry stands for.
+    pub(super) target: Box<Target>,
+    pub(super) permit: Permit,
+}
+
+/// The entries of a batch for one stream. After a retryable failure, the entries that have not
+/// begun get the same result, so that a retry keeps their order.
+pub struct StreamEntries {
+    api: Arc<Api>,
+    name: StreamName,
+    entries: Vec<Entry>,
+    /// The first entry that was beyond a limit, and all after it.
+    refused: EntryResults,
+}
+
+impl StreamEntries {
+    /// Maximum time that entries wait for the task or the owner of their stream. A start continues
+    /// afterwards, and commits have no limit, so a slow disk cannot fail all retries.
+    pub const PATIENCE: Duration = Duration::from_secs(1);
+
+    pub(super) fn new(api: Arc<Api>, name: StreamName) -> Self {
+        Self { api, name, entries: Vec::with_capacity(1), refused: Vec::new() }
+    }
+
+    pub(super) fn add(&mut self, index: usize, admit: impl FnOnce() -> Result<Entry, Problem>) {
+        let admit = || admit().map_err(|problem| Box::new(problem.into_result(&self.api.keeper)));
+        match self.refused.last().map_or_else(admit, |(_, result)| Err(result.clone().into())) {
+            Ok(entry) => self.entries.push(entry),
+            Err(result) => self.refused.push((index, *result)),
+        }
+    }
+
+    /// The full name of the stream.
+    pub fn name(&self) -> &StreamName {
+        &self.name
+    }
+
+    /// The entries, each with the head of its single request.
+    pub fn requests(&self) -> impl Iterator<Item = (&BatchEntry, &Parts)> {
+        self.entries.iter().map(|entry| (&entry.given, &entry.target.request))
+    }
+
+    /// Takes one result for each of the [`requests`](Self::requests).
+    pub fn finish(self, results: impl Iterator<Item = EntryResult>) -> EntryResults {
+        self.entries.iter().map(|entry| entry.index).zip(results).chain(self.refused).collect()
+    }
+
+    /// Fails all entries.
+    pub fn fail(self, problem: Problem) -> EntryResults {
+        let result = problem.into_result(&self.api.keeper);
+        self.finish(std::iter::repeat(result))
+    }
+
+    /// Converts the response to a single request, or the refusal of a whole batch.
+    pub async fn result_of(response: Response) -> EntryResult {
+        let (head, body) = response.into_parts();
+        let body = to_bytes(body, SMALL_BYTES as usize).await.unwrap_or_default();
+        EntryResult::of(head.status.as_u16(), header::texts(&head.headers), &body)
+    }
+
+    /// Converts another server's response to the single request of an entry.
+    pub async fn single_result(&self, entry: &BatchEntry, response: Response) -> EntryResult {
+        let result = Self::result_of(response).await;
+        // HEAD ignores the incarnation.
+        let both = entry.incarnation.as_ref().zip(result.incarnation.as_ref());
+        if both.is_some_and(|(expected, found)| !expected.to_ascii_lowercase().contains(found)) {
+            return binding::replaced().into_result(&self.api.keeper);
+        }
+        result
+    }
+
+    /// Runs the entries of many streams on this server, concurrently.
+    pub async fn run_all(streams: Vec<Self>) -> EntryResults {
+        let running: FuturesUnordered<_> = streams.into_iter().map(Self::run).collect();
+        // Otherwise tokio would poll all remaining streams again after every 128 results.
+        unconstrained(running.concat()).await
+    }
+
+    async fn run(self) -> EntryResults {
+        let Self { api, name, entries, refused } = self;
+        let (mut results, mut begun) = (EntryResults::with_capacity(entries.len()), Vec::new());
+        let mut entries = entries.into_iter().peekable();
+        while let Some(mut entry) = entries.next() {
+            // The clone is dropped when the append is in the mailbox of the stream.
+            let (index, unsent) = (entry.index, Arc::new(()));
+            entry.permit.hold(unsent.clone());
+            let mut answer = answer(&api, &name, entry).boxed();
+            let (answer, is_sent) = match poll!(&mut answer) {
+                Poll::Ready(answer) => (ready(answer).boxed(), false),
+                Poll::Pending => (answer, Arc::strong_count(&unsent) == 1),
+            };
+            begun.push((index, answer));
+            // The next append shares the commit of this one.
+            if is_sent && entries.peek().is_some_and(|next| !next.given.head) {
+                continue;
+            }
+            // One after the other, so that they also reach a restarted task in their order.
+            for (index, answer) in begun.drain(..) {
+                let result = match answer.await {
+                    Ok(response) => Self::result_of(response).await,
+                    Err(problem) => problem.into_result(&api.keeper),
+                };
+                if result.is_retryable() {
+                    results.extend(entries.by_ref().map(|later| (later.index, result.clone())));
+                }
+                results.push((index, result));
+            }
+        }
+        results.extend(refused);
+        results
+    }
+}
+
+/// Answers the single request of an entry.
+async fn answer(api: &Api, name: &StreamName, entry: Entry) -> Result<Response, Problem> {
+    let Entry { given, target, permit, .. } = entry;
+    let stream = Destination::Stream(name.clone());
+    if !authorize::allows(&target, &stream) {
+        Box::pin(authorize::check(api, &target, &stream)).await?;
+    }
+    // This starts the task of the stream, for which an append would wait longer.
+    let state = timeout(StreamEntries::PATIENCE, api.keeper.metadata(name)).await;
+    let state = state.map_err(|_| Unavailable::Restarting)?;
+    target.authorization.check_valid(api)?;
+    if !given.head {
+        let body = ReadBody { bytes: given.into_data().into(), permit };
+        return post::handle(api, target, name.clone(), body).await;
+    }
+    let (expected, state) = (Binding::id(given.incarnation.as_deref().map(str::as_bytes))?, state?);
+    if expected.is_some_and(|expected| expected != state.id) {
+        return Err(binding::replaced());
+    }
+    let mut response = response::empty(StatusCode::OK);
+    let headers = response.headers_mut();
+    headers.insert(header::STREAM_NEXT_OFFSET, header::offset(state.next_offset));
+    headers.extend(state.closed.then_some((header::STREAM_CLOSED, header::TRUE)));
+    headers
+        .extend(expected.is_none().then(|| (header::STREAM_INCARNATION, header::value(state.id))));
+    Ok(response)
+}

@@ -1,0 +1,54 @@
+//! Finds the operation and the resource of a request.
+
+use http::request::Parts;
+use streamkeeper_protocol::batch_request::BATCH_PATH;
+
+use crate::request::authorization::Authorization;
+use crate::request::control_route::ControlRoute;
+use crate::request::query::Query;
+use crate::request::target::{Destination, Target};
+use crate::{Api, HttpConfig, Operation, Problem};
+
+/// Classifies a request, and finds its resource. The stream name starts `mount` bytes into the
+/// path. The target is boxed, because it is passed through many functions.
+pub(super) fn route(
+    api: &Api,
+    request: Parts,
+    mount: usize,
+    authorization: Authorization,
+) -> (Box<Target>, Result<Destination, Problem>) {
+    let prefix = api.names.as_ref().map_or(Some(String::new()), |names| names(&request));
+    let has_streams = prefix.is_some();
+    let prefix = prefix.unwrap_or_default() + authorization.name_prefix();
+    let operation = Operation::of(&request.method, &request.uri, &request.headers);
+    let mut target = Box::new(Target { request, operation, mount, prefix, authorization });
+    if !has_streams {
+        return (target, Err(Problem::nothing_here()));
+    }
+    let destination = destination(&mut target, &api.options);
+    (target, destination)
+}
+
+fn destination(target: &mut Target, options: &HttpConfig) -> Result<Destination, Problem> {
+    let uri = &target.request.uri;
+    if let Some(route) = ControlRoute::of(uri, target.mount) {
+        target.operation = Operation::Control;
+        if options.batch && uri.path()[target.mount..] == *BATCH_PATH {
+            return Ok(Destination::Batch);
+        }
+        // Subscriptions use full stream names and could match streams with other prefixes.
+        let route = Some(route).filter(|_| target.prefix.is_empty());
+        return route.map(Destination::Control).ok_or_else(Problem::nothing_here);
+    }
+    let below = &uri.path()[target.mount..];
+    let at_mount = target.operation.at_mount();
+    if matches!(below, "" | "/") && matches!(at_mount, Operation::List | Operation::Follow) {
+        let query = Query::parse(at_mount, uri)?;
+        // Following streams by name lists nothing.
+        if options.listing || query.prefix.is_none() {
+            target.operation = at_mount;
+            return Ok(Destination::Listing(Box::new(query)));
+        }
+    }
+    target.name(below.strip_prefix('/').unwrap_or(below)).map(Destination::Stream)
+}
