@@ -1,20 +1,13 @@
-import { convertToModelMessages, createUIMessageStreamResponse, generateId, streamText, toUIMessageStream } from "ai"
-import { createAnswers } from "streamkeeper/answers"
-import { model } from "./model.js"
+import { convertToModelMessages, streamText, toUIMessageStream } from "ai"
+import { createChats } from "streamkeeper/chats"
+import { model, toolApproval, tools } from "./model.js"
 
-const answers = createAnswers() // reads STREAM_URL and STREAM_AUTH
-const name = (id, user = "guest") => ["users", user, id]
+export const chats = createChats() // reads STREAM_URL and STREAM_AUTH
 
-export async function send(request, user) {
-  const { id, messages } = await request.json()
-  return answers.keep(name(id, user), async ({ signal, save }) => {
-    await save(messages)
-    const { stream } = streamText({ model, messages: await convertToModelMessages(messages), abortSignal: signal })
-    const options = { originalMessages: messages, generateMessageId: generateId, onEnd: (end) => save(end.messages) }
-    return createUIMessageStreamResponse({ stream: toUIMessageStream({ stream, ...options }) })
+export function route(request, user, id) {
+  return chats.handle(["users", user, id], request, async ({ messages, signal }) => {
+    const prompt = await convertToModelMessages(messages)
+    const { stream } = streamText({ model, tools, toolApproval, prompt, abortSignal: signal })
+    return toUIMessageStream({ stream })
   })
 }
-
-export const resume = (id, user, request) => answers.resume(name(id, user), request)
-export const stop = (id, user) => answers.stop(name(id, user))
-export const load = async (id, user) => Response.json(await answers.load(name(id, user)))

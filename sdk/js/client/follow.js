@@ -29,6 +29,9 @@ const FIRST_EVENT_MS = 1000
 /** Time with long-polls after a connection that has brought no event. */
 const POLLING_MS = 30_000
 
+/** Events of a connection after which it looks for a local writer. A reader may come before the writer has begun. */
+const FEED_LOOKS = 5
+
 class Follower {
   #life
   #options
@@ -140,7 +143,7 @@ class Follower {
   /** Reads server-sent events until they pause for longer than a heartbeat. Returns the function that disconnects. */
   #connect() {
     const { url, headers } = this.#life.stream
-    const isLocal = Boolean(Feed.of(this.#life))
+    let [isLocal, looks] = [false, FEED_LOOKS]
     let [isConnected, hasEvent] = [true, false]
     const end = () => isConnected && this.detach()
     const events = new Events((text, offset, isClosed) => {
@@ -148,6 +151,7 @@ class Follower {
       hasEvent = true
       if (text) this.#heardAt = performance.now()
       this.accept(text, offset, isClosed)
+      isLocal ||= looks-- > 0 && Boolean(Feed.of(this.#life))
       if (isLocal && this.#feed()) end()
     })
     const check = () => {

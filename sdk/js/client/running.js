@@ -13,10 +13,15 @@ const FLUSH_MS = 200
 /** A bundler may copy this module for each route. */
 const KEY = Symbol.for("streamkeeper.running.1")
 
-/** @type {Set<{ interrupt: () => unknown, hookMs: number, ended: Promise<void> }>} */
+/** @type {Set<{ interrupt?: () => unknown, hookMs: number, ended: Promise<void> }>} */
 const running = (Object(globalThis)[KEY] ??= new Set())
 
-/** Registers an answer, and returns the function to call at its end. @param {() => unknown} interrupt @param {number} [hookMs] */
+/**
+ * Registers an answer, and returns the function to call at its end.
+ *
+ * @param {() => unknown} [interrupt] none for other work, which is only waited for
+ * @param {number} [hookMs]
+ */
 function track(interrupt, hookMs = 0) {
   const { promise, resolve } = deferred()
   const answer = { interrupt, hookMs, ended: promise }
@@ -36,10 +41,10 @@ async function drain(ms) {
   } while (running.size && performance.now() < deadline)
 
   const rest = [...running]
-  for (const { interrupt } of rest) interrupt()
+  for (const { interrupt } of rest) interrupt?.()
   await Promise.all(rest.map(({ hookMs, ended }) => within(hookMs + ENDING_MS, ended)))
   if (rest.length) await sleep(FLUSH_MS)
-  return { interrupted: rest.length }
+  return { interrupted: rest.filter(({ interrupt }) => interrupt).length }
 }
 
 module.exports = { drain, track }

@@ -1,0 +1,93 @@
+import { useChat } from "@ai-sdk/react"
+import { lastAssistantMessageIsCompleteWithApprovalResponses as sendAutomaticallyWhen } from "ai"
+import { useEffect, useMemo, useState } from "react"
+import { chatTransport, useFollow } from "streamkeeper/chats/react"
+import { api, chatUrl } from "./api.js"
+import { Message, TextForm } from "./message.jsx"
+
+const SUGGESTIONS = ["What happens if I reload?", "Email the launch notes to the team", "Show me a failed answer"]
+const CONNECTIONS = {
+  connecting: "Connecting…",
+  live: "Live",
+  reconnecting: "Reconnecting…",
+  paused: "Paused",
+  refused: "No access",
+}
+
+export function Chat({ id, title, onChange, onMenu }) {
+  // These two lines are all that differs from a plain `useChat`.
+  const transport = useMemo(() => chatTransport(chatUrl(id)), [id])
+  const chat = useFollow(transport, useChat({ id, transport, sendAutomaticallyWhen }))
+
+  const { messages, status, connection, ending } = chat
+  const isBusy = status === "submitted" || status === "streaming"
+  useEffect(() => void onChange(), [onChange, status, connection, messages.length])
+
+  const [removalError, setRemovalError] = useState()
+  function remove(message) {
+    if (!confirm("Erase this message on all devices?")) return
+    api("DELETE", `${chatUrl(id)}/messages/${encodeURIComponent(message.id)}`).then(onChange, setRemovalError)
+  }
+
+  const ask = (text) => chat.sendMessage({ text })
+  // A continuation keeps the results of tools. A regeneration would call them again.
+  const retry = () => (messages.at(-1).parts.some((part) => part.toolCallId) ? chat.sendMessage() : chat.regenerate())
+  const canRetry = !isBusy && messages.length > 0 && chat.error?.code !== "stale"
+
+  return (
+    <main>
+      <header>
+        <button className="menu" onClick={onMenu}>
+          Chats
+        </button>
+        <h1>{title}</h1>
+        <span role="status" className={`connection ${connection}`}>
+          {CONNECTIONS[connection]}
+        </span>
+      </header>
+      <div className="scroller">
+        <div role="log" aria-busy={isBusy}>
+          {!messages.length && connection === "live" && <Welcome onAsk={ask} />}
+          {messages.map((message) => (
+            <Message key={message.id} message={message} chat={chat} isBusy={isBusy} onRemove={() => remove(message)} />
+          ))}
+          {isBusy && <p className="writing">Writing…</p>}
+          {ending === "stopped" && <p className="notice">Stopped</p>}
+          <Failure error={chat.error} action={canRetry ? "Try again" : "Dismiss"} onAction={canRetry ? retry : chat.clearError} />
+          <Failure error={removalError} action="Dismiss" onAction={() => setRemovalError()} />
+        </div>
+      </div>
+      <TextForm label="Your message" isBusy={isBusy} onSubmit={ask}>
+        {isBusy && (
+          <button type="button" onClick={chat.stop}>
+            Stop
+          </button>
+        )}
+        {!isBusy && <button className="primary">Send</button>}
+      </TextForm>
+    </main>
+  )
+}
+
+function Welcome({ onAsk }) {
+  return (
+    <section className="welcome">
+      <h2>How can I help?</h2>
+      <p>Open this address in a second window. Both show the same chat, word by word.</p>
+      {SUGGESTIONS.map((text) => (
+        <button key={text} onClick={() => onAsk(text)}>
+          {text}
+        </button>
+      ))}
+    </section>
+  )
+}
+
+function Failure({ error, action, onAction }) {
+  if (!error) return null
+  return (
+    <p role="alert" className="notice failed">
+      {error.message} <button onClick={onAction}>{action}</button>
+    </p>
+  )
+}

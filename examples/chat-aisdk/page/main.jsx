@@ -1,0 +1,36 @@
+import { generateId } from "ai"
+import { StrictMode, useEffect, useState } from "react"
+import { createRoot } from "react-dom/client"
+import { Chat } from "./chat.jsx"
+import { Sidebar, useChatList } from "./sidebar.jsx"
+
+/** The address names the chat, so a reload or another tab opens the same one. */
+function currentId() {
+  if (!location.hash) history.replaceState(null, "", `#${generateId()}`)
+  return location.hash.slice(1)
+}
+
+function App() {
+  const [id, setId] = useState(currentId)
+  const [isMenuOpen, setMenuOpen] = useState(false)
+  const list = useChatList()
+  useEffect(() => {
+    const navigate = () => setId(currentId())
+    addEventListener("hashchange", navigate)
+    return () => removeEventListener("hashchange", navigate)
+  }, [])
+
+  const title = list.chats.find((chat) => chat.id === id)?.title || "New chat"
+  return (
+    <>
+      <Sidebar list={list} current={id} isOpen={isMenuOpen} onClose={() => setMenuOpen(false)} />
+      <Chat key={id} id={id} title={title} onChange={list.refresh} onMenu={() => setMenuOpen(true)} />
+    </>
+  )
+}
+
+createRoot(document.querySelector("#app")).render(
+  <StrictMode>
+    <App />
+  </StrictMode>,
+)

@@ -1,0 +1,116 @@
+import { getToolName, isToolUIPart } from "ai"
+import { useState } from "react"
+
+const CALL_STATES = {
+  "approval-requested": "Needs your approval",
+  "output-available": "Done",
+  "output-denied": "Denied",
+  "output-error": "Failed",
+}
+
+const show = (value) => (typeof value === "string" ? value : JSON.stringify(value))
+
+export function Message({ message: { id, role, parts }, chat, isBusy, onRemove }) {
+  const [isEditing, setEditing] = useState(false)
+  function save(text) {
+    setEditing(false)
+    chat.sendMessage({ text, messageId: id })
+  }
+
+  if (isEditing) {
+    return (
+      <TextForm label="Edited message" text={parts.map((part) => part.text).join("")} isBusy={isBusy} onSubmit={save}>
+        <button type="button" onClick={() => setEditing(false)}>
+          Cancel
+        </button>
+        <button className="primary" disabled={isBusy}>
+          Save
+        </button>
+      </TextForm>
+    )
+  }
+  return (
+    <article className={role}>
+      {parts.map((part, index) =>
+        isToolUIPart(part) ? (
+          <Call key={index} call={part} onAnswer={chat.addToolApprovalResponse} />
+        ) : (
+          part.type === "text" && <p key={index}>{part.text}</p>
+        ),
+      )}
+      <footer inert={isBusy}>
+        {role === "user" && (
+          <button className="quiet" onClick={() => setEditing(true)}>
+            Edit
+          </button>
+        )}
+        {role === "assistant" && (
+          <button className="quiet" onClick={() => chat.regenerate({ messageId: id })}>
+            Regenerate
+          </button>
+        )}
+        <button className="quiet" onClick={onRemove}>
+          Erase
+        </button>
+      </footer>
+    </article>
+  )
+}
+
+function Call({ call, onAnswer }) {
+  const rows = Object.entries({ ...call.input, result: call.output, error: call.errorText }).filter(
+    ([, value]) => value !== undefined,
+  )
+  return (
+    <section className={`call ${call.state}`}>
+      <h2>
+        {getToolName(call)} <span>{CALL_STATES[call.state] ?? "Working…"}</span>
+      </h2>
+      <dl>
+        {rows.map(([name, value]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{show(value)}</dd>
+          </div>
+        ))}
+      </dl>
+      {call.state === "approval-requested" && (
+        <div className="choices">
+          <button className="primary" onClick={() => onAnswer({ id: call.approval.id, approved: true })}>
+            Approve
+          </button>
+          <button onClick={() => onAnswer({ id: call.approval.id, approved: false })}>Deny</button>
+        </div>
+      )}
+    </section>
+  )
+}
+
+export function TextForm({ label, text, isBusy, onSubmit, children }) {
+  function submit(event) {
+    event.preventDefault()
+    const value = event.target.text.value.trim()
+    if (isBusy || !value) return
+    event.target.reset()
+    onSubmit(value)
+  }
+  function submitOnEnter(event) {
+    if (event.key !== "Enter" || event.shiftKey || event.nativeEvent.isComposing) return
+    event.preventDefault()
+    event.target.form.requestSubmit()
+  }
+  return (
+    <form onSubmit={submit}>
+      <textarea
+        name="text"
+        rows={1}
+        aria-label={label}
+        placeholder={label}
+        defaultValue={text}
+        onKeyDown={submitOnEnter}
+        autoFocus
+      />
+      {children}
+    </form>
+  )
+}

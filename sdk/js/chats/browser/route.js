@@ -1,0 +1,110 @@
+// @ts-check
+// The requests of a tab to the route of its chat.
+"use strict"
+
+const { ChatError } = require("../error.js")
+
+/** Time for the first byte of a response. */
+const RESPONSE_MS = 20_000
+
+/** A slow upload of files gets more time: a millisecond for this many bytes. */
+const BYTES_PER_MS = 20
+
+/** Heartbeats that may be missing before a connection is replaced. */
+const MISSED_HEARTBEATS = 3
+
+const unavailable = () => new ChatError("unavailable", "The chat cannot be reached at the moment.")
+
+/** The pause after a number of failures. It is random, so that tabs do not return all at once. @param {number} failures */
+const backoffMs = (failures) => Math.min(100 * 2 ** failures, 4000) * (0.5 + Math.random() / 2)
+
+class Route {
+  #url
+  #options
+
+  /** @param {string | URL} url @param {import("../client").ConnectOptions} options */
+  constructor(url, options) {
+    this.#url = String(url)
+    this.#options = options
+    this.retryMs = 1000 * (options.retryTimeout ?? 30)
+  }
+
+  /** Sends a POST, and repeats it while the application is away. @param {object} json @param {RequestInit["headers"]} [headers] @returns {Promise<any>} */
+  async post(json, headers) {
+    const body = JSON.stringify(json)
+    const deadline = Date.now() + this.retryMs
+    for (let failures = 0; ; failures++) {
+      try {
+        const signal = AbortSignal.timeout(RESPONSE_MS + Math.ceil(body.length / BYTES_PER_MS))
+        return await (await this.#fetch(this.#url, { method: "POST", body, headers, signal }, "application/json")).json()
+      } catch (error) {
+        if (isRefusal(error)) throw error
+        if (Date.now() >= deadline) throw unavailable()
+      }
+      await new Promise((resolve) => setTimeout(resolve, backoffMs(failures)))
+    }
+  }
+
+  /**
+   * Reads the frames of one GET. Rejects if the connection breaks or falls silent.
+   *
+   * @param {Record<string, string>} query
+   * @param {AbortSignal} signal
+   * @param {(frame: import("./view.js").Frame) => void} onFrame
+   */
+  async read(query, signal, onFrame) {
+    if (signal.aborted) return
+    const connection = new AbortController()
+    const abort = () => connection.abort()
+    signal.addEventListener("abort", abort)
+    let timer = setTimeout(abort, RESPONSE_MS)
+    let silenceMs
+    try {
+      const url = `${this.#url}${this.#url.includes("?") ? "&" : "?"}${new URLSearchParams(query)}`
+      const reader = (await this.#fetch(url, { signal: connection.signal }, "text/event-stream")).body?.getReader()
+      const decoder = new TextDecoder()
+      for (let rest = "", piece; (piece = await reader?.read()) && !piece.done && !signal.aborted; ) {
+        const lines = decoder.decode(piece.value, { stream: true }).split("\n")
+        lines[0] = rest + lines[0]
+        rest = lines.pop() ?? ""
+        for (const frame of lines.filter((line) => line.startsWith("data:")).map((line) => JSON.parse(line.slice(5)))) {
+          silenceMs ??= MISSED_HEARTBEATS * frame.heartbeat
+          onFrame(frame)
+        }
+        clearTimeout(timer)
+        timer = setTimeout(abort, silenceMs ?? RESPONSE_MS)
+      }
+      if (silenceMs === undefined) throw unavailable()
+    } finally {
+      clearTimeout(timer)
+      abort()
+    }
+  }
+
+  /** @param {string} url @param {RequestInit} init @param {string} type the expected one of the response */
+  async #fetch(url, init, type) {
+    const { headers: given, credentials, fetch: send = fetch } = this.#options
+    const headers = new Headers(typeof given === "function" ? await given() : given)
+    new Headers(init.headers).forEach((value, name) => headers.set(name, value))
+    if (init.body) headers.set("Content-Type", "application/json")
+    const response = await send(url, { ...init, headers, credentials })
+    if (response.ok && response.headers.get("content-type")?.startsWith(type)) return response
+    throw await errorOf(response)
+  }
+}
+
+/** Whether a repetition would get the same response. @param {unknown} error @returns {error is InstanceType<typeof ChatError>} */
+const isRefusal = (error) => error instanceof ChatError && error.code !== "unavailable"
+
+/** @param {Response} response */
+async function errorOf(response) {
+  const { status, headers } = response
+  const [type, text] = [headers.get("content-type") ?? "", await response.text()]
+  if ([408, 502, 503, 504].includes(status)) return unavailable()
+  const problem = type.startsWith("application/problem+json") && JSON.parse(text)
+  if (problem?.code && problem.detail) return new ChatError(problem.code, problem.detail, status)
+  const isReadable = text && !response.ok && !type.startsWith("text/html")
+  return new ChatError("refused", isReadable ? text : `The chat's route gave an unexpected response (status ${status}).`, status)
+}
+
+module.exports = { Route, backoffMs, isRefusal, unavailable }

@@ -1,0 +1,219 @@
+// @ts-check
+// Keeps a tab's view up to date while it has listeners, and sends the tab's requests in order.
+"use strict"
+
+const { runOf } = require("../records.js")
+const { Route, backoffMs, isRefusal, unavailable } = require("./route.js")
+const { isHidden, onPresence, tabId, withSlot } = require("./tab.js")
+const { View } = require("./view.js")
+
+/** Pauses of a tab that may not hold a connection. */
+const POLL_MS = { running: 300, idle: 1500 }
+
+/** Time for an accepted turn to arrive. Then the connection is replaced. */
+const ECHO_MS = 1000
+
+/** Pause after the application has refused to serve the chat. The user may log in again. */
+const REFUSED_MS = 10_000
+
+/** @typedef {import("../client").ChatState<any>} State */
+
+class Session {
+  #route
+  /** @type {Set<() => void>} */
+  #listeners = new Set()
+  /** Aborted when the last listener leaves. */
+  #following = new AbortController()
+  /** Ends the current connection or pause. */
+  #attempt = new AbortController()
+  /** The last attempt that has received a frame. @type {AbortController | undefined} */
+  #answered
+  #isHeld = false
+  /** Turns that the view does not have yet. */
+  #sending = 0
+  /** The last POST. It never rejects, and has the id of the answer if it was an accepted turn. @type {Promise<string | undefined>} */
+  #posted = Promise.resolve(undefined)
+  /** @type {State} */
+  state = { messages: [], status: "ready", connection: "connecting", ending: undefined, error: undefined }
+
+  /** @param {string | URL} url @param {import("../records.js").Format} format @param {import("../client").ConnectOptions} options */
+  constructor(url, format, options) {
+    this.#route = new Route(url, options)
+    this.tab = options.tab ?? tabId()
+    this.view = new View(format)
+  }
+
+  /** @param {() => void} listener */
+  subscribe(listener) {
+    const entry = () => listener()
+    if (this.#listeners.add(entry).size === 1) void this.#follow((this.#following = new AbortController()).signal)
+    return () => {
+      if (!this.#listeners.delete(entry) || this.#listeners.size) return
+      this.#following.abort()
+      this.#attempt.abort()
+    }
+  }
+
+  /**
+   * Claims a turn. Resolves to its run when the view has it, or has something newer.
+   *
+   * @param {{ kind: import("../types").TurnKind, seen: string | null } & Record<string, unknown>} request
+   * @param {RequestInit["headers"]} [headers]
+   * @returns {Promise<string>}
+   */
+  async send(request, headers) {
+    const { view } = this
+    this.#sending++
+    const leave = this.subscribe(() => {})
+    try {
+      if (this.state.connection === "paused" || this.state.connection === "refused") this.#reconnect()
+      this.#publish()
+      // A call can be answered while the run that made it is still being written.
+      if (request.kind === "continue" && view.last.run === request.seen) await this.#until(() => view.last.run !== request.seen)
+      const { run } = await this.#inOrder(async () => {
+        if (!(await this.#until(() => view.offset !== undefined, this.#route.retryMs))) throw unavailable()
+        return this.#route.post({ ...request, tab: this.tab }, headers)
+      })
+      await this.#catchUp(run)
+      return run
+    } finally {
+      this.#sending--
+      this.#publish()
+      leave()
+    }
+  }
+
+  /** Stops the answer that this tab has just asked for, or else the one that it shows. @returns {Promise<boolean>} */
+  async stop() {
+    const [shown, asked] = [this.view.last.reply, this.#sending ? this.#posted : undefined]
+    const { stopped } = await this.#inOrder(async () => {
+      const id = (await asked) ?? shown
+      return id ? this.#route.post({ kind: "stop", id }) : { stopped: false }
+    })
+    // The next turn of this tab must not look stale or be mixed with the stopped one.
+    if (stopped && !this.#isHeld) this.#attempt.abort()
+    if (stopped) await this.#until(() => !this.view.running, ECHO_MS)
+    return stopped
+  }
+
+  /** @param {() => Promise<any>} post */
+  #inOrder(post) {
+    const response = this.#posted.then(post)
+    this.#posted = response.then(({ reply }) => reply).catch(() => undefined)
+    return response
+  }
+
+  /** @param {string} run */
+  async #catchUp(run) {
+    const hasRun = () => runOf(this.view.last) === run
+    // The application only polls for a log that does not exist yet.
+    const isPushed = this.#isHeld && this.view.offset !== "-1"
+    if (hasRun() || (isPushed && (await this.#until(hasRun, ECHO_MS)))) return
+    const before = this.#answered
+    this.#attempt.abort()
+    await this.#until(() => this.#answered !== before)
+  }
+
+  /** Resolves to whether the condition was met in time. Rejects if the chat is refused. @param {() => boolean} isMet @param {number} [ms] */
+  async #until(isMet, ms) {
+    if (isMet()) return true
+    let [leave, timer] = [() => {}, /** @type {any} */ (undefined)]
+    return new Promise((resolve, reject) => {
+      leave = this.subscribe(() => (isMet() ? resolve(true) : this.state.connection === "refused" && reject(this.state.error)))
+      if (ms !== undefined) timer = setTimeout(resolve, ms, false)
+    }).finally(() => {
+      clearTimeout(timer)
+      leave()
+    })
+  }
+
+  /** A hidden tab stays connected only for its own run, whose tools it may have to execute. */
+  get #isNeeded() {
+    return !isHidden() || this.#sending > 0 || this.view.running?.turn.tab === this.tab
+  }
+
+  #reconnect() {
+    this.#attempt.abort()
+    this.#publish({ connection: "connecting", error: undefined })
+  }
+
+  /** @param {AbortSignal} left */
+  async #follow(left) {
+    onPresence(() => this.#attempt.abort(), left)
+    for (let failures = 0; !left.aborted; ) {
+      const attempt = (this.#attempt = new AbortController())
+      let pauseMs
+      try {
+        if (this.#isNeeded || this.view.offset === undefined) pauseMs = await this.#connect(attempt)
+        else this.#publish({ connection: "paused" })
+        failures = 0
+      } catch (error) {
+        if (attempt.signal.aborted) continue
+        failures = this.#answered === attempt ? 0 : failures + 1
+        const isRefused = isRefusal(error) && (error.status < 500 || error.code === "storage_refused")
+        pauseMs = isRefused ? REFUSED_MS : backoffMs(failures)
+        this.#publish(isRefused ? { connection: "refused", error } : { connection: "reconnecting" })
+      }
+      await pause(pauseMs, attempt.signal)
+    }
+  }
+
+  /** Reads one response. Returns the pause before the next one. @param {AbortController} attempt */
+  async #connect(attempt) {
+    const start = Date.now()
+    let wasHeld = false
+    await withSlot((mayHold) => {
+      wasHeld = mayHold
+      return this.#route.read(
+        { tab: this.tab, ...this.view.position(), ...(!mayHold && { live: "false" }) },
+        attempt.signal,
+        (frame) => {
+          if (attempt.signal.aborted) return
+          this.#answered = attempt
+          this.#isHeld = mayHold
+          this.view.push(frame)
+          this.#publish({
+            connection: "live",
+            ...this.#outcome(),
+            ...((frame.events || frame.records?.length) && { messages: this.view.messages() }),
+          })
+        },
+      )
+    }).finally(() => (this.#isHeld = false))
+    return Math.max(0, start + (wasHeld || this.view.running ? POLL_MS.running : POLL_MS.idle) - Date.now())
+  }
+
+  #outcome() {
+    const { how, error = how === "interrupted" ? "The answer was interrupted." : "The answer failed." } = this.view.last
+    if (how !== "failed" && how !== "interrupted") return { ending: how, error: undefined }
+    return { ending: how, error: this.state.error?.message === error ? this.state.error : new Error(error) }
+  }
+
+  /** @param {Partial<State>} [change] */
+  #publish(change) {
+    const { running } = this.view
+    const status = running?.events.length ? "streaming" : running || this.#sending ? "submitted" : "ready"
+    const state = /** @type {State} */ ({ ...this.state, ...change, status })
+    if (Object.entries(state).some(([name, value]) => value !== Reflect.get(this.state, name))) this.state = state
+    if (state.connection === "live" && !this.#isNeeded) this.#attempt.abort()
+    for (const listener of [...this.#listeners]) {
+      try {
+        listener()
+      } catch (error) {
+        // A fault of the page must not look like one of the connection.
+        console.error(error)
+      }
+    }
+  }
+}
+
+/** Resolves after the time, if there is one, or with the signal. @param {number | undefined} ms @param {AbortSignal} signal */
+function pause(ms, signal) {
+  return new Promise((resolve) => {
+    if (signal.aborted) return resolve(undefined)
+    const timer = ms === undefined ? undefined : setTimeout(resolve, ms)
+    signal.addEventListener("abort", () => resolve(clearTimeout(timer)))
+  })
+}
+
+module.exports = { Session }

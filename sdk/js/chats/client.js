@@ -1,0 +1,54 @@
+// @ts-check
+// The browser's side of a chat. It needs no framework, and does not import the AI SDK.
+"use strict"
+
+const { Session } = require("./browser/session.js")
+const { randomId } = require("./browser/tab.js")
+const { Transport } = require("./browser/transport.js")
+const { ChatError } = require("./error.js")
+const { aiSdk } = require("./formats/ai-sdk.js")
+const { plainText } = require("./formats/plain-text.js")
+const { runOf } = require("./records.js")
+
+/** @param {Session} session @returns {import("./client").ChatFollower<any>} */
+const followerOf = (session) => ({
+  getState: () => session.state,
+  subscribe(listener) {
+    let state = session.state
+    listener(state)
+    return session.subscribe(() => state !== session.state && listener((state = session.state)))
+  },
+  stop: () => session.stop(),
+})
+
+/** @type {typeof import("./client").connectChat} */
+function connectChat(url, options = {}) {
+  const session = new Session(url, options.format ?? aiSdk, options)
+  /** @param {import("./types").TurnKind} kind @param {object} members @param {object} [body] */
+  async function send(kind, members, body) {
+    await session.send({ kind, ...members, seen: runOf(session.view.last), body: { ...options.body, ...body } })
+  }
+  /** @param {string} role */
+  const lastId = (role) => session.state.messages.filter((message) => message.role === role).at(-1)?.id
+  return {
+    ...followerOf(session),
+    ask: (question, body) => send("ask", { message: { id: randomId(), ...question, role: "user" } }, body),
+    edit: (id, question, body) => send("edit", { message: { ...question, id, role: "user" } }, body),
+    regenerate: (id = lastId("user"), body) => send("regenerate", { id }, body),
+    continue: (answers = [], body) => send("continue", { id: lastId("assistant"), answers }, body),
+  }
+}
+
+/** @type {typeof import("./client").chatTransport} */
+function chatTransport(url, options = {}) {
+  const session = new Session(url, aiSdk, options)
+  const transport = new Transport(session, options)
+  return {
+    ...followerOf(session),
+    attach: (chat) => transport.attach(chat),
+    sendMessages: (call) => transport.sendMessages(call),
+    reconnectToStream: async () => null,
+  }
+}
+
+module.exports = { ChatError, aiSdk, chatTransport, connectChat, plainText }

@@ -1,0 +1,32 @@
+// @ts-check
+// Chats of plain text. A message is `{ id, role, content }`, and an event is a piece of text.
+"use strict"
+
+const { invalid } = require("../error.js")
+
+/** @type {typeof import("../types").plainText} */
+const plainText = {
+  question({ id, role, content }) {
+    if (typeof content !== "string" || !content) throw invalid("`message.content` must be text, and not empty")
+    return { id, role, content }
+  },
+  draft(id, base) {
+    let content = base?.content ?? ""
+    return {
+      push(event) {
+        if (typeof event === "string") content += event
+        return typeof event === "string"
+      },
+      messages: () => (content ? [{ ...base, id, role: "assistant", content }] : []),
+    }
+  },
+  answer(message, answers) {
+    if (answers.length) throw invalid("a chat of plain text has no tool calls")
+    return message
+  },
+  repair: (message) => message,
+  isWaiting: () => false,
+  text: ({ content }) => (typeof content === "string" ? content : ""),
+}
+
+module.exports = { plainText }

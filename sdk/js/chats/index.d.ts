@@ -1,0 +1,105 @@
+import type { AnswerName, AnswersOptions } from "../answers"
+import type { ChatEnding, ChatFormat, PartsMessage, TurnKind } from "./types"
+
+export { AnswerError, pipe, shutdown } from "../answers"
+export * from "./types"
+
+/** The name of a chat, such as `["users", user, id]`. The parts before the last one name its owner. */
+export type ChatName = AnswerName
+
+/** A web `Request`, or the request of Node.js, Express or Fastify. */
+export type ChatRequest = Request | { method?: string; url?: string; headers: object; body?: unknown }
+
+type Shared =
+  | "url"
+  | "auth"
+  | "headers"
+  | "heartbeat"
+  | "deadAfter"
+  | "startTimeout"
+  | "retryTimeout"
+  | "flushInterval"
+  | "onError"
+  | "waitUntil"
+
+/** Options of {@link createChats}. All times are in seconds. */
+export interface ChatsOptions<Message> extends Pick<AnswersOptions, Shared> {
+  /** Default: `aiSdk`. */
+  format?: ChatFormat<Message>
+  /** Bytes of a POST. Default: 4 MiB. */
+  maxBody?: number
+  /** Time for a queued job to begin. Then its run ends as interrupted. Default: 300. */
+  queueTimeout?: number
+  /** Time after which a GET ends. The tab connects again, and the application checks its access. Default: 60. */
+  followFor?: number
+}
+
+export interface ChatTurn<Message> {
+  readonly kind: TurnKind
+  /** The stored history for the model. It ends with the question, or with the message to continue. */
+  readonly messages: Message[]
+  /** The `body` that the page has sent. It is neither checked nor stored. */
+  readonly body: Record<string, unknown>
+}
+
+export interface ChatRun<Message> extends ChatTurn<Message> {
+  /** Aborted by a stop, a deletion or a shutdown. A tab that leaves does not abort it. */
+  readonly signal: AbortSignal
+}
+
+/** The events of an answer, or a response of server-sent events or of text. */
+export type ChatEvents = ReadableStream<unknown> | AsyncIterable<unknown> | Response
+
+/** Calls the model. It runs at most once for each turn. */
+export type ChatAnswer<Message> = (run: ChatRun<Message>) => ChatEvents | Promise<ChatEvents>
+
+/** A run that waits for {@link Chats.write}. It can be sent as JSON. */
+export interface ChatJob {
+  name: string[]
+  run: string
+  body: Record<string, unknown>
+}
+
+/** Give either `answer` or `enqueue`. */
+export interface ChatHandlers<Message> {
+  answer?: ChatAnswer<Message>
+  enqueue?: (job: ChatJob) => unknown
+  /** Called before a valid turn is stored, never for a stop. Return a response to refuse the turn. */
+  admit?: (turn: ChatTurn<Message>) => Response | void | Promise<Response | void>
+}
+
+export interface ListOptions {
+  /** From 1 to 1000. Default: 50. */
+  limit?: number
+  /** `next` of the page before. */
+  after?: string | null
+}
+
+export interface ChatPage {
+  /** `at` is the time of the last question, in milliseconds since 1970. */
+  chats: { id: string; title: string; at: number }[]
+  next: string | null
+}
+
+/** The functions for chats. They reject with `AnswerError`, and may be used without their object. */
+export interface Chats<Message> {
+  /** Serves GET and POST of a chat. Bad input and failures of the server become responses. */
+  handle(this: void, name: ChatName, request: ChatRequest, answer: ChatAnswer<Message> | ChatHandlers<Message>): Promise<Response>
+  /** Writes a queued run. Resolves to its ending, or to null without calling `answer` if the run is taken or has ended. */
+  write(this: void, job: ChatJob, answer: ChatAnswer<Message>): Promise<ChatEnding | null>
+  /** The messages, with the answer that is being written. */
+  load(this: void, name: ChatName): Promise<Message[]>
+  /** The chats of an owner, such as `["users", user]`, newest first. */
+  list(this: void, owner: ChatName, options?: ListOptions): Promise<ChatPage>
+  /** Stops the newest answer. Resolves to whether it is stopped. */
+  stop(this: void, name: ChatName): Promise<boolean>
+  /** Deletes a chat, aborts its model and empties its tabs. */
+  delete(this: void, name: ChatName): Promise<void>
+  /** Removes one message, and erases it from the disk. Resolves to whether the chat had it. Rejects with `busy` during a run. */
+  remove(this: void, name: ChatName, id: string): Promise<boolean>
+  /** Enters a chat that `keep` has saved into the list, with this time. Resolves to whether it has messages. */
+  touch(this: void, name: ChatName, at?: number): Promise<boolean>
+}
+
+/** Creates the functions. They hold no state, so each process or request may create its own. */
+export function createChats<Message = PartsMessage>(options?: ChatsOptions<Message>): Chats<Message>

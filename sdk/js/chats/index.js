@@ -1,0 +1,42 @@
+// @ts-check
+// Chats whose history is an append-only log, for any number of tabs and workers. It uses only web APIs.
+"use strict"
+
+const { AnswerError, pipe, shutdown } = require("../answers/index.js")
+const { ChatError } = require("./error.js")
+const { aiSdk } = require("./formats/ai-sdk.js")
+const { plainText } = require("./formats/plain-text.js")
+const { readList } = require("./server/list.js")
+const { deleteChat, load, remove, touch } = require("./server/manage.js")
+const { addressOf, invalidOption, listOf, settingsOf } = require("./server/options.js")
+const { handle, tracked } = require("./server/route.js")
+const { stop } = require("./server/turns.js")
+const { writeJob } = require("./server/write.js")
+
+/** @type {typeof import("./index").createChats} */
+function createChats(options = {}) {
+  const settings = settingsOf(options)
+  return {
+    handle: (name, request, handlers) => handle(settings, name, request, handlers),
+    async write(job, answer) {
+      if (!/^[\w-]+$/.test(job?.run ?? "") || typeof answer !== "function")
+        throw invalidOption("`write` takes the job that `enqueue` got, and a function")
+      return tracked(writeJob(addressOf(settings, job.name), job, answer))
+    },
+    load: async (name) => /** @type {never[]} */ (await load(addressOf(settings, name))),
+    list: async (owner, page = {}) => readList(listOf(settings, owner), page),
+    stop: async (name) => stop(addressOf(settings, name)),
+    delete: async (name) => deleteChat(addressOf(settings, name)),
+    async remove(name, id) {
+      if (typeof id !== "string") throw invalidOption("`remove` takes the name of a chat and the id of a message")
+      return remove(addressOf(settings, name), id)
+    },
+    async touch(name, at = Date.now()) {
+      if (!Number.isSafeInteger(at) || at < 0)
+        throw invalidOption(`\`at\` is a whole number of milliseconds since 1970, not ${at}`)
+      return touch(addressOf(settings, name), at)
+    },
+  }
+}
+
+module.exports = { AnswerError, ChatError, aiSdk, createChats, pipe, plainText, shutdown }

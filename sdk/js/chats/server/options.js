@@ -1,0 +1,89 @@
+// @ts-check
+// Checks the options of `createChats`, and finds the streams of a chat.
+"use strict"
+
+const { locate, settle } = require("../../answers/options.js")
+const { AnswerError } = require("../../client/error.js")
+const { aiSdk } = require("../formats/ai-sdk.js")
+const { pick } = require("../json.js")
+
+/** @typedef {ReturnType<typeof settingsOf>} Settings */
+/** @typedef {ReturnType<typeof addressOf>} Address */
+
+/** Options that mean the same as in `createAnswers`. */
+const SHARED = [
+  "url",
+  "auth",
+  "headers",
+  "heartbeat",
+  "deadAfter",
+  "startTimeout",
+  "retryTimeout",
+  "flushInterval",
+  "onError",
+  "waitUntil",
+]
+
+const LIMITS = { maxBody: 4 << 20, queueTimeout: 300, followFor: 60 }
+
+/** Timers overflow after 24 days. */
+const MAX_SECONDS = 2_000_000
+
+/** @param {string} message */
+const invalidOption = (message) => new AnswerError("invalid_option", message)
+
+/** @param {import("../index").ChatsOptions<any>} options */
+function settingsOf(options) {
+  const known = ["format", ...Object.keys(LIMITS), ...SHARED]
+  const unknown = Object.keys(options).find((name) => !known.includes(name))
+  if (unknown) throw invalidOption(`there is no option \`${unknown}\`. The options are ${known.join(", ")}`)
+  /** @type {import("../records.js").Format} */
+  const format = options.format ?? aiSdk
+  if (Object.keys(aiSdk).some((name) => typeof Object(format)[name] !== "function")) {
+    throw invalidOption(`\`format\` is aiSdk, plainText, or an object with the functions ${Object.keys(aiSdk).join(", ")}`)
+  }
+  /** @param {keyof typeof LIMITS} name @param {string} unit @param {number} most */
+  function limit(name, unit, most) {
+    const value = options[name] ?? LIMITS[name]
+    if (typeof value === "number" && value > 0 && value <= most) return value
+    throw invalidOption(`\`${name}\` is a number of ${unit} above 0 and up to ${most}, not ${value}`)
+  }
+  return {
+    answers: settle(pick(options, ...SHARED)),
+    format,
+    maxBody: limit("maxBody", "bytes", 1 << 28),
+    queueMs: Math.ceil(1000 * limit("queueTimeout", "seconds", MAX_SECONDS)),
+    followMs: Math.ceil(1000 * limit("followFor", "seconds", MAX_SECONDS)),
+  }
+}
+
+/** @param {import("../index").ChatName} name */
+const partsOf = (name) => (typeof name === "string" ? name.split("/") : Array.isArray(name) ? [...name] : [name])
+
+/** The stream that lists the chats of an owner. @param {Settings} settings @param {import("../index").ChatName} owner */
+const listOf = (settings, owner) => locate(settings.answers, [...partsOf(owner), ".chats"])
+
+/**
+ * The streams of one chat, with the settings.
+ *
+ * @param {Settings} settings
+ * @param {import("../index").ChatName} name
+ * @param {number} retryMs time for which requests wait for the server
+ */
+function addressOf(settings, name, retryMs = settings.answers.startMs) {
+  const root = { ...locate(settings.answers, name), retryMs }
+  /** @type {string[]} */
+  const parts = partsOf(name)
+  return {
+    ...settings,
+    name: parts,
+    id: parts[parts.length - 1],
+    /** The last answer of `keep`. */
+    kept: root,
+    log: { ...root, url: `${root.url}/history` },
+    list: listOf(settings, parts.slice(0, -1)),
+    run: (/** @type {string} */ run) => ({ ...root, url: `${root.url}/runs/${encodeURIComponent(run)}` }),
+  }
+}
+
+module.exports = { addressOf, invalidOption, listOf, partsOf, settingsOf }

@@ -1,0 +1,78 @@
+// Declarations that `streamkeeper/chats` and `streamkeeper/chats/client` share.
+
+/** The members that messages have in each format. */
+export interface ChatMessage {
+  id: string
+  role: "system" | "user" | "assistant"
+}
+
+/** A message of {@link aiSdk}. For exact parts, use the SDK's `UIMessage` as the type argument. */
+export interface PartsMessage extends ChatMessage {
+  metadata?: unknown
+  parts: any[]
+}
+
+/** A message of {@link plainText}. */
+export interface TextMessage extends ChatMessage {
+  content: string
+}
+
+/** The kinds of requests that call the model. */
+export type TurnKind = "ask" | "continue" | "regenerate" | "edit"
+
+/** The way in which a run has ended. `interrupted`: its writer is gone. `lost`: its stream was deleted. */
+export type ChatEnding = "done" | "stopped" | "failed" | "interrupted" | "lost"
+
+/** An answer that is being folded from its events. */
+export interface ChatDraft<Message> {
+  /** Adds an event. Returns false for one that is unknown or does not fit. It must not throw. */
+  push(event: unknown): boolean
+  /** A copy of the answer so far. Empty if there is nothing to show. */
+  messages(): Message[]
+  /** The text of a failure that an event has reported. */
+  readonly error?: string
+}
+
+/** The meaning of messages and events. All functions are pure, and do not change their arguments. */
+export interface ChatFormat<Message> {
+  /** Copies the allowed members of a browser's question, or throws a {@link ChatError}. */
+  question(message: { id: string; role: "user"; [member: string]: unknown }): Message
+  /** Begins the answer with this id. `base` is the message that it continues. */
+  draft(id: string, base?: Message): ChatDraft<Message>
+  /** Applies a browser's approvals and tool results, or throws a {@link ChatError}. */
+  answer(message: Message, answers: unknown[]): Message
+  /** Completes a message that was cut, so that a model accepts it. Complete messages stay equal. */
+  repair(message: Message): Message
+  /** Whether a continuation is expected, which a stop must prevent. */
+  isWaiting(message: Message): boolean
+  /** The text of a question, for the title of its chat. */
+  text(message: Message): string
+}
+
+/** UI messages and chunks of the AI SDK. */
+export const aiSdk: ChatFormat<PartsMessage>
+
+/** Messages of plain text. Each event is a string. */
+export const plainText: ChatFormat<TextMessage>
+
+/** The cause of a {@link ChatError}. `refused` is any response of the application itself, such as 401 or 429. */
+export type ChatErrorCode =
+  | "invalid_request"
+  | "invalid_name"
+  | "method_not_allowed"
+  | "busy"
+  | "stale"
+  | "stopped"
+  | "too_large"
+  | "unsupported_media_type"
+  | "storage_refused"
+  | "unavailable"
+  | "refused"
+
+/** A refused request. Its message may be shown to the user. */
+export class ChatError extends Error {
+  constructor(code: ChatErrorCode, message: string, status?: number)
+  readonly code: ChatErrorCode
+  /** The HTTP status. */
+  readonly status: number
+}

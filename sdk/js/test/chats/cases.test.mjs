@@ -1,0 +1,41 @@
+// The cases of sdk/cases/chats, which the Python package passes too.
+
+import assert from "node:assert/strict"
+import { readFileSync } from "node:fs"
+import { describe, test } from "node:test"
+import { ChatError, aiSdk, plainText } from "../../chats/client.js"
+import { replay } from "../../chats/records.js"
+import { parseRequest } from "../../chats/requests.js"
+import { decideEnd, decideRemoval, decideStop, decideTurn, titleOf } from "../../chats/rules.js"
+
+const FORMATS = { "ai-sdk": aiSdk, text: plainText }
+
+const RULES = {
+  turns: (format, { log, request, fresh }) => decideTurn(format, replay(log), parseRequest(format, request), fresh),
+  ends: (format, { turn, events, how }) => decideEnd(format, turn, events, how),
+  stops: (format, { last, id }) => decideStop(format, last, id),
+  removals: (_, { log, id }) => decideRemoval(replay(log), id),
+  titles: (format, { messages }) => titleOf(format, messages),
+  repairs: (format, { message }) => format.repair(message),
+  folds(format, { id, base, events }) {
+    const draft = format.draft(id, base)
+    for (const event of events) assert.ok(draft.push(event))
+    return draft.messages()
+  },
+}
+
+function outcome(rule, input) {
+  try {
+    return rule(FORMATS[input.format], input)
+  } catch (error) {
+    if (error instanceof ChatError) return { error: error.code }
+    throw error
+  }
+}
+
+for (const [file, rule] of Object.entries(RULES)) {
+  const text = readFileSync(new URL(`../../../cases/chats/${file}.json`, import.meta.url), "utf8")
+  // Frozen input shows that the rules change nothing.
+  const cases = JSON.parse(text, (_, value) => Object.freeze(value))
+  describe(file, () => cases.forEach((input) => test(input.name, () => assert.deepEqual(outcome(rule, input), input.expect))))
+}

@@ -1,0 +1,118 @@
+// The JavaScript interface of chats. tests/chats has the behaviour that both languages share.
+
+import assert from "node:assert/strict"
+import { after, test } from "node:test"
+import { connectChat } from "../../chats/client.js"
+import { createChats, plainText, shutdown } from "../../chats/index.js"
+import { Program, eventually } from "../kit.mjs"
+
+const server = await Program.server().start()
+after(() => Program.endAll())
+const url = `${new URL(server.url).origin}/v1/stream`
+const never = () => new Promise(() => {})
+let count = 0
+
+/** A chat whose client calls `handle` directly. */
+function open(t, answer, options) {
+  const [name, errors] = [`ada/${count++}`, []]
+  const chats = createChats({ url, format: plainText, onError: (error) => errors.push(error), ...options })
+  async function fetch(target, { signal, ...init }) {
+    const response = await chats.handle(name, new Request(target, init), answer)
+    return new Response(response.body.pipeThrough(new TransformStream(), { signal }), response)
+  }
+  const client = connectChat("http://localhost/chat", { format: plainText, fetch })
+  t.after(client.subscribe(() => {}))
+  async function end() {
+    await eventually("the end", () => client.getState().ending)
+    return [client.getState().ending, (await chats.load(name))[1]?.content]
+  }
+  return { ...client, chats, name, errors, end }
+}
+
+async function* pieces(error) {
+  yield* ["a", "b"]
+  if (error) throw error
+}
+
+const events = (text) => new Response(text, { headers: { "Content-Type": "text/event-stream" } })
+
+for (const [title, answer, expected, code] of [
+  ["a generator", () => pieces(), ["done", "ab"]],
+  ["a stream", async () => ReadableStream.from(pieces()), ["done", "ab"]],
+  [
+    "events with ids, comments and CRLF",
+    () => events('\ufeffid: 1\r\ndata:"a"\r\n\r\n: streamkeeper stopped\n\nevent: x\ndata:\ndata: "b"\n\n'),
+    ["done", "ab"],
+  ],
+  ["events that are not JSON", () => events("data: a\n\n"), ["done", "a"]],
+  ["a generator that throws", () => pieces({ code: "mine" }), ["failed", "ab"], "mine"],
+  ["a function that throws", () => Promise.reject({ code: "mine" }), ["failed", undefined], "mine"],
+  ["a function without a result", () => {}, ["failed", undefined], "not_event_stream"],
+  ["events of another format", () => events("data: {}\n\n"), ["failed", undefined]],
+]) {
+  test(`the answer of ${title} ends as ${expected[0]}`, async (t) => {
+    const chat = open(t, answer)
+    await chat.ask({ content: "Hi" })
+    assert.deepEqual([await chat.end(), chat.errors[0]?.code], [expected, code])
+  })
+}
+
+test("a stop cancels a stream that ignores the signal", async (t) => {
+  let isCancelled = false
+  const chat = open(t, () => new ReadableStream({ start: (to) => to.enqueue("a"), cancel: () => (isCancelled = true) }))
+  await chat.ask({ content: "Hi" })
+  await eventually("the text", () => chat.getState().status === "streaming")
+  assert.deepEqual([await chat.stop(), await chat.end()], [true, ["stopped", "a"]])
+  await eventually("the cancellation", () => isCancelled)
+})
+
+test("a shutdown counts a run once, and `waitUntil` gets its end", async (t) => {
+  const [calls, promises] = [[], []]
+  const chat = open(t, (run) => (calls.push(run), never()), { waitUntil: (promise) => promises.push(promise) })
+  await shutdown()
+  await chat.ask({ content: "Hi" })
+  await eventually("the call", () => calls.length)
+  assert.deepEqual(await shutdown({ timeout: 0.01 }), { interrupted: 1 })
+  assert.deepEqual([await Promise.all(promises), calls[0].signal.aborted], [["interrupted"], true])
+})
+
+test("`load` ends a run that has been silent for a long time, without a follower", async (t) => {
+  const { handle, load } = createChats({ url, format: plainText })
+  const body = { kind: "ask", tab: "t", message: { id: "q", role: "user", content: "Hi" } }
+  const headers = { "Content-Type": "text/event-stream" }
+  const enqueue = ({ run }) => fetch(`${url}/old/runs/${run}`, { method: "POST", headers, body: 'data: "a"\n\n' })
+  // Express and Fastify have parsed the body.
+  await handle("old", { method: "POST", headers: { "content-type": "application/json" }, body }, { enqueue })
+  const ending = async () => (await (await fetch(`${url}/old/history`)).json()).at(-1).how
+  assert.deepEqual([(await load("old"))[1].content, await ending()], ["a", undefined])
+  const now = Date.now
+  t.mock.method(Date, "now", () => now() + 200_000)
+  assert.deepEqual([(await load("old"))[1].content, await ending()], ["a", "interrupted"])
+})
+
+test("a wrong URL reaches `onError`, and the page gets no detail", async (t) => {
+  const chat = open(t, never, { url: url.replace("/v1/stream", "/wrong") })
+  await assert.rejects(
+    chat.ask({ content: "Hi" }),
+    ({ code, message }) => code === "storage_refused" && !message.includes("wrong"),
+  )
+  assert.equal(chat.getState().connection, "refused")
+  assert.match(chat.errors[0].message, /wrong/)
+})
+
+test("wrong options and arguments are named", async () => {
+  for (const options of [{ ttl: 1 }, { format: "ai-sdk" }, { maxBody: "1MB" }, { followFor: 0 }, { queueTimeout: Infinity }]) {
+    assert.throws(() => createChats(options), { code: "invalid_option", message: new RegExp(Object.keys(options)[0]) })
+  }
+  const { handle, write, remove, touch } = createChats({ url })
+  const used = new Request(url, { method: "POST", body: "{}" })
+  await used.text()
+  const handlers = [undefined, { answer: never, enqueue: never }, { answer: never, admitt: never }]
+  const calls = [
+    ...handlers.map((given) => handle("a", new Request(url), given)),
+    handle("a", used, never),
+    handle("a", "GET", never),
+  ]
+  calls.push(write({ name: ["a"], run: ".." }, never), remove("a"), touch("a", new Date()))
+  await Promise.all(calls.map((call) => assert.rejects(call, { code: "invalid_option" })))
+})

@@ -1,0 +1,190 @@
+// Chats while workers, queues, providers, connections and the server fail.
+
+import assert from "node:assert/strict"
+import { after, test } from "node:test"
+import { openTab } from "./kit/tabs.mjs"
+import { Program, World, ask, becomes, eventually, has, lines, sees, terminate } from "./kit/world.mjs"
+
+const world = await new World().start()
+after(() => Program.endAll())
+
+const written = (chat, line) => becomes(async () => lines(await chat.load()).at(-1), line)
+const isAppend =
+  (chat, text) =>
+  ({ method, url, body }) =>
+    method === "POST" && (url + body).includes(chat.path) && body.includes(text)
+
+test("a killed writer leaves its text: interrupted midway, and done if the run was closed", async (t) => {
+  const [midway, closed] = [world.chat(), world.chat()]
+  await midway.post(ask("q", "one #wait two"))
+  await written(midway, "one")
+  const held = world.back.once(isAppend(closed, '"how"'), new Promise(() => {}))
+  await closed.post(ask("q", "whole"))
+  await held
+  await world.workers[0].kill()
+  await world.workers[0].start()
+  assert.deepEqual([lines(await closed.load()), (await closed.last()).how], [["whole", "whole"], "done"])
+  const tab = await openTab(t, midway, { profile: "quick" })
+  await has(tab, "ending", "interrupted")
+  await midway.turn("q2", "next")
+  await midway.shows([tab], ["one #wait two", "one", "next", "next"])
+})
+
+test("a worker that shuts down ends its runs in the log", async () => {
+  const chat = world.chat()
+  await chat.post(ask("q", "one #wait two"))
+  await written(chat, "one")
+  await terminate(world.workers[0])
+  const { how, messages } = await chat.last()
+  await world.workers[0].start()
+  assert.deepEqual([how, lines(messages)], ["interrupted", ["one"]])
+})
+
+test("a refused question stays on its page, and can be sent again", async (t) => {
+  const chat = world.chat()
+  const tab = await openTab(t, chat)
+  tab.ask("mine", { refuse: true })
+  await has(tab, "error", "refused")
+  assert.equal(await chat.last(), undefined)
+  await chat.post(ask("q", "one #wait"))
+  await becomes(() => lines(tab.state().messages), ["one #wait", "one", "mine"])
+  tab.regenerate()
+  await has(tab, "error", "busy")
+  await chat.release()
+  await has(tab, "ending", "done")
+  tab.regenerate()
+  await chat.shows([tab], ["one #wait", "one", "mine", "mine"])
+})
+
+test("a refusal of the provider keeps the earlier answer, and a retry repeats no tool", async (t) => {
+  const chat = world.chat()
+  const tab = await openTab(t, chat)
+  const script = "#pay | #fail"
+  tab.ask(script)
+  await chat.shows([tab], [script, "[approval-requested]"])
+  tab.regenerate({ status: 429 })
+  await has(tab, "error", "The answer failed.")
+  await chat.shows([tab], [script, "[approval-requested]"])
+  tab.approve(true, { refuse: true })
+  await has(tab, "error", "refused")
+  for (const calls of [3, 4]) {
+    tab.retry()
+    await becomes(() => chat.model.calls.length, calls)
+    await chat.shows([tab], [script, "[output-available]"])
+    await has(tab, "ending", "failed")
+  }
+  assert.equal(chat.model.payments.length, 1)
+})
+
+test("one POST eleven times at two workers calls the model once", async () => {
+  const chat = world.chat()
+  const replies = await Promise.all(Array.from({ length: 11 }, (_, index) => chat.post(ask("q", "one"), { worker: index % 2 })))
+  assert.deepEqual(replies, Array(11).fill({ ...replies[0], status: 202 }))
+  await chat.shows([], ["one", "one"])
+  assert.equal(chat.model.calls.length, 1)
+  const { streams } = await (await fetch(`${world.streams}/?prefix=users/${chat.path}/runs/`)).json()
+  assert.equal(streams.length, 1)
+})
+
+test("the answer is in the log when the page sees its end", async (t) => {
+  const chat = world.chat()
+  const tab = await openTab(t, chat)
+  for (let turn = 1; turn <= 10; turn++) {
+    tab.ask(`word${turn}`)
+    await has(tab, "finished", turn)
+    assert.equal((await chat.last()).how, "done")
+    assert.equal((await chat.load()).length, 2 * turn)
+  }
+})
+
+test("a job that is late and delivered twice runs once", async (t) => {
+  const chat = world.chat()
+  const tab = await openTab(t, chat, { profile: "queue" })
+  tab.ask("one", { model: "large" })
+  await eventually("the job", () => chat.model.jobs.length)
+  assert.deepEqual([lines(await chat.load()), tab.state().status], [["one"], "submitted"])
+  const endings = await Promise.all(world.workers.map((worker) => world.call("write", chat.model.jobs, worker)))
+  assert.deepEqual([...endings.sort(), await world.call("write", chat.model.jobs)], ["done", null, null])
+  await chat.shows([tab], ["one", "one"])
+  assert.deepEqual(
+    chat.model.calls.map(({ body }) => body),
+    [{ model: "large" }],
+  )
+})
+
+for (const [how, profile, body] of [
+  ["stopped", "queue"],
+  ["interrupted", "hasty"],
+  ["failed", "queue", { status: 500 }],
+]) {
+  test(`a job does not run if its turn has ended as ${how}`, async (t) => {
+    const chat = world.chat()
+    const tab = await openTab(t, chat, { profile })
+    tab.ask("one", body)
+    await eventually("the job", () => chat.model.jobs.length)
+    if (how === "stopped") assert.equal(await chat.call("stop"), true)
+    await has(tab, "ending", how)
+    assert.deepEqual([await world.call("write", chat.model.jobs), chat.model.calls], [null, []])
+    await chat.shows([tab], ["one"])
+  })
+}
+
+test("lost responses to the POST, the claim, the first append and the end lose nothing", async (t) => {
+  const chat = world.chat()
+  const tab = await openTab(t, chat)
+  const faults = [
+    world.front.once(isAppend(chat, '"ask"'), "lose"),
+    world.back.once(({ method, url }) => method === "PUT" && url.includes(`${chat.path}/runs/`), "lose"),
+    ...['"place"', ": streamkeeper", '"how"'].map((text) => world.back.once(isAppend(chat, text), "lose")),
+  ]
+  tab.ask("#locate | found")
+  await chat.shows([tab], ["#locate | found", "[output-available] found"])
+  await Promise.all(faults)
+  assert.deepEqual([chat.model.calls.length, tab.state().located], [2, 1])
+})
+
+test("an answer survives a restart of the server", async (t) => {
+  const chat = world.chat()
+  const tabs = [await openTab(t, chat), await openTab(t, chat, { worker: 1 })]
+  tabs[0].ask("one #wait two")
+  await sees(tabs[1], "one")
+  await world.server.kill()
+  await chat.release()
+  const refusal = await chat.post(ask("q", "other"), { profile: "small" })
+  await world.server.start()
+  assert.deepEqual([refusal.status, refusal.code, refusal.detail.includes("http")], [503, "unavailable", false])
+  await chat.shows(tabs, ["one #wait two", "one two"])
+  await has(tabs[0], "ending", "done")
+})
+
+test("the late end of a deleted chat does not reach its successor", async (t) => {
+  const chat = world.chat()
+  let pass
+  const held = world.back.once(isAppend(chat, '"how"'), new Promise((resolve) => (pass = resolve)))
+  await chat.post(ask("q", "old #quick"))
+  await held
+  await chat.call("delete")
+  await chat.post(ask("q", "new2 #wait"))
+  pass()
+  await eventually("the late end is answered", () => ![...world.back.open].some(isAppend(chat, '"how"')))
+  await chat.release()
+  await chat.shows([await openTab(t, chat)], ["new2 #wait", "new2"])
+})
+
+test("a worker of each language settles the runs of the other", async () => {
+  world.workers[2] = await world.worker()
+  const ends = []
+  const events = [{ type: "data-a", data: "é😀" }, { type: "from-the-future" }]
+  for (const [worker, settler] of [
+    [0, 2],
+    [2, 0],
+  ]) {
+    const chat = world.chat()
+    const held = world.back.once(isAppend(chat, '"how"'), new Promise(() => {}))
+    await chat.post({ ...ask("q", "one"), body: { events } }, { worker })
+    await held
+    const messages = await world.call("load", [chat.name], world.workers[settler])
+    ends.push([...messages[1].parts, ...(await chat.last()).unknown])
+  }
+  assert.deepEqual(ends, [events, events])
+})

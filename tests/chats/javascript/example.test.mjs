@@ -1,0 +1,105 @@
+// examples/chat-aisdk in Chromium, on a laptop and a phone. STREAMKEEPER_SCREENSHOTS names a folder for pictures.
+
+import assert from "node:assert/strict"
+import { execFileSync } from "node:child_process"
+import { join } from "node:path"
+import { after, test } from "node:test"
+import { launch } from "../kit/browser.mjs"
+import { Program, terminate, withVariables } from "../kit/world.mjs"
+
+const example = join(import.meta.dirname, "../../../examples/chat-aisdk")
+execFileSync("npm", ["run", "build"], { cwd: example })
+const [server, browser] = await Promise.all([Program.server().start(), launch()])
+after(() => Promise.all([browser.close(), Program.endAll()]))
+
+const variables = { STREAM_URL: `${new URL(server.url).origin}/v1/stream`, PACE: 20 }
+const app = await withVariables(variables, [process.execPath, join(example, "server.js")]).start()
+const folder = process.env.STREAMKEEPER_SCREENSHOTS
+const context = await browser.newContext({ deviceScaleFactor: folder ? 2 : 1 })
+context.setDefaultTimeout(120_000)
+
+async function device(url, width, height) {
+  const page = await context.newPage()
+  page.on("dialog", (dialog) => dialog.accept()).on("pageerror", assert.ifError)
+  await page.setViewportSize({ width, height })
+  await page.goto(url)
+  await page.getByText("How can I help?").waitFor()
+  return page
+}
+
+const laptop = await device(app.url, 900, 600)
+const phone = await device(laptop.url(), 340, 600)
+const click = (page, name) => page.getByRole("button", { name, exact: true }).last().click()
+
+async function ask(page, text) {
+  await page.getByLabel("Your message").fill(text)
+  await click(page, "Send")
+}
+
+/** Waits until both devices are idle and show a text, and takes their picture. */
+async function bothShow(text, picture) {
+  for (const page of [laptop, phone]) {
+    await page.getByRole("main").getByText(text).last().waitFor()
+    await page.getByRole("button", { name: "Send" }).waitFor()
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth))
+  }
+  if (!folder || !picture) return
+  const frame = async (page, radius) =>
+    `<img height=600 style="border:8px solid #1a2230;border-radius:${radius}px" src="data:image/png;base64,${(await page.screenshot()).toString("base64")}">`
+  const images = (await frame(laptop, 16)) + (await frame(phone, 32))
+  const canvas = await context.newPage()
+  await canvas.setContent(
+    `<!doctype html><body style="display:flex;gap:28px;width:max-content;margin:0;padding:24px;background:#e5ecfd">${images}`,
+  )
+  await canvas.locator("body").screenshot({ path: join(folder, `chat-${picture}.png`) })
+  await canvas.close()
+}
+
+async function newChat() {
+  await laptop.getByText("+ New chat").click()
+  await laptop.getByText("How can I help?").waitFor()
+  await phone.goto(laptop.url())
+  await bothShow("How can I help?", "new")
+}
+
+test("a failed answer keeps its text on both devices", async () => {
+  await click(phone, "Show me a failed answer")
+  await bothShow("Try again", "failed")
+  await bothShow("its text stays")
+})
+
+test("SIGTERM lets the answer finish, and the devices reconnect", async () => {
+  await newChat()
+  await ask(laptop, "What happens if I reload?")
+  await laptop.getByText("A script").waitFor()
+  await terminate(app)
+  await phone.getByText("Reconnecting").waitFor()
+  await app.start()
+  await bothShow("for every tab.")
+  assert.equal(await laptop.getByRole("alert").count(), 0)
+})
+
+test("one device asks, and the other approves", async () => {
+  await newChat()
+  await ask(laptop, "Email the launch notes to the team")
+  await bothShow("Needs your approval", "devices")
+  await click(phone, "Approve")
+  await bothShow("at the same moment.", "approved")
+})
+
+test("a message can be erased and edited, an answer stopped, and a chat deleted", async () => {
+  await Promise.all([phone.waitForResponse((response) => response.status() === 204), click(phone, "Erase")])
+  await laptop.getByText("sendEmail").waitFor({ state: "detached" })
+  await app.kill()
+  await bothShow("Reconnecting", "reconnecting")
+  variables.PACE = 10_000
+  await app.start()
+  await click(laptop, "Edit")
+  await laptop.getByLabel("Edited message").fill("Something else")
+  await click(laptop, "Save")
+  await click(phone, "Stop")
+  await click(phone, "Chats")
+  await bothShow("Stopped", "stopped")
+  await click(phone, "Delete Something else")
+  await bothShow("How can I help?")
+})

@@ -1,0 +1,47 @@
+// Tabs in Chromium, with the actions of controls.mjs.
+
+import assert from "node:assert/strict"
+import { build } from "esbuild"
+import { chromium } from "playwright-core"
+import { has } from "./world.mjs"
+
+export function launch() {
+  const args = ["--disable-gpu", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+  return chromium.launch({ executablePath: process.env.STREAMKEEPER_CHROMIUM ?? "/usr/bin/chromium", args })
+}
+
+/** Serves the page, and returns the function that opens a tab. All tabs share the connections of one profile. */
+export async function serveTabs(world, browser) {
+  const bundle = { absWorkingDir: import.meta.dirname, entryPoints: ["page.jsx"], jsx: "automatic", preserveSymlinks: true }
+  const [script] = (await build({ ...bundle, bundle: true, write: false, minifyWhitespace: true })).outputFiles
+  world.front.files["/"] = {
+    type: "text/html",
+    text: '<link rel="icon" href="data:,"><main></main><script src="/page.js"></script>',
+  }
+  world.front.files["/page.js"] = { type: "text/javascript", text: script.text }
+  const context = await browser.newContext()
+  context.setDefaultTimeout(120_000)
+  // A new page costs a process, so pages are used again.
+  const spare = []
+
+  return async (t, chat, { manual, ...where } = {}) => {
+    const page = spare.pop() ?? (await context.newPage())
+    const errors = []
+    page.removeAllListeners("pageerror").on("pageerror", (error) => errors.push(error))
+    const tab = {}
+    t.after(async () => {
+      await tab.mount(false)
+      spare.push(page)
+      assert.deepEqual(errors, [])
+    })
+    tab.reload = async () => {
+      await page.goto(`${world.front.url}/?${encodeURIComponent(JSON.stringify({ url: chat.url(where), manual }))}`)
+      const names = await page.waitForFunction(() => globalThis.actions && Object.keys(globalThis.actions))
+      for (const name of await names.jsonValue())
+        tab[name] = (...args) => page.evaluate(([name, args]) => globalThis.actions[name](...args), [name, args])
+      await has(tab, "connection", "live")
+    }
+    await tab.reload()
+    return tab
+  }
+}

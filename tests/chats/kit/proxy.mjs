@@ -1,0 +1,55 @@
+// A proxy that records requests, and can hold, lose or break them.
+
+import { once } from "node:events"
+import { createServer, request as send } from "node:http"
+import { buffer } from "node:stream/consumers"
+
+export async function listen(handler) {
+  const server = createServer({ keepAliveTimeout: 0 }, handler).listen(0, "127.0.0.1").unref()
+  await once(server, "listening")
+  return `http://127.0.0.1:${server.address().port}`
+}
+
+export class Relay {
+  /** Each request: `{method, url, body, bytes}`, with the bytes of its response. */
+  seen = []
+  /** Requests whose response has not ended. `isMuted` drops their data, and `cut()` breaks them. */
+  open = new Set()
+  /** Called before a request is passed on. "lose" drops its response, and "drop" the request. */
+  rules = new Set()
+  files = {}
+
+  async start(targetOf) {
+    this.url = await listen((request, response) => this.#pass(targetOf, request, response).catch(() => response.destroy()))
+    return this
+  }
+
+  /** Applies a fault to the next request that matches. Resolves when that request arrives. */
+  once(matches, fault) {
+    return new Promise((resolve) => {
+      const rule = (request) => matches(request) && (this.rules.delete(rule), resolve(), fault)
+      this.rules.add(rule)
+    })
+  }
+
+  async #pass(targetOf, request, response) {
+    const { method, url, headers } = request
+    const file = this.files[url.split("?")[0]]
+    if (file) return response.writeHead(200, { "Content-Type": file.type }).end(file.text)
+    const body = await buffer(request)
+    const entry = { method, url, body: String(body), bytes: 0, cut: () => response.destroy() }
+    if (this.seen.push(entry) > 5000) this.seen.splice(0, 1000)
+    this.open.add(entry)
+    response.on("close", () => this.open.delete(entry))
+    const faults = await Promise.all([...this.rules].map((rule) => rule(entry)))
+    if (faults.includes("drop")) return entry.cut()
+    const upstream = send(targetOf(url) + url, { method, headers: { ...headers, "accept-encoding": "identity" } }, (reply) => {
+      if (faults.includes("lose") || response.destroyed) return (entry.cut(), reply.destroy())
+      response.writeHead(reply.statusCode, reply.headers).flushHeaders()
+      reply.on("data", (piece) => entry.isMuted || ((entry.bytes += piece.length), response.write(piece)))
+      reply.on("end", () => entry.isMuted || response.end()).on("error", entry.cut)
+    })
+    response.on("close", () => response.writableEnded || upstream.destroy())
+    upstream.on("error", entry.cut).end(body)
+  }
+}

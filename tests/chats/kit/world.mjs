@@ -1,0 +1,149 @@
+// A server, two workers and the model. Tabs reach the workers through `front`, and the workers the server through `back`.
+
+import assert from "node:assert/strict"
+import { join } from "node:path"
+import { isDeepStrictEqual } from "node:util"
+import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
+import { Model, serveModels } from "./model.mjs"
+import { Relay, listen } from "./proxy.mjs"
+
+export { Program, eventually }
+
+const JAVASCRIPT = [process.execPath, join(import.meta.dirname, "../worker.mjs")]
+const WORKER = process.env.STREAMKEEPER_CHAT_WORKER ? JSON.parse(process.env.STREAMKEEPER_CHAT_WORKER) : JAVASCRIPT
+
+/** Only tests that expect a dead writer use short times: on a busy machine they would end healthy runs. */
+const PROFILES = {
+  chat: {},
+  text: { text: true },
+  small: { maxBody: 1000, followFor: 0.2, startTimeout: 0.1 },
+  beating: { heartbeat: 0.3 },
+  quick: { heartbeat: 0.5, deadAfter: 2 },
+  queue: { queue: true },
+  hasty: { queue: true, queueTimeout: 0.1, heartbeat: 0.3 },
+}
+
+/** A program that gets its port in PORT, and says its process id. */
+export function withVariables(variables, command) {
+  return new Program((address) => {
+    const settings = Object.entries({ ...variables, PORT: address.split(":")[1] }).map((pair) => pair.join("="))
+    return ["sh", ["-c", 'echo "pid $$"; exec env -u MODEL "$@"', "sh", ...settings, ...command]]
+  })
+}
+
+export async function terminate(program) {
+  process.kill(Number(await program.says(/pid (\d+)/)), "SIGTERM")
+  await program.exit
+}
+
+export class World {
+  #models = new Map()
+
+  async start(...flags) {
+    this.server = await Program.server(...flags).start()
+    this.back = await new Relay().start(() => new URL(this.server.url).origin)
+    this.streams = `${new URL(this.server.url).origin}/v1/stream`
+    this.modelUrl = await listen(serveModels(this.#models))
+    this.workers = await Promise.all([this.worker(WORKER), this.worker(WORKER)])
+    this.front = await new Relay().start((url) => this.workers[/worker=(\d)/.exec(url)?.[1] ?? 0].url)
+    return this
+  }
+
+  worker(command = JAVASCRIPT) {
+    const variables = { STREAM_URL: `${this.back.url}/v1/stream`, MODEL_URL: this.modelUrl, PROFILES: JSON.stringify(PROFILES) }
+    return withVariables(variables, command).start()
+  }
+
+  async call(verb, args, worker = this.workers[1]) {
+    const init = { method: "POST", headers: { Connection: "close" }, body: JSON.stringify({ verb, args }) }
+    const { result, error } = await (await fetch(`${worker.url}/call`, init)).json()
+    if (error) throw Object.assign(new Error(`${verb}: ${error}`), { code: error })
+    return result
+  }
+
+  chat(user = "ada", id = `chat${this.#models.size}x`) {
+    const chat = new TestChat(this, user, id)
+    this.#models.set(chat.name.join("/"), chat.model)
+    return chat
+  }
+}
+
+class TestChat {
+  model = new Model()
+
+  constructor(world, user, id) {
+    Object.assign(this, { world, id, name: ["users", user, id], path: `${user}/${encodeURIComponent(id)}` })
+    this.stream = `${world.streams}/users/${this.path}`
+  }
+
+  url = ({ worker = 0, profile = "chat" } = {}) => `${this.world.front.url}/${profile}/${this.path}?worker=${worker}`
+  call = (verb, ...args) => this.world.call(verb, [this.name, ...args])
+  load = () => this.call("load")
+  last = async () => (await (await fetch(`${this.stream}/history?offset=now-1`)).json())[0]
+  connections = () => [...this.world.front.open].filter(({ method, url }) => method === "GET" && url.includes(this.path))
+
+  async post(json, where) {
+    const init = {
+      method: "POST",
+      headers: { "Content-Type": "application/json" },
+      body: JSON.stringify({ tab: "raw", ...json }),
+    }
+    const response = await fetch(this.url(where), init)
+    return { ...(await response.json()), status: response.status }
+  }
+
+  /** Asks without a tab, and waits for the end record. */
+  async turn(id, text, more) {
+    const { run } = await this.post({ ...ask(id, text), ...more })
+    await becomes(async () => (await this.last())?.end, run ?? "a run")
+    return this.last()
+  }
+
+  async release() {
+    await eventually("the model waits", () => this.model.waiting.length)
+    for (const resolve of this.model.waiting.splice(0)) resolve()
+  }
+
+  /** Waits until the history has these lines, and all tabs are idle and equal to it. */
+  async shows(tabs, expected) {
+    await becomes(async () => "end" in ((await this.last()) ?? {}) && lines(await this.load()), expected)
+    const stored = await this.load()
+    for (const tab of tabs)
+      await becomes(async () => ((state) => [state.messages, isBusy(state)])(await tab.state()), [stored, false])
+    assert.deepEqual(this.model.errors, [])
+  }
+}
+
+export const isBusy = ({ status }) => status === "submitted" || status === "streaming"
+export const question = (id, text) => ({ id, role: "user", parts: [{ type: "text", text }] })
+export const ask = (id, text) => ({ kind: "ask", message: question(id, text) })
+export const put = (url, body, headers) =>
+  fetch(url, {
+    method: "PUT",
+    headers: { "Content-Type": "application/json", ...headers },
+    body: typeof body === "string" ? body : JSON.stringify(body),
+  })
+
+/** A line for each message: its text, and the states of its calls. */
+export const lines = (messages) =>
+  messages.map(({ parts }) =>
+    parts
+      .map((part) => part.text ?? (part.toolCallId ? `[${part.state}] ` : ""))
+      .join("")
+      .trim(),
+  )
+
+/** Waits for a value, and shows the difference if it does not come. */
+export async function becomes(read, expected, ms = 60_000) {
+  const deadline = Date.now() + ms
+  for (let pause = 10, value; !isDeepStrictEqual((value = await read()), expected); pause = Math.min(200, 1.5 * pause)) {
+    if (Date.now() > deadline) assert.deepEqual(value, expected)
+    await new Promise((resolve) => setTimeout(resolve, pause))
+  }
+}
+
+/** Waits until a tab shows this as its last line. */
+export const sees = (tab, line) => becomes(async () => lines((await tab.state()).messages).at(-1), line)
+
+/** Waits for a member of a tab's state. */
+export const has = (tab, name, value) => becomes(async () => (await tab.state())[name], value)

@@ -1,0 +1,48 @@
+// The back end of the tests. STREAMKEEPER_CHAT_WORKER names another program with these routes, as a JSON array.
+//
+//   GET, POST /PROFILE/USER/ID   the route of the chat ["users", USER, ID]
+//   POST /call                   {verb, args} calls a function, and gives {result} or {error: CODE}
+//
+// PROFILES has the options of each profile. The model is at MODEL_URL, and the queue at MODEL_URL/jobs.
+
+import { createServer } from "node:http"
+import { json } from "node:stream/consumers"
+import { aiSdk, createChats, pipe, plainText, shutdown } from "streamkeeper/chats"
+
+const { MODEL_URL, PORT, PROFILES } = process.env
+const profiles = {}
+for (const [name, { text, queue, ...options }] of Object.entries(JSON.parse(PROFILES))) {
+  profiles[name] = { queue, chats: createChats({ ...options, format: text ? plainText : aiSdk }) }
+}
+
+const post = (url, value, signal) => fetch(url, { method: "POST", body: JSON.stringify(value), signal })
+const model =
+  (name) =>
+  ({ kind, messages, body, signal }) =>
+    post(MODEL_URL, { name, kind, messages, body }, signal)
+const admit = ({ body }) => (body.refuse ? new Response("Too many questions.", { status: 429 }) : undefined)
+
+async function enqueue(job) {
+  if (!(await post(`${MODEL_URL}/jobs`, job)).ok) throw new Error("the queue is full")
+}
+
+async function call({ verb, args }) {
+  if (verb === "write") args.push(model(args[0].name))
+  try {
+    return { result: (await profiles.chat.chats[verb](...args)) ?? null }
+  } catch (error) {
+    return { error: error.code ?? error.stack }
+  }
+}
+
+async function route(request) {
+  if (request.url === "/call") return Response.json(await call(await json(request)))
+  const [, profile, user, id] = request.url.split("?")[0].split("/").map(decodeURIComponent)
+  const { chats, queue } = profiles[profile]
+  const name = ["users", user, id]
+  return chats.handle(name, request, queue ? { admit, enqueue } : { admit, answer: model(name) })
+}
+
+const server = createServer(async (request, response) => pipe(await route(request), response))
+server.listen(Number(PORT), "127.0.0.1", () => console.log(`listening on http://127.0.0.1:${server.address().port}`))
+process.on("SIGTERM", () => shutdown({ timeout: 2 }).then(() => process.exit()))
