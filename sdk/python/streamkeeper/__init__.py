@@ -9,75 +9,75 @@
 The functions use the server of `STREAM_URL` and the key of `STREAM_AUTH`. `Answers` has them as methods, with options.
 """
 
-from __future__ import annotations
-
-from typing import Any, AsyncIterator
-
-from ._answers import Answers
-from ._asgi import ResumableMiddleware
-from ._errors import AnswerError, ErrorCode
-from ._events import Format
+from ._answers import Answers, Status
+from ._asgi.middleware import ResumableMiddleware
+from ._errors import AnswerError, ErrorCode, IncompleteAnswer
+from ._events import Format, Reason
+from ._functions import (
+    delete,
+    follow,
+    keep,
+    load,
+    resume,
+    status,
+    stop,
+    sync_delete,
+    sync_follow,
+    sync_keep,
+    sync_load,
+    sync_resume,
+    sync_shutdown,
+    sync_status,
+    sync_stop,
+    sync_writer,
+    writer,
+)
+from ._hook import End
 from ._options import Name
-from ._responses import AsgiRequest
+from ._responses import AsgiRequest, WsgiRequest
+from ._running import shutdown
 from ._sign import sign
+from ._sync.writer import SyncRun, SyncWriter
 from ._test_server import TestServer, binary_path
 from ._version import __version__ as __version__
-from ._writer import Run, SyncWriter, Writer
+from ._writer import Run, Writer
 
 __all__ = [
     "AnswerError",
     "Answers",
     "AsgiRequest",
+    "End",
     "ErrorCode",
     "Format",
+    "IncompleteAnswer",
     "Name",
+    "Reason",
     "ResumableMiddleware",
     "Run",
+    "Status",
+    "SyncRun",
     "SyncWriter",
     "TestServer",
     "Writer",
+    "WsgiRequest",
     "binary_path",
+    "delete",
     "follow",
     "keep",
     "load",
     "resume",
+    "shutdown",
     "sign",
+    "status",
     "stop",
+    "sync_delete",
+    "sync_follow",
+    "sync_keep",
+    "sync_load",
+    "sync_resume",
+    "sync_shutdown",
+    "sync_status",
+    "sync_stop",
     "sync_writer",
     "writer",
 ]
-
-
-async def keep(request: AsgiRequest, name: Name) -> Run:
-    """Records the response of this request, which then continues when its client leaves. See `Answers.keep`."""
-    return await Answers().keep(request, name)
-
-
-async def resume(request: AsgiRequest, name: Name) -> Any:
-    """Returns a response with the answer, live until its end; 204 if there is none. See `Answers.resume`."""
-    return await Answers().resume(request, name)
-
-
-async def follow(name: Name, last_event_id: str | None = None) -> AsyncIterator[bytes] | None:
-    """Returns the body that `resume` would send, or `None` in place of 204."""
-    return await Answers().follow(name, last_event_id)
-
-
-async def stop(name: Name) -> bool:
-    """Ends an answer for its model and all readers, in any process. Returns whether one was running."""
-    return await Answers().stop(name)
-
-
-async def load(name: Name) -> list[Any]:
-    """Returns the messages that were saved last under this name, or an empty list."""
-    return await Answers().load(name)
-
-
-def writer(name: Name) -> Writer:
-    """Writes an answer outside a request: `async with streamkeeper.writer(name) as answer`."""
-    return Answers().writer(name)
-
-
-def sync_writer(name: Name) -> SyncWriter:
-    """Writes an answer without an event loop: `with streamkeeper.sync_writer(name) as answer`."""
-    return Answers().sync_writer(name)

@@ -2,24 +2,37 @@
 
 from __future__ import annotations
 
-import logging
 import os
-from typing import Any, AsyncIterator, Callable, Mapping
+import ssl
+from dataclasses import replace
+from typing import Any, AsyncIterator, Callable, Iterator, Literal, Mapping
 
-from . import _history
-from ._asgi import LIVE_HEADERS, exchange_of
-from ._events import CONTENT_TYPE, Format
+from . import _history, _stored
+from ._asgi.exchange import exchange_of
+from ._claim import Question
+from ._client.stream import Stream
+from ._errors import AnswerError
+from ._events import CONTENT_TYPE, Format, Reason
+from ._framing import kind_of
+from ._hook import OnEnd
 from ._options import Name, Options
-from ._reader import open_reader
-from ._responses import AsgiRequest, position, respond, scope_of
-from ._stream import Stream
-from ._writer import Run, SyncWriter, Writer
+from ._reader import Reader, open_reader
+from ._responses import AsgiRequest, WsgiRequest, position, respond, scope_of, wsgi_position
+from ._sync.loop import call
+from ._sync.writer import SyncWriter
+from ._sync.wsgi import Keeper, Source, iterate, response_body
+from ._tasks import log
+from ._writer import Run, Writer
+
+Status = Literal["running", Reason]
 
 _DEFAULT_URL = "http://localhost:4437/v1/stream"
 
 
-def _log(error: Exception) -> None:
-    logging.getLogger("streamkeeper").error("an answer has failed: %s", error, exc_info=error)
+def _checked(content_type: str) -> str:
+    if not isinstance(content_type, str) or not content_type.isprintable() or not kind_of(content_type):
+        raise AnswerError("invalid_option", "content_type must be text/event-stream, NDJSON or text/plain")
+    return content_type
 
 
 def _trimmed(value: str) -> str:
@@ -42,6 +55,13 @@ class Answers:
         start_timeout: The time for which the first requests of an operation are repeated.
         retry_timeout: The time for which a running answer waits for a server that is away.
         on_error: Receives errors that occur after a response has begun. Default: the logger `streamkeeper`.
+        on_end: Runs at every end of an answer, before readers see it. A function that is not `async` runs in a thread.
+        end_timeout: The time for which the end waits for `on_end`, and a stop for the cleanup of a generator.
+        exact: Whether clients get the application's bytes, without ids or comments.
+        keep_alive: Whether clients get heartbeats. Default: unless the answer is exact.
+        flush_interval: The least time between two appends of an answer.
+        trust_env: Whether `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
+        tls: The settings for `https`, such as a client certificate.
     """
 
     def __init__(
@@ -56,7 +76,14 @@ class Answers:
         dead_after: float = 20,
         start_timeout: float = 5,
         retry_timeout: float = 60,
-        on_error: Callable[[Exception], object] = _log,
+        on_error: Callable[[Exception], object] = log,
+        on_end: OnEnd | None = None,
+        end_timeout: float = 10,
+        exact: bool = False,
+        keep_alive: bool | None = None,
+        flush_interval: float = 0,
+        trust_env: bool = False,
+        tls: ssl.SSLContext | None = None,
     ) -> None:
         auth = (os.environ.get("STREAM_AUTH", "") if auth is None else auth).strip()
         credential = {"authorization": auth if auth.startswith("Bearer ") else f"Bearer {auth}"} if auth else {}
@@ -64,36 +91,54 @@ class Answers:
             url=(url or os.environ.get("STREAM_URL") or _DEFAULT_URL).strip().rstrip("/"),
             headers={**credential, **{name.lower(): _trimmed(value) for name, value in (headers or {}).items()}},
             format=format,
-            ttl=int(ttl) if isinstance(ttl, float) and ttl.is_integer() else ttl,
+            ttl=int(ttl) if isinstance(ttl, float) and ttl % 1 == 0 else ttl,
             heartbeat=heartbeat,
             dead_after=dead_after,
             start_timeout=start_timeout,
             retry_timeout=retry_timeout,
             on_error=on_error,
+            on_end=on_end,
+            end_timeout=end_timeout,
+            exact=exact,
+            keep_alive=keep_alive,
+            flush_interval=flush_interval,
+            trust_env=trust_env,
+            tls=tls,
         )
 
-    async def keep(self, request: AsgiRequest, name: Name) -> Run:
+    async def keep(
+        self,
+        request: AsgiRequest,
+        name: Name,
+        *,
+        key: str | None = None,
+        join: bool = False,
+        on_end: OnEnd | None = None,
+        exact: bool | None = None,
+    ) -> Run:
         """Records the response of this request, which then continues when its client leaves.
 
-        Call it after the access check. It stops and replaces an earlier answer of this name. The response must be
-        `text/event-stream`; one with another status than 200 is passed on and not kept. Needs `ResumableMiddleware`.
-        """
-        stream = self._stream(name)
-        return Run(await exchange_of(scope_of(request)).keep(stream))
+        Call it after the access check. When the response begins, it stops and replaces an earlier answer of this name.
+        It must be server-sent events, NDJSON or plain text; an error is passed on and not kept. Needs
+        `ResumableMiddleware`.
 
-    async def resume(self, request: AsgiRequest, name: Name) -> Any:
+        A repeated question joins its answer: the handler is cancelled here, and the client gets what `resume` sends.
+
+        Args:
+            key: Identifies the question. It joins an answer with this key, unless that has failed or was interrupted.
+            join: Whether it joins any answer that is running.
+        """
+        stream, scope = self._stream(name, on_end, exact), scope_of(request)
+        return Run(await exchange_of(scope).keep(Question(stream, name, key, join, position(scope)[0])))
+
+    async def resume(self, request: AsgiRequest, name: Name, *, skip_finished: bool = False) -> Any:
         """Returns a response of the request's framework with the answer, live until its end.
 
         It begins at the start, or after the event of `Last-Event-ID` or `?starting_after=`. The status is 204 if
-        there is no answer, or if the client has all of it.
+        there is no answer, if the client has all of it, or with `skip_finished` if it is `done`.
         """
-        reader = await open_reader(self._stream(name), *position(scope_of(request)))
-        if reader is None:
-            return respond(request, None, {"cache-control": "no-store"})
-        headers = {"content-type": CONTENT_TYPE, **LIVE_HEADERS}
-        if reader.format in (None, "ai-sdk"):
-            headers["x-vercel-ai-ui-message-stream"] = "v1"
-        return respond(request, reader.body(), headers)
+        reader = await open_reader(self._stream(name), *position(scope_of(request)), skip_finished)
+        return respond(request, reader, Reader.body)
 
     async def follow(self, name: Name, last_event_id: str | None = None) -> AsyncIterator[bytes] | None:
         """Returns the body that `resume` would send, or `None` in place of 204: for other frameworks and for tests."""
@@ -102,25 +147,92 @@ class Answers:
 
     async def stop(self, name: Name) -> bool:
         """Ends an answer for its model and all readers, in any process. Returns whether one was running."""
-        stream = self._stream(name)
-        first = await stream.first_page()
-        return first is not None and await stream.end("stopped", first)
+        return await _stored.stop(self._stream(name))
 
     async def load(self, name: Name) -> list[Any]:
         """Returns the messages that were saved last under this name, or an empty list."""
         return await _history.load(self._stream(name))
 
-    def writer(self, name: Name) -> Writer:
-        """Writes an answer outside a request: `async with answers.writer(name) as answer`."""
-        return Writer(self._stream(name))
+    async def status(self, name: Name) -> Status | None:
+        """Returns `running`, `done` or the code of the last event; `None` if there is no answer."""
+        answer = await _stored.open_newest(self._stream(name))
+        return await answer.reason() or "running" if answer else None
 
-    def sync_writer(self, name: Name) -> SyncWriter:
+    async def delete(self, name: Name) -> None:
+        """Stops and deletes the answer of this name, and deletes its history."""
+        stream = self._stream(name)
+        await _stored.stop(stream)
+        if answer := await _stored.open_newest(stream):
+            await answer.life.delete()
+        await _history.delete(stream)
+
+    def writer(
+        self, name: Name, *, content_type: str = CONTENT_TYPE, on_end: OnEnd | None = None, exact: bool | None = None
+    ) -> Writer:
+        """Writes an answer outside a request: `async with answers.writer(name) as answer`."""
+        return Writer(Question(self._stream(name, on_end, exact), name), _checked(content_type))
+
+    def sync_writer(
+        self, name: Name, *, content_type: str = CONTENT_TYPE, on_end: OnEnd | None = None, exact: bool | None = None
+    ) -> SyncWriter:
         """Writes an answer without an event loop: `with answers.sync_writer(name) as answer`."""
-        return SyncWriter(self._stream(name))
+        return SyncWriter(Question(self._stream(name, on_end, exact), name), _checked(content_type))
+
+    def sync_keep(
+        self,
+        request: WsgiRequest,
+        name: Name,
+        source: Source,
+        *,
+        content_type: str = CONTENT_TYPE,
+        key: str | None = None,
+        join: bool = False,
+        on_end: OnEnd | None = None,
+        exact: bool | None = None,
+    ) -> Any:
+        """`keep` for Flask, and Django under WSGI. Returns the response.
+
+        `source` has the pieces of the body, and is read in a thread. It may be a function that takes a `SyncRun` and
+        returns them. That is not called if the question joins an answer, and its exception leaves the previous one.
+        """
+        question = Question(self._stream(name, on_end, exact), name, key, join, wsgi_position(request)[0])
+        keeper = Keeper(question)
+        return respond(request, keeper.start(source, _checked(content_type)), keeper.body)
+
+    def sync_resume(self, request: WsgiRequest, name: Name, *, skip_finished: bool = False) -> Any:
+        """`resume` for Flask, and Django under WSGI."""
+        reader = call(open_reader(self._stream(name), *wsgi_position(request), skip_finished))
+        return respond(request, reader, response_body)
+
+    def sync_follow(self, name: Name, last_event_id: str | None = None) -> Iterator[bytes] | None:
+        """`follow` without an event loop."""
+        reader = call(open_reader(self._stream(name), last_event_id, None))
+        return iterate(reader) if reader else None
+
+    def sync_stop(self, name: Name) -> bool:
+        """`stop` without an event loop."""
+        return call(self.stop(name))
+
+    def sync_load(self, name: Name) -> list[Any]:
+        """`load` without an event loop."""
+        return call(self.load(name))
+
+    def sync_status(self, name: Name) -> Status | None:
+        """`status` without an event loop."""
+        return call(self.status(name))
+
+    def sync_delete(self, name: Name) -> None:
+        """`delete` without an event loop."""
+        call(self.delete(name))
 
     def url(self, name: Name) -> str:
         """Returns the URL of an answer's stream, for example for `sign`."""
         return self._options.locate(name)
 
-    def _stream(self, name: Name) -> Stream:
-        return Stream(self._options, self.url(name))
+    def _stream(self, name: Name, on_end: OnEnd | None = None, exact: bool | None = None) -> Stream:
+        options = self._options
+        if on_end is not None:
+            options = replace(options, on_end=on_end)
+        if exact is not None:
+            options = replace(options, exact=exact)
+        return Stream(options, self.url(name))

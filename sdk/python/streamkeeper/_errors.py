@@ -37,3 +37,10 @@ class AnswerError(Exception):
 
     def __str__(self) -> str:
         return str(self.args[1])
+
+
+class IncompleteAnswer(Exception):
+    """Ends the body of NDJSON or plain text whose answer did not finish. The argument is the code of the ending.
+
+    These types have no last event that all clients know. The exception makes the web server break the connection.
+    """

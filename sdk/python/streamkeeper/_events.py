@@ -9,11 +9,13 @@ from __future__ import annotations
 import json
 import re
 from typing import Any, Literal
+from uuid import UUID
 
 from ._errors import AnswerError
 
-Format = Literal["ai-sdk", "openai", "anthropic", "ag-ui", "plain"]
+Format = Literal["ai-sdk", "ai-sdk-tools", "openai", "anthropic", "ag-ui", "plain"]
 Ending = Literal["stopped", "replaced", "failed", "interrupted", "lost", "unavailable"]
+Reason = Literal["done", Ending]
 
 CONTENT_TYPE = "text/event-stream"
 OPENING = b": streamkeeper\n\n"
@@ -33,6 +35,9 @@ _FIELD_LINE = re.compile(rb"^[^:\n]", re.MULTILINE)
 _ID_LINE = re.compile(rb"^id(?:: ?(.*))?$", re.MULTILINE)
 _DATA_LINE = re.compile(rb"^data(?:: ?(.*))?$", re.MULTILINE)
 _BLANK_LINES = re.compile(rb"\n\n+")
+_ENDING = re.compile(rb": streamkeeper (?:ending )?(\w+)\n")
+_LF, _CR = b"\n\r"
+_LAST_SEQUENCE_NUMBER = 2**31 - 1
 _BOM = b"\xef\xbb\xbf"
 
 
@@ -40,7 +45,7 @@ class Splitter:
     """Cuts bytes into blocks, wherever the pieces begin and end."""
 
     def __init__(self) -> None:
-        self._rest = bytearray()
+        self.rest = bytearray()
         self._after_cr = False
         self._is_first = True
 
@@ -48,22 +53,25 @@ class Splitter:
         """Returns the blocks that this piece completes. Raises `event_too_large`."""
         if not data:
             return []
+        is_whole = 2 < len(data) <= MAX_EVENT_BYTES and data.find(b"\n\n") == len(data) - 2
+        if is_whole and not (self.rest or self._is_first or self._after_cr or data[0] == _LF or _CR in data):
+            # Nearly every piece is one event.
+            return [bytes(data)]
         if self._after_cr and data.startswith(b"\n"):
             data = data[1:]
         self._after_cr = data.endswith(b"\r")
-        searched = max(len(self._rest) - 1, 0)
-        self._rest += data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
-        end = self._rest.rfind(b"\n\n", searched)
+        searched = max(len(self.rest) - 1, 0)
+        self.rest += data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+        end = self.rest.rfind(b"\n\n", searched)
         blocks = []
         if end >= 0:
-            whole = bytes(self._rest[:end])
-            del self._rest[: end + 2]
+            whole = bytes(self.rest[:end])
+            del self.rest[: end + 2]
             if self._is_first and whole.startswith(_BOM):
                 whole = whole[len(_BOM) :]
             self._is_first = False
             blocks = [block + b"\n\n" for block in _BLANK_LINES.split(whole.strip(b"\n")) if block]
-        if max([len(self._rest), *(len(block) - 2 for block in blocks)]) > MAX_EVENT_BYTES:
-            raise AnswerError("event_too_large", f"an event is larger than {MAX_EVENT_BYTES} bytes")
+        check_size(max([len(self.rest), *(len(block) - 2 for block in blocks)]))
         return blocks
 
     def finish(self) -> list[bytes]:
@@ -72,9 +80,10 @@ class Splitter:
         return self.feed(b"\n\n")
 
 
-def is_event_stream(content_type: str) -> bool:
-    """Whether a `Content-Type` is that of server-sent events."""
-    return content_type.partition(";")[0].strip().lower() == CONTENT_TYPE
+def check_size(size: int) -> None:
+    """Raises `event_too_large` for an event above the limit."""
+    if size > MAX_EVENT_BYTES:
+        raise AnswerError("event_too_large", f"an event is larger than {MAX_EVENT_BYTES} bytes")
 
 
 def is_event(block: bytes) -> bool:
@@ -116,28 +125,57 @@ def detect(blocks: list[bytes]) -> Format | None:
     return "openai" if kind.startswith("response.") or "choices" in data else "plain"
 
 
+def jsonable(value: Any) -> object:
+    """The JSON value of a Pydantic model or a UUID, for `json.dumps`."""
+    if isinstance(value, UUID):
+        return str(value)
+    if not hasattr(value, "model_dump"):
+        raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+    return value.model_dump(mode="json", by_alias=True)
+
+
 def encode(data: object) -> bytes:
     """Compact JSON."""
-    return json.dumps(data, separators=(",", ":"), allow_nan=False).encode()
+    return json.dumps(data, separators=(",", ":"), allow_nan=False, default=jsonable).encode()
+
+
+def ending_of(block: bytes) -> Ending | None:
+    """The code of a last event, or of a request for one."""
+    found = _ENDING.match(block)
+    return next((ending for ending in _MESSAGES if found and ending == found[1].decode()), None)
+
+
+def plain_ending(ending: Ending) -> dict[str, object]:
+    """The data of a last event for the AI SDK, and for clients of no known format."""
+    if ending in ("stopped", "replaced"):
+        return {"type": "abort", "reason": ending}
+    return {"type": "error", "errorText": _MESSAGES[ending]}
 
 
 def last_event(ending: Ending, format: Format | None) -> bytes:
     """The blocks that report why an answer is incomplete, as the clients of its format expect them."""
     message = _MESSAGES[ending]
-    is_abort = ending in ("stopped", "replaced")
+    is_ai_sdk = format in ("ai-sdk", "ai-sdk-tools")
     name: str | None = "error"
     data: dict[str, object]
     if format == "openai":
         error = {"type": "server_error", "code": ending, "message": message}
-        data = {"type": "error", "code": ending, "message": message, "param": None, "error": error}
+        data = {"type": "error", "code": ending, "message": message, "param": None}
+        data.update(sequence_number=_LAST_SEQUENCE_NUMBER, error=error)
     elif format == "anthropic":
         data = {"type": "error", "error": {"type": "api_error", "code": ending, "message": message}}
     elif format == "ag-ui":
         # Its client refuses RUN_FINISHED while a message is open.
         name, data = None, {"type": "RUN_ERROR", "message": message, "code": ending}
     else:
-        data = {"type": "abort", "reason": ending} if is_abort else {"type": "error", "errorText": message}
-        name = None if format == "ai-sdk" else str(data["type"])
+        data = plain_ending(ending)
+        name = None if is_ai_sdk else str(data["type"])
+        if format is None and name == "error":
+            # The client may be OpenAI's, which raises only for this member.
+            data["error"] = {"code": ending, "message": message}
     head = f": streamkeeper {ending}\n" + (f"event: {name}\n" if name else "")
-    done = b"data: [DONE]\n\n" if format == "ai-sdk" else b""
+    done = b"data: [DONE]\n\n" if is_ai_sdk else b""
+    if format == "ai-sdk-tools" and data["type"] == "abort":
+        # Without it, `useChat` takes the abort for a normal end, and may send the results of tools again.
+        done = b'data: {"type":"finish","finishReason":"interrupted"}\n\n' + done
     return head.encode() + b"data: " + encode(data) + b"\n\n" + done

@@ -9,9 +9,9 @@ import json
 import re
 from typing import Any, Sequence
 
+from ._client.stream import MISSING, START, Life, Page, Stream
 from ._errors import AnswerError
-from ._events import encode
-from ._stream import MISSING, START, Page, Stream
+from ._events import encode, jsonable
 
 _JSON = {"content-type": "application/json"}
 _MAX_ROUNDS = 20
@@ -20,25 +20,23 @@ _HALF_CHARACTER = re.compile(r"[\ud800-\udfff]")
 
 async def load(answer: Stream) -> list[Any]:
     """The saved messages."""
-    messages, _ = await _read(_history_of(answer), answer.options.start_timeout)
+    messages, _ = await _read(history_of(answer), answer.options.start_timeout)
     return messages
 
 
-async def save(answer: Stream, incarnation: str | None, messages: Sequence[object]) -> None:
-    """Makes these the saved messages, unless a newer answer has replaced this one."""
-    history, patience = _history_of(answer), answer.options.retry_timeout
-    wanted = _as_stored(messages)
+async def save(answer: Stream, guard: Life, wanted: list[Any]) -> bool:
+    """Makes the result of `as_stored` the saved messages. False if `guard`, the stream of their answer, is gone."""
+    history, patience = history_of(answer), answer.options.retry_timeout
     for _ in range(_MAX_ROUNDS):
         saved, end = await _read(history, patience)
         # Checked after the read: if a newer answer saves from now on, the append below is refused.
-        current = await answer.request("HEAD", patience, accept=MISSING)
-        if not current.is_success or current.headers.get("stream-incarnation") != incarnation:
-            return
+        if not await guard.exists(patience):
+            return False
         # They are compared as JSON, because `True == 1` in Python.
         differences = (n for n, (a, b) in enumerate(zip(saved, wanted)) if encode(a) != encode(b))
         common = next(differences, min(len(saved), len(wanted)))
         if common == len(saved) == len(wanted):
-            return
+            return True
         if end is None:
             await history.request("PUT", patience, headers=_JSON)
             continue
@@ -51,8 +49,16 @@ async def save(answer: Stream, incarnation: str | None, messages: Sequence[objec
             accept=(412, *MISSING),
         )
         if response.is_success:
-            return
+            return True
     raise AnswerError("refused", f"POST {history.url}: other clients keep changing the history")
+
+
+async def delete(answer: Stream) -> None:
+    """Deletes the history, unless its stream has other data."""
+    history = history_of(answer)
+    _, end = await _read(history, answer.options.start_timeout)
+    if end:
+        await Life(history, end.incarnation, end.offset, end.content_type).delete()
 
 
 def apply(messages: list[Any], page: bytes) -> bool:
@@ -70,19 +76,20 @@ def apply(messages: list[Any], page: bytes) -> bool:
     return True
 
 
-def _as_stored(messages: Sequence[object]) -> list[Any]:
+def as_stored(messages: Sequence[object]) -> list[Any]:
     """A copy as JSON values. The server refuses halves of surrogate pairs, which a browser sends for a cut emoji."""
     if isinstance(messages, (str, bytes)) or not isinstance(messages, Sequence):
         raise AnswerError("invalid_option", "save takes the list of all messages of the chat")
     try:
-        text = json.dumps(list(messages), ensure_ascii=False, allow_nan=False)
+        text = json.dumps(list(messages), ensure_ascii=False, allow_nan=False, default=jsonable)
     except (TypeError, ValueError) as error:
         raise AnswerError("invalid_option", f"save takes messages that are JSON values: {error}") from error
     return list(json.loads(_HALF_CHARACTER.sub("\ufffd", text)))
 
 
-def _history_of(answer: Stream) -> Stream:
-    return Stream(answer.options, f"{answer.url}/history")
+def history_of(answer: Stream) -> Stream:
+    """The stream with the messages of an answer's chat."""
+    return answer.below("history")
 
 
 async def _read(history: Stream, patience: float) -> tuple[list[Any], Page | None]:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+import inspect
 import math
 import re
+import ssl
 from dataclasses import dataclass, field
-from typing import Any, Callable, Mapping, Sequence, Union, cast, get_args
+from typing import Any, Callable, Mapping, Sequence, Union, get_args
 from urllib.parse import quote, urlsplit
 from uuid import UUID
 
 from ._errors import AnswerError
 from ._events import Format
+from ._tasks import log, logger, spawn
 
 Name = Union[str, int, UUID, Sequence[Union[str, int, UUID]]]
 """The name of an answer: a path, or its parts. A part cannot contain `/`, so it may come from a user."""
@@ -34,6 +38,13 @@ class Options:
     start_timeout: float
     retry_timeout: float
     on_error: Callable[[Exception], object]
+    on_end: Callable[[Any], object] | None
+    end_timeout: float
+    exact: bool
+    keep_alive: bool | None
+    flush_interval: float
+    trust_env: bool
+    tls: ssl.SSLContext | None
 
     def __post_init__(self) -> None:
         _require(_is_base_url(self.url), "url (STREAM_URL) must have the form http://HOST:PORT/v1/stream")
@@ -42,17 +53,39 @@ class Options:
             _require(is_valid, f"the header {name!r} must be printable ASCII")
         _require(self.format in (None, *get_args(Format)), f"format must be one of {', '.join(get_args(Format))}")
         _require(type(self.ttl) is int and self.ttl > 0, "ttl must be a whole number of seconds above 0")
-        for name in ("heartbeat", "dead_after", "start_timeout", "retry_timeout"):
-            seconds = getattr(self, name)
-            _require(isinstance(seconds, (int, float)) and 0 <= seconds < math.inf, f"{name} must be seconds")
+        for name in ("heartbeat", "dead_after", "start_timeout", "retry_timeout", "end_timeout", "flush_interval"):
+            require_seconds(name, getattr(self, name))
+        _require(self.end_timeout > 0, "end_timeout must be above 0")
         _require(0 < self.heartbeat < self.dead_after, "heartbeat must be above 0 and below dead_after")
         _require(callable(self.on_error), "on_error must be a function")
+        _require(self.on_end is None or callable(self.on_end), "on_end must be a function")
+        for name in ("exact", "keep_alive", "trust_env"):
+            _require(isinstance(getattr(self, name), (bool, type(None))), f"{name} must be True or False")
+        _require(self.tls is None or isinstance(self.tls, ssl.SSLContext), "tls must be an ssl.SSLContext")
+
+    @property
+    def identity(self) -> object:
+        """All by which the server may know the client. Only answers that agree in it share anything."""
+        return frozenset(self.headers.items()), self.tls, self.trust_env
+
+    def report(self, error: Exception) -> None:
+        """Calls `on_error`, which may be `async`. If that fails, both errors are logged. Never raises."""
+
+        def log_both(failure: BaseException) -> None:
+            log(error)
+            logger.error("on_error has failed: %r", failure, exc_info=failure)
+
+        try:
+            if inspect.isawaitable(result := self.on_error(error)):
+                spawn(asyncio.wait_for(result, None), log_both)
+        except (Exception, asyncio.CancelledError) as failure:
+            log_both(failure)
 
     def locate(self, name: Name) -> str:
         """The URL of a name. Raises `invalid_name`."""
-        given = name.split("/") if isinstance(name, str) else [name] if _is_id(name) else name
+        given: Any = name.split("/") if isinstance(name, str) else (name,) if _is_id(name) else name
         is_list = isinstance(given, Sequence) and not isinstance(given, (bytes, bytearray))
-        parts: list[Any] = [str(part) if _is_id(part) else part for part in cast(Any, given)] if is_list else []
+        parts: list[Any] = [str(part) if _is_id(part) else part for part in given] if is_list else []
         if not parts or not all(isinstance(part, str) for part in parts):
             raise AnswerError("invalid_name", f"a name must be a string or a list of strings, not {name!r:.200}")
         if any(part in ("", ".", "..") or _NOT_IN_PART.search(part) for part in parts):
@@ -65,6 +98,11 @@ class Options:
         if len(path) > _MAX_NAME_BYTES:
             raise AnswerError("invalid_name", f"{name!r:.200} is longer than {_MAX_NAME_BYTES} bytes")
         return f"{self.url}/{quote(path)}"
+
+
+def require_seconds(name: str, value: object) -> None:
+    """Raises `invalid_option` unless the value is a time."""
+    _require(isinstance(value, (int, float)) and 0 <= value < math.inf, f"{name} must be seconds")
 
 
 def _is_id(value: object) -> bool:

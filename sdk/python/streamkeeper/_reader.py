@@ -4,143 +4,198 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import AsyncIterator, Callable
+from dataclasses import replace
+from typing import AsyncGenerator, Awaitable, Callable
 
-from ._errors import AnswerError
-from ._events import Ending, Splitter, detect, event_id, is_event, last_event, members
+from ._client.follow import Follower
+from ._client.stream import Life, Page, Stream
+from ._errors import AnswerError, IncompleteAnswer
+from ._events import CONTENT_TYPE, Ending, event_id, is_event, last_event, members
+from ._framing import Rendering
 from ._recorder import Recorder
-from ._stream import Page, Stream
+from ._stored import Stored, open_newest, why_gone
+from ._tasks import Change, spawn
 
-_REPLACEMENT_SECONDS = 0.5
-"""Time in which a deleted answer's successor is expected."""
+Deliver = Callable[[bytes], Awaitable[None]]
+
+LIVE_HEADERS = {"cache-control": "no-cache, no-transform", "x-accel-buffering": "no"}
+"""Response headers that keep proxies from buffering or compressing events."""
 
 
-async def open_reader(stream: Stream, last_event_id: str | None, starting_after: str | None) -> Reader | None:
+async def open_reader(
+    stream: Stream, last_event_id: str | None, starting_after: str | None, skip_finished: bool = False
+) -> Reader | None:
     """A reader after the given event, or at the start if no stored event matches. `None` if there is nothing."""
-    first = await stream.first_page()
-    if first is None:
+    stored = await open_newest(stream)
+    if stored and stream.options.exact:
+        stored = await _typed(stored)
+    if stored is None or (skip_finished and await stored.reason() == "done"):
         return None
 
-    def is_last_seen(block: bytes) -> bool:
+    def is_last_seen(piece: bytes) -> bool:
+        block = piece.replace(b"\r", b"\n")
         if last_event_id:
             return event_id(block) == last_event_id
         return str((members(block) or {}).get("sequence_number")) == starting_after
 
     if last_event_id or starting_after:
-        reader = Reader(stream, first)
-        if await reader.skip_through(is_last_seen):
+        reader = Reader(stored.life, stored.first)
+        if reader.rendering.kind == "events" and await reader.skip_through(is_last_seen):
             return None if reader.is_at_end else reader
-    return Reader(stream, first)
+    return Reader(stored.life, stored.first)
+
+
+async def _typed(stored: Stored) -> Stored | None:
+    """Waits until the writer has its response, and so the content type is known."""
+    stream, page = stored.life.stream, stored.first
+    while not page.closed and not Reader(stored.life, page).rendering.is_typed:
+        more = await stream.read(page.offset, stream.options.start_timeout, wait=stream.options.dead_after)
+        if more is None:
+            return None
+        if not more.data:
+            break
+        page = page._replace(data=page.data + more.data, offset=more.offset, closed=more.closed)
+    return Stored(stream, page)
 
 
 class Reader:
     """One client's position in an answer. It holds one page at a time."""
 
-    def __init__(self, stream: Stream, first: Page, recorder: Recorder | None = None) -> None:
-        self.format = stream.options.format
-        self._stream = stream
-        self._recorder = recorder
-        self._incarnation = first.incarnation
-        self._splitter = Splitter()
-        self._count = 0
-        self._blocks: list[bytes] = []
-        self._take(first)
+    def __init__(self, life: Life, first: Page, exact_type: str | None = None) -> None:
+        self._life = life
+        self._options = options = life.stream.options
+        self.rendering = Rendering(options.format, life.incarnation, options.exact, options.keep_alive)
+        if exact_type:
+            self.rendering.expect(exact_type)
+        self._page = first
+        self._pieces = self.rendering.feed(first.data)
+        self._idle_since: float | None = None
+        self._beat: asyncio.Future[None] | None = None
 
     @classmethod
-    def beside(cls, recorder: Recorder) -> Reader:
+    async def beside(cls, recorder: Recorder) -> Reader:
         """The reader for the request that has started the answer."""
-        start = Page(b"", recorder.first_offset, incarnation=recorder.incarnation)
-        return cls(Stream(recorder.stream.options, recorder.stream.url), start, recorder)
+        if not recorder.life:
+            await recorder.close()
+        if life := recorder.life:
+            return cls(life, Page(b"", life.offset), recorder.exact_type)
+        # The answer has ended before it had a stream.
+        reader = cls(Life(recorder.stream, None, "", CONTENT_TYPE), Page(b"", "", closed=True), recorder.exact_type)
+        reason = recorder.reason
+        reader._pieces = [reader.rendering.end("failed" if reason is None or reason == "done" else reason)]
+        return reader
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The headers of a response with this answer."""
+        content_type = self.rendering.content_type
+        charset = "" if "charset" in content_type.lower() else "; charset=utf-8"
+        headers = {"content-type": content_type + charset, **LIVE_HEADERS}
+        if self.rendering.kind == "events" and self.rendering.format in (None, "ai-sdk", "ai-sdk-tools"):
+            headers["x-vercel-ai-ui-message-stream"] = "v1"
+        return headers
 
     @property
     def is_at_end(self) -> bool:
         """Whether no event follows."""
-        return self._page.closed and not any(map(is_event, self._blocks))
+        return self._page.closed and not any(map(is_event, self._pieces))
 
     async def skip_through(self, is_wanted: Callable[[bytes], bool]) -> bool:
         """Moves behind a stored event. Returns whether there is one."""
         is_found = False
         while True:
             if not is_found:
-                index = next((index for index, block in enumerate(self._blocks) if is_wanted(block)), None)
+                index = next((index for index, piece in enumerate(self._pieces) if is_wanted(piece)), None)
                 is_found = index is not None
-                self._blocks = [] if index is None else self._blocks[index + 1 :]
-            if self._page.up_to_date or any(map(is_event, self._blocks)):
+                self._pieces = [] if index is None else self._pieces[index + 1 :]
+            if self._page.up_to_date or any(map(is_event, self._pieces)):
                 return is_found
-            page = await self._stream.read(self._page.offset, self._stream.options.start_timeout)
+            page = await self._life.stream.read(self._page.offset, self._options.start_timeout)
             if page is None:
                 return False
-            self._take(page)
+            self._page, self._pieces = page, self.rendering.feed(page.data)
 
-    async def body(self) -> AsyncIterator[bytes]:
-        """The rest of the answer. It always ends cleanly; an incomplete answer ends with a last event."""
-        while True:
-            if self._blocks:
-                data, self._blocks = b"".join(self._blocks), []
-                yield data
-            if self._page.closed:
-                return
+    async def run(self, deliver: Deliver) -> None:
+        """Delivers the rest. Incomplete events end with a last event, other types with `IncompleteAnswer`."""
+
+        async def send(data: bytes) -> None:
+            if data:
+                self._idle_since = None
+                if self._beat:
+                    await self._beat
+                await deliver(data)
+                self._idle_since = time.monotonic()
+
+        self._idle_since = time.monotonic()
+        keeper = spawn(self._keep_alive(deliver), None)
+        try:
+            await send(b"".join(self._pieces))
+            self._pieces, self._page = [], self._page._replace(data=b"")
             try:
-                ending = await self._advance()
+                ending = await self._follow(lambda data: send(b"".join(self.rendering.feed(data))))
             except AnswerError as error:
-                self._stream.options.on_error(error)
+                self._options.report(error)
                 ending = "unavailable"
             if ending:
-                yield last_event(ending, self.format)
-                return
+                await send(self.rendering.end(ending))
+        finally:
+            keeper.cancel()
+        if self.rendering.ending and self.rendering.kind != "events":
+            raise IncompleteAnswer(self.rendering.ending)
 
-    async def _advance(self) -> Ending | None:
-        """Waits for the next page, or returns why there will be none."""
-        stream, options, offset = self._stream, self._stream.options, self._page.offset
-        if self._recorder and self._incarnation and (page := await self._recorder.page_after(offset)):
-            self._take(page)
-            return None
-        # Without a last event in the stream, a reader would wait for `dead_after` to learn what is known here.
-        has_failed = self._recorder is not None and self._recorder.error is not None
-        silence = 0.0
+    def body(self) -> AsyncGenerator[bytes, None]:
+        """The same as an iterator."""
+        return pull(self.run)
+
+    async def _follow(self, on_data: Deliver) -> Ending | None:
+        """Returns at the end of the stream, or with the reason why there will be none."""
+        follower = Follower(self._life, self._page, on_data)
+        while (outcome := await follower.run(self._options.dead_after)) == "silent":
+            life = replace(self._life, incarnation=follower.incarnation)
+            try:
+                await life.close(last_event("interrupted", self.rendering.format), tail=follower.page.offset)
+            except AnswerError as error:
+                if error.code != "unavailable":
+                    return "interrupted"
+        if outcome == "gone":
+            return await why_gone(self._life)
+        return "failed" if outcome == "failed" else None
+
+    async def _keep_alive(self, deliver: Deliver) -> None:
+        """Stands in for the writer's heartbeats while the server is away. `run` raises the error of a delivery."""
+        limit = 1.5 * self._options.heartbeat
         while True:
-            retries, began = stream.retries, time.monotonic()
-            patience = 0 if has_failed else options.retry_timeout
-            wait = 0 if has_failed else min(options.heartbeat, max(options.dead_after - silence, 0.1))
-            page = await stream.read(offset, patience, wait=wait, cursor=self._page.cursor)
-            if page is None:
-                return "replaced" if await self._has_successor() else "lost"
-            self._incarnation = self._incarnation or page.incarnation
-            if page.incarnation not in (None, self._incarnation):
-                return "replaced"
-            self._take(page)
-            if page.data or page.closed:
-                return None
-            if has_failed:
-                return "failed"
-            # While the server is away, a writer that lives is silent too.
-            silence = silence + time.monotonic() - began if stream.retries == retries else 0
-            if silence >= options.dead_after:
-                try:
-                    await stream.close(last_event("interrupted", self.format), self._incarnation, tail=offset)
-                except AnswerError as error:
-                    if error.code != "unavailable":
-                        return "interrupted"
-                silence = 0
+            idle = time.monotonic() - self._idle_since if self._idle_since else 0
+            if idle >= limit and (heartbeat := self.rendering.heartbeat):
+                self._beat = asyncio.ensure_future(deliver(heartbeat))
+                await self._beat
+                self._beat = None
+            await asyncio.sleep(limit - idle if idle < limit else self._options.heartbeat)
 
-    async def _has_successor(self) -> bool:
-        for pause in (0, _REPLACEMENT_SECONDS):
-            await asyncio.sleep(pause)
-            if await self._stream.read("now", self._stream.options.retry_timeout):
-                return True
-        return False
 
-    def _take(self, page: Page) -> None:
-        self._page = page
-        blocks = self._splitter.feed(page.data)
-        self.format = self.format or detect(blocks)
-        self._blocks = [self._outgoing(block) for block in blocks]
+async def pull(run: Callable[[Deliver], Awaitable[None]]) -> AsyncGenerator[bytes, None]:
+    """Iterates over what a function delivers. The function runs in a task, at most one piece ahead."""
+    ready: list[bytes] = []
+    change = Change()
 
-    def _outgoing(self, block: bytes) -> bytes:
-        if not is_event(block):
-            # Some clients take a blank line after a comment for an event without data.
-            return block[:-1]
-        self._count += 1
-        if event_id(block) is not None:
-            return block
-        return block[:-1] + f"id: {self._incarnation}:{self._count}\n\n".encode()
+    async def deliver(data: bytes) -> None:
+        while ready:
+            await change.wait()
+        ready.append(data)
+        change.notify()
+
+    async def work() -> None:
+        await run(deliver)
+
+    task = spawn(work(), None)
+    task.add_done_callback(lambda _: change.notify())
+    try:
+        while ready or not task.done():
+            if ready:
+                change.notify()
+                yield ready.pop()
+            else:
+                await change.wait()
+        task.result()
+    finally:
+        task.cancel()

@@ -1,236 +1,240 @@
-"""Writes one answer: appends in order and exactly once, heartbeats, and the watch for a stop."""
+"""Writes one answer into a stream, and gives it exactly one end."""
 
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import secrets
 import time
 from contextlib import suppress
-from typing import Callable
+from typing import Any, Callable
 
-from ._connections import pool
+from . import _running
+from ._client.producer import APPEND_BYTES, Producer
+from ._client.stream import Life, Stream
 from ._errors import AnswerError
-from ._events import CONTENT_TYPE, HEARTBEAT, OPENING, Ending, Splitter, detect, last_event
-from ._stream import MISSING, Page, Stream, incarnation_of, problem
+from ._events import HEARTBEAT, OPENING, Ending, Reason, Splitter, detect, last_event
+from ._framing import ExactSplitter, is_cut, kind_of, unwrap
+from ._stored import ending_after
+from ._tasks import spawn
 
-_QUEUE_BYTES = 1 << 20
-_BATCH_BYTES = 1 << 19
-"""Half of the largest body that nginx accepts by default."""
-_MAX_ROUNDS = 10
-_PACE_SECONDS = 0.04
-"""Shortest time between small appends. A request costs more processor time than many events do."""
-_QUIET_SECONDS = 0.25
-"""Silence after which a writer watches its stream. A busy one learns of a stop from its appends."""
 _FAREWELL_SECONDS = 2.0
-
-
-async def record(stream: Stream, on_abort: Callable[[], object]) -> Recorder:
-    """Creates the stream of a new answer, in place of an earlier one.
-
-    `on_abort` is called if the answer ends before its source does.
-    """
-    patience = stream.options.start_timeout
-    headers = {"content-type": CONTENT_TYPE, "stream-ttl": str(stream.options.ttl), "if-none-match": "*"}
-    for _ in range(_MAX_ROUNDS):
-        response = await stream.request("PUT", patience, headers=headers, accept=(412,))
-        if response.is_success:
-            recorder = Recorder(stream, incarnation_of(response), stream.next_offset("PUT", response), on_abort)
-            await recorder.start()
-            return recorder
-        if earlier := await stream.first_page():
-            await stream.end("replaced", earlier)
-            await stream.delete(earlier.incarnation)
-    raise AnswerError("replaced", f"PUT {stream.url}: other requests have taken the name {_MAX_ROUNDS} times in a row")
+"""Time for which an interrupted answer waits for the server."""
+_BLOCKING_SECONDS = 0.005
+"""Time without a turn of the event loop from which on a source is taken for one that blocks."""
 
 
 class Recorder:
-    """The only writer of one life of a stream. One append is in flight; what waits goes into the next."""
+    """Call `begin`, then `write`, then `close`. `on_abort` is called if the answer ends before its source does."""
 
-    def __init__(self, stream: Stream, incarnation: str | None, offset: str, on_abort: Callable[[], object]) -> None:
+    def __init__(self, stream: Stream, on_abort: Callable[[], object]) -> None:
         self.stream = stream
-        self.incarnation = incarnation
-        self.first_offset = offset
+        self.id = secrets.token_hex(16)
+        self.life: Life | None = None
+        self.is_aborted = False
+        """Whether the answer has ended before its source."""
         self.stopped = False
         """Whether another client has stopped, replaced or deleted the answer."""
         self.error: AnswerError | None = None
         """The reason why the rest of the answer cannot be stored."""
+        self.reason: Reason | None = None
+        self.exact_type: str | None = None
+        """The content type, if clients get the application's bytes."""
         self._on_abort = on_abort
+        self._loop = asyncio.get_running_loop()
+        self.finished: asyncio.Future[Any] = self._loop.create_future()
+        # A batch runs in the context of any of its answers. Callbacks must see the variables of their own request.
+        self._context = contextvars.copy_context()
         self._format = stream.options.format
-        self._producer = secrets.token_hex(16)
-        self._sequence = 0
-        self._splitter = Splitter()
-        self._queue = bytearray()
-        self._is_closing = False
-        self._is_done = False
-        self._tail = offset
-        self._newest: tuple[str, Page] | None = None
-        self._quiet_since: float | None = None
-        self._has_work = asyncio.Event()
-        self._progress = asyncio.Event()
-        self._tasks: list[asyncio.Task[None]] = []
+        self._splitter: Splitter | ExactSplitter = Splitter()
+        self._has_blocks = False
+        self._producer: Producer | None = None
+        self._ending: asyncio.Task[None] | None = None
+        self._cause: BaseException | None = None
+        self._busy_since = 0.0
+        self._untrack: Callable[[], object] = lambda: None
 
-    @property
-    def is_aborted(self) -> bool:
-        """Whether the answer has ended before its source."""
-        return self.stopped or self.error is not None
+    def track(self, *, is_job: bool = False) -> None:
+        """Lets `shutdown` wait for this answer. For a job, only an explicit call does."""
+        if not self._ending:
+            self._untrack = _running.track(self.shut_down, is_job=is_job)
 
-    async def start(self) -> None:
-        """Claims the stream for this producer, unless the answer was stopped or replaced meanwhile."""
-        if await self._append(OPENING, False, self.stream.options.start_timeout) >= 300:
-            self._abort()
-            self._is_done = True
-        else:
-            self._tasks = [asyncio.create_task(self._send()), asyncio.create_task(self._watch())]
+    async def begin(self, life: Life) -> None:
+        """Claims the stream by a first append. If it was stopped or replaced meanwhile, the answer is aborted."""
+        self._adopt(await self._open(life))
 
-    async def write(self, data: bytes) -> None:
-        """Queues bytes, and waits while the queue is full. Does nothing after the end."""
-        for start in range(0, len(data), _BATCH_BYTES):
-            while len(self._queue) >= _QUEUE_BYTES and not self._is_done:
-                await self._progress.wait()
-            if self._is_closing or self._is_done:
+    async def declare(self, content_type: str) -> None:
+        """Sets the type of the source, before its first piece."""
+        if self.stream.options.exact or kind_of(content_type) != "events":
+            self.exact_type = content_type
+            self._splitter = ExactSplitter(content_type)
+            if self._producer and not self._ending:
+                self._producer.add(self._splitter.declaration)
+                await self._producer.flush()
+
+    async def write(self, data: bytes, *, may_block: bool = True) -> None:
+        """Queues bytes, and waits while the queue is full. Does nothing after the end.
+
+        `may_block` is false for a source in another thread.
+        """
+        producer = self._producer
+        for start in range(0, len(data), APPEND_BYTES):
+            while producer and producer.is_full:
+                await producer.progress()
+            if self._ending or not producer:
                 break
             try:
-                blocks = self._splitter.feed(data[start : start + _BATCH_BYTES])
-            except AnswerError:
+                self._add(producer, self._splitter.feed(data[start : start + APPEND_BYTES]))
+            except AnswerError as error:
                 # The answer must not continue with a gap, even if the caller does.
-                await self.close("failed")
+                await self.close("failed", error)
                 raise
-            self._format = self._format or detect(blocks)
-            self._enqueue(b"".join(blocks))
-        # A source that never waits must not starve the appends, or its own cancellation.
-        await asyncio.sleep(0)
+        if self._busy_since and may_block:
+            await self._let_loop_run()
+        if not self._busy_since and may_block:
+            self._busy_since = time.monotonic()
+            self._loop.call_soon(self._note_turn)
 
-    async def close(self, ending: Ending | None = None) -> None:
+    async def close(self, ending: Ending | None = None, cause: BaseException | None = None) -> None:
         """Ends the answer, completely or with the reason why not, and waits until that is stored."""
-        if not self._is_closing:
-            self._enqueue(last_event(ending, self._format) if ending else b"".join(self._splitter.finish()))
-            self._is_closing = True
-            self._has_work.set()
-        if self._tasks:
-            await asyncio.wait(self._tasks)
+        await asyncio.wait([self._end(ending or "done", cause)])
+
+    async def close_body(self) -> None:
+        """Ends the answer at the end of a response's body, which may be a model's response that was cut."""
+        holds_events = not self.exact_type or kind_of(self.exact_type) == "events"
+        if not self._ending and holds_events and is_cut(bytes(self._splitter.rest)):
+            message = f"{self.stream.url}: the response ends inside an event. End each event with a blank line"
+            self.error = AnswerError("not_event_stream", message)
+        await self.close("failed" if self.error else None)
 
     async def interrupt(self) -> None:
         """Ends the answer of a cancelled source, without delaying a shutdown for long."""
+        ending = self._end("interrupted")
+        if ending.done():
+            return
+        await asyncio.wait([ending], timeout=_FAREWELL_SECONDS)
+        if self._producer and self._producer.is_behind:
+            self._producer.fail(AnswerError("unavailable", f"POST {self.stream.url}: no response before the shutdown"))
+        await asyncio.wait([ending], timeout=self._hook_seconds + _FAREWELL_SECONDS / 2)
+        ending.cancel()
+
+    async def shut_down(self) -> None:
+        """Aborts the source, and ends the answer as `interrupted`."""
+        error = AnswerError("unavailable", f"{self.stream.url}: the answer was interrupted by a shutdown")
+        self._abort("interrupted", None if self._ending else error)
+        await self.interrupt()
+
+    @property
+    def _hook_seconds(self) -> float:
+        """The time that `_run_hook` may take; 0 without a hook."""
+        return 0
+
+    async def _run_hook(self, reason: Reason, cause: BaseException | None) -> None:
+        """Runs when all events are stored, before the stream is closed. Does not raise."""
+
+    def _add(self, producer: Producer, blocks: list[bytes]) -> None:
+        for block in blocks:
+            if not self._format:
+                self._format = detect(Splitter().feed(unwrap(block)))
+            self._has_blocks = True
+            producer.add(block)
+
+    def _note_turn(self) -> None:
+        self._busy_since = 0.0
+
+    async def _let_loop_run(self) -> None:
+        """A source that never waits must not starve the appends, or its own cancellation."""
+        blocked = time.monotonic() - self._busy_since
+        if blocked > _BLOCKING_SECONDS and self._producer and self._producer.is_behind:
+            # A request needs several turns of the loop, and each would take as long as a token.
+            await asyncio.wait([self._producer.progress()], timeout=blocked)
+        else:
+            await asyncio.sleep(0)
+
+    async def _open(self, life: Life) -> Producer:
+        producer = Producer(life, self.id, HEARTBEAT)
+        producer.add(OPENING)
         try:
-            with suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(self.close("interrupted"), _FAREWELL_SECONDS)
-        finally:
-            self._cancel()
+            await producer.flush()
+            if producer.error:
+                raise producer.error
+        except BaseException:
+            producer.release()
+            raise
+        return producer
 
-    async def discard(self) -> None:
-        """Deletes the answer."""
-        self._cancel()
-        await self.stream.delete(self.incarnation)
+    def _adopt(self, producer: Producer) -> None:
+        self.life, self._producer = producer.life, producer
+        producer.on_abort = lambda: self._abort("failed" if producer.error else "stopped", producer.error)
+        if producer.state != "open":
+            producer.on_abort()
 
-    async def page_after(self, offset: str) -> Page | None:
-        """Waits for stored data after an offset. Returns it if it is the newest append, which saves a request."""
-        while offset == self._tail and not self._is_done:
-            await self._progress.wait()
-        return self._newest[1] if self._newest and self._newest[0] == offset else None
+    def _abort(self, ending: Ending, error: AnswerError | None = None) -> None:
+        self.error = self.error or error
+        self.stopped = self.stopped or ending in ("stopped", "replaced")
+        if not self._ending:
+            self.is_aborted = True
+            self._end(ending)
+            self._context.copy().run(self._on_abort)
 
-    def _enqueue(self, data: bytes) -> None:
-        if data:
-            self._queue += data
-            self._quiet_since = None
-            self._has_work.set()
+    def _end(self, reason: Reason, cause: BaseException | None = None) -> asyncio.Task[None]:
+        if not self._ending:
+            self._cause = cause
+            self._ending = self._context.run(spawn, self._conclude(reason), self.stream.options.report)
+            self._ending.add_done_callback(self._release)
+        return self._ending
 
-    def _take_batch(self) -> bytes:
-        """Removes whole blocks from the queue: as many as fit into an append, and at least one."""
-        last = self._queue.rfind(b"\n\n", 0, _BATCH_BYTES)
-        end = (last if last >= 0 else self._queue.find(b"\n\n")) + 2
-        batch = bytes(self._queue[:end])
-        del self._queue[:end]
-        if not self._queue:
-            self._has_work.clear()
-        return batch
-
-    async def _send(self) -> None:
-        options = self.stream.options
-        try:
-            closes = False
-            while not closes and not self._is_done:
-                timer = asyncio.get_running_loop().call_later(options.heartbeat, self._enqueue, HEARTBEAT)
-                try:
-                    await self._has_work.wait()
-                finally:
-                    timer.cancel()
-                began = time.monotonic()
-                async with pool(options.url).appends:
-                    body = self._take_batch()
-                    closes = self._is_closing and not self._queue
-                    if await self._append(body, closes, began + options.retry_timeout - time.monotonic()) >= 300:
-                        self._abort()
-                        return
-                if not self._is_closing and len(self._queue) < _BATCH_BYTES:
-                    await asyncio.sleep(began + _PACE_SECONDS - time.monotonic())
-        except AnswerError as error:
-            self._abort(error)
+    async def _conclude(self, reason: Reason) -> None:
+        producer = self._producer
+        if producer:
+            self._settle_rest(producer, reason)
+            await (producer.flush() if self._hook_seconds else producer.close(self._last(reason)))
+            reason = await self._true_reason(producer, reason)
+        self.reason = reason
+        await self._run_hook(reason, self._cause or self.error)
+        if not producer:
+            return
+        await producer.close(self._last(reason))
+        if producer.state == "fenced":
+            await producer.life.close(self._last(reason))
+        elif producer.state == "failed":
+            # The cause is in `error` already.
             with suppress(AnswerError):
-                await self.stream.close(last_event("failed", self._format), self.incarnation)
-        finally:
-            self._cancel()
+                await producer.life.close(self._last(reason))
 
-    async def _append(self, body: bytes, closes: bool, patience: float) -> int:
-        """Returns the status: a success, or one that means that another client has ended the answer."""
-        headers = {"producer-id": self._producer, "producer-epoch": "0", "producer-seq": str(self._sequence)}
-        if body:
-            headers["content-type"] = CONTENT_TYPE
-        if closes:
-            headers["stream-closed"] = "true"
-        response = await self.stream.request(
-            "POST", patience, headers=headers, incarnation=self.incarnation, body=body, accept=(409, 412, *MISSING)
-        )
-        if response.status_code == 409 and problem(response, "code") != "stream_closed":
-            raise self.stream.refusal("POST", response)
-        if response.is_success:
-            tail = self.stream.next_offset("POST", response)
-            # After a repeated append (204) the tail may include another client's last event.
-            is_exact = response.status_code == 200
-            self._newest = (self._tail, Page(body, tail, closed=closes)) if is_exact else None
-            self._tail = tail
-            self._sequence += 1
-            self._quiet_since = None if self._queue else time.monotonic()
-            self._notify()
-        return response.status_code
-
-    async def _watch(self) -> None:
-        options = self.stream.options
-        seen = self._tail
-        while not self._is_done:
-            quiet = time.monotonic() - self._quiet_since if self._quiet_since else 0
-            if quiet < _QUIET_SECONDS:
-                await asyncio.sleep(_QUIET_SECONDS - quiet)
-                continue
+    def _settle_rest(self, producer: Producer, reason: Reason) -> None:
+        if reason == "done":
             try:
-                page = await self.stream.read(max(seen, self._tail), options.retry_timeout, wait=2 * options.heartbeat)
+                self._add(producer, self._splitter.finish())
             except AnswerError as error:
-                if error.code == "unavailable":
-                    await asyncio.sleep(_QUIET_SECONDS)
-                    continue
-                # The answer continues, and learns of a stop with its next append.
-                options.on_error(error)
-                return
-            if self._is_closing:
-                return
-            if page is None or page.closed:
-                self._abort()
-                self._cancel()
-                return
-            seen = page.offset
+                producer.fail(error)
+        elif self.is_aborted and not self._has_blocks and self._splitter.rest.strip():
+            advice = "End each event with a blank line, or use the type text/plain"
+            message = f"{self.stream.url}: {len(self._splitter.rest)} bytes are no event, and were not kept. {advice}"
+            self.stream.options.report(AnswerError("not_event_stream", message))
 
-    def _abort(self, error: AnswerError | None = None) -> None:
-        if not self.is_aborted:
-            self.stopped, self.error = error is None, error
-            self._is_closing = True
-            self._on_abort()
+    async def _true_reason(self, producer: Producer, reason: Reason) -> Reason:
+        if producer.state == "failed":
+            return "interrupted" if reason == "interrupted" else "failed"
+        if producer.state not in ("overtaken", "fenced"):
+            return reason
+        if not self._hook_seconds:
+            producer.release()
+        try:
+            ending = await ending_after(producer.life, producer.feed.own_tail) or "stopped"
+        except AnswerError as error:
+            self.stream.options.report(error)
+            return "stopped"
+        if ending == "interrupted":
+            message = f"{self.stream.url}: a reader has ended the answer, because no heartbeat came within dead_after"
+            self.stream.options.report(AnswerError("unavailable", message))
+        return ending
 
-    def _cancel(self) -> None:
-        self._is_done = True
-        self._notify()
-        for task in self._tasks:
-            if task is not asyncio.current_task():
-                task.cancel()
+    def _last(self, reason: Reason) -> bytes:
+        return b"" if reason == "done" else last_event(reason, self._format)
 
-    def _notify(self) -> None:
-        self._progress.set()
-        self._progress = asyncio.Event()
+    def _release(self, _: object) -> None:
+        self._untrack()
+        self.finished.set_result(None)
+        if self._producer:
+            self._producer.release()

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import importlib
-from typing import Any, AsyncIterator, Protocol
+from typing import Any, Callable, Protocol
 from urllib.parse import parse_qs
 
-from ._asgi import Scope
+from ._asgi.inbox import Scope
 from ._errors import AnswerError
+from ._reader import Reader
 
 
 class AsgiRequest(Protocol):
@@ -18,10 +19,18 @@ class AsgiRequest(Protocol):
         """The ASGI scope."""
 
 
+class WsgiRequest(Protocol):
+    """A request of Flask, or of Django under WSGI."""
+
+    @property
+    def environ(self) -> Any:
+        """The WSGI environment."""
+
+
 def scope_of(request: AsgiRequest) -> Scope:
     """The scope of a request whose response will be an answer."""
     if not hasattr(request, "scope"):
-        message = f"{type(request).__name__} is not an ASGI request. Under WSGI, use sync_writer and a signed URL"
+        message = f"{type(request).__name__} is not an ASGI request. Under WSGI, use sync_keep and sync_resume"
         raise AnswerError("invalid_option", message)
     # Django's compression is inside of every ASGI middleware, and does not spare event streams.
     getattr(request, "META", {}).pop("HTTP_ACCEPT_ENCODING", None)
@@ -31,14 +40,23 @@ def scope_of(request: AsgiRequest) -> Scope:
 
 def position(scope: Scope) -> tuple[str | None, str | None]:
     """The header `Last-Event-ID` and the parameter `starting_after`."""
-    last_event_id = dict(scope["headers"]).get(b"last-event-id", b"").decode("latin-1")
-    query = parse_qs(scope.get("query_string", b"").decode("latin-1"))
-    return last_event_id or None, query.get("starting_after", [None])[0]
+    last_event_id = dict(scope.get("headers", ())).get(b"last-event-id", b"")
+    return _position(last_event_id.decode("latin-1"), scope.get("query_string", b"").decode("latin-1"))
 
 
-def respond(request: AsgiRequest, body: AsyncIterator[bytes] | None, headers: dict[str, str]) -> Any:
-    """A response in the framework of the request; 204 without a body."""
-    packages = {kind.__module__.partition(".")[0] for kind in type(request).__mro__}
+def wsgi_position(request: WsgiRequest) -> tuple[str | None, str | None]:
+    """The same for a WSGI request whose response will be an answer."""
+    if not hasattr(request, "environ") or not _packages(request) & {"werkzeug", "django"}:
+        message = f"{type(request).__name__} is not a WSGI request of Flask or Django. Under ASGI, use keep and resume"
+        raise AnswerError("invalid_option", message)
+    request.environ.pop("HTTP_ACCEPT_ENCODING", None)
+    return _position(request.environ.get("HTTP_LAST_EVENT_ID", ""), request.environ.get("QUERY_STRING", ""))
+
+
+def respond(request: object, reader: Reader | None, body_of: Callable[[Reader], object]) -> Any:
+    """A response in the framework of the request; 204 without a reader."""
+    packages = _packages(request)
+    body, headers = (body_of(reader), reader.headers) if reader else (None, {"cache-control": "no-store"})
     if "starlette" in packages:
         module = importlib.import_module("starlette.responses")
         return module.StreamingResponse(body, headers=headers) if body else module.Response(None, 204, headers)
@@ -47,5 +65,15 @@ def respond(request: AsgiRequest, body: AsyncIterator[bytes] | None, headers: di
         if body:
             return module.StreamingHttpResponse(body, headers=headers)
         return module.HttpResponse(status=204, headers=headers)
+    if "werkzeug" in packages and hasattr(request, "environ"):
+        return importlib.import_module("werkzeug.wrappers").Response(body, 200 if body else 204, headers)
     message = f"resume knows the requests of Starlette, FastAPI and Django, not {type(request).__name__}. Use follow"
     raise AnswerError("invalid_option", message)
+
+
+def _position(last_event_id: str, query: str) -> tuple[str | None, str | None]:
+    return last_event_id or None, parse_qs(query).get("starting_after", [None])[0]
+
+
+def _packages(request: object) -> set[str]:
+    return {kind.__module__.partition(".")[0] for kind in type(request).__mro__}

@@ -3,7 +3,8 @@
 import pytest
 
 import streamkeeper
-from kit import Application
+from kit import Application, new_tag
+from site_kit import Site
 
 
 @pytest.fixture(scope="session")
@@ -28,3 +29,14 @@ def second(server):
 @pytest.fixture
 def answers(server):
     return streamkeeper.Answers(server.url, auth="")
+
+
+@pytest.fixture
+def name():
+    return new_tag()
+
+
+@pytest.fixture
+def site(server):
+    with Site(server.url) as site:
+        yield site

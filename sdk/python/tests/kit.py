@@ -121,6 +121,7 @@ class Tab:
             raise
         self.status = self.response.status
         self.raw = bytearray()
+        self.parsed = 0
         self.data = []
         self.last_id = None
         self.is_cut = False
@@ -129,20 +130,22 @@ class Tab:
             self.thread.start()
 
     def read(self):
-        done = 0
         try:
             while piece := self.response.read1():
                 self.raw += piece
-                while (end := self.raw.find(b"\n\n", done)) >= 0:
-                    fields = dict(line.partition(": ")[::2] for line in self.raw[done:end].decode().split("\n"))
-                    done = end + 2
-                    self.last_id = fields.get("id", self.last_id)
-                    self.data.append(fields["data"])
+                self.parse()
         except (OSError, http.client.HTTPException):
             self.is_cut = True
         finally:
             self.response.close()
             self.connection.close()
+
+    def parse(self):
+        while (end := self.raw.find(b"\n\n", self.parsed)) >= 0:
+            fields = dict(line.partition(": ")[::2] for line in self.raw[self.parsed : end].decode().split("\n"))
+            self.parsed = end + 2
+            self.last_id = fields.get("id", self.last_id)
+            self.data.append(fields["data"])
 
     @property
     def events(self):

@@ -230,15 +230,15 @@ def test_a_save_that_has_begun_survives_a_cancellation(answers):
 
 
 def test_an_answer_that_is_replaced_before_its_first_append_is_stopped(answers, monkeypatch):
-    name, start = new_tag(), Recorder.start
+    name, start = new_tag(), Recorder.begin
 
-    async def start_late(recorder):
+    async def start_late(recorder, life):
         monkeypatch.undo()
         async with answers.writer(name) as newer:
             await newer.send("newer")
-        return await start(recorder)
+        return await start(recorder, life)
 
-    monkeypatch.setattr(Recorder, "start", start_late)
+    monkeypatch.setattr(Recorder, "begin", start_late)
     with answers.sync_writer(name) as older:
         older.send("older")
     assert (older.stopped, fetch(answers.url(name))[2]) == (True, OPENING + b'data: "newer"\n\n')

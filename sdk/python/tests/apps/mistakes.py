@@ -61,7 +61,7 @@ async def ask(request: Request, kind: str, name: str, afterwards: BackgroundTask
     if kind == "late-body":
         print(f"kept {name}", flush=True)
         await asyncio.sleep(0.5)
-        return respond([b"data: " + await request.body()], headers={"x-own": "header"})
+        return respond([b"data: " + await request.body() + b"\n"], headers={"x-own": "header"})
     if kind == "background":
         afterwards.add_task(lambda: 1 / 0)
     return respond(["data: whole\n\n"])

@@ -1,0 +1,1 @@
+"""Requests to the server. This folder knows streams, but no answers."""

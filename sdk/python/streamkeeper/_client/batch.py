@@ -1,0 +1,128 @@
+"""One request for the waiting appends of many streams.
+
+A batch is only a quick first attempt. An entry that does not succeed is repeated by its owner as a single request,
+which has all the rules for errors.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import deque
+from contextlib import suppress
+from typing import Any, Mapping, Protocol
+from weakref import WeakValueDictionary
+
+from .._options import Options
+from .._tasks import spawn
+from .connections import NETWORK_ERRORS, Reply, send
+
+MAX_ENTRY_BYTES = 64 << 10
+"""Larger appends are sent alone. JSON makes text at most six times as long, so a request stays below 1 MB."""
+
+_FULL_BYTES = 512 << 10
+_MAX_ENTRIES = 1000
+_MAX_REQUESTS = 4
+_GAP_SECONDS = 0.008
+"""Least time between two requests. A request costs more processor time than ten events do."""
+_GAP_PER_CREDENTIAL = 0.002
+_MAX_GAP_SECONDS = 0.25
+_REFUSED_SECONDS = 30.0
+"""Time without batches after a server or gateway has refused one."""
+
+Result = Mapping[str, Any]
+
+
+class Member(Protocol):
+    """The owner of an entry."""
+
+    def entry(self) -> str | None:
+        """The entry as JSON, with all that waits now. `None` if there is none after all."""
+
+    def settle(self, result: Result) -> None:
+        """Takes the result of the entry. It has no `status` if the whole request has failed."""
+
+
+class Batcher:
+    """Sends the entries of one event loop, server and credential."""
+
+    def __init__(self, options: Options, url: str) -> None:
+        self._options = options
+        self._url = url
+        self._loop = asyncio.get_running_loop()
+        self._waiting: deque[Member] = deque()
+        self._requests = 0
+        self._timer: asyncio.Handle | None = None
+        self._next_at = 0.0
+        self._refused_until = 0.0
+        self._full_bytes = _FULL_BYTES
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether batches are worth a try."""
+        return not self._refused_until or time.monotonic() >= self._refused_until
+
+    def submit(self, member: Member, is_urgent: bool = False) -> None:
+        """Asks the member for its entry when the next request leaves."""
+        self._waiting.append(member)
+        if is_urgent:
+            self._next_at = 0
+            if self._timer:
+                self._timer.cancel()
+                self._timer = None
+        if not self._timer:
+            self._schedule()
+
+    def _schedule(self) -> None:
+        if self._waiting and not self._timer and self._requests < _MAX_REQUESTS:
+            self._timer = self._loop.call_later(max(self._next_at - time.monotonic(), 0), self._depart)
+
+    def _depart(self) -> None:
+        members: list[Member] = []
+        entries, size = [], 0
+        while self._waiting and len(members) < _MAX_ENTRIES and size < self._full_bytes:
+            member = self._waiting.popleft()
+            if entry := member.entry():
+                members.append(member)
+                entries.append(entry)
+                size += len(entry)
+        if members:
+            self._requests += 1
+            body = f'{{"entries":[{",".join(entries)}]}}'.encode()
+            spawn(self._post(body, len(members))).add_done_callback(lambda task: self._arrive(members, task))
+        # With a credential for each user nothing is shared, so their number limits the rate of requests.
+        gap = min(max(_GAP_SECONDS, _GAP_PER_CREDENTIAL * len(_batchers)), _MAX_GAP_SECONDS)
+        self._timer, self._next_at = None, 0 if self._waiting else time.monotonic() + gap
+        self._schedule()
+
+    async def _post(self, body: bytes, count: int) -> list[Result]:
+        with suppress(*NETWORK_ERRORS):
+            reply = await send(self._options, "POST", self._url, {"content-type": "application/json"}, body)
+            results = reply.member("results") if reply.status == 200 else None
+            if isinstance(results, list) and len(results) == count and all(type(each) is dict for each in results):
+                return results
+            self._learn_from(reply, len(body), count)
+            return [{"retryAfter": reply.retry_after}] * count
+        return [{}] * count
+
+    def _learn_from(self, failure: Reply, size: int, count: int) -> None:
+        if failure.status == 413 and count > 1:
+            self._full_bytes = size // 2
+        elif failure.status not in (408, 413, 429, 500, 502, 503, 504):
+            self._refused_until = time.monotonic() + _REFUSED_SECONDS
+
+    def _arrive(self, members: list[Member], request: asyncio.Task[list[Result]]) -> None:
+        self._requests -= 1
+        results = [{}] * len(members) if request.cancelled() or request.exception() else request.result()
+        for member, result in zip(members, results):
+            member.settle(result)
+        self._schedule()
+
+
+_batchers: WeakValueDictionary[object, Batcher] = WeakValueDictionary()
+
+
+def batcher(options: Options, url: str) -> Batcher:
+    """The batcher for these options. It exists for as long as a writer refers to it."""
+    key = (asyncio.get_running_loop(), url, options.identity)
+    return _batchers.get(key) or _batchers.setdefault(key, Batcher(options, url))

@@ -1,0 +1,60 @@
+"""Gives acknowledged appends to the readers in the writer's event loop, so that they need not read them back."""
+
+from __future__ import annotations
+
+import asyncio
+from weakref import WeakValueDictionary
+
+from .._tasks import Change
+from .stream import Life, Page
+
+_MAX_PAGES = 4
+_LARGE_BYTES = 16 << 10
+
+
+class Feed:
+    """The newest appends to a stream. A reader that is further behind reads from the server."""
+
+    def __init__(self, life: Life) -> None:
+        self.tail = life.offset
+        self.own_tail = life.offset
+        """An offset before all that another client may have added to end the stream."""
+        self.pages: dict[str, Page] = {}
+        """By the offset before them."""
+        self.change = Change()
+        # A server that gives no id would accept the writer's appends for a later stream, too.
+        self.is_live = life.incarnation is not None
+        self.has_failed = False
+        _feeds[_key(life)] = self
+
+    def publish(self, page: Page) -> None:
+        """Adds an append that the server has just stored."""
+        if len(page.data) > _LARGE_BYTES:
+            self.pages.clear()
+        elif len(self.pages) >= _MAX_PAGES:
+            del self.pages[next(iter(self.pages))]
+        self.pages[self.tail] = page
+        self.tail = self.own_tail = page.offset
+        self.change.notify()
+
+    def skip_to(self, tail: str | None) -> None:
+        """Sends readers to the server: after a repeated append, the tail may include another client's data."""
+        self.tail, self.is_live = tail or self.tail, self.is_live and tail is not None
+        self.change.notify()
+
+    def end(self, has_failed: bool) -> None:
+        """Reports that the writer adds nothing more."""
+        self.is_live, self.has_failed = False, has_failed
+        self.change.notify()
+
+
+_feeds: WeakValueDictionary[object, Feed] = WeakValueDictionary()
+
+
+def feed_of(life: Life) -> Feed | None:
+    """The feed of a writer with the same credential in this event loop."""
+    return _feeds.get(_key(life)) if life.incarnation else None
+
+
+def _key(life: Life) -> object:
+    return asyncio.get_running_loop(), life.stream.url, life.incarnation, life.stream.options.identity

@@ -1,0 +1,155 @@
+"""Follows a stream to its end in the cheapest way: from a local writer, on one connection, or by long-polls."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import time
+from contextlib import suppress
+from typing import Awaitable, Callable, Literal
+from urllib.parse import urlencode
+
+from .connections import NETWORK_ERRORS, Connection
+from .feed import Feed, feed_of
+from .stream import Life, Page, Stream
+
+Outcome = Literal["closed", "gone", "silent", "failed"]
+"""`gone`: the offset is no longer valid. `failed`: a writer in this process could not close the stream."""
+
+_GREETING_SECONDS = 2.0
+"""Time after which a connection without its first event is taken for one that a proxy buffers."""
+_POLLING_SECONDS = 30.0
+_POLL_PACE_SECONDS = 0.04
+_EVENT_NAME = re.compile(rb"^event: ?(.*)", re.MULTILINE)
+_DATA_LINE = re.compile(rb"^data: ?(.*)", re.MULTILINE)
+
+
+class Follower:
+    """Passes on all data after a page. It reads no more while `on_data` waits, and `page` is its position."""
+
+    def __init__(self, life: Life, page: Page, on_data: Callable[[bytes], Awaitable[None]]) -> None:
+        self.page = page
+        self._stream = Stream(life.stream.options, life.stream.url)
+        self.incarnation = life.incarnation
+        self._feed = feed_of(life)
+        self._on_data = on_data
+        self._heard_at = 0.0
+        self._polls_until = 0.0
+
+    async def run(self, max_silence: float) -> Outcome:
+        """Follows until the end, or until a server that is there has had no data for so long. May be called again."""
+        if self._feed and (outcome := await self._follow_writer(self._feed)):
+            return outcome
+        options = self._stream.options
+        self._heard_at = time.monotonic()
+        is_lively = True
+        while not self.page.closed:
+            if is_lively and self.page.up_to_date and time.monotonic() >= self._polls_until:
+                await self._listen(min(1.5 * options.heartbeat, max_silence / 2))
+                is_lively = False
+                continue
+            # This request has the rules for errors, and finds out why a connection has ended.
+            retries, began = self._stream.retries, time.monotonic()
+            wait = min(options.heartbeat, max(self._heard_at + max_silence - began, 0.1))
+            if not await self._read(options.retry_timeout, wait):
+                return "gone"
+            is_lively = bool(self.page.data)
+            # While the server is away, a writer that lives is silent too.
+            if is_lively or self._stream.retries != retries:
+                self._heard_at = time.monotonic()
+            elif not self.page.closed and time.monotonic() - self._heard_at >= max_silence:
+                return "silent"
+            if self.page.up_to_date and not self.page.closed:
+                await asyncio.sleep(began + _POLL_PACE_SECONDS - time.monotonic())
+        return "closed"
+
+    async def _follow_writer(self, feed: Feed) -> Outcome | None:
+        while not self.page.closed:
+            offset = self.page.offset
+            if page := feed.pages.get(offset):
+                self.page = page
+                await self._on_data(page.data)
+            elif feed.is_live and offset >= feed.tail:
+                await feed.change.wait()
+            elif not await self._read(0 if feed.has_failed else self._stream.options.retry_timeout):
+                return "gone"
+            elif self.page.offset == offset and not self.page.closed:
+                return "failed" if feed.has_failed else None
+        return "closed"
+
+    async def _read(self, patience: float, wait: float = 0) -> bool:
+        page = await self._stream.read(self.page.offset, patience, wait=wait, cursor=self.page.cursor)
+        # A server with an older copy of its data reports an earlier end.
+        if page is None or page.offset < self.page.offset:
+            return False
+        self.incarnation = self.incarnation or page.incarnation
+        if page.incarnation not in (None, self.incarnation):
+            return False
+        self.page = page
+        if page.data:
+            await self._on_data(page.data)
+        return True
+
+    async def _listen(self, max_silence: float) -> None:
+        """Follows by server-sent events, until the connection ends or is silent."""
+        options, before = self._stream.options, self.page
+        url = f"{self._stream.url}?{urlencode({'offset': before.offset, 'live': 'sse'})}"
+        connection, parser = Connection(options, url), _Parser()
+        greeting = asyncio.get_running_loop().call_later(_GREETING_SECONDS, connection.sockets.close)
+        try:
+            pieces = None
+            with suppress(*NETWORK_ERRORS):
+                reply = await connection.start("GET", url, options.headers, b"", max_silence)
+                if reply.status == 200 and "stream-sse-data-encoding" not in reply.headers:
+                    pieces = reply.pieces.__aiter__()
+            while pieces and not self.page.closed:
+                try:
+                    pages = parser.feed(await pieces.__anext__())
+                except (*NETWORK_ERRORS, StopAsyncIteration, ValueError, LookupError):
+                    break
+                if pages and pages[0].offset < self.page.offset:
+                    break
+                for self.page in pages:
+                    greeting.cancel()
+                    if self.page.data:
+                        await self._on_data(self.page.data)
+                        self._heard_at = time.monotonic()
+                if not parser.is_inside and time.monotonic() - self._heard_at >= max_silence:
+                    break
+        finally:
+            greeting.cancel()
+            connection.sockets.close()
+        if self.page is before:
+            self._polls_until = time.monotonic() + _POLLING_SECONDS
+
+
+class _Parser:
+    """Makes pages of the server's events. Data counts only when its `control` event has arrived."""
+
+    def __init__(self) -> None:
+        self._rest = bytearray()
+        self._data = b""
+
+    @property
+    def is_inside(self) -> bool:
+        """Whether a page has begun to arrive."""
+        return bool(self._data) or b"data" in self._rest[:64]
+
+    def feed(self, piece: bytes) -> list[Page]:
+        searched = max(len(self._rest) - 1, 0)
+        self._rest += piece
+        end = self._rest.rfind(b"\n\n", searched)
+        if end < 0:
+            return []
+        pages = []
+        for event in bytes(self._rest[:end]).split(b"\n\n"):
+            name, data = _EVENT_NAME.search(event), b"\n".join(_DATA_LINE.findall(event))
+            if name and name[1] == b"data":
+                self._data += data
+            elif name and name[1] == b"control":
+                control = json.loads(data.decode())
+                pages.append(Page(self._data, control["streamNextOffset"], bool(control.get("streamClosed"))))
+                self._data = b""
+        del self._rest[: end + 2]
+        return pages

@@ -1,0 +1,260 @@
+"""The only writer of one life of a stream: appends in order and exactly once, with heartbeats."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import json
+import time
+from collections import deque
+from typing import Callable, Literal
+
+from .._errors import AnswerError
+from .._tasks import Change, spawn
+from .batch import MAX_ENTRY_BYTES, Result, batcher
+from .feed import Feed
+from .stream import MISSING, Life, Page
+from .watch import Watch
+
+State = Literal["open", "closed", "overtaken", "fenced", "failed"]
+"""`overtaken`: another client has closed, replaced or deleted the stream. `fenced`: it has taken a later epoch."""
+
+APPEND_BYTES = 1 << 19
+"""Half of the largest body that nginx accepts by default."""
+
+_QUEUE_BYTES = 1 << 20
+_SINGLE_PACE_SECONDS = 0.04
+"""Least time between small appends that cannot be shared."""
+_WATCH_SECONDS = 0.4
+_quote = json.JSONEncoder().encode
+
+
+class Producer:
+    """One append is in flight, and what waits goes into the next. It needs no task while its batches succeed.
+
+    `on_abort` is called if it leaves the state `open` for another reason than `close`. Call `release` at the end.
+    """
+
+    def __init__(self, life: Life, id: str, heartbeat: bytes) -> None:
+        self.life = life
+        self.state: State = "open"
+        self.error: AnswerError | None = None
+        self.feed = Feed(life)
+        self._id = id
+        self._heartbeat = heartbeat
+        self.on_abort: Callable[[], object] = lambda: None
+        self._options = life.stream.options
+        self._loop = asyncio.get_running_loop()
+        self._batcher = batcher(self._options, life.route.url) if life.route else None
+        fixed = {"stream": life.route and life.route.name, "incarnation": life.incarnation}
+        self._entry = _quote({**fixed, "contentType": life.content_type, "producer": {"id": id, "epoch": 0}})[:-2]
+        self._sequence = 0
+        self._queue: deque[bytes] = deque()
+        self._queued_bytes = 0
+        self._is_closing = False
+        self._is_sending = False
+        self._body, self._closes = b"", False
+        self._sent_at = time.monotonic()
+        self._progress = Change()
+        self._single: asyncio.Task[None] | None = None
+        self._pause: asyncio.Handle | None = None
+        self._watch = Watch(life, self._suspect)
+        self._timer = self._loop.call_soon(self._tick)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the source should wait for `progress`."""
+        return self._queued_bytes >= _QUEUE_BYTES and self.state == "open"
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether data waits to be stored."""
+        return self.state == "open" and (self._is_sending or bool(self._queue))
+
+    def add(self, message: bytes) -> None:
+        """Queues data that one append will contain as a whole. Does nothing after the end."""
+        if self.state == "open" and not self._is_closing:
+            self._queue.append(message)
+            self._queued_bytes += len(message)
+            if not self._is_sending:
+                self._schedule()
+
+    def progress(self) -> asyncio.Future[None]:
+        """Completes when the next append is stored, or cannot be."""
+        return self._progress.wait()
+
+    async def flush(self) -> None:
+        """Waits until all is stored, or cannot be."""
+        while self.is_behind:
+            self._send()
+            await self.progress()
+
+    async def close(self, last: bytes = b"") -> None:
+        """Closes the stream after the queue and this data, and waits for the outcome."""
+        self.add(last)
+        self._is_closing = True
+        await self.flush()
+
+    def fail(self, error: Exception) -> None:
+        """Gives up on the data that is not stored."""
+        if self.state != "open":
+            return
+        if isinstance(error, AnswerError):
+            self.error = error
+        else:
+            self.error = AnswerError("unavailable", f"POST {self.life.stream.url}: the append has failed: {error!r}")
+            self.error.__cause__ = error
+        self._abort("failed")
+
+    def release(self) -> None:
+        """Ends all activity. Readers continue at the server."""
+        if self.state == "open":
+            self._leave("failed")
+        self.feed.end(has_failed=self.state == "failed")
+
+    def entry(self) -> str | None:
+        if self.state != "open":
+            return None
+        self._take()
+        if len(self._body) > MAX_ENTRY_BYTES:
+            self._send_alone()
+            return None
+        try:
+            data = f',"text":{_quote(self._body.decode())}' if self._body else ""
+        except UnicodeDecodeError:
+            data = f',"base64":"{base64.b64encode(self._body).decode()}"'
+        close = ',"close":true' if self._closes else ""
+        return f'{self._entry},"seq":{self._sequence}}}{data}{close}}}'
+
+    def settle(self, result: Result) -> None:
+        if self.state != "open":
+            return
+        status, offset = result.get("status"), result.get("offset")
+        if status in (200, 204) and isinstance(offset, str):
+            self._stored(offset, is_new=status == 200 or (not self._body and offset == self.feed.tail))
+        else:
+            self._send_alone(result.get("retryAfter") or 0)
+
+    def _schedule(self) -> None:
+        pace = self._options.flush_interval
+        if not self._batcher or not self._batcher.is_usable:
+            pace = max(pace, _SINGLE_PACE_SECONDS)
+        if not pace or self._is_starting or self._queued_bytes >= APPEND_BYTES:
+            self._send()
+        elif not self._pause:
+            self._pause = self._loop.call_later(max(self._sent_at + pace - time.monotonic(), 0), self._send)
+
+    @property
+    def _is_starting(self) -> bool:
+        """Whether a user waits for the first event."""
+        return self._sequence < 2
+
+    def _send(self) -> None:
+        if self._pause:
+            self._pause.cancel()
+            self._pause = None
+        if self._is_sending or self.state != "open":
+            return
+        self._is_sending = True
+        if self._batcher and self._batcher.is_usable and self._queued_bytes <= MAX_ENTRY_BYTES:
+            self._batcher.submit(self, self._is_starting)
+        else:
+            self._loop.call_soon(self._take_alone)
+
+    def _take(self) -> None:
+        """Makes the next append of as many messages as fit, and at least one."""
+        queue = self._queue
+        messages = [queue.popleft()]
+        size = len(messages[0])
+        while queue and size + len(queue[0]) <= APPEND_BYTES:
+            size += len(queue[0])
+            messages.append(queue.popleft())
+        self._queued_bytes -= size
+        self._body, self._closes = b"".join(messages), self._is_closing and not queue
+        self._sent_at = time.monotonic()
+
+    def _take_alone(self) -> None:
+        if self.state == "open":
+            self._take()
+            self._send_alone()
+
+    def _send_alone(self, delay: float = 0) -> None:
+        self._single = spawn(self._append(delay), self.fail)
+
+    async def _append(self, delay: float) -> None:
+        stream = self.life.stream
+        patience = self._options.retry_timeout if self._sequence else self._options.start_timeout
+        if delay := min(delay, patience):
+            await asyncio.sleep(delay)
+        headers = {"producer-id": self._id, "producer-epoch": "0", "producer-seq": str(self._sequence)}
+        if self._body:
+            headers["content-type"] = self.life.content_type
+        if self._closes:
+            headers["stream-closed"] = "true"
+        reply = await stream.request(
+            "POST",
+            patience - delay,
+            headers=headers,
+            incarnation=self.life.incarnation,
+            body=self._body,
+            accept=(403, 409, 412, *MISSING),
+            is_bulk=not self._is_starting,
+        )
+        self._single = None
+        if reply.is_success:
+            offset = reply.headers.get("stream-next-offset")
+            self._stored(offset, is_new=reply.status == 200)
+        elif reply.status == 403 and "producer-epoch" in reply.headers:
+            self._abort("fenced")
+        elif reply.status == 403 or (reply.status == 409 and "stream-closed" not in reply.headers):
+            raise stream.refusal("POST", reply)
+        else:
+            self._abort("overtaken")
+
+    def _stored(self, offset: str | None, is_new: bool) -> None:
+        if is_new and offset:
+            self.feed.publish(Page(self._body, offset, self._closes))
+        else:
+            self.feed.skip_to(offset)
+        self._sequence += 1
+        self._body, self._is_sending = b"", False
+        self._progress.notify()
+        if self._closes:
+            self._leave("closed")
+        elif self._queue:
+            self._schedule()
+
+    def _tick(self) -> None:
+        now, heartbeat = time.monotonic(), self._options.heartbeat
+        silence = now - self._sent_at
+        if not self._is_sending:
+            if silence >= heartbeat:
+                self._beat()
+            elif silence >= _WATCH_SECONDS / 2:
+                self._watch.check(self.feed.tail, self._batcher)
+        # All writers ask at the same moments, so they share one request.
+        to_watch = _WATCH_SECONDS * 1.1 - (now + _WATCH_SECONDS * 0.1) % _WATCH_SECONDS
+        self._timer = self._loop.call_later(max(min(to_watch, heartbeat - silence % heartbeat), 0.001), self._tick)
+
+    def _suspect(self, tail: str) -> None:
+        """The response to an append says what has happened to the stream."""
+        if tail == self.feed.tail and not self._is_sending:
+            self._beat()
+
+    def _beat(self) -> None:
+        if not self._queue:
+            self.add(self._heartbeat)
+        self._send()
+
+    def _abort(self, state: State) -> None:
+        self._leave(state)
+        self.on_abort()
+
+    def _leave(self, state: State) -> None:
+        self.state, self._batcher = state, None
+        self._queue.clear()
+        self._watch.end()
+        for activity in (self._timer, self._pause, self._single):
+            if activity:
+                activity.cancel()
+        self._progress.notify()

@@ -1,0 +1,146 @@
+"""Sockets of asyncio for httpcore. Its default ones, of anyio, cost more than all the rest of a request."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from typing import Any, cast
+
+import httpcore
+
+_BUFFER_BYTES = 1 << 16
+"""Unread input from which on the server has to wait."""
+
+
+class Sockets(httpcore.AsyncNetworkBackend):
+    """Opens the sockets of one connection."""
+
+    def __init__(self) -> None:
+        self._socket: Socket | None = None
+
+    async def connect_tcp(
+        self, host: str, port: int, timeout: float | None = None, local_address: Any = None, socket_options: Any = None
+    ) -> Socket:
+        """Connects to the first address of the host that answers."""
+        self._socket = socket = Socket()
+        loop = asyncio.get_running_loop()
+        # uvloop lacks this option.
+        race: dict[str, Any] = {"happy_eyeballs_delay": 0.25} if isinstance(loop, asyncio.BaseEventLoop) else {}
+        try:
+            await asyncio.wait_for(loop.create_connection(lambda: socket, host, port, **race), timeout)
+        except (OSError, asyncio.TimeoutError) as error:
+            raise httpcore.ConnectError(str(error) or "timed out") from error
+        return socket
+
+    @property
+    def is_open(self) -> bool:
+        """Whether an idle connection can take another request."""
+        return self._socket is not None and not self._socket.get_extra_info("is_readable")
+
+    def close(self) -> None:
+        """Closes the socket without waiting, so this also works in a cancelled task."""
+        if self._socket:
+            self._socket.close()
+
+
+class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
+    """A connection on which each request is written as one piece, when its response is first waited for."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._transport: asyncio.Transport | None = None
+        self._output: list[bytes] = []
+        self._input = b""
+        self._error: Exception | None = None
+        self._waiter: asyncio.Future[None] | None = None
+        self._deadline = 0.0
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = 0.0
+        self._unsent = 0
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def data_received(self, data: bytes) -> None:
+        self._input += data
+        if len(self._input) > _BUFFER_BYTES and self._transport:
+            self._transport.pause_reading()
+        self._wake()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._transport, self._error = None, self._error or exc
+        if self._timer:
+            self._timer.cancel()
+        self._wake()
+
+    async def write(self, buffer: bytes, timeout: float | None = None) -> None:
+        self._output.append(buffer)
+
+    async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:
+        if self._output and self._transport and not self._transport.is_closing():
+            self._transport.write(b"".join(self._output))
+            self._output.clear()
+        while not self._input and self._transport:
+            self._waiter = self._loop.create_future()
+            if timeout:
+                self._limit(timeout)
+            await self._waiter
+        data, self._input = self._input, b""
+        if len(data) > _BUFFER_BYTES and self._transport:
+            self._transport.resume_reading()
+        if not data and self._error:
+            raise httpcore.ReadError(str(self._error)) from self._error
+        return data
+
+    async def start_tls(
+        self, ssl_context: ssl.SSLContext, server_hostname: str | None = None, timeout: float | None = None
+    ) -> Socket:
+        if not self._transport:
+            raise httpcore.ConnectError("closed before the TLS handshake")
+        self._transport = await self._loop.start_tls(
+            self._transport, self, ssl_context, server_hostname=server_hostname, ssl_handshake_timeout=timeout
+        )
+        return self
+
+    def get_extra_info(self, info: str) -> Any:
+        if info == "is_readable":
+            return not self._transport or bool(self._input)
+        return self._transport.get_extra_info(info) if self._transport else None
+
+    async def aclose(self) -> None:
+        self.close()
+
+    def close(self) -> None:
+        if self._transport and not self._loop.is_closed():
+            self._transport.abort()
+            self.connection_lost(None)
+
+    def _wake(self) -> None:
+        if self._waiter and not self._waiter.done():
+            self._waiter.set_result(None)
+
+    def _limit(self, seconds: float) -> None:
+        """Sets the deadline of a read. One timer serves many reads."""
+        self._deadline = self._loop.time() + seconds
+        if not self._timer or self._deadline < self._timer_at:
+            self._set_timer()
+
+    def _set_timer(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+        self._timer, self._timer_at = self._loop.call_at(self._deadline, self._check), self._deadline
+
+    def _check(self) -> None:
+        self._timer = None
+        if not self._transport or not self._waiter or self._waiter.done():
+            return
+        unsent = self._transport.get_write_buffer_size()
+        if self._deadline > self._timer_at:
+            self._set_timer()
+        elif unsent != self._unsent:
+            # A large request on a slow network is still making progress.
+            self._unsent = unsent
+            self._wake()
+        else:
+            self._error = TimeoutError("timed out")
+            self.close()

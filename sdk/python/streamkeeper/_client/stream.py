@@ -1,0 +1,241 @@
+"""Requests to one stream, repeated while the server is away."""
+
+from __future__ import annotations
+
+import asyncio
+import http.client
+import time
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from typing import AsyncIterator, Collection, Mapping, NamedTuple
+from urllib.parse import unquote, urlencode
+
+from .._errors import AnswerError, ErrorCode
+from .._options import Options
+from .connections import NETWORK_ERRORS, Reply, pool, send
+
+MISSING = (404, 410)
+"""Statuses for a stream that is deleted, or whose name belongs to a newer one."""
+
+START = "-1"
+
+_PAGE_BYTES = 1 << 20
+
+
+class Page(NamedTuple):
+    """The result of a read. `offset` is the position after it."""
+
+    data: bytes
+    offset: str
+    closed: bool = False
+    up_to_date: bool = True
+    incarnation: str | None = None
+    cursor: str | None = None
+    content_type: str = ""
+
+
+class Stream:
+    """A stream by its URL.
+
+    A `patience` is the seconds for which a method repeats a request that fails for a temporary reason.
+    """
+
+    def __init__(self, options: Options, url: str) -> None:
+        self.options = options
+        self.url = url
+        self.retries = 0
+
+    def below(self, path: str) -> Stream:
+        """The stream whose name continues this one's."""
+        return Stream(self.options, f"{self.url}/{path}")
+
+    async def request(
+        self,
+        method: str,
+        patience: float,
+        *,
+        headers: Mapping[str, str] | None = None,
+        incarnation: str | None = None,
+        query: Mapping[str, object] | None = None,
+        body: bytes = b"",
+        accept: Collection[int] = (),
+        wait: float = 0,
+        is_bulk: bool = False,
+    ) -> Reply:
+        """Sends a request that is safe to repeat. Returns the server's own success, or its status of `accept`.
+
+        `wait` is the time of a long-poll. With `is_bulk`, the request counts for the limit of concurrent appends.
+        """
+        url = f"{self.url}?{urlencode(query)}" if query else self.url
+        headers = {**(headers or {}), **({"stream-incarnation": incarnation} if incarnation else {})}
+        deadline = None
+        pause = 0.05
+        while True:
+            try:
+                async with pool(self.options, url).appends if is_bulk else AsyncExitStack():
+                    reply = await send(self.options, method, url, headers, body, wait)
+            except NETWORK_ERRORS as cause:
+                error, wanted_pause = self._silence(method, cause), 0.0
+            else:
+                is_expected = reply.is_success or reply.status in accept
+                if is_expected and _is_from_server(method, reply):
+                    return reply
+                error, wanted_pause = self.refusal(method, reply), reply.retry_after
+                if not is_expected and not _is_temporary(reply.status):
+                    raise error
+                if reply.member("code") == "not_found":
+                    # The URL is wrong, and will stay so.
+                    raise error
+            deadline = deadline or time.monotonic() + patience
+            if time.monotonic() >= deadline:
+                raise error
+            self.retries += 1
+            await asyncio.sleep(min(max(pause, wanted_pause), deadline - time.monotonic()))
+            pause = min(2 * pause, 1.0)
+
+    def refusal(self, method: str, reply: Reply) -> AnswerError:
+        """The error for a response that the caller cannot use."""
+        status = reply.status
+        detail = str(reply.member("detail") or http.client.responses.get(status, ""))
+        code: ErrorCode = "unavailable" if _is_temporary(status) else "refused"
+        if reply.is_success:
+            detail = "the response is not one of Streamkeeper. Check STREAM_URL"
+        elif status < 400:
+            detail = f"a redirect to {reply.headers.get('location')!r:.200}. Set STREAM_URL to the final address"
+        elif status == 401:
+            code, detail = "unauthorized", f"{detail}. Set STREAM_AUTH, or the option auth, to a valid key"
+        elif status == 403:
+            code = "forbidden"
+        elif reply.member("code") == "invalid_stream_name":
+            code = "invalid_name"
+        return AnswerError(code, f"{method} {self.url}: {status} {detail:.500}", status)
+
+    async def create(self, content_type: str, ttl: int | None = None, body: bytes = b"") -> Life | None:
+        """Creates the stream. `None` if it exists."""
+        headers = {"content-type": content_type, "if-none-match": "*", "stream-batch": "true"}
+        if ttl:
+            headers["stream-ttl"] = str(ttl)
+        reply = await self.request("PUT", self.options.start_timeout, headers=headers, body=body, accept=(412,))
+        # A server that ignores the condition answers 200.
+        return self._life(reply, content_type) if reply.status == 201 else None
+
+    async def find(self, patience: float) -> Life | None:
+        """The stream that has the name now. Unlike a read, this does not delay its expiry."""
+        reply = await self.request("HEAD", patience, headers={"stream-batch": "true"}, accept=MISSING)
+        return self._life(reply, reply.headers.get("content-type", "")) if reply.is_success else None
+
+    async def read(self, offset: str, patience: float, *, wait: float = 0, cursor: str | None = None) -> Page | None:
+        """Reads one page, or waits `wait` seconds for one. `None` if the stream of this offset is gone."""
+        query: dict[str, object] = {"offset": offset, "page-size": _PAGE_BYTES}
+        if wait:
+            query.update({"live": "long-poll", "timeout": f"{wait:.3f}"}, **({"cursor": cursor} if cursor else {}))
+        reply = await self.request("GET", patience, query=query, accept=MISSING, wait=wait)
+        if reply.status in MISSING:
+            if reply.status == 404 and reply.member("code") not in (None, "stream_not_found"):
+                raise self.refusal("GET", reply)
+            return None
+        headers = reply.headers
+        return Page(
+            data=reply.body,
+            offset=headers["stream-next-offset"],
+            closed=headers.get("stream-closed") == "true",
+            up_to_date="stream-up-to-date" in headers or not reply.body,
+            incarnation=_incarnation_of(reply),
+            cursor=headers.get("stream-cursor"),
+            content_type=headers.get("content-type", ""),
+        )
+
+    async def pages(self, offset: str) -> AsyncIterator[Page]:
+        """The pages that are stored after an offset. If the stream is gone, none of them is `up_to_date`."""
+        while page := await self.read(offset, self.options.start_timeout):
+            yield page
+            if page.up_to_date:
+                return
+            offset = page.offset
+
+    def _life(self, reply: Reply, content_type: str) -> Life:
+        route = _route(self.url, reply.headers.get("stream-batch-name"))
+        return Life(self, _incarnation_of(reply), reply.headers["stream-next-offset"], content_type, route)
+
+    def _silence(self, method: str, cause: Exception) -> AnswerError:
+        text = f"{type(cause).__name__}: {cause}".rstrip(": ")
+        message = f"{method} {self.url}: Streamkeeper does not answer ({text}). Start it, or check STREAM_URL"
+        error = AnswerError("unavailable", message)
+        error.__cause__ = cause
+        return error
+
+
+class Route(NamedTuple):
+    """The URL that takes shared appends, and the name of a stream there."""
+
+    url: str
+    name: str
+
+
+@dataclass(frozen=True)
+class Life:
+    """One incarnation of a stream. Its writes never change a later stream of the same name."""
+
+    stream: Stream
+    incarnation: str | None
+    offset: str
+    """The end of the stream when it was created or found."""
+    content_type: str
+    route: Route | None = None
+
+    async def append(self, body: bytes, headers: Mapping[str, str]) -> bool:
+        """Sends an append that its headers make safe to repeat. False if it is too late for it."""
+        reply = await self.stream.request(
+            "POST",
+            self.stream.options.start_timeout,
+            headers={"content-type": self.content_type, **headers},
+            incarnation=self.incarnation,
+            body=body,
+            accept=(409, 412, *MISSING),
+        )
+        return reply.is_success
+
+    async def close(self, last: bytes, *, tail: str | None = None) -> bool:
+        """Closes the stream with its last data, unless it is closed, replaced or longer than `tail`."""
+        return await self.append(last, {"stream-closed": "true", **({"if-match": tail} if tail else {})})
+
+    async def delete(self) -> None:
+        """Deletes the stream."""
+        patience = self.stream.options.start_timeout
+        await self.stream.request("DELETE", patience, incarnation=self.incarnation, accept=(412, *MISSING))
+
+    async def exists(self, patience: float) -> bool:
+        """Whether the name still belongs to this incarnation."""
+        if self.incarnation and (now := await self.stream.find(patience)) and now.incarnation:
+            return now.incarnation == self.incarnation
+        # Servers before 0.1.2 give no id, and the 404 of a HEAD may be a gateway's. An offset names its stream, too.
+        return await self.stream.read(self.offset, patience) is not None
+
+
+def _route(url: str, name: str | None) -> Route | None:
+    if not name:
+        return None
+    mount, *rest = url.rsplit("/", name.count("/") + 1)
+    is_suffix = mount.count("/") >= 2 and unquote("/".join(rest)) == unquote(name)
+    return Route(f"{mount}/__ds/batch", name) if is_suffix else None
+
+
+def _incarnation_of(reply: Reply) -> str | None:
+    """The id of one life of a stream. Reads have it at the start of their `ETag`."""
+    tag = reply.headers.get("etag", "")
+    return reply.headers.get("stream-incarnation") or (tag.partition('"')[2].partition(":")[0] if ":" in tag else None)
+
+
+def _is_from_server(method: str, reply: Reply) -> bool:
+    """Whether a response comes from a server of streams. A gateway's page must not count as stored, or as deleted."""
+    if any(name in reply.headers for name in ("stream-next-offset", "producer-epoch")):
+        return True
+    if reply.is_success:
+        return method == "DELETE" and not reply.body
+    # Other servers of the protocol send no code, but a sentence such as "Stream not found".
+    is_sentence = reply.body.lower().startswith(b"stream ")
+    return method == "HEAD" or is_sentence or (isinstance(code := reply.member("code"), str) and code != "not_found")
+
+
+def _is_temporary(status: int) -> bool:
+    return status in (408, 429) or (status >= 500 and status not in (501, 507))

@@ -1,0 +1,64 @@
+"""Notices that another client has changed the stream of a silent writer. A busy one learns that from its appends."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Callable
+
+from .._errors import AnswerError
+from .._tasks import spawn
+from .batch import Batcher, Result
+from .stream import MISSING, Life
+
+
+class Watch:
+    """Asks by an entry of a batch, or else by a long-poll.
+
+    `on_change` gets the offset at which the stream was expected to end.
+    """
+
+    def __init__(self, life: Life, on_change: Callable[[str], None]) -> None:
+        self._life = life
+        self._on_change = on_change
+        self._tail = life.offset
+        self._is_asking = False
+        self._needs_poll = False
+        self._poll: asyncio.Task[None] | None = None
+
+    def check(self, tail: str, batcher: Batcher | None) -> None:
+        """Asks whether the stream is open and ends at this offset, unless a question is on its way."""
+        if self._is_asking:
+            return
+        self._is_asking, self._tail = True, tail
+        if batcher and batcher.is_usable and not self._needs_poll:
+            batcher.submit(self)
+        else:
+            # After an error the answer continues, and learns of a stop with its next append.
+            self._poll = spawn(self._wait(), self._life.stream.options.report)
+
+    def end(self) -> None:
+        """Ends a long-poll."""
+        if self._poll:
+            self._poll.cancel()
+
+    def entry(self) -> str | None:
+        route = self._life.route
+        return json.dumps({"stream": route and route.name, "incarnation": self._life.incarnation, "head": True})
+
+    def settle(self, result: Result) -> None:
+        status = result.get("status")
+        self._is_asking, self._needs_poll = False, status not in (200, 412, *MISSING)
+        if not self._needs_poll and (status != 200 or result.get("closed") or result.get("offset") != self._tail):
+            self._on_change(self._tail)
+
+    async def _wait(self) -> None:
+        options = self._life.stream.options
+        try:
+            page = await self._life.stream.read(self._tail, options.retry_timeout, wait=2 * options.heartbeat)
+            if page is None or page.closed or page.data:
+                self._on_change(self._tail)
+        except AnswerError as error:
+            if error.code != "unavailable":
+                raise
+        self._is_asking = self._needs_poll = False

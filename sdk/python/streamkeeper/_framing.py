@@ -1,0 +1,167 @@
+"""From the body of a response to stored blocks, and back to the body for a client. No I/O; see `sdk/FORMAT.md`."""
+
+from __future__ import annotations
+
+import codecs
+import json
+import re
+from typing import Literal
+
+from ._events import (
+    CONTENT_TYPE,
+    HEARTBEAT,
+    Ending,
+    Format,
+    Splitter,
+    check_size,
+    detect,
+    encode,
+    ending_of,
+    event_id,
+    is_event,
+    last_event,
+    plain_ending,
+)
+
+Kind = Literal["events", "lines", "text"]
+
+NOTE = b": streamkeeper note "
+END_REQUEST = b": streamkeeper ending "
+
+_EXACT = b": streamkeeper exact "
+_WRAPPED = b"event: streamkeeper\ndata: "
+_LINE_TYPES = ("application/x-ndjson", "application/ndjson", "application/jsonl", "application/x-jsonlines")
+_BOUNDARIES = {"events": re.compile(rb"(?:\r\n|\r(?!\n)|\n){2}"), "lines": re.compile(rb"\n")}
+
+
+def kind_of(content_type: str) -> Kind | None:
+    """The way to cut a body of this type; `None` if it cannot be kept."""
+    essence = content_type.partition(";")[0].strip().lower()
+    if essence == CONTENT_TYPE:
+        return "events"
+    return "lines" if essence in _LINE_TYPES else "text" if essence == "text/plain" else None
+
+
+def is_cut(rest: bytes) -> bool:
+    """Whether a body of events that ends with these bytes ends inside its data."""
+    line = re.split(rb"[\r\n]", rest)[-1]
+    if not line.startswith(b"data:") or line[5:].strip() == b"[DONE]":
+        return False
+    try:
+        return not isinstance(json.loads(line[5:]), (dict, list))
+    except (ValueError, RecursionError):
+        return True
+
+
+class ExactSplitter:
+    """Like `Splitter`, but a client gets the same bytes back from its blocks."""
+
+    def __init__(self, content_type: str) -> None:
+        self.declaration = _EXACT + content_type.encode() + b"\n\n"
+        self.rest = bytearray()
+        self._boundary = _BOUNDARIES.get(kind_of(content_type) or "")
+        self._decoder = codecs.getincrementaldecoder("utf-8")("surrogateescape")
+
+    def feed(self, data: bytes) -> list[bytes]:
+        """Returns the blocks that this piece completes. Raises `event_too_large`."""
+        if not self._boundary:
+            return self._wrap([data])
+        searched = max(len(self.rest) - 3, 0)
+        self.rest += data
+        ends = [0, *(found.end() for found in self._boundary.finditer(self.rest, searched))]
+        pieces = [bytes(self.rest[start:end]) for start, end in zip(ends, ends[1:])]
+        del self.rest[: ends[-1]]
+        check_size(len(self.rest))
+        return self._wrap(pieces)
+
+    def finish(self) -> list[bytes]:
+        """Returns what is left."""
+        return self._wrap([bytes(self.rest)], is_last=True)
+
+    def _wrap(self, pieces: list[bytes], is_last: bool = False) -> list[bytes]:
+        texts = (self._decoder.decode(piece, is_last) for piece in pieces)
+        # Bytes that are not UTF-8 become escapes of lone surrogates.
+        quoted = [json.dumps(text, ensure_ascii=False).encode(errors="backslashreplace") for text in texts if text]
+        check_size(len(_WRAPPED) + max(map(len, quoted), default=0))
+        return [_WRAPPED + text + b"\n\n" for text in quoted]
+
+
+class Rendering:
+    """Makes a client's body of the stored data of an answer, from its start. It learns the type on the way."""
+
+    def __init__(self, format: Format | None, incarnation: str | None, exact: bool, keep_alive: bool | None) -> None:
+        self.format = format
+        self.content_type = CONTENT_TYPE
+        self.kind: Kind = "events"
+        self.ending: Ending | None = None
+        self.is_typed = False
+        """Whether `content_type` is final."""
+        self._is_exact = exact
+        self._is_declared = False
+        self._keep_alive = keep_alive
+        self._splitter = Splitter()
+        self._id = f"id: {incarnation}:".encode()
+        self._count = 0
+
+    @property
+    def heartbeat(self) -> bytes:
+        """Data that keeps a connection open, and means nothing to its client. May be empty."""
+        if not self._is_exact:
+            return b"" if self._keep_alive is False else HEARTBEAT[:-1]
+        return {"events": HEARTBEAT, "lines": b"\n", "text": b""}[self.kind] if self._keep_alive else b""
+
+    def expect(self, content_type: str) -> None:
+        """Prepares for an exact answer of this type."""
+        self.content_type, self.kind, self._is_exact = content_type, kind_of(content_type) or "text", True
+
+    def feed(self, data: bytes) -> list[bytes]:
+        """Returns the pieces for the client, each with at most one event."""
+        pieces: list[bytes] = []
+        for block in self._splitter.feed(data):
+            if not block.startswith(b":") or is_event(block):
+                pieces.append(self._event(block))
+            elif block == HEARTBEAT:
+                pieces.append(self.heartbeat if self.is_typed or not self._is_exact else b"")
+            elif block.startswith(_EXACT) and not self.is_typed:
+                self.expect(block[len(_EXACT) :].partition(b"\n")[0].decode("latin-1"))
+                self.is_typed = self._is_declared = True
+                pieces.clear()
+            elif not self._is_exact and not block.startswith((NOTE, END_REQUEST)):
+                # Some clients take a blank line after a comment for an event without data.
+                pieces.append(block[:-1])
+        return pieces
+
+    def end(self, ending: Ending) -> bytes:
+        """The last piece for an ending that is not stored. It has no id: a reconnection must not continue after it."""
+        last = last_event(ending, self.format)
+        return b"".join(self.feed(last)) if self._is_exact else last
+
+    def _event(self, block: bytes) -> bytes:
+        self.is_typed = True
+        if block.startswith(b":") and (ending := ending_of(block)):
+            self.ending = ending
+            if self.kind == "lines":
+                return encode(plain_ending(ending)) + b"\n"
+            block = block.partition(b"\n")[2] if self._is_exact else block
+        if self.ending and self.kind != "events":
+            return b""
+        if self._is_declared:
+            block = unwrap(block)
+        if not self.format and self.kind == "events":
+            self.format = detect(Splitter().feed(block))
+        if self._is_exact:
+            return block
+        self._count += 1
+        if (b"\nid" in block or block.startswith(b"id")) and event_id(block) is not None:
+            return block
+        return b"%b%b%d\n\n" % (block[:-1], self._id, self._count)
+
+
+def unwrap(block: bytes) -> bytes:
+    """The application's bytes in a block of an exact answer."""
+    if not block.startswith(_WRAPPED):
+        return block
+    try:
+        return str(json.loads(block[len(_WRAPPED) :])).encode(errors="surrogateescape")
+    except ValueError:
+        return block

@@ -1,0 +1,125 @@
+"""The methods of `Answers` as functions, for the server of `STREAM_URL` and the key of `STREAM_AUTH`."""
+
+from __future__ import annotations
+
+from typing import Any, AsyncIterator, Iterator
+
+from ._answers import Answers, Status
+from ._events import CONTENT_TYPE
+from ._hook import OnEnd
+from ._options import Name
+from ._responses import AsgiRequest, WsgiRequest
+from ._running import SHUTDOWN_SECONDS, shutdown
+from ._sync.loop import call
+from ._sync.writer import SyncWriter
+from ._sync.wsgi import Source
+from ._writer import Run, Writer
+
+
+async def keep(
+    request: AsgiRequest,
+    name: Name,
+    *,
+    key: str | None = None,
+    join: bool = False,
+    on_end: OnEnd | None = None,
+    exact: bool | None = None,
+) -> Run:
+    """Records the response of this request, which then continues when its client leaves. See `Answers.keep`."""
+    return await Answers().keep(request, name, key=key, join=join, on_end=on_end, exact=exact)
+
+
+async def resume(request: AsgiRequest, name: Name, *, skip_finished: bool = False) -> Any:
+    """Returns a response of the request's framework with the answer, live until its end. See `Answers.resume`."""
+    return await Answers().resume(request, name, skip_finished=skip_finished)
+
+
+async def follow(name: Name, last_event_id: str | None = None) -> AsyncIterator[bytes] | None:
+    """Returns the body that `resume` would send, or `None` in place of 204: for other frameworks and for tests."""
+    return await Answers().follow(name, last_event_id)
+
+
+async def stop(name: Name) -> bool:
+    """Ends an answer for its model and all readers, in any process. Returns whether one was running."""
+    return await Answers().stop(name)
+
+
+async def load(name: Name) -> list[Any]:
+    """Returns the messages that were saved last under this name, or an empty list."""
+    return await Answers().load(name)
+
+
+async def status(name: Name) -> Status | None:
+    """Returns `running`, `done` or the code of the last event; `None` if there is no answer."""
+    return await Answers().status(name)
+
+
+async def delete(name: Name) -> None:
+    """Stops and deletes the answer of this name, and deletes its history."""
+    await Answers().delete(name)
+
+
+def writer(
+    name: Name, *, content_type: str = CONTENT_TYPE, on_end: OnEnd | None = None, exact: bool | None = None
+) -> Writer:
+    """Writes an answer outside a request: `async with streamkeeper.writer(name) as answer`."""
+    return Answers().writer(name, content_type=content_type, on_end=on_end, exact=exact)
+
+
+def sync_writer(
+    name: Name, *, content_type: str = CONTENT_TYPE, on_end: OnEnd | None = None, exact: bool | None = None
+) -> SyncWriter:
+    """Writes an answer without an event loop: `with streamkeeper.sync_writer(name) as answer`."""
+    return Answers().sync_writer(name, content_type=content_type, on_end=on_end, exact=exact)
+
+
+def sync_keep(
+    request: WsgiRequest,
+    name: Name,
+    source: Source,
+    *,
+    content_type: str = CONTENT_TYPE,
+    key: str | None = None,
+    join: bool = False,
+    on_end: OnEnd | None = None,
+    exact: bool | None = None,
+) -> Any:
+    """`keep` for Flask, and Django under WSGI. Returns the response. See `Answers.sync_keep`."""
+    return Answers().sync_keep(
+        request, name, source, content_type=content_type, key=key, join=join, on_end=on_end, exact=exact
+    )
+
+
+def sync_resume(request: WsgiRequest, name: Name, *, skip_finished: bool = False) -> Any:
+    """`resume` for Flask, and Django under WSGI."""
+    return Answers().sync_resume(request, name, skip_finished=skip_finished)
+
+
+def sync_follow(name: Name, last_event_id: str | None = None) -> Iterator[bytes] | None:
+    """`follow` without an event loop."""
+    return Answers().sync_follow(name, last_event_id)
+
+
+def sync_stop(name: Name) -> bool:
+    """`stop` without an event loop."""
+    return Answers().sync_stop(name)
+
+
+def sync_load(name: Name) -> list[Any]:
+    """`load` without an event loop."""
+    return Answers().sync_load(name)
+
+
+def sync_status(name: Name) -> Status | None:
+    """`status` without an event loop."""
+    return Answers().sync_status(name)
+
+
+def sync_delete(name: Name) -> None:
+    """`delete` without an event loop."""
+    Answers().sync_delete(name)
+
+
+def sync_shutdown(timeout: float = SHUTDOWN_SECONDS) -> int:
+    """`shutdown` without an event loop."""
+    return call(shutdown(timeout))

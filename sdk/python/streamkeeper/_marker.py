@@ -1,0 +1,89 @@
+"""A question that may still be refused, while the previous answer keeps the name.
+
+A small stream beside the answer stands for it. That takes stops, makes readers wait, and orders concurrent questions.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from contextlib import suppress
+from typing import Callable
+
+from ._client.stream import Life, Stream
+from ._errors import AnswerError
+from ._events import CONTENT_TYPE, Ending
+from ._stored import Stored, marker_of, note_block
+from ._tasks import spawn
+
+_LOOK_SECONDS = 0.4
+_MIN_TTL = 2
+
+
+class Marker:
+    """It expires soon after its process has died: only reads keep it."""
+
+    def __init__(self, answer: Stream, previous: Life | None, writer: str, key: str | None) -> None:
+        self.previous = previous
+        self.ending: Ending | None = None
+        self._answer = answer
+        self._stream = marker_of(answer)
+        self._writer = writer
+        self._note = note_block(writer=writer, key=key)
+        self._life: Life | None = None
+        self._watcher: asyncio.Task[None] | None = None
+        self._is_watched = False
+
+    async def create(self) -> Stored | None:
+        """Creates the marker, or returns that of another question."""
+        ttl = max(math.ceil(self._stream.options.dead_after), _MIN_TTL)
+        self._life = await self._stream.create(CONTENT_TYPE, ttl, self._note)
+        found = None if self._life else await Stored.open(self._stream)
+        return None if self._is_mine(found) else found
+
+    def watch(self, on_ending: Callable[[Ending], object]) -> None:
+        """Reports a stop, or a newer answer, until `delete`."""
+        self._is_watched = True
+        self._watcher = spawn(self._watch(on_ending), self._stream.options.report)
+
+    async def look(self) -> Ending | None:
+        """The ending that the question has got so far."""
+        found = await Stored.open(self._stream)
+        if found and found.first.closed:
+            self.ending = "stopped"
+        elif not self._is_mine(found) and self._is_watched:
+            # A later question counts only when it is accepted.
+            now = await self._answer.find(self._stream.options.start_timeout)
+            if now and now.incarnation != (self.previous and self.previous.incarnation):
+                self.ending = "replaced"
+            elif not found:
+                await self.create()
+        return self.ending
+
+    def unwatch(self) -> None:
+        """From now on the name may change by this question itself, so `look` finds only stops."""
+        self._is_watched = False
+        if self._watcher:
+            self._watcher.cancel()
+
+    async def delete(self) -> None:
+        """Lets waiting readers continue."""
+        self.unwatch()
+        if self._life:
+            # Otherwise it expires.
+            with suppress(AnswerError):
+                await self._life.delete()
+
+    async def _watch(self, on_ending: Callable[[Ending], object]) -> None:
+        while not self.ending:
+            await asyncio.sleep(_LOOK_SECONDS)
+            # The takeover reports a lasting error.
+            with suppress(AnswerError):
+                await self.look()
+        on_ending(self.ending)
+
+    def _is_mine(self, found: Stored | None) -> bool:
+        if not found or found.note.get("writer") != self._writer:
+            return False
+        self._life = found.life
+        return True

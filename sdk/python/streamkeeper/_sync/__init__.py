@@ -1,0 +1,1 @@
+"""The operations for code without an event loop."""

@@ -1,0 +1,110 @@
+"""Keeps and serves answers under WSGI, where a response ends with its client. So a thread reads the source."""
+
+from __future__ import annotations
+
+import threading
+from typing import AsyncGenerator, Callable, Iterable, Iterator, Union
+
+from .._errors import AnswerError
+from .._reader import Reader, open_reader
+from .._tasks import spawn
+from .._writer import as_bytes
+from .loop import background, call
+from .writer import Aborted, SyncRun, start_thread
+
+Pieces = Iterable[Union[str, bytes]]
+Source = Union[Pieces, Callable[[SyncRun], Pieces]]
+
+_RESPONSE_SECONDS = 2.0
+"""Time after which a source is read even if its response is never sent."""
+
+
+class Keeper(SyncRun):
+    """The run of `sync_keep`."""
+
+    def start(self, source: Source, content_type: str) -> Reader | None:
+        """Starts the answer, or joins one. Returns the reader for the client."""
+        question, claim = self._question, call(self._prepare())
+        self._is_responding = threading.Event()
+        pieces = () if callable(source) else source
+        try:
+            if not call(claim.ask()):
+                _close(pieces)
+                return call(open_reader(question.stream, question.last_event_id, None))
+            self._serve_hook()
+            pieces = self._ask_model(source)
+            call(claim.accept(content_type))
+            start_thread(lambda: self._record(pieces))
+        except BaseException:
+            call(claim.withdraw())
+            _close(pieces)
+            raise
+        return call(Reader.beside(claim))
+
+    def body(self, reader: Reader) -> Iterator[bytes]:
+        """The body for the first client."""
+        self._is_responding.set()
+        yield from response_body(reader)
+
+    def _ask_model(self, source: Source) -> Pieces:
+        try:
+            pieces = source(self) if callable(source) else source
+        except Aborted:
+            return ()
+        if not isinstance(pieces, Iterable):
+            raise AnswerError("invalid_option", f"sync_keep needs pieces of text, not {type(pieces).__name__}")
+        return [pieces] if isinstance(pieces, (str, bytes)) else pieces
+
+    def _record(self, pieces: Pieces) -> None:
+        # Flask's `stream_with_context` cannot enter the request's context before the view has left it.
+        self._is_responding.wait(_RESPONSE_SECONDS)
+        cause = None
+        try:
+            try:
+                self.sleep(0)
+                for piece in pieces:
+                    call(self._claim.write(as_bytes(piece), may_block=False))
+                    self.sleep(0)
+            finally:
+                _close(pieces)
+        except BaseException as error:
+            cause = error
+        call(self._end(cause))
+
+    async def _end(self, cause: BaseException | None) -> None:
+        claim = self._claim
+        if isinstance(cause, Exception):
+            claim.stream.options.report(cause)
+            await claim.close("failed", cause)
+        else:
+            await (claim.close("interrupted") if cause else claim.close_body())
+        if claim.error:
+            claim.stream.options.report(claim.error)
+
+
+def response_body(reader: Reader) -> Iterator[bytes]:
+    """A WSGI server sends the headers with the first piece, so that is an empty one."""
+    yield b""
+    yield from iterate(reader)
+
+
+def iterate(reader: Reader) -> Iterator[bytes]:
+    """The rest of an answer. Closing it ends only this reader."""
+    body = reader.body()
+    try:
+        while (piece := call(_next(body))) is not None:
+            yield piece
+    except GeneratorExit:
+        # This may run in a garbage collection, in any thread, so it does not wait.
+        background().call_soon_threadsafe(lambda: spawn(body.aclose()))
+        raise
+
+
+async def _next(body: AsyncGenerator[bytes, None]) -> bytes | None:
+    async for piece in body:
+        return piece
+    return None
+
+
+def _close(pieces: Pieces) -> None:
+    getattr(pieces, "close", lambda: None)()

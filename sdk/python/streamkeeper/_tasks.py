@@ -1,0 +1,54 @@
+"""Background tasks whose failure is never lost, and a way to wait for changes."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import Any, Callable, Coroutine, TypeVar
+
+T = TypeVar("T")
+
+logger = logging.getLogger("streamkeeper")
+
+_tasks: set[asyncio.Task[Any]] = set()
+"""An event loop refers to its tasks only weakly."""
+
+
+def log(error: Exception) -> None:
+    """The default of `on_error`."""
+    logger.error("an answer has failed: %s", error, exc_info=error)
+
+
+def spawn(work: Coroutine[Any, Any, T], on_error: Callable[[Exception], object] | None = log) -> asyncio.Task[T]:
+    """Starts a task. Its exception goes to `on_error`; with `None`, only to the code that awaits it."""
+
+    def collect(task: asyncio.Task[T]) -> None:
+        _tasks.discard(task)
+        if not task.cancelled() and isinstance(error := task.exception(), Exception) and on_error:
+            on_error(error)
+
+    task = asyncio.create_task(work)
+    _tasks.add(task)
+    task.add_done_callback(collect)
+    return task
+
+
+class Change:
+    """Wakes all tasks that wait for the next change of some state."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._waiters: list[asyncio.Future[None]] = []
+
+    def wait(self) -> asyncio.Future[None]:
+        """Completes at the next `notify`."""
+        waiter = self._loop.create_future()
+        self._waiters.append(waiter)
+        return waiter
+
+    def notify(self) -> None:
+        """Wakes the waiting tasks."""
+        for waiter in self._waiters:
+            if not waiter.done():
+                waiter.set_result(None)
+        self._waiters.clear()

@@ -1,0 +1,73 @@
+"""The bytes that clients get: exact events, NDJSON, plain text, and bodies that are not quite events."""
+
+import random
+
+import pytest
+
+from kit import SEED, until
+from site_kit import events, silent_after
+
+BODIES = {
+    "text/event-stream": "\ufeff: own\r\n\r\ndata: ü\r\r\n\nevent: streamkeeper\ndata: 1\n\n"
+    ": streamkeeper stopped\ndata\n",
+    "application/x-ndjson": '{"a":"😀"}\r\n\n{"b":2}\n{"c":3}',
+    "text/plain": "one\r\n\n\n: heartbeat\n\n😀 \udcff two",
+}
+
+
+@pytest.mark.parametrize("kind", BODIES)
+def test_an_exact_answer_has_the_bytes_of_the_application(site, kind):
+    body, chance = BODIES[kind].encode(errors="surrogateescape"), random.Random(SEED)
+    for count in (0, 5, len(body)):
+        cuts = sorted(chance.sample(range(len(body)), count))
+        pieces = [body[start:end] for start, end in zip([0, *cuts], [*cuts, None], strict=True)]
+        for tab in (site.ask(events(pieces, kind), exact=kind == "text/event-stream"), site.resume()):
+            assert (tab.end().raw, tab.response.headers.get_content_type()) == (body, kind)
+
+
+@pytest.mark.parametrize(
+    ("kind", "piece", "last"),
+    [
+        ("text/event-stream", b"data: 1\r\n\r\n", b'event: abort\ndata: {"type":"abort","reason":"stopped"}\n\n'),
+        ("application/x-ndjson", b"1\n", b'{"type":"abort","reason":"stopped"}\n'),
+        ("text/plain", b"1", b""),
+    ],
+)
+def test_a_stopped_exact_answer_never_looks_complete(site, kind, piece, last):
+    site.configure(exact=True, heartbeat=0.05)
+    tabs = [site.ask(events(silent_after(piece), kind)).has(piece), site.resume().has(piece)]
+    until(lambda: b"heartbeat" in site.stored, "heartbeat")
+    site.stop()
+    for tab in [*tabs, site.resume()]:
+        tab.thread.join(60)
+        assert (tab.raw, tab.is_cut) == (piece + last, kind != "text/event-stream")
+
+
+def test_an_exact_answer_has_heartbeats_on_request_and_continues_after_its_own_id(site):
+    site.configure(exact=True, keep_alive=True, heartbeat=0.05)
+    site.ask(events(silent_after("id: a\r\ndata: 1\r\n\r\ndata: 2\n\n"))).has(b"2\n\n: heartbeat\n\n")
+    site.stop()
+    assert site.resume(headers={"Last-Event-ID": "a"}).end().raw.startswith(b"data: 2\n\n")
+
+
+@pytest.mark.parametrize("rest", ['data: {"a":', "data: [DONE]", 'data: {"a":1}', "data: text\n"])
+def test_only_a_body_that_ends_inside_its_data_fails(site, rest):
+    raw = site.ask(events(["data: 1\n\n", rest])).end().raw
+    assert (rest.encode() in raw, b"streamkeeper failed" in raw) == (
+        (False, True) if rest[-1] == ":" else (True, False)
+    )
+
+
+def test_text_that_is_not_events_is_reported(site):
+    tab = site.ask(events(silent_after("bare ", "tokens ")))
+    site.stop()
+    tab.end()
+    assert [error.code for error in site.errors] == ["not_event_stream"]
+
+
+@pytest.mark.parametrize(("status", "encoding"), [(200, "none"), (200, ""), (201, "Identity")])
+def test_harmless_responses_are_kept_and_resumed_with_a_charset(site, status, encoding):
+    response = events(["data: é\n\n"], status_code=status, headers={"Content-Encoding": encoding})
+    first, again = site.ask(response).end(), site.resume().end()
+    assert (first.status, first.raw) == (status, again.raw)
+    assert again.response.headers["content-type"] == "text/event-stream; charset=utf-8"

@@ -1,0 +1,122 @@
+"""A faulty network between the package and its server."""
+
+import asyncio
+import random
+import re
+import shutil
+import ssl
+
+import pytest
+import trustme
+
+import streamkeeper
+from gateway import Gateway
+from kit import LONG, SEED, fetch, until
+from streamkeeper import AnswerError, Answers
+
+
+@pytest.mark.parametrize("hides", [(), ["stream-batch-name"]], ids=["shared", "single"])
+def test_answers_are_exact_through_a_faulty_proxy_with_client_certificates(server, name, hides):
+    authority, chance, errors, ends = trustme.CA(), random.Random(SEED), [], []
+    front, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    front.verify_mode = ssl.CERT_REQUIRED
+    for context in (front, client):
+        authority.issue_cert("127.0.0.1").configure_cert(context)
+        authority.configure_trust(context)
+    count = 1000 if LONG else 40
+
+    def fault(request):
+        faults = ["reset", "garbage", "lost", "late", 502, 503, *([] if request.is_batch else [200])]
+        if request.method == "POST" and not request.is_batch:
+            faults += [404, 409]
+        if "&again" not in request.path:
+            faults.append((307, {"location": request.path + ("&again" if "?" in request.path else "?&again")}))
+        return chance.choice(faults) if chance.random() < 0.25 else None
+
+    async def read(body):
+        return re.findall(rb"data: (.*)", b"".join([piece async for piece in body]))
+
+    async def job(url, name):
+        options = {"tls": client, "on_error": errors.append, "start_timeout": 60}
+        local, remote = Answers(url, **options), Answers(url, headers={"x-worker": "other"}, **options)
+        async with local.writer(name, on_end=lambda end: ends.append(end.reason)) as answer:
+            readers = [asyncio.create_task(read(await answers.follow(name))) for answers in (local, remote)]
+            for number in range(count):
+                await answer.write(f"data: {name} {number}\n\n")
+                await asyncio.sleep(0.02)
+        assert await asyncio.gather(*readers) == [[f"{name} {n}".encode() for n in range(count)]] * 2
+
+    async def main(url):
+        await asyncio.gather(*(job(url, f"{name}{n}") for n in range(6)))
+
+    with Gateway(server.url, fault, tls=front, hides=hides) as gateway:
+        asyncio.run(main(gateway.url))
+    assert (errors, ends) == ([], ["done"] * 6)
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [((301, {"location": "/moved"}), "redirect to '/moved'"), (200, "not one of"), (204, "not one of"), (404, "404")],
+)
+def test_only_the_acknowledgement_of_the_server_counts_as_stored(server, answers, name, fault, cause):
+    with (
+        Gateway(server.url, lambda request: fault if b"word" in request.body else None) as gateway,
+        pytest.raises(AnswerError, match=cause),
+        Answers(gateway.url, retry_timeout=0.1).sync_writer(name) as answer,
+    ):
+        answer.send("word")
+    assert (answer.stopped, answers.sync_status(name)) == (False, "failed")
+
+
+def test_an_unexpected_exception_of_an_append_fails_the_job(answers, name, monkeypatch):
+    with pytest.raises(AnswerError, match="ZeroDivisionError"), answers.sync_writer(name) as answer:
+        monkeypatch.setattr("streamkeeper._client.connections.pool", lambda *_: 1 / 0)
+        answer.send("word")
+
+
+def test_retry_after_is_honoured(server, name):
+    faults = [(429, {"retry-after": "1"})]
+    with Gateway(server.url, lambda request: faults.pop() if faults else None) as gateway:
+        assert Answers(gateway.url).sync_load(name) == []
+    assert gateway.requests[1].at - gateway.requests[0].at > 0.9
+
+
+def test_a_proxy_of_the_environment_is_used_on_request(server, name, monkeypatch):
+    with Gateway(server.url) as gateway:
+        monkeypatch.setenv("http_proxy", gateway.url.removesuffix("/v1/stream"))
+        for trust_env, no_proxy, count in [(False, "", 0), (True, "127.0.0.1", 0), (True, "", 1)]:
+            monkeypatch.setenv("no_proxy", no_proxy)
+            assert asyncio.run(Answers(server.url, trust_env=trust_env).load(name)) == []
+            assert len(gateway.requests) == count
+
+
+def test_an_answer_that_began_without_an_incarnation_is_saved(server, answers, name):
+    with (
+        Gateway(server.url, hides=["stream-incarnation", "stream-batch-name"]) as gateway,
+        Answers(gateway.url).sync_writer(name) as answer,
+    ):
+        gateway.hides = ()
+        answer.save(["question"])
+    assert answers.sync_load(name) == ["question"]
+
+
+def test_a_reader_gets_heartbeats_in_an_outage_and_an_error_after_a_restore(tmp_path):
+    errors = []
+    with streamkeeper.TestServer() as server:
+        answers, data = Answers(server.url, heartbeat=0.1, on_error=errors.append), server._folder / "data"
+        with pytest.raises(AnswerError, match="409"), answers.sync_writer("chat") as answer:
+            body = answers.sync_follow("chat")
+            server.kill()
+            shutil.copytree(data, tmp_path / "backup")
+            assert all(next(body).startswith(b":") for _ in range(8))
+            server.start()
+            for word in ("lost", "too"):
+                answer.send("x" * 999 + word)
+                until(lambda word=word: word.encode() in next(body), "event")
+            server.kill()
+            shutil.rmtree(data)
+            shutil.move(tmp_path / "backup", data)
+            server.start()
+            answer.sleep(60)
+        assert (answer.stopped, b": streamkeeper failed" in fetch(answers.url("chat"))[2]) == (False, True)
+        assert b": streamkeeper failed" in b"".join(body)

@@ -1,0 +1,128 @@
+"""Questions for a name that has an answer: refused, pending and repeated ones."""
+
+import asyncio
+import re
+import threading
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from fastapi import HTTPException
+from pydantic import BaseModel
+
+from gateway import Gateway
+from kit import fetch
+from site_kit import Site, events, silent_after, wait_for
+
+OLD, NEW = "data: old\n\n", "data: new\n\n"
+
+
+@pytest.mark.parametrize(("error", "status"), [(HTTPException(429), 429), (RuntimeError("a bug"), 500)])
+def test_a_refused_question_leaves_the_previous_answer(site, error, status):
+    async def refuse(run):
+        raise error
+
+    tab = site.ask(events(silent_after(OLD))).has(b"old")
+    assert site.ask(refuse).end().status == status
+    assert (site.answers.sync_status(site.name), site.stop()) == ("running", True)
+    assert site.resume().end().raw == tab.end().raw
+
+
+@pytest.mark.parametrize("then", ["answered", "stopped", "replaced"])
+def test_a_pending_question_can_be_resumed_stopped_and_replaced(site, then):
+    asked, ready = threading.Event(), threading.Event()
+
+    async def slow(run):
+        await run.save(["question"])
+        asked.set()
+        await (wait_for(ready) if then == "answered" else asyncio.sleep(600))
+        return events([NEW])
+
+    with site.answers.sync_writer(site.name) as previous:
+        previous.write(OLD)
+    with ThreadPoolExecutor() as pool:
+        asking = pool.submit(site.ask, slow)
+        assert asked.wait(60)
+        previous.save(["too late"])
+        reloading = pool.submit(site.resume) if then != "replaced" else None
+        {"answered": ready.set, "stopped": site.stop, "replaced": lambda: site.ask(events([NEW])).end()}[then]()
+        assert (b"new" if then == "answered" else then.encode()) in asking.result().end().raw
+        if reloading:
+            assert reloading.result().end().raw == asking.result().raw
+            assert site.answers.sync_load(site.name) == ["question"]
+    assert (b"old" in site.stored, b"new\n" in site.stored, site.errors) == (False, then != "stopped", [])
+
+
+def test_a_pending_question_survives_a_later_one_that_is_refused(site):
+    asked, ready = threading.Event(), threading.Event()
+
+    async def slow(run):
+        asked.set()
+        await wait_for(ready)
+        return events([NEW])
+
+    site.configure(heartbeat=0.05)
+    site.ask(events([OLD])).end()
+    with ThreadPoolExecutor() as pool:
+        asking = pool.submit(site.ask, slow)
+        assert asked.wait(60)
+        site.ask(events([], status_code=429)).end()
+        threading.Timer(1, ready.set).start()
+        assert b"data: new" in asking.result().end().raw
+
+
+def test_a_key_for_only_the_name_still_replaces_resumes_and_stops(server):
+    with (
+        Gateway(server.url, lambda request: 403 if ".next" in request.path else None) as gateway,
+        Site(gateway.url) as site,
+    ):
+        site.ask(events([OLD])).end()
+        tabs = [site.ask(events(silent_after(NEW))), site.resume().has(b"new")]
+        assert site.stop()
+        assert tabs[0].end().raw == tabs[1].end().raw
+
+
+@pytest.mark.parametrize("has_previous", [False, True])
+@pytest.mark.parametrize("options", [{"key": "question"}, {"join": True}], ids=str)
+def test_repeated_questions_call_the_model_once(site, options, has_previous):
+    calls = []
+
+    async def model(run):
+        calls.append(run)
+        return events(silent_after(NEW))
+
+    if has_previous:
+        site.ask(events([OLD]), key="previous").end()
+    with ThreadPoolExecutor(6) as pool:
+        tabs = list(pool.map(lambda _: site.ask(model, **options).has(b"new"), range(6)))
+    site.stop()
+    assert (len(calls), len({bytes(tab.end().raw) for tab in tabs}), site.errors) == (1, 1, [])
+
+
+def test_a_key_joins_a_finished_answer_but_not_a_failed_one(site):
+    site.ask(events(1 / 0 for _ in "a"), key="a").end()
+    assert b"old" in site.ask(events([OLD]), key="a").end().raw
+    assert b"old" in site.ask(events([NEW]), key="a").end().raw
+    assert b"new" in site.ask(events([NEW]), key="b").end().raw
+
+
+def test_a_post_with_the_id_of_an_event_continues_after_it(site):
+    first, last = re.findall(r"id: (.*)", site.ask(events([OLD, "data: rest\n\n"])).end().raw.decode())
+    assert site.ask(events([NEW]), {"Last-Event-ID": first}).end().raw == f"data: rest\nid: {last}\n\n".encode()
+    assert site.ask(events([NEW]), {"Last-Event-ID": last}).end().status == 204
+    assert site.resume("?skip_finished=true").end().status == 204
+
+
+def test_a_chat_with_ids_and_models_can_be_deleted_and_a_late_save_is_reported(site):
+    class Message(BaseModel):
+        id: uuid.UUID
+
+    answers, id = site.answers, uuid.uuid4()
+    with answers.sync_writer([7, id]) as answer:
+        answer.send(Message(id=id))
+        answer.save([Message(id=id)])
+    assert answers.sync_load(f"7/{id}") == [{"id": str(id)}]
+    answers.sync_delete([7, id])
+    answer.save(["late"])
+    assert (answers.sync_status([7, id]), fetch(answers.url([7, id, "history"]))[0]) == (None, 404)
+    assert "not saved" in str(site.errors)
