@@ -1,6 +1,7 @@
 // The declarations as an application sees them. `npm run check` compiles this file; it is never run.
 
-import { AnswerError, createAnswers, sign } from "streamkeeper/answers"
+import { createServer } from "node:http"
+import { AnswerError, createAnswers, pipe, sign } from "streamkeeper/answers"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
 
 const { keep, load, resume, stop } = createAnswers({ format: "ai-sdk", ttl: 60 })
@@ -14,6 +15,11 @@ export const routes: Promise<Response>[] = [
   resume("chats/1", new Request("http://localhost")),
   stop("chats/1"),
 ]
+createServer((req, res) => pipe(resume("chats/1", req, { skipFinished: true }), res))
+keep("chats/1", new Response(), {
+  key: new Headers().get("idempotency-key"),
+  onEnd: async ({ text, save }) => save([await text()]),
+})
 export const url: Promise<string> = sign(new URL("http://localhost"), "key", new Date())
 export const isDown = (error: unknown): boolean => error instanceof AnswerError && error.code === "unavailable"
 export const context = createResumableStreamContext({ url: "http://localhost" })

@@ -1,0 +1,95 @@
+/**
+ * The name of an answer: a path such as `"chats/7"`, or its parts, such as `["users", user, chat]`. Use the parts for text
+ * from outside: a part with a slash is refused, so it cannot name the answer of another user.
+ */
+export type AnswerName = string | readonly string[]
+
+/** The format of the events. It decides on the last event of an answer that does not finish. */
+export type AnswerFormat = "ai-sdk" | "openai" | "anthropic" | "ag-ui" | "plain"
+
+/** Options of {@link createAnswers}. All times are in seconds. */
+export interface AnswersOptions {
+  /** Base URL of the streams. Default: `STREAM_URL`, or `http://localhost:4437/v1/stream`. */
+  url?: string
+  /** API key or token, with the grants `create,append,close,read,delete`. Default: `STREAM_AUTH`. */
+  auth?: string
+  /** Further headers of each request to the server. */
+  headers?: Record<string, string>
+  /** Default: detected from the first event. */
+  format?: AnswerFormat
+  /** Time after its last use at which an answer is deleted. Default: 86400. */
+  ttl?: number
+  /** Silence after which a writer stores a heartbeat. Default: 5. */
+  heartbeat?: number
+  /** Time without an event or heartbeat after which readers end the answer as interrupted. Default: 20. */
+  deadAfter?: number
+  /** Time for which a call waits for a server that is down, before it rejects. Default: 5. */
+  startTimeout?: number
+  /** Time for which a running answer and its readers wait for a server that is down. Default: 60. */
+  retryTimeout?: number
+  /** Gets the errors that occur after a response was returned. Default: `console.error`. */
+  onError?: (error: unknown) => void
+  /** Keeps a serverless function alive until a promise settles, such as `after` of Next.js. Servers need none. */
+  waitUntil?: (promise: Promise<unknown>) => void
+}
+
+/** The argument of the function that makes an answer. */
+export interface Run {
+  /** Aborted when the answer is stopped, is replaced or cannot be stored. A client that leaves does not abort it. */
+  readonly signal: AbortSignal
+  /** Makes these messages the history of the chat. Does nothing once a newer answer has replaced this one. */
+  readonly save: (messages: readonly unknown[]) => Promise<void>
+}
+
+/** The functions for answers. They reject with {@link AnswerError}, and may be used without their object. */
+export interface Answers {
+  /**
+   * Records a response of server-sent events, and returns it for the first client. The answer continues when that client
+   * leaves. An earlier answer with this name is stopped and replaced.
+   *
+   * A function is called once the stream exists, so no model is asked if the answer cannot be stored. A response with
+   * another status than 200 is returned as it is.
+   */
+  keep(this: void, name: AnswerName, answer: Response | ((run: Run) => Response | Promise<Response>)): Promise<Response>
+  /**
+   * The answer from its start, and live until its end. With a request that has `Last-Event-ID` or `starting_after`, it
+   * continues after that event. The status is 204 if there is nothing to send.
+   */
+  resume(this: void, name: AnswerName, request?: Pick<Request, "url" | "headers">): Promise<Response>
+  /** Ends the answer for its model and all readers, in whichever process they are. The status is always 204. */
+  stop(this: void, name: AnswerName): Promise<Response>
+  /** The messages that were saved last with {@link Run.save}, or none. They are not validated. */
+  load<Message = unknown>(this: void, name: AnswerName): Promise<Message[]>
+}
+
+/** Creates the functions. They hold no state, so each process or request may create its own. */
+export function createAnswers(options?: AnswersOptions): Answers
+
+/**
+ * Signs the URL of a stream, so that a browser can use it without a key. Needs Node.js 20 or newer.
+ *
+ * @param key an API key that was created with `--sign`
+ * @param expires seconds from now, or a date
+ * @param method default: `GET`
+ */
+export function sign(url: string | URL, key: string, expires: number | Date, method?: string): Promise<string>
+
+/** The cause of an {@link AnswerError}. */
+export type AnswerErrorCode =
+  | "unauthorized"
+  | "forbidden"
+  | "unavailable"
+  | "refused"
+  | "replaced"
+  | "invalid_name"
+  | "invalid_option"
+  | "not_event_stream"
+  | "event_too_large"
+
+/** An error with a stable code. Its message has the URL of the stream, so it is for logs and not for users. */
+export class AnswerError extends Error {
+  constructor(code: AnswerErrorCode, message: string, details?: { status?: number; cause?: unknown })
+  readonly code: AnswerErrorCode
+  /** The status of the server's response, if there was one. */
+  readonly status: number | undefined
+}

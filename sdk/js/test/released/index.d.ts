@@ -1,0 +1,90 @@
+/**
+ * The path of the `streamkeeper` binary for this platform.
+ *
+ * `STREAMKEEPER_BIN` names another one. Throws if the optional package with the binary is not installed.
+ */
+export function binaryPath(): string
+
+/** A stream that was created or deleted. */
+export interface StreamLifecycleEvent {
+  type: "created" | "deleted"
+  /** Path of the URL, still encoded: `/v1/stream/orders`. */
+  path: string
+  /** Only of `created` events. */
+  contentType?: string
+  /** Milliseconds since 1970. */
+  timestamp: number
+}
+
+/** A function that is called with each event. The request that has caused it is answered afterwards. */
+export type StreamLifecycleHook = (event: StreamLifecycleEvent) => void | Promise<void>
+
+/** Options of {@link DurableStreamTestServer}. */
+export interface TestServerOptions {
+  /** Default: 4437. 0 picks a free port. */
+  port?: number
+  /** Default: `127.0.0.1`. */
+  host?: string
+  /** Milliseconds. Default: 30000. */
+  longPollTimeout?: number
+  /** Folder of the streams, in the format of Streamkeeper. Default: a temporary one, which is removed with the process. */
+  dataDir?: string
+  onStreamCreated?: StreamLifecycleHook
+  onStreamDeleted?: StreamLifecycleHook
+  /** Whether pages of more than 1 KiB are compressed for clients that accept it. Default: true. */
+  compression?: boolean
+  /** Allows webhooks to `http://localhost`. Default: false. */
+  webhooks?: boolean
+  /** Lets {@link DurableStreamTestServer.injectFault} be called after the start. Only Streamkeeper has this option. */
+  faults?: boolean
+  /** Cannot be set. */
+  cursorIntervalSeconds?: undefined
+  /** Cannot be set. */
+  cursorEpoch?: undefined
+}
+
+/** Something that goes wrong with the next requests to a path. */
+export interface InjectedFault {
+  /** Answers with an error. */
+  status?: number
+  /** Number of requests. Default: 1. */
+  count?: number
+  /** Value of `Retry-After`, in seconds. */
+  retryAfter?: number
+  /** Waits before the answer. */
+  delayMs?: number
+  /** Adds a random time up to this one to `delayMs`. */
+  jitterMs?: number
+  /** Closes the connection without an answer. */
+  dropConnection?: boolean
+  /** Shortens the body. */
+  truncateBodyBytes?: number
+  /** Makes the body invalid JSON. */
+  corruptBody?: boolean
+  /** From 0 to 1. Default: 1. */
+  probability?: number
+  /** Only applies to requests with this method. */
+  method?: string
+  /** Sends this event before those of a stream. */
+  injectSseEvent?: { eventType: string; data: string }
+}
+
+/** A server for tests, in a process that ends with this one. A drop-in class for that of `@durable-streams/server`. */
+export class DurableStreamTestServer {
+  constructor(options?: TestServerOptions)
+  /** Resolves to the URL. Rejects with the code `EADDRINUSE` if the port is taken. */
+  start(): Promise<string>
+  /** Ends the server. Its streams are there again after the next `start()`. */
+  stop(): Promise<void>
+  /** Throws if the server has not started. */
+  get url(): string
+  /** Deletes all streams. */
+  clear(): void
+  /** @deprecated Throws: the server is another process. */
+  get store(): never
+  /** Answers the next requests to a path with an error. */
+  injectError(path: string, status: number, count?: number, retryAfter?: number): void
+  /** Injects a fault into the next requests to a path. Hooks, `faults: true` or a fault before `start()` make it possible. */
+  injectFault(path: string, fault: InjectedFault): void
+  clearInjectedFaults(): void
+}
