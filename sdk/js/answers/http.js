@@ -28,6 +28,7 @@ function isAnswer({ status, body, headers }) {
 
 /** Returns a refusal for the client, and throws for a success that cannot be kept. @param {Response} response */
 function passOn(response) {
+  unlock(response)
   if (response.status === 200) {
     discardBody(response)
     const kinds = "only server-sent events, NDJSON and plain text in UTF-8 can be kept"
@@ -38,9 +39,23 @@ function passOn(response) {
   return new Response(response.body, { status: response.status, headers: withoutBodyHeaders(response.headers) })
 }
 
+/** @type {WeakMap<object, ReadableStreamDefaultReader<Uint8Array>>} */
+const locks = new WeakMap()
+
+/** Locks a body until `unlock`. Node.js empties an unlocked one when it collects the fetched response that it came from. @param {Response} response */
+function lock({ body }) {
+  if (body?.locked === false) locks.set(body, body.getReader())
+}
+
+/** @param {Response} response */
+function unlock(response) {
+  if (response?.body) locks.get(response.body)?.releaseLock()
+  return response
+}
+
 /** Stops the model behind a response that will not be read. @param {Response | Function} answer @returns {undefined} */
 function discardBody(answer) {
-  if (typeof answer !== "function") answer?.body?.cancel?.().catch(() => {})
+  if (typeof answer !== "function") unlock(answer)?.body?.cancel?.().catch(() => {})
 }
 
 /**
@@ -96,4 +111,4 @@ async function pipe(source, target) {
   }
 }
 
-module.exports = { discardBody, eventResponse, isAnswer, passOn, pipe, positionOf, withoutBodyHeaders }
+module.exports = { discardBody, eventResponse, isAnswer, lock, passOn, pipe, positionOf, unlock, withoutBodyHeaders }

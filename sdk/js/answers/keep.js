@@ -7,7 +7,7 @@ const { ROUNDS, create, find, replace } = require("../client/lives.js")
 const { OPENER, noteBlock } = require("./blocks.js")
 const { isEventStream } = require("./events.js")
 const { save, tailOf } = require("./history.js")
-const { discardBody, isAnswer, passOn, positionOf } = require("./http.js")
+const { discardBody, isAnswer, lock, passOn, positionOf, unlock } = require("./http.js")
 const { Marker, openMarker, untilUnmarked } = require("./marker.js")
 const { Recording } = require("./recording.js")
 const { countSeen, respond, respondEnded, respondTyped, storedText } = require("./resume.js")
@@ -170,8 +170,9 @@ class Question {
     }
     const type = response?.headers.get("content-type") ?? CONTENT_TYPE
     const exactType = this.#settings.exact || !isEventStream(type) ? type : undefined
+    if (response && exactType) await recording.declare(exactType)
     const reply = this.#respond(response, exactType)
-    const ended = response ? recording.record(response, exactType) : recording.ended
+    const ended = response ? recording.record(unlock(response), exactType) : recording.ended
     this.#settings.waitUntil?.(ended)
     return reply
   }
@@ -180,7 +181,7 @@ class Question {
   async #ask(answer) {
     if (typeof answer !== "function") return answer
     const { signal, ended } = this.#recording
-    const asked = (async () => checked(await answer({ signal, save: this.#save })))()
+    const asked = (async () => taken(await answer({ signal, save: this.#save })))()
     const outrun = Promise.race([ended, this.#marker?.watch() ?? ended]).then(() => undefined)
     try {
       const response = await Promise.race([asked, outrun])
@@ -207,7 +208,8 @@ class Question {
   async #respond(response, exactType) {
     const { life, feed, ended } = this.#recording
     if (!life || !feed) return respondEnded(await ended, this.#settings, exactType)
-    const page = { text: join([OPENER]), offset: feed.offset, isClosed: false, isUpToDate: false }
+    const start = feed.isOpen ? { text: join([OPENER]), offset: feed.offset } : { text: "", offset: this.#start }
+    const page = { ...start, isClosed: false, isUpToDate: false }
     const { headers, status } = response ?? {}
     return respond({ life, page, format: this.#settings.format, exactType }, this.#settings, { headers, status, feed })
   }
@@ -237,14 +239,15 @@ class Question {
 }
 
 /** @param {Response} response */
-function checked(response) {
-  if (response?.headers) return response
-  throw new AnswerError("not_event_stream", "`keep` takes a Response, or a function that returns one")
+function taken(response) {
+  if (!response?.headers) throw new AnswerError("not_event_stream", "`keep` takes a Response, or a function that returns one")
+  lock(response)
+  return response
 }
 
 /** @param {Stream} stream @param {Settings} settings @param {Answer} answer @param {Options} [options] */
 async function keep(stream, settings, answer, options = {}) {
-  if (typeof answer !== "function" && !isAnswer(checked(answer))) return passOn(answer)
+  if (typeof answer !== "function" && !isAnswer(taken(answer))) return passOn(answer)
   for (let round = 0; round < ROUNDS; round++) {
     const response = await new Question(stream, settings, options).run(answer)
     if (response) return response

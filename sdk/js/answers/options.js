@@ -97,8 +97,12 @@ function milliseconds(name, seconds, least = 0) {
 
 /** The URL is not quoted in the error: it may have a password. @param {string} text */
 function baseUrl(text) {
-  const url = URL.canParse(text) ? new URL(text) : undefined
-  if (url && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname) return url.href.replace(/\/+$/, "")
+  try {
+    const url = new URL(text)
+    if (/^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname) return url.href.replace(/\/+$/, "")
+  } catch {
+    // Node.js 18.0 has no `URL.canParse`.
+  }
   throw invalid("`url` or STREAM_URL has the form http://localhost:4437/v1/stream, without a user, a query or a fragment")
 }
 

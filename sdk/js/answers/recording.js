@@ -97,17 +97,22 @@ class Recording {
     }
   }
 
+  /** Stores the content type of an exact answer. @param {string} exactType */
+  async declare(exactType) {
+    this.#writer?.add(directive("exact", exactType))
+    await this.#writer?.flush()
+  }
+
   /**
    * Stores a body, and closes the stream. Never rejects.
    *
    * @param {Pick<Response, "body">} response
-   * @param {string} [exactType] its content type, if its bytes must stay as they are
+   * @param {string} [exactType] as given to `declare`
    */
   record({ body }, exactType) {
     try {
       if (!body) throw new AnswerError("not_event_stream", "the response has no body")
       const [reader, cutter] = [body.getReader(), new Cutter(exactType)]
-      if (exactType) this.#writer?.add(directive("exact", exactType))
       this.#source = { reader, cutter, copied: this.#copy(reader, cutter, Boolean(exactType)) }
       if (this.#state === "ending") return this.#closeSource().then(() => this.ended)
     } catch (error) {

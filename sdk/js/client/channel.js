@@ -33,7 +33,7 @@ const { canShare } = require("./transport.js")
  */
 
 /** Least time between two shared requests. A request costs as much as several tokens. */
-const PACE_MS = 12
+const PACE_MS = 20
 
 /** Shared requests in flight. Beyond them entries wait, so requests grow under overload. Urgent ones may double it. */
 const IN_FLIGHT = 4

@@ -49,6 +49,8 @@ class Writer {
   #state = "open"
   /** Whether an append is scheduled or in flight. */
   #isBusy = false
+  /** Whether the next append waits for nothing. That holds after `flush`, and so for the first token. */
+  #isPrompt = true
   /** The append in flight. It is repeated unchanged. @type {Entry | undefined} */
   #entry
   /** @type {Backoff | undefined} */
@@ -135,6 +137,7 @@ class Writer {
   /** Resolves when all messages are stored, or the writer has failed. */
   async flush() {
     while (this.#isBusy) await this.#hurry()
+    this.#isPrompt = true
   }
 
   /** Closes the stream with its last append. Resolves when that is stored or has failed. @param {string[]} last */
@@ -171,7 +174,7 @@ class Writer {
     this.#isBusy = this.#waiting.length > 0 || this.#state === "closing"
     if (!this.#isBusy) return
     const { flushMs } = this.#options
-    if (flushMs && this.#number > 1) this.#pause = setTimeout(this.#send, Math.max(0, this.#sentAt + flushMs - performance.now()))
+    if (flushMs && !this.#isPrompt) this.#pause = setTimeout(this.#send, Math.max(0, this.#sentAt + flushMs - performance.now()))
     else this.#send()
   }
 
@@ -180,7 +183,7 @@ class Writer {
     this.#pause = undefined
     // Some attempts go alone, in case that only the batch route fails.
     if (this.#backoff && this.#backoff.failures % 4 === 0) sendAlone(this.#job)
-    else this.#channel.send(this.#job, !this.#backoff && (this.#number < 2 || this.#waitingLength >= BATCH))
+    else this.#channel.send(this.#job, !this.#backoff && (this.#isPrompt || this.#waitingLength >= BATCH))
   }
 
   #take() {
@@ -190,6 +193,7 @@ class Writer {
     const text = messages.length ? this.#options.join(messages) : undefined
     const isFirst = this.#number === 0
     this.#sentAt = performance.now()
+    this.#isPrompt = false
     return (this.#entry = {
       stream: this.#life.batch?.name,
       incarnation: this.#life.id,

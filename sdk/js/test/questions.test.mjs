@@ -3,8 +3,10 @@
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { after, test } from "node:test"
+import { setFlagsFromString } from "node:v8"
+import { runInNewContext } from "node:vm"
 import { deferred } from "../client/time.js"
-import { ask, data, dataIn, never, typed, worker } from "./answers-kit.mjs"
+import { ask, data, dataIn, never, proxy, typed, worker } from "./answers-kit.mjs"
 import { Program, eventually } from "./kit.mjs"
 
 const server = await Program.server().start()
@@ -131,4 +133,11 @@ test("wrong options of a call are refused", async () => {
     await assert.rejects(one.keep("a", never, options), { code: "invalid_option" })
   }
   await assert.rejects(one.resume(await answered(), "request"), { code: "invalid_option" })
+})
+
+test("the body of a fetched response survives a garbage collection while the name is taken", async (context) => {
+  setFlagsFromString("--expose-gc")
+  const front = await proxy(context, server, () => void runInNewContext("gc")())
+  const [name, provider] = [await answered(), `${server.url}/v1/stream/${await answered()}`]
+  assert.deepEqual(await data(worker(front).keep(name, async () => typed((await fetch(provider)).body))), ["old"])
 })
