@@ -32,7 +32,7 @@ const { canShare } = require("./transport.js")
  * @property {(outcome: Outcome) => void} settle
  */
 
-/** Least time between two shared requests. A request costs as much as several tokens. */
+/** Longest wait of a token for others. A request costs a worker as much as ten tokens. */
 const PACE_MS = 20
 
 /** Shared requests in flight. Beyond them entries wait, so requests grow under overload. Urgent ones may double it. */
@@ -65,6 +65,7 @@ class Channel {
   #timer
   #inFlight = 0
   #sentAt = -Infinity
+  #wasShared = false
   #singleUntil
   #longest = REQUEST_LENGTH
 
@@ -98,10 +99,17 @@ class Channel {
 
   #schedule() {
     if (this.#isDue || !this.#waiting.length || this.#inFlight >= (this.#isUrgent ? 2 : 1) * IN_FLIGHT) return
-    const pause = this.#isUrgent || this.#writers < 2 ? 0 : this.#sentAt + PACE_MS - performance.now()
+    const pause = this.#pause()
     this.#isDue = pause <= 0
     if (this.#isDue) soon(this.#flush)
     else this.#timer ??= setTimeout(this.#flush, Math.ceil(pause))
+  }
+
+  /** A token waits only where the last request shows that others will join it. */
+  #pause() {
+    if (this.#isUrgent || this.#writers < 2) return 0
+    const idleMs = performance.now() - this.#sentAt
+    return this.#wasShared && idleMs < 2 * PACE_MS ? PACE_MS : PACE_MS - idleMs
   }
 
   #flush = () => {
@@ -126,6 +134,7 @@ class Channel {
       }
     }
     this.#waiting.splice(0, taken)
+    this.#wasShared = jobs.length > 1
     this.#isUrgent = this.#waiting.length > 0
     if (jobs.length) this.#post(jobs, JSON.stringify({ entries }))
     this.#schedule()

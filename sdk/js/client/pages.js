@@ -58,6 +58,7 @@ async function* storedPages(stream, page) {
  * This page, and the following ones as they come, until the stream is closed. `silenceMs` is the time without data
  * during which the server was reachable: while it is away, the writer cannot send heartbeats either.
  *
+ * @deprecated for programs that import this file. The package uses `follow`
  * @param {Stream} stream
  * @param {Page} page
  * @param {{ waitMs: number, signal: AbortSignal }} options
@@ -76,6 +77,7 @@ async function* livePages(stream, page, options) {
 /**
  * A stream of the pieces of a generator, which runs only as fast as the stream is read.
  *
+ * @deprecated for programs that import this file. The package uses `Outlet`
  * @template T
  * @param {(cancelled: AbortSignal) => AsyncGenerator<T, void, void>} generate
  * @returns {ReadableStream<T>}

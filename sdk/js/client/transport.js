@@ -98,9 +98,14 @@ function byDispatcher(dispatcher, url, { method, headers, body }, receiver) {
 
 /** @param {Uint8Array[]} raw @returns {ReplyHeaders} */
 function headersOf(raw) {
-  const values = new Map()
-  for (let at = 0; at < raw.length; at += 2) values.set(raw[at].toString().toLowerCase(), raw[at + 1].toString())
-  return { get: (name) => values.get(name) ?? null, has: (name) => values.has(name) }
+  /** @param {string} name */
+  function get(name) {
+    for (let at = 0; at < raw.length; at += 2) {
+      if (raw[at].length === name.length && raw[at].toString().toLowerCase() === name) return raw[at + 1].toString()
+    }
+    return null
+  }
+  return { get, has: (name) => get(name) !== null }
 }
 
 module.exports = { canShare, exchange }
