@@ -55,7 +55,10 @@ function unlock(response) {
 
 /** Stops the model behind a response that will not be read. @param {Response | Function} answer @returns {undefined} */
 function discardBody(answer) {
-  if (typeof answer !== "function") unlock(answer)?.body?.cancel?.().catch(() => {})
+  if (typeof answer !== "function")
+    unlock(answer)
+      ?.body?.cancel?.()
+      .catch(() => {})
 }
 
 /**

@@ -172,7 +172,7 @@ class Recording {
     }
     try {
       for (let piece = await reader.read(), pausedAt = 0; !piece.done; piece = await reader.read()) {
-        const isBehind = writer?.hasUnsent
+        const isBehind = writer?.isBehind
         if (this.#state === "running") cutter.push(piece.value, emit)
         if (writer?.isFull) await writer.ready()
         if (this.#state !== "running" || (isBehind && performance.now() - pausedAt > TURN_MS)) {

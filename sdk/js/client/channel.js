@@ -33,7 +33,7 @@ const { canShare } = require("./transport.js")
  */
 
 /** Longest wait of a token for others. A request costs a worker as much as ten tokens. */
-const PACE_MS = 20
+const PACE_MS = 24
 
 /** Shared requests in flight. Beyond them entries wait, so requests grow under overload. Urgent ones may double it. */
 const IN_FLIGHT = 4
@@ -118,8 +118,10 @@ class Channel {
     this.#isDue = false
     this.#sentAt = performance.now()
     const isSingle = this.#sentAt < this.#singleUntil || this.#writers < 2
-    const [jobs, entries] = /** @type {[Job[], Entry[]]} */ ([[], []])
-    let [taken, length] = [0, 0]
+    const jobs = []
+    const entries = []
+    let taken = 0
+    let length = 0
     while (taken < this.#waiting.length && length < this.#longest) {
       const job = this.#waiting[taken++]
       const entry = job.take()

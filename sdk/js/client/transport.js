@@ -20,6 +20,12 @@ const DISPATCHER = Symbol.for("undici.globalDispatcher.1")
 /** Cloudflare Workers forbid I/O on behalf of another request, so answers share nothing there. */
 const canShare = Reflect.get(globalThis, "navigator")?.userAgent !== "Cloudflare-Workers"
 
+/** @type {{ fetch?: unknown, isOriginal?: boolean }} */
+let known = {}
+
+/** The last URL, parsed. Most requests go to the batch route. */
+let target = { url: "", origin: "", path: "" }
+
 const isNext = () => "__nextPatched" in fetch
 
 /**
@@ -29,7 +35,8 @@ const isNext = () => "__nextPatched" in fetch
  * @returns {Dispatcher | undefined}
  */
 function dispatcherFor({ isFrequent }) {
-  const mayBypass = isNext() ? isFrequent : /internal\/deps\/undici|lazyUndici/.test(String(fetch))
+  if (known.fetch !== fetch) known = { fetch, isOriginal: /internal\/deps\/undici|lazyUndici/.test(String(fetch)) }
+  const mayBypass = known.isOriginal || (isFrequent && isNext())
   return mayBypass && canShare ? Reflect.get(globalThis, DISPATCHER) : undefined
 }
 
@@ -82,10 +89,13 @@ function byDispatcher(dispatcher, url, { method, headers, body }, receiver) {
     onError: receiver.onEnd,
   }
   try {
-    const { origin, pathname, search } = new URL(url)
+    if (target.url !== url) {
+      const { origin, pathname, search } = new URL(url)
+      target = { url, origin, path: pathname + search }
+    }
     const all = { "user-agent": "streamkeeper", ...headers, "accept-encoding": "identity" }
     // Without `reset`, the connection is closed after a HEAD.
-    dispatcher.dispatch({ origin, path: pathname + search, method, headers: all, body, reset: false }, handler)
+    dispatcher.dispatch({ origin: target.origin, path: target.path, method, headers: all, body, reset: false }, handler)
   } catch (error) {
     queueMicrotask(() => receiver.onEnd(error))
   }

@@ -91,9 +91,9 @@ class Writer {
     return this.#waitingLength >= FULL
   }
 
-  /** Whether messages wait for an append. */
-  get hasUnsent() {
-    return this.#waiting.length > 0
+  /** Whether messages pile up. */
+  get isBehind() {
+    return this.#waiting.length > 1
   }
 
   /** Whether the server was away during the last append. */
