@@ -5,6 +5,7 @@
 //! replicas. Default: 1.
 
 mod authority;
+mod batches;
 mod compose;
 mod cut_off;
 pub(crate) mod erasing;

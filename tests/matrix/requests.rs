@@ -126,7 +126,7 @@ pub(super) fn all() -> Vec<Row> {
     let patch = |headers| row("PATCH", "{B}/{N}/a", DELETE, 200).with(headers, "");
     let protocol = by_operation! {
         Operation::Preflight => [row("OPTIONS", "{B}/{N}/a", Needs::Nothing, 204)],
-        Operation::Head => [row("HEAD", "{B}/{N}/a", READ, 200).label("head")],
+        Operation::Head => [row("HEAD", "{B}/{N}/a", READ, 200).with(&[("stream-batch", "true")], "").label("head")],
         Operation::Read => [
             read("{B}/{N}/a"),
             read("{B}/{N}/a?offset=-1&page-size=1").cached(Caching::History),
@@ -183,7 +183,7 @@ pub(super) fn all() -> Vec<Row> {
             patch(&[("stream-erase", "deleted")]),
         ],
         Operation::Delete => [row("DELETE", "{B}/{N}/a", DELETE, 204).label("delete")],
-        Operation::Control => subscriptions(),
+        Operation::Control => [subscriptions(), batches()].concat(),
         Operation::Unknown => [row("PATCH", "{B}/{N}/a", Needs::AnyKey, 405)],
     };
     [protocol, beside_streams()].concat()
@@ -216,6 +216,25 @@ fn subscriptions() -> Vec<Row> {
         row("HEAD", "{B}/__ds/jwks.json", Needs::Nothing, 200)
             .label("head")
             .cached(Caching::Always),
+    ]
+}
+
+/// Batches of one entry. Their status is that of the entry if it is refused.
+fn batches() -> Vec<Row> {
+    // The message is so long that a quota has room for it only once.
+    const PRODUCE: &str = concat!(
+        r#"{"entries":[{"stream":"{N}/a","contentType":"application/json","close":true,"#,
+        r#""text":"[\"third third third third third third third third third third\"]","#,
+        r#""producer":{"id":"p","epoch":0,"seq":0}}]}"#,
+    );
+    let batch = |grants, body| {
+        let row = row("POST", "{B}/__ds/batch", Needs::Grants(grants), 200);
+        row.with(&[JSON], body).label("append").shows("offset")
+    };
+    vec![
+        batch("append,close:{N}/a", PRODUCE).stores().repeated(200),
+        batch("close:{N}/a", r#"{"entries":[{"stream":"{N}/a","close":true}]}"#),
+        batch("read:{N}/a", r#"{"entries":[{"stream":"{N}/a","head":true}]}"#),
     ]
 }
 
@@ -284,7 +303,7 @@ impl Row {
         let uri: http::Uri = self.target["{B}".len()..].replace(['{', '}'], "").parse().unwrap();
         let operation = Operation::of(&self.method.parse().unwrap(), &uri, &headers);
         match uri.path() {
-            _ if self.is_control() => Operation::Control,
+            _ if self.is_control() || self.is_batch() => Operation::Control,
             "/" => operation.at_mount(),
             _ => operation,
         }
@@ -295,9 +314,13 @@ impl Row {
         self.target.starts_with("{B}")
     }
 
-    /// Whether it is below `__ds`.
+    /// Whether it is about subscriptions.
     pub(super) fn is_control(&self) -> bool {
-        self.target.contains("/__ds/")
+        self.target.contains("/__ds/") && !self.is_batch()
+    }
+
+    pub(super) fn is_batch(&self) -> bool {
+        self.target.ends_with("/__ds/batch")
     }
 
     pub(super) fn is_read(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use rand::Rng;
 use serde_json::{Value, json};
 use streamkeeper_testkit::request::chunk_of;
@@ -16,6 +17,15 @@ use super::streams::{Append, Id, Refusal, Removed, Retention, Stream};
 pub(super) const NAMES: [&str; 6] = ["m/a", "m/b", "m/c", "m/d", "m/e", "m/f"];
 
 const UNSUPPORTED: Refusal = (501, "erase_unsupported");
+
+/// An append as a request and as an entry of a batch, with the answer of the model.
+struct Drawn {
+    post: Request,
+    entry: Value,
+    outcome: Result<u16, Refusal>,
+    /// The new end of the stream, if it has moved.
+    offset: Option<String>,
+}
 
 #[track_caller]
 fn expect(response: Response, outcome: Result<u16, Refusal>) -> Response {
@@ -158,15 +168,19 @@ impl Run {
         let is_split = matches!(stream.kind, Kind::Json | Kind::Events | Kind::Lines);
         if is_split && !stream.is_closed && self.chance(25) {
             self.append_live(id).await;
+        } else if self.chance(40) {
+            self.append_in_batch(id).await;
         } else {
             self.append(id).await;
         }
     }
 
-    async fn append(&mut self, id: Id) {
+    /// Draws an append, and applies it to the model.
+    fn draw_append(&mut self, id: Id) -> Drawn {
         let stream = self.model.streams[id].clone();
         let mut append = Append { closes: self.chance(5), ..Append::default() };
         let mut post = request("POST", &stream.name);
+        let mut entry = json!({ "stream": stream.name, "close": append.closes });
         if append.closes {
             post = post.header("Stream-Closed", "true");
         }
@@ -178,24 +192,73 @@ impl Run {
             });
             append.producer = Some((name, epoch, seq));
             post = post.producer(name, epoch, seq);
+            entry["producer"] = json!({ "id": name, "epoch": epoch, "seq": seq });
         } else if self.chance(15) {
             let end = self.pick([stream.end(), stream.end(), stream.first]);
             append.if_match = Some(end);
             post = post.header("If-Match", self.model.offset(id, end));
+            entry["ifMatch"] = self.model.offset(id, end).to_string().into();
         }
         if self.chance(20) {
             let seq = stream.seq.unwrap_or(0) + self.pick([0, 1, 1]);
             append.seq = Some(seq);
             post = post.header("Stream-Seq", format!("{seq:04}"));
+            entry["seq"] = format!("{seq:04}").into();
         }
         let (messages, body) = self.messages(stream.kind);
         let outcome = self.model.append(id, &append, messages);
-        let post = post.header("Content-Type", stream.kind.content_type()).body(body);
-        let response = expect(self.site.write(&post).await, outcome);
-        let end = self.model.streams[id].end();
-        if end > stream.end() {
-            assert_eq!(response.next_offset(), self.model.offset(id, end));
+        entry["contentType"] = stream.kind.content_type().into();
+        match std::str::from_utf8(&body) {
+            Ok(text) => entry["text"] = text.into(),
+            Err(_) => entry["base64"] = BASE64_STANDARD.encode(&body).into(),
         }
+        let post = post.header("Content-Type", stream.kind.content_type()).body(body);
+        let end = self.model.streams[id].end();
+        let offset = (end > stream.end()).then(|| self.model.offset(id, end).to_string());
+        Drawn { post, entry, outcome, offset }
+    }
+
+    async fn append(&mut self, id: Id) {
+        let Drawn { post, outcome, offset, .. } = self.draw_append(id);
+        let response = expect(self.site.write(&post).await, outcome);
+        if let Some(offset) = offset {
+            assert_eq!(response.next_offset().to_string(), offset);
+        }
+    }
+
+    /// Sends some appends in one request, which also asks for the state of all streams.
+    async fn append_in_batch(&mut self, id: Id) {
+        let appends = (0..self.random.random_range(1..4)).map(|_| self.draw_append(id));
+        let mut all: Vec<_> = appends.map(|one| (one.entry, one.outcome, one.offset)).collect();
+        for id in self.model.readable() {
+            let stream = &self.model.streams[id];
+            let end = self.model.offset(id, stream.end()).to_string();
+            all.push((json!({ "stream": stream.name, "head": true }), Ok(200), Some(end)));
+        }
+        eventually("all entries have reached their streams", async || {
+            let body = json!({ "entries": Vec::from_iter(all.iter().map(|(entry, ..)| entry)) });
+            let post = request("POST", "__ds/batch").header("Content-Type", "application/json");
+            let response = self.site.write(&post.body(body.to_string())).await.expect(200);
+            let response: Value = serde_json::from_slice(&response.body).unwrap();
+            let mut results = response["results"].as_array().unwrap().iter();
+            all.retain(|(_, outcome, offset)| {
+                let result = results.next().unwrap();
+                let code = result["code"].as_str().unwrap_or_default();
+                // An entry waits only a second for its stream, and has then done nothing.
+                if ["restarting", "no_owner"].contains(&code) {
+                    return true;
+                }
+                let expected = outcome.map_or_else(|refusal| refusal, |status| (status, ""));
+                assert!(
+                    result["status"] == expected.0 && code == expected.1,
+                    "{expected:?}: {result}"
+                );
+                assert!(offset.iter().all(|end| result["offset"] == *end), "{offset:?}: {result}");
+                false
+            });
+            all.is_empty()
+        })
+        .await;
     }
 
     /// Sends messages in pieces that end anywhere. Sometimes the connection breaks in a message.

@@ -9,6 +9,7 @@
 )]
 
 mod archive;
+mod batch;
 mod erasure;
 mod event_id;
 mod export;
@@ -30,6 +31,7 @@ pub type Target = fn(&[u8]);
 /// All targets by name.
 pub const TARGETS: &[(&str, Target)] = &[
     ("archive", archive::decode),
+    ("batch", batch::append),
     ("erasure", erasure::erase),
     ("event-id", event_id::resume),
     ("export", export::import_and_export),

@@ -36,7 +36,19 @@ impl Service {
     /// Sends a request; `None` if HTTP cannot express it. Asserts that a refusal blames the client
     /// and has a code.
     pub(crate) async fn send(&self, request: Builder) -> Option<Answer> {
-        let request = request.header("host", "localhost").body(Body::empty()).ok()?;
+        self.send_with(request, b"").await
+    }
+
+    /// The data of a stream.
+    pub(crate) async fn bytes(&self, name: &str) -> Vec<u8> {
+        let request = Request::get(format!("/s/{name}")).header("host", "localhost");
+        let response = self.0.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+        to_bytes(response.into_body(), usize::MAX).await.expect("a whole body").into()
+    }
+
+    /// Like [`Self::send`], with a body.
+    pub(crate) async fn send_with(&self, request: Builder, body: &[u8]) -> Option<Answer> {
+        let request = request.header("host", "localhost").body(Body::from(body.to_vec())).ok()?;
         let response = self.0.clone().oneshot(request).await.unwrap();
         let status = response.status();
         let body = to_bytes(response.into_body(), usize::MAX).await.expect("a whole body");

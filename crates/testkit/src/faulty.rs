@@ -42,6 +42,7 @@ pub struct FaultyStorage {
     script: Mutex<Script>,
     reads: Mutex<ReadScript>,
     loads: Mutex<HashMap<StreamName, Loads>>,
+    load_gate: tokio::sync::RwLock<()>,
     journal: Mutex<Vec<Durable>>,
     ticks: AtomicU64,
     held: watch::Sender<()>,
@@ -85,10 +86,16 @@ impl FaultyStorage {
             script: Mutex::new(Box::new(|_| Fault::None)),
             reads: Mutex::new(Box::new(|_| ReadFault::None)),
             loads: Mutex::default(),
+            load_gate: tokio::sync::RwLock::default(),
             journal: Mutex::default(),
             ticks: AtomicU64::new(1),
             held: watch::Sender::default(),
         })
+    }
+
+    /// Lets loads wait until the guard is dropped.
+    pub async fn hold_loads(&self) -> tokio::sync::RwLockWriteGuard<'_, ()> {
+        self.load_gate.write().await
     }
 
     /// Sets the script that selects a fault for every commit.
@@ -275,6 +282,9 @@ impl FaultyStorage {
 #[async_trait]
 impl Storage for FaultyStorage {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
+        if self.load_gate.try_read().is_err() {
+            drop(self.load_gate.read().await);
+        }
         let error = {
             let settings = self.settings.lock();
             settings.cut.clone().or_else(|| settings.load_error.clone())

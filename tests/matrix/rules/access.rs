@@ -132,19 +132,23 @@ pub(in crate::matrix) async fn signatures(seed: u64) -> Site {
             Call { method: if row.is_read() { "POST" } else { "GET" }, ..cell.anonymous() };
         let other_method = Call { method: row.method, ..cell.sign(other_method, true, FUTURE) };
         let changed = |target| Call { target, ..signed.clone() };
+        let other_name = if row.is_batch() {
+            let single = cell.sign(cell.json("POST", "{B}/{N}/a", ""), true, FUTURE);
+            single.target.replacen(&cell.fill("{N}/a"), "__ds/batch", 1)
+        } else {
+            signed.target.replacen("cell", "other", 1)
+        };
         for (what, call) in [
             ("expired", cell.sign(cell.anonymous(), true, PAST)),
             ("another method", other_method),
-            ("another name", changed(signed.target.replacen("cell", "other", 1))),
+            ("another name", changed(other_name)),
             ("another parameter", changed(format!("{}&other=1", signed.target))),
         ] {
             cell.fails(what, &call, 401, "invalid_token").await;
         }
-        if row
-            .headers
-            .iter()
-            .any(|(name, _)| name.starts_with("stream-") && *name != "stream-append")
-        {
+        if row.headers.iter().any(|(name, _)| {
+            name.starts_with("stream-") && !["stream-append", "stream-batch"].contains(name)
+        }) {
             let unpinned = cell.sign(cell.anonymous(), false, FUTURE);
             cell.fails("header not signed", &unpinned, 403, "insufficient_scope").await;
         }

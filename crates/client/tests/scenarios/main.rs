@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed test panics with the reason")]
 
+mod appending_many;
 mod consuming;
 mod credentials;
 #[cfg(feature = "tower")]

@@ -86,6 +86,21 @@ impl Tour {
         self.ask("HEAD table", &[], "", 200).await;
     }
 
+    async fn batch(&mut self) {
+        let asks = ("Stream-Batch", "true");
+        self.ask("PUT b", &[TEXT, asks], "", 201).await;
+        self.ask("HEAD b", &[asks], "", 200).await;
+        let by = |seq| {
+            let producer = json!({ "id": "p", "epoch": 0, "seq": seq });
+            json!({ "stream": "b", "contentType": "text/plain", "text": "x", "producer": producer })
+        };
+        let (head, close) =
+            (json!({ "stream": "b", "head": true }), json!({ "stream": "b", "close": true }));
+        let body = json!({ "entries": [by(0), by(0), by(9), head, close] }).to_string();
+        self.ask("POST __ds/batch", &[JSON], &body, 200).await;
+        self.ask("POST __ds/batch", &[TEXT], &body, 415).await;
+    }
+
     async fn reads(&mut self) {
         self.ask("PUT json", &[JSON], r#"[{"n":1},{"n":2}]"#, 201).await;
         self.ask("PATCH json?where=n=1", &[("Stream-Erase", "-1..now")], "", 200).await;
@@ -198,6 +213,7 @@ async fn the_description_and_the_server_agree() {
     let document = Document::new(served_document(&server).await);
     let mut tour = Tour { address: address_of(&server), document };
     tour.writes().await;
+    tour.batch().await;
     tour.reads().await;
     tour.subscriptions().await;
     tour.callback().await;
