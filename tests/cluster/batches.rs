@@ -2,16 +2,15 @@
 
 use serde_json::json;
 use streamkeeper_client::RetryPolicy;
+use streamkeeper_conformance::rig::Signal;
 use streamkeeper_testkit::Request;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
 
-use crate::cluster::ONE;
 use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_reach_each_owner_and_a_dead_one_fails_only_its_own() {
-    let _one = ONE.lock().await;
     let Some(world) = World::start(LONG_LEASE) else { return };
     // The third node answers a batch like 0.1.2.
     let nodes = [world.node("n1"), world.node("n2"), world.node_with("n3", &["--no-batch"])];
@@ -60,7 +59,7 @@ async fn entries_reach_each_owner_and_a_dead_one_fails_only_its_own() {
         }
     }
 
-    nodes[1].signal("-KILL");
+    nodes[1].signal(Signal::KILL);
     let results = send(0, 1..2).await;
     let retries = results.iter().map(|one| one.as_ref().is_err_and(|error| error.is_retryable()));
     assert_eq!(Vec::from_iter(retries), [false, false, true, true, false, false], "{results:?}");

@@ -47,9 +47,8 @@ impl Client {
         let (context, mut calls, mut entries) = (batch.context(), Vec::new(), Vec::new());
         for append in appends.into_iter().collect::<Vec<_>>() {
             let stream = &append.stream;
-            if !Arc::ptr_eq(&stream.client.0, &self.0)
-                || !(stream.extra.is_empty() && stream.parameters.is_empty())
-            {
+            let is_plain = stream.extra.is_empty() && stream.parameters.is_empty();
+            if !is_plain || !Arc::ptr_eq(&stream.client.0, &self.0) {
                 let reason = format!("{} has another client, headers or parameters", stream.url);
                 return Err(RequestError::Invalid { context, reason });
             }
@@ -64,9 +63,8 @@ impl Client {
                 let path = &call.url[self.url().len() + 1..];
                 entries.push(BatchEntry::of(path, &call.body, |name| call.text_of(name)));
                 // A repeated close could reach a later stream of the name.
-                if call.repeatable != Repeatable::Always
-                    || (append.is_plain_close() && stream.incarnation.is_none())
-                {
+                let is_unbound_close = append.is_plain_close() && stream.incarnation.is_none();
+                if call.repeatable != Repeatable::Always || is_unbound_close {
                     batch.repeatable = Repeatable::IfNotExecuted;
                 }
             }
@@ -103,10 +101,6 @@ fn single(call: &Call, result: &EntryResult, in_doubt: bool) -> Option<BufferedR
     for (name, value) in result.headers() {
         headers.insert(HeaderName::from_static(name), value.try_into().ok()?);
     }
-    Some(BufferedResponse {
-        status,
-        headers,
-        body: serde_json::to_vec(result).ok()?.into(),
-        in_doubt,
-    })
+    let body = serde_json::to_vec(result).ok()?.into();
+    Some(BufferedResponse { status, headers, body, in_doubt })
 }

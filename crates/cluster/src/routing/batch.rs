@@ -48,13 +48,9 @@ impl BatchRouter for ToOwners {
 }
 
 impl ToOwners {
-    async fn send(
-        &self,
-        head: &Parts,
-        routed: Vec<(Option<Route>, StreamEntries)>,
-    ) -> EntryResults {
+    async fn send(&self, head: &Parts, all: Vec<(Option<Route>, StreamEntries)>) -> EntryResults {
         let (mut results, mut here, mut there) = (Vec::new(), Vec::new(), BTreeMap::new());
-        for (route, stream) in routed {
+        for (route, stream) in all {
             match route {
                 None => results.extend(stream.fail(Problem::no_owner())),
                 Some(Route::Here(guard)) => here.push((guard, stream)),
@@ -69,11 +65,8 @@ impl ToOwners {
         // The guards delay a handover only until the entries of this node are answered.
         let (guards, here): (Vec<_>, _) = here.into_iter().unzip();
         let here = StreamEntries::run_all(here).inspect(|_| drop(guards));
-        let there: FuturesUnordered<_> = there
-            .into_values()
-            .map(|(owner, streams)| self.forward(head, owner, streams))
-            .collect();
-        let (there, here) = tokio::join!(there.concat(), here);
+        let there = there.into_values().map(|(owner, streams)| self.forward(head, owner, streams));
+        let (there, here) = tokio::join!(FuturesUnordered::from_iter(there).concat(), here);
         results.into_iter().chain(there).chain(here).collect()
     }
 
@@ -100,6 +93,11 @@ impl ToOwners {
     }
 
     async fn forward_singly(&self, owner: &Owner, stream: StreamEntries) -> EntryResults {
+        // Version 1 would ignore the incarnation.
+        let is_old = self.cluster.node.state(|all, now| all.roster.older_than(2, now).is_some());
+        if is_old && stream.requests().any(|(entry, _)| entry.incarnation.is_some()) {
+            return stream.fail(Problem::node_too_old(&owner.node, "Stream-Incarnation"));
+        }
         let (mut results, mut last) = (Vec::new(), EntryResult::default());
         for (entry, head) in stream.requests().collect::<Vec<_>>() {
             let response = self.relay(owner, head, entry.clone().into_data()).await;
@@ -115,9 +113,8 @@ impl ToOwners {
     /// Makes one attempt. Retries are left to the client, because they would delay other entries.
     async fn relay(&self, owner: &Owner, head: &Parts, body: Vec<u8>) -> Response {
         metrics::counter!("streamkeeper_cluster_relayed_total").increment(1);
-        let (node, arrival) = (&self.cluster.node, &self.arrival);
-        let sent =
-            node.relay.send(&owner.url, head, body.into(), arrival, node.silence(&owner.node));
+        let (node, silence) = (&self.cluster.node, self.cluster.node.silence(&owner.node));
+        let sent = node.relay.send(&owner.url, head, body.into(), &self.arrival, silence);
         let (problem, reason) = match sent.await {
             Ok(response) => return response,
             Err(ForwardError::NotSent(_, reason)) => (Problem::no_owner(), reason),

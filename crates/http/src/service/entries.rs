@@ -11,7 +11,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt, poll};
 use http::StatusCode;
 use http::request::Parts;
-use streamkeeper::{Permit, StreamName, Unavailable};
+use streamkeeper::{Permit, ReadError, StreamName, Unavailable};
 use streamkeeper_protocol::batch_request::{BatchEntry, EntryResult};
 use tokio::task::unconstrained;
 use tokio::time::timeout;
@@ -94,19 +94,21 @@ impl StreamEntries {
     /// Converts another server's response to the single request of an entry.
     pub async fn single_result(&self, entry: &BatchEntry, response: Response) -> EntryResult {
         let result = Self::result_of(response).await;
-        // HEAD ignores the incarnation.
+        // HEAD ignores the incarnation, and its errors have no body.
         let both = entry.incarnation.as_ref().zip(result.incarnation.as_ref());
-        if both.is_some_and(|(expected, found)| !expected.to_ascii_lowercase().contains(found)) {
-            return binding::replaced().into_result(&self.api.keeper);
-        }
-        result
+        let problem = match (result.status, both) {
+            (_, Some((given, own))) if !given.to_lowercase().contains(own) => binding::replaced(),
+            (404, _) if entry.head => ReadError::NotFound.into(),
+            (410, _) if entry.head => ReadError::Gone.into(),
+            _ => return result,
+        };
+        problem.into_result(&self.api.keeper)
     }
 
     /// Runs the entries of many streams on this server, concurrently.
-    pub async fn run_all(streams: Vec<Self>) -> EntryResults {
-        let running: FuturesUnordered<_> = streams.into_iter().map(Self::run).collect();
+    pub async fn run_all(all: Vec<Self>) -> EntryResults {
         // Otherwise tokio would poll all remaining streams again after every 128 results.
-        unconstrained(running.concat()).await
+        unconstrained(FuturesUnordered::from_iter(all.into_iter().map(Self::run)).concat()).await
     }
 
     async fn run(self) -> EntryResults {
