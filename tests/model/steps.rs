@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use rand::Rng;
 use serde_json::{Value, json};
 use streamkeeper_testkit::request::chunk_of;
-use streamkeeper_testkit::{Request, Response, eventually};
+use streamkeeper_testkit::{OffsetToken, Request, Response, eventually};
 
 use super::Run;
 use super::message::{FILTERS, Kind, Message, Role};
@@ -24,7 +24,7 @@ struct Drawn {
     entry: Value,
     outcome: Result<u16, Refusal>,
     /// The new end of the stream, if it has moved.
-    offset: Option<String>,
+    offset: Option<OffsetToken>,
 }
 
 #[track_caller]
@@ -214,7 +214,7 @@ impl Run {
         }
         let post = post.header("Content-Type", stream.kind.content_type()).body(body);
         let end = self.model.streams[id].end();
-        let offset = (end > stream.end()).then(|| self.model.offset(id, end).to_string());
+        let offset = (end > stream.end()).then(|| self.model.offset(id, end));
         Drawn { post, entry, outcome, offset }
     }
 
@@ -222,7 +222,7 @@ impl Run {
         let Drawn { post, outcome, offset, .. } = self.draw_append(id);
         let response = expect(self.site.write(&post).await, outcome);
         if let Some(offset) = offset {
-            assert_eq!(response.next_offset().to_string(), offset);
+            assert_eq!(response.next_offset(), offset);
         }
     }
 
@@ -232,7 +232,7 @@ impl Run {
         let mut all: Vec<_> = appends.map(|one| (one.entry, one.outcome, one.offset)).collect();
         for id in self.model.readable() {
             let stream = &self.model.streams[id];
-            let end = self.model.offset(id, stream.end()).to_string();
+            let end = self.model.offset(id, stream.end());
             all.push((json!({ "stream": stream.name, "head": true }), Ok(200), Some(end)));
         }
         eventually("all entries have reached their streams", async || {
@@ -253,7 +253,8 @@ impl Run {
                     result["status"] == expected.0 && code == expected.1,
                     "{expected:?}: {result}"
                 );
-                assert!(offset.iter().all(|end| result["offset"] == *end), "{offset:?}: {result}");
+                let end = result["offset"].as_str().map(OffsetToken::from);
+                assert!(offset.is_none() || end == *offset, "{offset:?}: {result}");
                 false
             });
             all.is_empty()
