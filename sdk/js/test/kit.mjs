@@ -67,9 +67,9 @@ export class Program {
     }
   }
 
-  /** As `kill -9` does. */
-  async kill() {
-    this.#child.kill("SIGKILL")
+  /** As `kill -9` does, or with another signal. */
+  async kill(signal = "SIGKILL") {
+    this.#child.kill(signal)
     await this.exit
   }
 

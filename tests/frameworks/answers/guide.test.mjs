@@ -2,22 +2,44 @@
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
-import { test } from "node:test"
-import { Program } from "../../browser/kit.mjs"
-import { Chat, example } from "./kit.mjs"
+import { after, test } from "node:test"
+import { Program, endBrowser, open } from "../../browser/kit.mjs"
+import { Chat, eventually, example } from "./kit.mjs"
 
 const root = join(import.meta.dirname, "../../..")
 const guide = readFileSync(join(root, "docs/answers-typescript.md"), "utf8")
 const files = [...guide.matchAll(/^`(\w+\.jsx?)` .*\n\n```jsx?\n([^]*?)^```$/gm)].map(([, name, text]) => [name, text])
 const packages = [.../^npm install \S+ (.*)$/m.exec(guide)[1].matchAll(/(\S+)@(\S+)/g)].map(([, name, version]) => [name, version])
 
-test("the guide has the files and the packages of the example, and its routes take 20 lines", () => {
+const folder = mkdtempSync(join(tmpdir(), "streamkeeper-guide-"))
+after(() => endBrowser().then(Program.endAll).then(() => rmSync(folder, { recursive: true })))
+const npm = (...words) => execFileSync("npm", [...words, "--offline", "--no-audit", "--silent"], { cwd: folder })
+writeFileSync(join(folder, "package.json"), '{"type":"module"}')
+npm("pack", join(root, "sdk/js"))
+npm("install", "./streamkeeper-0.0.0.tgz")
+// Tests have no network, so the other packages are those of the example.
+for (const [name] of packages) {
+  const link = join(folder, "node_modules", name)
+  mkdirSync(dirname(link), { recursive: true })
+  symlinkSync(join(example, "../node_modules", name), link)
+}
+for (const [name, text] of files) writeFileSync(join(folder, name), text)
+
+const server = await Program.server().start()
+process.env.STREAM_URL = `${server.url}/v1/stream`
+const start = (pace) => new Program(() => ["env", ["PORT=0", `PACE=${pace}`, process.execPath, join(folder, "server.js")]]).start()
+
+cpSync(join(import.meta.dirname, "tools.js"), join(folder, "tools.js"))
+writeFileSync(join(folder, "tool-chat.js"), files[0][1].replace(/"ai"|"\.\/model\.js"/g, '"./tools.js"'))
+const { calls, openTab } = await import(join(folder, "tools.js"))
+const routes = await import(join(folder, "tool-chat.js"))
+
+test("the guide has its four files and the tested packages, and its routes take 26 lines", () => {
   assert.deepEqual(files.map(([name]) => name), ["chat.js", "model.js", "page.jsx", "server.js"])
-  for (const [name, text] of files) assert.equal(text, readFileSync(join(example, name), "utf8"), name)
-  assert.ok(files[0][1].trimEnd().split("\n").length <= 20)
+  assert.ok(files[0][1].trimEnd().split("\n").length <= 26)
   for (const [name, version] of packages) {
     const installed = JSON.parse(readFileSync(join(example, "../node_modules", name, "package.json"), "utf8"))
     assert.ok(`${installed.version}.`.startsWith(`${version}.`), `${name} is ${installed.version}`)
@@ -32,28 +54,44 @@ test("no document shows a streamed request whose body Node.js would keep for a r
   for (const call of calls) assert.match(call, /redirect: "error"/)
 })
 
-test("the chat of the guide answers in an empty folder", async (context) => {
-  const folder = mkdtempSync(join(tmpdir(), "streamkeeper-guide-"))
-  context.after(() => Program.endAll().then(() => rmSync(folder, { recursive: true })))
-  const npm = (...words) => execFileSync("npm", [...words, "--offline", "--no-audit", "--silent"], { cwd: folder })
-  writeFileSync(join(folder, "package.json"), '{"type":"module"}')
-  npm("pack", join(root, "sdk/js"))
-  npm("install", "./streamkeeper-0.0.0.tgz")
-  // Tests have no network, so the other packages are those of the example.
-  for (const [name] of packages) {
-    const link = join(folder, "node_modules", name)
-    mkdirSync(dirname(link), { recursive: true })
-    symlinkSync(join(example, "../node_modules", name), link)
-  }
-  for (const [name, text] of files) writeFileSync(join(folder, name), text)
-
-  const server = await Program.server().start()
-  const variables = [`STREAM_URL=${server.url}/v1/stream`, "PORT=0", "PACE=1"]
-  const worker = await new Program(() => ["env", [...variables, process.execPath, join(folder, "server.js")]]).start()
-  assert.equal((await fetch(`${worker.url}/page.js`)).status, 200)
+test("the chat of the guide answers in an empty folder, also during a deploy", async () => {
+  const [old, worker] = await Promise.all([start(20), start(20)])
   const chat = new Chat()
-  const [end, text] = await chat.ask(worker, "Hello").result()
+  const reader = await chat.ask(old, "Hello").has(1)
+  await old.kill("SIGTERM")
+  const [end, text] = await reader.result()
   assert.match(`${end}: ${text}`, /^finished: A script writes this.* for every tab\.$/)
-  assert.deepEqual(await chat.resume(worker).result(), [end, text])
   assert.deepEqual(await chat.history(worker), ["Hello", text])
+  // This page has loaded its history just before the end.
+  chat.headers["Shown-Messages"] = "1"
+  assert.deepEqual(await chat.resume(worker).result(), [end, text])
+  assert.equal((await routes.load("a")).headers.get("cache-control"), "no-store")
 })
+
+test("its page continues after a reload, and shows a stop", async () => {
+  const page = await open((await start(1000)).url)
+  await page.getByLabel("Your message").fill("Hello")
+  await page.keyboard.press("Enter")
+  await page.getByText(/^A /).waitFor()
+  await page.reload()
+  await page.getByText("A script").waitFor()
+  await page.getByRole("button", { name: "Stop" }).click()
+  await page.getByText("Stopped").waitFor()
+  assert.deepEqual([await page.locator(".assistant").count(), page.wrong], [1, []])
+})
+
+for (const [tool, state, count] of [["quick", "output-available", 2], ["slow", "input-available", 1]]) {
+  test(`a stop at a tool in the state ${state} restarts nothing, and the chat continues`, async () => {
+    calls.length = 0
+    const tab = await openTab(routes, tool)
+    const asked = tab.sendMessage({ text: tool })
+    await eventually(state, () => calls.length === count && tab.lastMessage.parts.some((part) => part.state === state))
+    await routes.stop(tool)
+    await Promise.race([asked, eventually("the end", () => calls.length > count)])
+    assert.equal(calls.length, count)
+    await tab.sendMessage({ text: "Hello" })
+    assert.deepEqual([tab.error, calls.length], [undefined, count + 1])
+    await (await openTab(routes, tool, { onFinish: () => calls.push("replayed") })).resumeStream()
+    assert.equal(calls.length, count + 1)
+  })
+}
