@@ -9,6 +9,10 @@ use rand::rngs::StdRng;
 use crate::panics::panic_message;
 use crate::{ExitReason, Incident, Intensity, RestartPolicy, RestartWindow, Verdict};
 
+/// Number of restarts within a period that are counted, unless the policy allows more. Each takes
+/// 16 bytes.
+const COUNTED_RESTARTS: u32 = 100_000;
+
 #[derive(Debug)]
 pub(crate) struct History {
     window: RestartWindow,
@@ -20,8 +24,10 @@ pub(crate) struct History {
 
 impl History {
     pub(crate) fn new(policy: &dyn RestartPolicy) -> Self {
+        // `decide` may have a higher limit than `intensity`.
+        let Intensity { max_restarts, period } = Intensity::of(policy);
         Self {
-            window: RestartWindow::new(Intensity::of(policy)),
+            window: RestartWindow::new(Intensity::new(max_restarts.max(COUNTED_RESTARTS), period)),
             consecutive: 0,
             started: None,
             restarts: 0,
@@ -78,5 +84,31 @@ impl History {
         }
         self.last_exit = Some(exit.clone());
         verdict
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng;
+
+    use super::*;
+
+    struct Counting;
+
+    impl RestartPolicy for Counting {
+        fn decide(&self, incident: &Incident<'_>) -> Verdict {
+            Verdict::Restart { after: Duration::from_secs(incident.restarts_in_period.into()) }
+        }
+    }
+
+    #[test]
+    fn restarts_are_counted_beyond_the_intensity_up_to_a_limit() {
+        let (mut history, rng) = (History::new(&Counting), &mut StdRng::seed_from_u64(1));
+        for restarts in 0..COUNTED_RESTARTS + 2 {
+            let verdict =
+                history.decide(&Counting, "a", &mut ExitReason::Killed, Duration::ZERO, rng);
+            let after = Duration::from_secs(restarts.min(COUNTED_RESTARTS).into());
+            assert_eq!(verdict, Verdict::Restart { after });
+        }
     }
 }

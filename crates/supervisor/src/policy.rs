@@ -14,8 +14,8 @@ pub trait RestartPolicy: Send + Sync + 'static {
     /// Decides on one incident.
     fn decide(&self, incident: &Incident<'_>) -> Verdict;
 
-    /// The number of restarts, and the period, that the supervisor remembers for this policy. This
-    /// limits [`Incident::restarts_in_period`].
+    /// The period of [`Incident::restarts_in_period`]. Only [`decide`](Self::decide) enforces a
+    /// limit on restarts.
     fn intensity(&self) -> Intensity {
         Intensity::default()
     }
@@ -39,8 +39,8 @@ pub struct Incident<'a> {
     pub child: &'a str,
     /// The reason of the exit.
     pub exit: &'a ExitReason,
-    /// Earlier restarts within the policy's period, without this incident; at most the policy's
-    /// `max_restarts`.
+    /// Earlier restarts within the policy's period, without this incident. The count stops at
+    /// 100,000, or at the policy's `max_restarts` if that is higher.
     pub restarts_in_period: u32,
     /// Earlier restarts since the child last stayed up for a whole period. This is the attempt
     /// number for a backoff.

@@ -25,10 +25,11 @@ impl Slots {
         self.life.reply_when_closed(reply);
     }
 
-    /// Stops the children in reverse order and then fails, so that the parent decides.
-    pub(super) fn escalate(&mut self, index: usize, reason: &ExitReason) {
+    /// Stops the children in reverse order and then fails, so that the parent decides. `remark`
+    /// ends the text of the failure.
+    pub(super) fn escalate(&mut self, index: usize, reason: &ExitReason, remark: &str) {
         let key = self.slots[index].spec.id.clone();
-        let failure = ChildFailure::new(format_args!("child {key} was escalated: {reason}"));
+        let failure = ChildFailure::new(format!("child {key} was escalated: {reason}{remark}"));
         self.emit(ChildEvent::Escalated { key, reason: reason.clone() });
         self.close(None, Some(failure));
     }

@@ -226,7 +226,9 @@ async fn past_its_intensity_it_stops_its_children_in_reverse_and_fails() {
             inner.started(id, 2).await;
         }
     }
-    outer.seen("inner exited: failed: child c was escalated: panicked: on purpose", 1).await;
+    let failure = "inner exited: failed: child c was escalated: panicked: on purpose \
+                   (SupervisorFlags::intensity allows 2 restarts in 60s)";
+    outer.seen(failure, 1).await;
     outer.started("inner", 2).await;
     let lines = inner.lines();
     let escalated = lines.iter().position(|line| line == "c escalated: panicked: on purpose");
