@@ -4,20 +4,33 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use governor::clock::{Clock as _, DefaultClock};
-use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
+use governor::clock::Clock;
+use governor::middleware::NoOpMiddleware;
+use governor::state::keyed::HashMapStateStore;
+use governor::{Quota, RateLimiter};
 use http::HeaderValue;
 use streamkeeper_http::Denied;
+use tokio::time::Instant;
 
 /// Bytes are counted in units of this size, because the limiter's intervals are whole nanoseconds.
 const BYTE_STEP: u64 = 64;
 
 /// A rate limit.
 pub(super) struct RateLimit {
-    limiter: DefaultKeyedRateLimiter<RateKey>,
-    clock: DefaultClock,
+    limiter: RateLimiter<RateKey, HashMapStateStore<RateKey>, Uptime, NoOpMiddleware<Duration>>,
     policy: HeaderValue,
     refusals: metrics::Counter,
+}
+
+/// The time since a start by tokio's clock, which tests can advance.
+struct Uptime(Instant);
+
+impl Clock for Uptime {
+    type Instant = Duration;
+
+    fn now(&self) -> Duration {
+        self.0.elapsed()
+    }
 }
 
 /// The key under which requests are counted.
@@ -50,8 +63,7 @@ impl RateLimit {
 
     fn new(quota: Quota, policy: &str, refusals: metrics::Counter) -> Option<Self> {
         Some(Self {
-            limiter: RateLimiter::keyed(quota),
-            clock: DefaultClock::default(),
+            limiter: RateLimiter::hashmap_with_clock(quota, Uptime(Instant::now())),
             policy: HeaderValue::from_str(policy).ok()?,
             refusals,
         })
@@ -95,7 +107,7 @@ impl RateLimit {
         // can be. Allow it.
         let Ok(Err(denied)) = checked else { return Ok(()) };
         self.refusals.increment(1);
-        let retry_after: Duration = denied.wait_time_from(self.clock.now());
+        let retry_after: Duration = denied.wait_time_from(self.limiter.clock().now());
         Err(Denied::TooMany { retry_after, policy: self.policy.clone() })
     }
 
@@ -148,6 +160,15 @@ mod tests {
         let neighbour =
             (0..10).filter(|_| limit.check(None, address("2001:db8::2")).is_ok()).count();
         assert!(neighbour < 3, "one network has one quota");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_rate_is_the_same_after_50_days_and_10_years() {
+        let limit = RateLimit::requests(3).expect("a limit");
+        for seconds in [0, 50 * 86_400, 2, 3653 * 86_400, 2] {
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            assert_eq!((0..10).filter(|_| limit.check(None, None).is_ok()).count(), 3);
+        }
     }
 
     #[test]

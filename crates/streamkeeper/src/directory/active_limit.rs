@@ -1,6 +1,6 @@
 //! The limit on active streams, with a coarse clock that shows which actors are in use.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -11,7 +11,7 @@ pub(crate) struct ActiveLimit {
     actors: AtomicUsize,
     limit: usize,
     /// Time of the last sweep over the actors: milliseconds since the start, plus one.
-    now: AtomicU32,
+    now: AtomicU64,
     began: Instant,
     /// Whether a notification was sent that passivation has not processed yet.
     notified: AtomicBool,
@@ -23,7 +23,7 @@ impl ActiveLimit {
         Self {
             actors: AtomicUsize::new(0),
             limit,
-            now: AtomicU32::new(1),
+            now: AtomicU64::new(1),
             began: Instant::now(),
             notified: AtomicBool::new(false),
             exceeded: Notify::new(),
@@ -31,14 +31,14 @@ impl ActiveLimit {
     }
 
     /// Time of the last sweep.
-    pub(crate) fn now(&self) -> u32 {
+    pub(crate) fn now(&self) -> u64 {
         self.now.load(Ordering::Relaxed)
     }
 
     /// Advances the clock to the current time.
-    pub(crate) fn tick(&self) -> u32 {
+    pub(crate) fn tick(&self) -> u64 {
         let millis = self.began.elapsed().as_millis();
-        let now = u32::try_from(millis).unwrap_or(u32::MAX).saturating_add(1);
+        let now = u64::try_from(millis).unwrap_or(u64::MAX).saturating_add(1);
         self.now.fetch_max(now, Ordering::Relaxed).max(now)
     }
 
@@ -49,8 +49,8 @@ impl ActiveLimit {
         }
     }
 
-    pub(crate) fn decrease(&self, actors: usize) {
-        self.actors.fetch_sub(actors, Ordering::Relaxed);
+    pub(crate) fn decrement(&self) {
+        self.actors.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// Number of actors to stop. Includes a margin, so that the next sweep is not needed at once.

@@ -116,7 +116,7 @@ impl Slots {
     /// runs under the lock of a map shard, which avoids taking a lease on the actor.
     pub(crate) fn for_each_idle(&self, time: Duration, each: impl Fn(&Handle)) {
         let now = self.active.tick();
-        let millis = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
+        let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let is_idle = |handle: &Handle| now.saturating_sub(handle.used()) >= millis;
         self.for_each(usize::MAX, is_idle, each);
     }
@@ -155,8 +155,9 @@ impl Slots {
             Entry::Occupied(_) => None,
             Entry::Vacant(slot) => {
                 let generation = self.generations.fetch_add(1, Ordering::Relaxed);
-                slot.insert(Slot::new(generation));
+                // Counted before another thread can remove it.
                 self.active.increment();
+                slot.insert(Slot::new(generation));
                 Some(StreamKey { name: name.clone(), generation })
             }
         }
@@ -232,8 +233,7 @@ impl Slots {
     /// Removes the slot of an actor that has ended; `false` if it was removed already.
     pub(crate) fn remove(&self, key: &StreamKey) -> bool {
         let removed = self.slots.remove_if(&key.name, |_, slot| slot.generation == key.generation);
-        self.active.decrease(usize::from(removed.is_some()));
-        removed.is_some()
+        removed.inspect(|_| self.active.decrement()).is_some()
     }
 
     /// The keys of the streams that are `wanted`, in any state. `wanted` must not block: it runs
@@ -258,9 +258,11 @@ impl Slots {
 
     /// Removes all slots after the supervisor has ended with its streams.
     pub(crate) fn clear(&self) {
-        let before = self.slots.len();
-        self.slots.clear();
-        self.active.decrease(before);
+        // Counted one by one, because callers claim and remove slots meanwhile.
+        self.slots.retain(|_, _| {
+            self.active.decrement();
+            false
+        });
     }
 
     fn change(&self, key: &StreamKey, change: impl FnOnce(&mut Slot)) {
@@ -269,5 +271,28 @@ impl Slots {
         {
             change(&mut slot);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_count_stays_exact_while_slots_are_cleared() {
+        let slots = Slots::new(0, 1);
+        let name = StreamName::new("a").unwrap();
+        std::thread::scope(|threads| {
+            let caller = threads.spawn(|| {
+                for _ in 0..100_000 {
+                    slots.remove(&slots.claim(&name).unwrap());
+                    assert!(slots.active.excess() <= 1);
+                }
+            });
+            while !caller.is_finished() {
+                slots.clear();
+            }
+        });
+        assert_eq!(slots.active.excess(), 0);
     }
 }

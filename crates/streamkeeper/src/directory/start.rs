@@ -71,10 +71,15 @@ impl Claim {
         if state.is_none() && open == Open::Existing {
             return Err(CallError::NotFound);
         }
+        let supervisor = self.directory.supervisor()?;
+        // An escalation has removed the claim. An actor without a slot could run beside the next
+        // one, so the caller claims the name again.
+        if self.directory.slots.unsettled(&key).is_none() {
+            return Ok(());
+        }
         if state.is_some() {
             runtime.events.publish(SupervisionEvent::Woken { name: key.name.clone() });
         }
-        let supervisor = self.directory.supervisor()?;
         let spec = child::spec(&self.directory, key.clone(), state, open);
         supervisor.start_child(key, spec).await.map_err(|_| runtime.refusal())?;
         self.key = None;

@@ -54,10 +54,7 @@ impl Actor for Scheduler {
             None => Vec::new(),
         };
         let running = running.into_iter().map(|child| child.key).collect();
-        myself.send_interval(
-            retention.directory.runtime.config.retention_interval.max(MIN_INTERVAL),
-            || Message::Tick,
-        );
+        plan_tick(&myself, &retention);
         let queue =
             Queue::new(retention.directory.runtime.config.compaction_workers.max(1), running);
         Ok(State { retention, queue })
@@ -65,12 +62,13 @@ impl Actor for Scheduler {
 
     async fn handle(
         &self,
-        _: ActorRef<Message>,
+        myself: ActorRef<Message>,
         message: Message,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
             Message::Tick => {
+                plan_tick(&myself, &state.retention);
                 let due = state.due().await;
                 state.queue.add(due);
             }
@@ -88,6 +86,12 @@ impl Actor for Scheduler {
         state.start_workers().await;
         Ok(())
     }
+}
+
+/// Plans one tick at a time, so that those of a paused process are not all made up for.
+fn plan_tick(scheduler: &ActorRef<Message>, retention: &RetentionSystem) {
+    let interval = retention.directory.runtime.config.retention_interval;
+    scheduler.send_after(interval.max(MIN_INTERVAL), || Message::Tick);
 }
 
 impl State {

@@ -4,7 +4,7 @@
 //! are dropped, so each sender learns that its request was not processed.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::channel::mpsc;
 use streamkeeper_protocol::Timestamp;
@@ -25,7 +25,7 @@ pub(crate) struct Handle {
     views: LatestView,
     pending: Arc<Pool>,
     /// Time of the last lookup of the stream, on the directory's clock.
-    used: AtomicU32,
+    used: AtomicU64,
 }
 
 impl Handle {
@@ -35,7 +35,7 @@ impl Handle {
         views: LatestView,
         pending: Arc<Pool>,
     ) -> Self {
-        Self { mailbox, task, views, pending, used: AtomicU32::new(0) }
+        Self { mailbox, task, views, pending, used: AtomicU64::new(0) }
     }
 
     /// Adds a permit of the stream to that of the system.
@@ -108,7 +108,7 @@ impl Handle {
     }
 
     /// Records a lookup of the stream.
-    pub(crate) fn use_at(&self, now: u32) {
+    pub(crate) fn use_at(&self, now: u64) {
         // Usually the value is up to date; a write would invalidate the cache line of other cores.
         if self.used.load(Ordering::Relaxed) != now {
             self.used.store(now, Ordering::Relaxed);
@@ -116,7 +116,7 @@ impl Handle {
     }
 
     /// Time of the last lookup of the stream.
-    pub(crate) fn used(&self) -> u32 {
+    pub(crate) fn used(&self) -> u64 {
         self.used.load(Ordering::Relaxed)
     }
 }

@@ -2,8 +2,18 @@
 
 mod words;
 
+use std::time::Duration;
+
 pub(crate) use streamkeeper_testkit::faulty::{
     Fault, FaultyStorage as Scripted, ReadFault, kind, when,
 };
 pub(crate) use streamkeeper_testkit::{TestClock, eventually};
 pub(crate) use words::*;
+
+/// Uptimes: none, just before milliseconds exceed 32 bits, 50 days, and 10 years.
+pub(crate) const AGES: [Duration; 4] = [
+    Duration::ZERO,
+    Duration::from_millis((1 << 32) - 3000),
+    Duration::from_secs(50 * 86_400),
+    Duration::from_secs(3653 * 86_400),
+];

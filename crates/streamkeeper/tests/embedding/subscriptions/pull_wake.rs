@@ -43,8 +43,15 @@ async fn a_claim_needs_no_wake_event() {
 
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_crashes_loses_its_lease_and_another_is_woken() {
+    for age in crate::kit::AGES {
+        lose_a_lease(age).await;
+    }
+}
+
+async fn lose_a_lease(uptime: std::time::Duration) {
     let world = World::new().await;
     world.subscribe("s").await;
+    tokio::time::advance(uptime).await;
     world.create("e/a", "1").await;
     let crashed = world.claim("s", "w1").await.unwrap();
     let busy = world.claim("s", "w2").await.unwrap_err();
