@@ -1,6 +1,7 @@
 //! Handle to a system of streams, with its start and shutdown.
 
 mod admin;
+mod answers;
 mod builder;
 mod read;
 mod shutdown_guard;
@@ -19,6 +20,7 @@ pub use self::admin::observation::{
     Process, ProcessPage, QuarantinedStream, StreamActivity, StreamProcess, Tree,
 };
 pub use self::admin::retention::RetentionScheduler;
+pub use self::answers::{AnswerError, AnswerEvents, Answers};
 pub use self::builder::Builder;
 pub use self::read::follower::Follower;
 pub use self::read::group::{GROUP_PAGE_BYTES, GroupFollower, GroupUpdate};

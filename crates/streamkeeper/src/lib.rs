@@ -94,6 +94,7 @@
 //!
 //! * [`CreateRequest`]: content types, TTL, retention, forks. [`AppendRequest`]: producers, whose
 //!   retries are never written twice, sequence numbers, closing.
+//! * [`Answers`] keeps, resumes and stops the answers of language models.
 //! * Each operation has one error enum; [`Unavailable`] is common to all of them. Every error
 //!   reports whether it [is retryable](Unavailable::is_retryable) and whether the [outcome is
 //!   unknown](Unavailable::outcome_unknown).
@@ -142,13 +143,13 @@ pub use error::{
 pub use fork_sources::Relative;
 pub use fork_sources::{ForkPoint, ForkReference, ForkSources};
 pub use keeper::{
-    AckError, AddStreamsError, Builder, ClaimError, CreateSubscriptionError, CreatedSubscription,
-    EraseError, EraseReport, EraseRequest, Follower, ForkInfo, GROUP_PAGE_BYTES, GroupFollower,
-    GroupUpdate, LISTENER_BACKOFF, LISTENER_PAGE_BYTES, Listener, ListenerStatus, Listing,
-    LiveAppend, LiveAppendError, LiveWriter, MAX_DETAILS, NumberedOffset, PageReader, Process,
-    ProcessPage, ProducerInfo, QuarantinedStream, RawReader, RetentionScheduler, ShutdownGuard,
-    StreamActivity, StreamDetails, StreamProcess, Streamkeeper, SubscriptionError, Subscriptions,
-    Tree, Update,
+    AckError, AddStreamsError, AnswerError, AnswerEvents, Answers, Builder, ClaimError,
+    CreateSubscriptionError, CreatedSubscription, EraseError, EraseReport, EraseRequest, Follower,
+    ForkInfo, GROUP_PAGE_BYTES, GroupFollower, GroupUpdate, LISTENER_BACKOFF, LISTENER_PAGE_BYTES,
+    Listener, ListenerStatus, Listing, LiveAppend, LiveAppendError, LiveWriter, MAX_DETAILS,
+    NumberedOffset, PageReader, Process, ProcessPage, ProducerInfo, QuarantinedStream, RawReader,
+    RetentionScheduler, ShutdownGuard, StreamActivity, StreamDetails, StreamProcess, Streamkeeper,
+    SubscriptionError, Subscriptions, Tree, Update,
 };
 pub use message::{Message, Messages};
 pub use name::IntoStreamName;

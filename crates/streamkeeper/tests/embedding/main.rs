@@ -4,6 +4,7 @@
 
 mod kit;
 
+mod answers;
 mod api;
 mod clock_jumps;
 mod crashes;

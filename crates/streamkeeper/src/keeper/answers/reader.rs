@@ -1,0 +1,57 @@
+//! Serves a stored answer. The first client is served like all later ones.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use tokio::time::{Instant, sleep};
+
+use super::ending::{Ending, first_data};
+use super::error::{RETRY_PAUSE, RETRY_TIMEOUT};
+use super::stored::{PAGE_BYTES, StoredAnswer};
+use crate::{Page, ReadError, ReadFrom, Streamkeeper};
+
+/// Silence after which a reader ends the answer, because its writer is gone.
+const DEAD_AFTER: Duration = Duration::from_secs(20);
+/// Time between the deletion of an answer and the creation of the one that replaces it.
+const REPLACEMENT_TIME: Duration = Duration::from_millis(500);
+
+/// The body of a response of the type `text/event-stream`. A failure is reported by a last event.
+pub type AnswerEvents = BoxStream<'static, Result<Bytes, Infallible>>;
+
+pub(super) fn events(answer: StoredAnswer) -> AnswerEvents {
+    Box::pin(stream::unfold(Some((answer, ReadFrom::Start, None)), |state| async move {
+        let (answer, from, first) = state?;
+        let page = match next_page(&answer, from).await {
+            Ok(page) => page,
+            Err(ending) => return Some((Ok(ending.event(first.as_ref()).into()), None)),
+        };
+        let events = page.raw().concat();
+        let next = (answer, ReadFrom::At(page.next_offset), first.or_else(|| first_data(&events)));
+        Some((Ok(events.into()), (!page.closed).then_some(next)))
+    }))
+}
+
+/// Waits for events or the closure. Fails with the ending for a client that cannot get them.
+async fn next_page(answer: &StoredAnswer, from: ReadFrom) -> Result<Page, Ending> {
+    let (StoredAnswer { keeper, name }, began) = (answer, Instant::now());
+    while began.elapsed() < RETRY_TIMEOUT {
+        match keeper.read_live(name, from, PAGE_BYTES, DEAD_AFTER).await {
+            Ok(page) if page.closed || !page.chunks.is_empty() => return Ok(page),
+            // The next page has this event, or the data of a writer that was only slow. There is
+            // one attempt, so that a living writer comes first after an outage.
+            Ok(page) if !keeper.is_closing() => {
+                drop(answer.end(Ending::INTERRUPTED, Some(page.next_offset)).await);
+            }
+            Err(ReadError::NotFound | ReadError::Gone) => {
+                sleep(REPLACEMENT_TIME).await;
+                let successor = Streamkeeper { bound: None, ..keeper.clone() }.exists(name).await;
+                return Err(if successor == Ok(true) { Ending::REPLACED } else { Ending::LOST });
+            }
+            Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
+            _ => break,
+        }
+    }
+    Err(Ending::UNAVAILABLE)
+}
