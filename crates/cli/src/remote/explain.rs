@@ -272,7 +272,8 @@ impl From<ReadError> for Failure {
             ReadError::Deleted { context } => Self::new(
                 Code::NotFound,
                 format!(
-                    "{}: the stream was deleted, or the offset belongs to an earlier stream with this name. \
+                    "{}: the stream was deleted, or the offset belongs to an earlier stream with this name, \
+                     or to data that was lost when the server was restored from a backup or an archive. \
                      Without an offset, an existing stream is read from its beginning.",
                     context.url
                 ),

@@ -30,8 +30,9 @@ pub enum ReadError {
         /// The failed request.
         context: RequestContext,
     },
-    /// The stream was deleted, and only its forks still use its data.
-    #[error("{context}: the stream was deleted")]
+    /// The stream was deleted, and only its forks still use its data. Or the offset belongs to an
+    /// earlier stream of the name, or to data that a restore has lost.
+    #[error("{context}: the stream was deleted, or a restore has lost the data at the offset")]
     Deleted {
         /// The failed request.
         context: RequestContext,

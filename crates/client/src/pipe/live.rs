@@ -57,6 +57,8 @@ impl Stream {
     /// append with [`AppendError::OffsetMismatch`]. Needs a server with live appends, and a
     /// transport with [`send_live`](crate::Transport::send_live).
     ///
+    /// Data that a trim or retention has removed meanwhile is recognized by its length alone.
+    ///
     /// The live append is [bound](Self::bind) to the stream that has the name when it begins.
     ///
     /// ```
@@ -81,8 +83,7 @@ impl Stream {
     /// # Errors
     ///
     /// The stream does not exist, is closed or replaced, another client appends to it, or a request
-    /// failed. After a lost connection, a trim of unconfirmed data is an error with the code
-    /// `offset_trimmed`.
+    /// failed.
     pub async fn append_live(
         &self,
         input: impl Pieces<Item = Bytes>,
@@ -262,8 +263,13 @@ impl LiveAppend {
     /// Reads which part of the unconfirmed data the stream has.
     async fn find_stored(&mut self) -> Result<(), AppendError> {
         loop {
-            let page = self.stream.read(self.stored.next_offset.clone()).await;
-            let page = page.map_err(|error| self.unreadable(error))?;
+            let page = match self.stream.read(self.stored.next_offset.clone()).await {
+                Err(ReadError::Gone { earliest, .. }) => {
+                    self.confirm_trimmed(earliest)?;
+                    continue;
+                }
+                page => page.map_err(|error| self.unreadable(error))?,
+            };
             let data = if self.unconfirmed.is_json {
                 lines(&page.data).map_err(|error| self.undecided(error))?
             } else {
@@ -280,6 +286,20 @@ impl LiveAppend {
                 return Ok(());
             }
         }
+    }
+
+    /// Confirms the data before the earliest offset, unless it is more than was sent.
+    fn confirm_trimmed(&mut self, earliest: StreamOffset) -> Result<(), AppendError> {
+        let position = |at: &StreamOffset| Some(at.as_str().parse::<Offset>().ok()?.position());
+        let ends = position(&self.stored.next_offset).zip(position(&earliest));
+        let length = ends.map_or(0, |(start, end)| end.saturating_sub(start));
+        if length == 0 || length > self.unconfirmed.len() as u64 {
+            let context = self.stream.call(Method::POST).context();
+            return Err(AppendError::OffsetMismatch { context, next_offset: None });
+        }
+        self.stored.bytes += self.unconfirmed.confirm_first(length) as u64;
+        self.stored.next_offset = earliest;
+        Ok(())
     }
 
     /// Returns `Replaced` for an error that a later stream of the name explains. Servers without
@@ -309,13 +329,6 @@ impl LiveAppend {
             ReadError::Request(error) => error.into(),
             ReadError::NotFound { context } => AppendError::NotFound { context },
             ReadError::Deleted { context } => AppendError::Deleted { context },
-            ReadError::Gone { context, .. } => AppendError::Request(RequestError::Server {
-                context,
-                status: StatusCode::GONE,
-                code: Some("offset_trimmed".to_owned()),
-                detail: "the connection was lost, and a trim has removed the data that shows how much is stored".to_owned(),
-                outcome_unknown: true,
-            }),
             error => self.undecided(error),
         }
     }

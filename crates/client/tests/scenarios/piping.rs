@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
-use streamkeeper_client::{
-    AppendError, LiveAppendError, LiveAppended, RequestError, Stream, WriterError,
-};
+use streamkeeper_client::{AppendError, LiveAppendError, LiveAppended, Stream, WriterError};
 use streamkeeper_testkit::spawn;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Notify;
@@ -133,33 +131,58 @@ async fn a_live_append_names_the_replacement_of_its_stream() {
     assert_eq!(bench.content("a").await, "new");
 }
 
+/// Appends three lines. The first request is lost, and `meanwhile` runs before the client looks at
+/// the stream.
+async fn with_lost_request(
+    bench: &Bench,
+    content_type: &str,
+    meanwhile: impl Future<Output = ()>,
+) -> Result<LiveAppended, LiveAppendError> {
+    let stream = bench.stream("a", content_type).await;
+    let gate = Arc::new(Notify::new());
+    bench.proxy.script("POST", &[Fault::Drop]);
+    bench.proxy.script("GET", &[Fault::Hold(gate.clone())]);
+    let (input, appending) = live(stream, "1\n2\n3\n");
+    while !bench.proxy.is_done() {
+        tokio::task::yield_now().await;
+    }
+    meanwhile.await;
+    drop(input);
+    gate.notify_one();
+    appending.await.unwrap()
+}
+
 #[tokio::test]
-async fn a_live_append_names_a_trim_or_a_replacement_during_a_lost_connection() {
-    for is_replaced in [false, true] {
+async fn a_live_append_names_a_replacement_during_a_lost_connection() {
+    let bench = Bench::start().await;
+    let appended = with_lost_request(&bench, "text/plain", bench.replace("a", "1\n")).await;
+    assert!(matches!(appended.unwrap_err().error, AppendError::Replaced { .. }));
+}
+
+#[tokio::test]
+async fn a_live_append_continues_after_a_trim_unless_the_data_is_not_its_own() {
+    for (content_type, trimmed, kept, expected) in [
+        ("text/plain", "1\n", Some("2\n"), Some("2\n3\n")),
+        ("text/plain", "1\n2\n", None, Some("3\n")),
+        ("application/json", "1", Some("2"), Some("[2,3]")),
+        ("text/plain", "1\n", Some("x\n"), None),
+        ("text/plain", "more than was sent", None, None),
+    ] {
         let bench = Bench::start().await;
-        let stream = bench.stream("a", "text/plain").await;
-        let gate = Arc::new(Notify::new());
-        bench.proxy.script("POST", &[Fault::Drop]);
-        bench.proxy.script("GET", &[Fault::Hold(gate.clone())]);
-        let (_input, appending) = live(stream, "words");
-        while !bench.proxy.is_done() {
-            tokio::task::yield_now().await;
-        }
-        // As if the lost request had been executed.
-        bench.direct.stream("a").append("words").await.unwrap();
-        if is_replaced {
-            bench.replace("a", "words").await
-        } else {
-            drop(bench.direct.stream("a").trim("now").await.unwrap())
-        }
-        gate.notify_one();
-        let failed = appending.await.unwrap().unwrap_err();
-        match &failed.error {
-            AppendError::Replaced { .. } => assert!(is_replaced),
-            AppendError::Request(RequestError::Server { code: Some(code), .. }) => {
-                assert!(!is_replaced && code == "offset_trimmed" && failed.error.outcome_unknown());
+        let stream = bench.direct.stream("a");
+        let meanwhile = async {
+            stream.append(trimmed).await.unwrap();
+            stream.trim("now").await.unwrap();
+            if let Some(kept) = kept {
+                stream.append(kept).await.unwrap();
             }
-            _ => panic!("{failed}"),
+        };
+        let appended = with_lost_request(&bench, content_type, meanwhile).await;
+        if let Some(expected) = expected {
+            assert_eq!(appended.unwrap().bytes, 6);
+            assert_eq!(bench.content("a").await, expected);
+        } else {
+            assert!(matches!(appended.unwrap_err().error, AppendError::OffsetMismatch { .. }));
         }
     }
 }
