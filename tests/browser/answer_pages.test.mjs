@@ -121,3 +121,62 @@ test("terminal colours are shown as colours, and other sequences are left out", 
   await everyLook(page, "stream-log")
   await sound(page)
 })
+
+test("a page waits for its build, overwrites progress lines, and ends without the form", async () => {
+  const stream = new Stream(server, "builds/8")
+  const page = await open(stream.page, { expected: /404/ })
+  await page.getByRole("heading", { name: "No such stream" }).waitFor()
+  await stream.create("text/plain")
+  const text = () => page.locator("#messages pre.text").textContent()
+  let done = ""
+  for (const [piece, shown] of [
+    ["get 10%\rget 50%\r", "get 50%"],
+    ["\x1b[32mget 100%\x1b[m\r", "get 100%"],
+    ["\nwindows\r\n", "get 100%\nwindows\n"],
+    ["abc\x1b[1mdef\x1b[m", "abcdef"],
+    ["\rwxyz\n", "wxyzef\n"],
+    ["a long state", "a long state"],
+    ["\r\x1b[Kshort |\b/", "short /"],
+    ["\x1b[2K\x1b[1G🙂\rx\n", "x \n"],
+    [`${"step\r".repeat(5000)}done\n`, "done\n"],
+  ]) {
+    await stream.append(piece)
+    await until(page, "the text", text, done + shown)
+    if (shown.endsWith("\n")) done += shown
+  }
+  await page.reload()
+  await until(page, "the text after a reload", text, done)
+  await stream.close()
+  await page.getByText("nothing can be appended").waitFor()
+  assert.equal(await page.locator("form#append").count(), 0)
+  assert.deepEqual(page.wrong, [])
+})
+
+test("a history is a conversation, and its content stays text", async () => {
+  const stream = new Stream(server, "chats/7/history")
+  const say = (role, text, ...before) => ({ id: text, role, parts: [...before, { type: "text", text }] })
+  const add = (record) => stream.append(JSON.stringify(record))
+  const tool = { type: "tool-weather", state: "output-available", input: { city: "Oslo" }, output: "<img src=x>" }
+  await stream.create("application/json")
+  await add({ from: 0, messages: [{ role: "user", content: "Is it <b>cold</b> in Oslo?" }, say("assistant", "No idea.")] })
+  const page = await open(stream.page)
+  const texts = () => page.locator(".turn > pre").allTextContents().then((all) => all.join("|"))
+  await until(page, "messages", texts, "Is it <b>cold</b> in Oslo?|No idea.")
+  await add({ from: 1, messages: [], run: "r1" })
+  await page.getByRole("link", { name: "being written" }).waitFor()
+  const answer = say("assistant", "Yes, it is", { type: "step-start" }, { type: "reasoning", text: "I look it up." }, tool)
+  await add({ from: 1, messages: [answer], end: "r1", how: "stopped" })
+  await add({ from: 2, messages: [say("user", "And tomorrow?")], run: "r2" })
+  await until(page, "messages", texts, "Is it <b>cold</b> in Oslo?|I look it up.|Yes, it is|And tomorrow?")
+  await page.getByText("Answer: stopped").waitFor()
+  await page.getByText("Tool: weather").click()
+  assert.equal(await page.locator("#messages b, #messages img").count(), 0)
+  await everyLook(page, "stream-chat")
+
+  await add({ from: 0, messages: [...Array(600).keys(), null, { parts: [null], role: 1 }] })
+  await page.getByText("Older messages are not shown").waitFor()
+  assert.equal(await page.locator(".turn").count(), 500)
+  await add({ price: 7 })
+  await page.waitForURL(/view=json/)
+  assert.deepEqual(page.wrong, [])
+})

@@ -317,11 +317,12 @@ test("a visitor with a key signs in", async () => {
 
 test("a visitor without a script is told where the stream is", async () => {
   const stream = new Stream(server, "plain")
-  await stream.create("text/plain", "no script needed")
+  await stream.create("text/plain", "größe ✓")
   const context = await (await browser()).newContext({ javaScriptEnabled: false })
   const page = await context.newPage()
   await page.goto(stream.page)
   assert.match(await page.locator("noscript").innerHTML(), /needs JavaScript/)
   await page.getByRole("link", { name: "Raw" }).click()
-  await page.getByText("no script needed").waitFor()
+  await page.getByText("größe ✓").waitFor()
+  assert.equal((await fetch(stream.url)).headers.get("content-type"), "text/plain")
 })

@@ -1,13 +1,18 @@
-// Creates the stream that this page was opened for, and shows it.
+// Waits for the stream that this page was opened for, or creates it, and shows it.
+
+import { reloadWhenCreated } from "./waiting.js"
+
+const { url } = document.getElementById("missing").dataset
+reloadWhenCreated(url)
 
 const form = document.getElementById("create")
 const answer = document.getElementById("answer")
 
-form.addEventListener("submit", async (event) => {
+form?.addEventListener("submit", async (event) => {
   event.preventDefault()
   const type = document.getElementById("type").value
   try {
-    const response = await fetch(form.dataset.url, { method: "PUT", headers: { "content-type": type } })
+    const response = await fetch(url, { method: "PUT", headers: { "content-type": type } })
     if (!response.ok) throw new Error((await response.json()).detail)
     location.reload()
   } catch (error) {

@@ -4,12 +4,14 @@
 import "./append.js"
 import "./offsets.js"
 import { Answer, partsOf } from "./answer.js"
+import { Conversation } from "./conversation.js"
 import { Events } from "./events.js"
 import { measure } from "./facts.js"
 import { hex, hexColumns } from "./hex.js"
 import { Values, coloured, pretty } from "./json.js"
 import { Terminal } from "./terminal.js"
 import { MOST_TEXT, textView } from "./text.js"
+import { reloadWhenCreated } from "./waiting.js"
 
 const page = document.getElementById("stream")
 const { url, type, mode, query } = page.dataset
@@ -22,6 +24,8 @@ const target = query ? `${url}?${query}` : url
 
 /** Bytes that are shown of each message. */
 const SHOWN_BYTES = 20 * 1024
+/** Bytes of the largest record of a conversation. */
+const RECORD_BYTES = 16 * 1024 * 1024
 /** Characters of a JSON message in the list. */
 const LINE = 300
 /** Messages that the page holds. */
@@ -37,7 +41,7 @@ let upToDate = false
 /** Whether the oldest messages are removed: the page follows the stream, or its address has no offset. */
 let rolls = "recent" in page.dataset
 /** Messages are listed newest first, except text, and pages that begin at an offset. */
-const newestFirst = rolls && mode !== "text" && mode !== "answer"
+const newestFirst = rolls && !["text", "answer", "chat"].includes(mode)
 messages.classList.toggle("newest-first", newestFirst)
 let closed = false
 let paused = false
@@ -224,6 +228,26 @@ const views = {
       }
     })
   },
+  chat() {
+    const conversation = new Conversation(messages.appendChild(element("div", "conversation")))
+    let next
+    let values
+    return {
+      begin(start) {
+        next = start
+        values = new Values(RECORD_BYTES)
+      },
+      add: (piece) => show(() => {
+        for (const { bytes, length } of values.feed(piece)) {
+          const isHistory = length === bytes.length && conversation.apply(new TextDecoder().decode(bytes))
+          if (!isHistory) return location.replace(page.querySelector('[data-view="json"]').href)
+          next += BigInt(length) + 1n
+        }
+      }),
+      isFull: () => false,
+      resume: () => next,
+    }
+  },
   text() {
     const [decoder, terminal] = [new TextDecoder(), new Terminal()]
     return growingText("text", (piece) => terminal.elements(decoder.decode(piece, { stream: true })))
@@ -356,7 +380,7 @@ async function refused(response) {
   if (problem.code === "offset_stale" && "recent" in page.dataset) location.reload()
   if (response.status === 404) {
     status("Deleted", "ended")
-    setTimeout(awaitReturn, LONGEST_WAIT)
+    reloadWhenCreated(target)
     throw new Stop("refused")
   }
   if (response.status < 500 && response.status !== 429) {
@@ -364,13 +388,6 @@ async function refused(response) {
     throw new Stop("refused")
   }
   throw new Error(problem.detail ?? `${response.status}`)
-}
-
-/** Shows the stream again after it was created again. */
-async function awaitReturn() {
-  const response = document.hidden ? null : await fetch(target, { method: "HEAD", cache: "no-store" }).catch(() => null)
-  if (response?.ok) location.reload()
-  else setTimeout(awaitReturn, LONGEST_WAIT)
 }
 
 const pauseButton = by("pause")
@@ -396,6 +413,8 @@ async function follow() {
   if (closed) {
     status("Closed", "ended")
     pauseButton.hidden = true
+    by("append")?.remove()
+    by("closed").hidden = false
   }
 }
 

@@ -1,7 +1,9 @@
-// Shows the colour codes of a terminal as colours. Other escape sequences are left out. All text stays text.
+// Shows the colours and the progress lines of a terminal. Other escape sequences are left out. All text stays text.
 
-/** A control sequence with its parameters and its final byte, a command such as a title or a link, or a short sequence. */
-const SEQUENCE = /\x1b(?:\[([0-?]*)[ -/]*([@-~])|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[ -/]+[0-~]|[0-Z\\^-~])/g
+import { Line } from "./line.js"
+
+/** A return, a backspace, a control sequence with its parameters and final byte, a command such as a title, or a short sequence. */
+const SEQUENCE = /[\r\x08]|\x1b(?:\[([0-?]*)[ -/]*([@-~])|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[ -/]+[0-~]|[0-Z\\^-~])/g
 /** The beginning of a sequence at the end of a piece. */
 const UNFINISHED = /\x1b(?:\[[0-?]{0,64}|\][^\x07\x1b\n]{0,2048}\x1b?|[ -/])?$/
 
@@ -27,30 +29,58 @@ function numbered(number) {
   return exact([36, 6, 1].map((unit) => Math.floor((number - 16) / unit) % 6).map((level) => level && 55 + 40 * level))
 }
 
-/** Makes elements of a text that arrives in pieces. */
+function styled({ text, style }) {
+  if (Object.keys(style).length === 0) return text
+  const element = document.createElement("span")
+  Object.assign(element.style, style)
+  element.textContent = text
+  return element
+}
+
+/** Makes elements of a text that arrives in pieces. A number among them takes back that many characters. */
 export class Terminal {
   #style = {}
+  #line = new Line()
   #unfinished = "";
 
   *elements(piece) {
     const all = this.#unfinished + piece
     this.#unfinished = all.match(UNFINISHED)?.[0] ?? ""
-    const text = all.slice(0, all.length - this.#unfinished.length)
+    const text = all.slice(0, all.length - this.#unfinished.length).replaceAll("\r\n", "\n")
     let end = 0
-    for (const { 0: sequence, 1: parameters, 2: command, index } of text.matchAll(SEQUENCE)) {
-      if (index > end) yield this.#styled(text.slice(end, index))
-      if (command === "m") this.#select(parameters.replaceAll(":2::", ":2:").split(/[;:]/).map(Number))
+    for (const { 0: sequence, 1: parameters = "", 2: command, index } of text.matchAll(SEQUENCE)) {
+      yield* this.#write(text.slice(end, index))
+      this.#control(command ?? sequence, parameters)
       end = index + sequence.length
     }
-    if (text.length > end) yield this.#styled(text.slice(end))
+    yield* this.#write(text.slice(end))
+    yield* this.#changes()
   }
 
-  #styled(text) {
-    if (Object.keys(this.#style).length === 0) return text
-    const element = document.createElement("span")
-    Object.assign(element.style, this.#style)
-    element.textContent = text
-    return element
+  *#write(text) {
+    const style = { ...this.#style }
+    const [first, last] = [text.indexOf("\n"), text.lastIndexOf("\n") + 1]
+    if (text && first !== 0) this.#line.write(first < 0 ? text : text.slice(0, first), style)
+    if (first < 0 && !this.#line.isFull) return
+    yield* this.#changes()
+    this.#line = new Line()
+    if (first < 0) return
+    yield styled({ text: text.slice(first, last), style })
+    yield* this.#write(text.slice(last))
+  }
+
+  *#changes() {
+    const { removed, added } = this.#line.changes()
+    if (removed > 0) yield removed
+    yield* added.map(styled)
+  }
+
+  #control(command, parameters) {
+    const [line, number] = [this.#line, Number(parameters) || 0]
+    if (command === "m") this.#select(parameters.replaceAll(":2::", ":2:").split(/[;:]/).map(Number))
+    else if (command === "\r" || command === "G") line.column = number - 1
+    else if (command === "\b" || command === "D") line.column -= number || 1
+    else if (command === "K") line.erase(number === 0 ? line.column : 0)
   }
 
   #select(codes) {

@@ -8,25 +8,20 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 
 use crate::layout;
 
+macro_rules! files {
+    ($($kind:literal: $($name:literal)+;)+) => {
+        &[$($(($name, $kind, include_str!(concat!("../assets/", $name))),)+)+]
+    };
+}
+
 /// Name, content type and content of each file.
-const FILES: &[(&str, &str, &str)] = &[
-    ("style.css", "text/css; charset=utf-8", include_str!("../assets/style.css")),
-    ("home.js", "text/javascript; charset=utf-8", include_str!("../assets/home.js")),
-    ("missing.js", "text/javascript; charset=utf-8", include_str!("../assets/missing.js")),
-    ("stream.js", "text/javascript; charset=utf-8", include_str!("../assets/stream.js")),
-    ("append.js", "text/javascript; charset=utf-8", include_str!("../assets/append.js")),
-    ("observer.js", "text/javascript; charset=utf-8", include_str!("../assets/observer.js")),
-    ("chart.js", "text/javascript; charset=utf-8", include_str!("../assets/chart.js")),
-    ("json.js", "text/javascript; charset=utf-8", include_str!("../assets/json.js")),
-    ("offsets.js", "text/javascript; charset=utf-8", include_str!("../assets/offsets.js")),
-    ("hex.js", "text/javascript; charset=utf-8", include_str!("../assets/hex.js")),
-    ("text.js", "text/javascript; charset=utf-8", include_str!("../assets/text.js")),
-    ("terminal.js", "text/javascript; charset=utf-8", include_str!("../assets/terminal.js")),
-    ("events.js", "text/javascript; charset=utf-8", include_str!("../assets/events.js")),
-    ("answer.js", "text/javascript; charset=utf-8", include_str!("../assets/answer.js")),
-    ("facts.js", "text/javascript; charset=utf-8", include_str!("../assets/facts.js")),
-    ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
-];
+const FILES: &[(&str, &str, &str)] = files! {
+    "image/svg+xml": "icon.svg";
+    "text/css; charset=utf-8": "style.css";
+    "text/javascript; charset=utf-8": "answer.js" "append.js" "chart.js" "conversation.js"
+        "events.js" "facts.js" "hex.js" "home.js" "json.js" "line.js" "missing.js" "observer.js"
+        "offsets.js" "stream.js" "terminal.js" "text.js" "waiting.js";
+};
 
 /// `GET /assets/{file}`.
 pub(crate) async fn serve(Path(file): Path<String>, request: HeaderMap) -> Response {

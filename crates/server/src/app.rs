@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use axum::Router;
 use axum::body::Body;
 use futures::FutureExt;
-use http::header::{ACCEPT, HeaderName, HeaderValue};
+use http::header::{ACCEPT, CONTENT_TYPE, HeaderName, HeaderValue, UPGRADE_INSECURE_REQUESTS};
 use http::{Method, Request, Response};
 use hyper::body::Incoming;
 use streamkeeper_http::{ResponseFuture, StreamService};
@@ -125,6 +125,9 @@ fn serve(
     let streams = &base.streams;
     let may_be_page = matches!(base.shared_with, Some(SharedRoutes::Pages))
         && matches!(*request.method(), Method::GET | Method::HEAD);
+    // Some HTTP libraries accept HTML, too. Only browsers send this header.
+    let is_shown =
+        asks_for_page(&request) && request.headers().contains_key(UPGRADE_INSECURE_REQUESTS);
     let answer = match node {
         Some(node) => {
             let (node, streams) = (node.clone(), streams.clone());
@@ -136,16 +139,30 @@ fn serve(
         }
         None => streams.serve(request),
     };
-    if !may_be_page {
+    if !may_be_page && !is_shown {
         return answer;
     }
     let answer = async move {
         let Ok(mut response) = answer.await;
         // A cache must not answer a browser that opens the page with the data of the stream.
         streamkeeper_http::add_vary(response.headers_mut(), "Accept");
+        if is_shown && let Some(content_type) = response.headers_mut().get_mut(CONTENT_TYPE) {
+            declare_utf8(content_type);
+        }
         response
     };
     answer.boxed().into()
+}
+
+/// Adds the charset to a text type without parameters, which a browser would show as windows-1252.
+fn declare_utf8(content_type: &mut HeaderValue) {
+    let text = content_type.to_str().unwrap_or_default();
+    // HTML and XML can name their charset themselves.
+    let names_it = text.contains(';') || ["text/html", "text/xml"].contains(&text);
+    let is_plain = text.starts_with("text/") && !names_it;
+    if is_plain && let Ok(declared) = format!("{text}; charset=utf-8").parse() {
+        *content_type = declared;
+    }
 }
 
 #[cfg(test)]

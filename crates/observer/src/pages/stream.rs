@@ -17,7 +17,7 @@ use crate::{Wish, format, sign_in};
 /// The bytes shown from the end of a stream, unless the URL gives an offset.
 const RECENT_BYTES: u64 = 64 << 10;
 
-/// The same for an answer, whose events are much larger than its text.
+/// The same for an answer or a chat, whose data is much larger than its text.
 const ANSWER_BYTES: u64 = 16 << 20;
 
 /// Parameters of the page itself; all others are credentials of the visitor and are passed on to
@@ -86,11 +86,11 @@ async fn missing(site: &Site, request: &Parts, name: &StreamName, full: &StreamN
     let may_create = site.gate.admit(request, Wish::Create(full)).await.is_ok();
     let url = format!("{root}{}/{}", site.streams, format::path(name));
     let content = html! {
-        section.narrow {
+        section.narrow id="missing" data-url={ (url) (credentials(request)) } {
             h1 { "No such stream" }
-            p { code { (name) } " does not exist." }
+            p { code { (name) } " does not exist. This page shows it as soon as it is created." }
             @if may_create {
-                form id="create" data-url=(url) {
+                form id="create" {
                     label for="type" { "Create it with the content type" }
                     div.row {
                         select id="type" {
@@ -104,7 +104,7 @@ async fn missing(site: &Site, request: &Parts, name: &StreamName, full: &StreamN
             p { a href={ (root) "./" } { "Home" } }
         }
     };
-    let script = may_create.then_some("missing.js");
+    let script = Some("missing.js");
     let page = Page { root: &root, title: "No such stream", script, navigation: html! {}, content };
     let mut response = page.render();
     *response.status_mut() = StatusCode::NOT_FOUND;
@@ -126,18 +126,18 @@ impl View<'_> {
         let kind = stream.content_type.as_str();
         let mode = self.mode();
         // As the script lists them.
-        let is_text = ["text", "answer"].contains(&mode);
+        let is_text = ["text", "answer", "chat"].contains(&mode);
         let has_filter = ["json", "events"].contains(&mode);
         let newest_first = !is_text && self.parameter("offset").is_none();
         let url = format!("{}{}/{}", self.root, self.site.streams, format::path(name));
         html! {
             div.stream data-url=(url) data-type=(kind) data-mode=(mode) data-offset=(self.start())
-                data-query=(self.query_without(OWN)) data-earliest=(stream.earliest_offset.position()) data-recent[self.parameter("offset").is_none()]
+                data-query=(query_without(self.request, OWN)) data-earliest=(stream.earliest_offset.position()) data-recent[self.parameter("offset").is_none()]
                 data-folded[stream.folded] id="stream" {
                 div.title {
                     h1 { (name) }
                     p.status role="status" id="status" { "Connecting" }
-                    a.button id="newest" href={ "?" (self.query_without(&["offset"])) } { "Newest" }
+                    a.button id="newest" href={ "?" (query_without(self.request, &["offset"])) } { "Newest" }
                 }
                 dl.facts {
                     div { dt { "Type" } dd { (kind) } }
@@ -164,7 +164,7 @@ impl View<'_> {
                         button type="button" id="pause" aria-pressed="false" { "Pause" }
                         button type="button" id="share" { "Copy link" }
                         button type="button" id="show-code" aria-expanded="false" aria-controls="code" { "QR code" }
-                        a.button href={ (url) (self.raw_query()) } { "Raw" }
+                        a.button href={ (url) (credentials(self.request)) } { "Raw" }
                     }
                 }
                 figure.code id="code" hidden {
@@ -200,7 +200,8 @@ impl View<'_> {
         let kind = &self.stream.content_type;
         let takes_file = !self.is_text() && !kind.is_json();
         html! {
-            @if self.may_append {
+            // Other JSON than a record would break the chat.
+            @if self.may_append && self.mode() != "chat" {
                 form.append id="append" {
                     label for="text" { "Append " (kind) }
                     div.row {
@@ -213,9 +214,8 @@ impl View<'_> {
                     }
                     output id="answer" for="text" role="status" {}
                 }
-            } @else if self.stream.closed {
-                p.muted { "The stream is closed: nothing can be appended any more." }
             }
+            p.muted id="closed" hidden[!self.stream.closed] { "The stream is closed: nothing can be appended any more." }
         }
     }
 
@@ -226,20 +226,14 @@ impl View<'_> {
                 .contains(&essence.as_str())
     }
 
-    fn is_events(&self) -> bool {
-        self.stream.content_type.essence() == "text/event-stream"
-    }
-
-    fn is_image(&self) -> bool {
-        self.stream.content_type.essence().starts_with("image/")
-    }
-
     fn views(&self) -> &'static [(&'static str, &'static str)] {
-        if self.stream.content_type.is_json() {
+        if self.stream.content_type.is_json() && self.name.as_str().ends_with("/history") {
+            &[("chat", "Chat"), ("json", "JSON"), ("text", "Text"), ("hex", "Hex")]
+        } else if self.stream.content_type.is_json() {
             &[("json", "JSON"), ("text", "Text"), ("hex", "Hex")]
-        } else if self.is_events() {
+        } else if self.stream.content_type.essence() == "text/event-stream" {
             &[("answer", "Answer"), ("events", "Events"), ("text", "Text"), ("hex", "Hex")]
-        } else if self.is_image() {
+        } else if self.stream.content_type.essence().starts_with("image/") {
             &[("image", "Image"), ("hex", "Hex")]
         } else {
             &[("text", "Text"), ("hex", "Hex")]
@@ -251,14 +245,8 @@ impl View<'_> {
         let views = self.views();
         let asked = self.parameter("view");
         let found = views.iter().find(|(value, _)| Some(*value) == asked.as_deref());
-        match found {
-            Some((value, _)) => value,
-            None if self.stream.content_type.is_json() => "json",
-            None if self.is_events() => "answer",
-            None if self.is_image() => "image",
-            None if self.is_text() => "text",
-            None => "hex",
-        }
+        let is_binary = views[0].0 == "text" && !self.is_text();
+        found.map_or(if is_binary { "hex" } else { views[0].0 }, |(value, _)| value)
     }
 
     /// Returns the offset at which the page begins.
@@ -268,7 +256,8 @@ impl View<'_> {
             Some("now") => *next_offset,
             Some("-1") => *earliest_offset,
             given => given.and_then(|given| given.parse().ok()).unwrap_or_else(|| {
-                let bytes = if self.mode() == "answer" { ANSWER_BYTES } else { RECENT_BYTES };
+                let is_long = ["answer", "chat"].contains(&self.mode());
+                let bytes = if is_long { ANSWER_BYTES } else { RECENT_BYTES };
                 let recent = next_offset.position().saturating_sub(bytes);
                 Offset::new(recent.max(earliest_offset.position()))
             }),
@@ -279,25 +268,25 @@ impl View<'_> {
         parameter(self.request, name)
     }
 
-    /// Returns the query of this page without some parameters.
-    fn query_without(&self, names: &[&str]) -> String {
-        let query = self.request.uri.query().unwrap_or_default();
-        let kept =
-            form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| !names.contains(&&**key));
-        form_urlencoded::Serializer::new(String::new()).extend_pairs(kept).finish()
-    }
-
     /// Returns a link to this page with another value of one parameter.
     fn link(&self, name: &str, value: &str) -> String {
-        let link = format!("?{}", self.query_without(&[name]));
+        let link = format!("?{}", query_without(self.request, &[name]));
         form_urlencoded::Serializer::for_suffix(link, 1).append_pair(name, value).finish()
     }
+}
 
-    fn raw_query(&self) -> String {
-        match self.query_without(OWN) {
-            query if query.is_empty() => query,
-            query => format!("?{query}"),
-        }
+/// Returns the query of a page without some parameters.
+fn query_without(request: &Parts, names: &[&str]) -> String {
+    let query = request.uri.query().unwrap_or_default();
+    let kept = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| !names.contains(&&**key));
+    form_urlencoded::Serializer::new(String::new()).extend_pairs(kept).finish()
+}
+
+/// Returns the visitor's credentials as the end of a URL.
+fn credentials(request: &Parts) -> String {
+    match query_without(request, OWN) {
+        query if query.is_empty() => query,
+        query => format!("?{query}"),
     }
 }
 
