@@ -245,8 +245,9 @@ impl Restore {
             let keys = Keys::decode(&object);
             files.write_keys(&keys.map_err(ArchiveError::object(bucket, Name::Keys(hash)))?)?;
         }
-        self.history(bucket).await?.write(&RealEnv, dir).map_err(ArchiveError::disk(dir))?;
-        files.finish(self.cut.log_format)?;
+        let history = self.history(bucket).await?;
+        history.write(&RealEnv, dir).map_err(ArchiveError::disk(dir))?;
+        files.finish(history.format(self.cut.log_format))?;
         Ok(restored)
     }
 

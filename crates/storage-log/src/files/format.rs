@@ -27,6 +27,9 @@ const TEMPORARY: &str = "FORMAT.tmp";
 const PREFIX: &str = "streamkeeper-log ";
 const OLDEST: u64 = 1;
 pub(crate) const CURRENT: u64 = 3;
+/// The version of a log after a restore that may have lost data. Release 0.1.1 would drop its
+/// restore points, and so give old offsets another meaning.
+pub(crate) const RESTORED: u64 = 4;
 /// No version writes a longer file.
 const MAX_BYTES: usize = 64;
 /// Offset of the two copies of a filed segment's salt. Each has 16 bytes with its checksum.
@@ -70,7 +73,7 @@ impl Format {
         let number = text.strip_prefix(PREFIX).and_then(|rest| rest.split_whitespace().next());
         let number = number.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit()));
         match number.map(|number| number.parse().unwrap_or(u64::MAX)) {
-            Some(version) if version > CURRENT => {
+            Some(version) if version > RESTORED => {
                 Err(newer(&format!("the data directory has the format `{}`", text.trim())))
             }
             Some(version) if version >= OLDEST && content == text_of(version).as_bytes() => {
@@ -92,9 +95,10 @@ impl Format {
         }
     }
 
-    /// Marks the directory with the current version, durably.
+    /// Marks the directory with the current version, durably. [`RESTORED`] stays.
     pub(crate) fn mark(&self, env: &dyn Env, dir: &Path) -> io::Result<()> {
-        let (path, text) = (dir.join(FORMAT), text_of(CURRENT));
+        let text = if self.is_current() { self.text() } else { text_of(CURRENT) };
+        let path = dir.join(FORMAT);
         if let Self::Known(_) = self {
             // Overwrites the file in place, because that also works on a full disk: the text keeps
             // its length, and a disk writes so few bytes atomically. It is always written, because
@@ -115,7 +119,7 @@ impl Format {
 
     /// Whether it is marked with the current version.
     pub(crate) fn is_current(&self) -> bool {
-        *self == Self::Known(CURRENT)
+        matches!(self, Self::Known(CURRENT | RESTORED))
     }
 
     /// Content of the file in a copy of the directory.
@@ -165,7 +169,7 @@ fn text_of(version: u64) -> String {
 fn newer(found: &str) -> OpenError {
     OpenError::Format(format!(
         "{found}, which a newer version of streamkeeper wrote; this version reads \
-         `{PREFIX}{OLDEST}` to `{PREFIX}{CURRENT}`. No data was changed. Use the newer version, or \
+         `{PREFIX}{OLDEST}` to `{PREFIX}{RESTORED}`. No data was changed. Use the newer version, or \
          restore a backup from before the upgrade"
     ))
 }
@@ -248,7 +252,7 @@ mod tests {
         for damaged in ["", "\n", "streamkeeper-lof 4\n"] {
             assert_eq!(known(damaged), Format::Damaged(damaged.to_owned()));
         }
-        for number in ["4\n", "4", "4\r\n", "10\n", "99999999999999999999999\n", "4 with more\n"] {
+        for number in ["5\n", "5", "5\r\n", "10\n", "99999999999999999999999\n", "5 with more\n"] {
             let refused = Format::parse(format!("streamkeeper-log {number}").as_bytes());
             assert!(matches!(refused, Err(OpenError::Format(_))), "{number:?}");
         }

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use super::format::RESTORED;
 use super::journal::{self, JournalPosition};
 use crate::env::Env;
 
@@ -81,6 +82,12 @@ impl History {
     pub fn note_restore(&mut self, millis: u64, random: u64) {
         let after_last = self.restore.map_or(0, |last| (last >> 12) + 1);
         self.restore = Some(millis.max(after_last) << 12 | random & 0xfff);
+    }
+
+    /// The version for the file `FORMAT` of a log with this history, whose files have `version`.
+    #[must_use]
+    pub fn format(&self, version: u64) -> u64 {
+        if self.restore.is_some() { version.max(RESTORED) } else { version }
     }
 
     /// Ends the last run where the journal ends, and begins the next one.

@@ -8,6 +8,7 @@ use streamkeeper_protocol::Timestamp;
 
 use super::LogStorage;
 use crate::engine::Engine;
+use crate::files::format::{Format, RESTORED};
 use crate::files::history::History;
 use crate::files::journal::JournalPosition;
 
@@ -29,6 +30,9 @@ pub(super) fn begin_run(engine: &Engine) -> io::Result<History> {
         #[expect(clippy::disallowed_methods, reason = "it only distinguishes two restores")]
         let now = Timestamp::from(SystemTime::now());
         history.note_restore(now.as_millis().unsigned_abs() + 1, env.draw());
+    }
+    if history.restore.is_some() {
+        Format::Known(RESTORED).mark(env, &engine.dir)?;
     }
     history.begin_run(env.draw(), end);
     if let Err(error) = history.write(env, &engine.dir) {
@@ -54,6 +58,7 @@ impl LogStorage {
     pub fn note_restore(&self, millis: u64) -> io::Result<()> {
         let mut history = self.history();
         history.note_restore(millis, self.engine.env.draw());
+        Format::Known(RESTORED).mark(&*self.engine.env, &self.engine.dir)?;
         history.write(&*self.engine.env, &self.engine.dir)?;
         self.restore.store(history.restore.unwrap_or(0), Ordering::Relaxed);
         *self.history.lock() = history;

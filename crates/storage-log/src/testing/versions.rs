@@ -79,12 +79,12 @@ fn sound() -> SimEnv {
 #[test]
 fn a_newer_directory_is_refused_by_everything_and_stays_as_it_is() {
     let log = log();
-    fs::write(log.path().join(FORMAT), "streamkeeper-log 4\n").unwrap();
+    fs::write(log.path().join(FORMAT), "streamkeeper-log 5\n").unwrap();
     assert!(matches!(check_format(&log.path()), Err(OpenError::Format(_))));
     for said in refusals(&log) {
         for part in [
-            "`streamkeeper-log 4`",
-            "`streamkeeper-log 1` to `streamkeeper-log 3`",
+            "`streamkeeper-log 5`",
+            "`streamkeeper-log 1` to `streamkeeper-log 4`",
             "Use the newer",
         ] {
             assert!(said.contains(part), "{said}");
@@ -160,10 +160,25 @@ fn read_only_tools_do_not_upgrade_a_directory() {
     assert_eq!(text(), "streamkeeper-log 1\n");
     assert_eq!(check_format(&log.path()).unwrap(), Some(1));
     assert_eq!(check_format(&log.sibling("")).unwrap(), None);
-    for dir in [&log.path(), &copy] {
+    // Opening a backup is a restore.
+    for (dir, version) in [(&log.path(), 3), (&copy, 4)] {
         assert_eq!(contents(dir), before);
-        assert_eq!(fs::read_to_string(dir.join(FORMAT)).unwrap(), "streamkeeper-log 3\n");
+        assert_eq!(check_format(dir).unwrap(), Some(version));
     }
+}
+
+#[test]
+fn a_restored_log_keeps_a_format_that_older_releases_refuse() {
+    let log = log();
+    let (storage, _) = LogStorage::open(&log.path(), options()).unwrap();
+    storage.note_restore(1).unwrap();
+    drop(storage);
+    assert_eq!(check_format(&log.path()).unwrap(), Some(4));
+    // The journal may have restore points, whatever the history says.
+    fs::remove_file(log.path().join("HISTORY")).unwrap();
+    contents(&log.path());
+    backup(&log.path(), &log.sibling("backup")).unwrap();
+    assert_eq!(check_format(&log.sibling("backup")).unwrap(), Some(4));
 }
 
 /// The power goes at every call of the first opening. Nothing that an older build cannot read is
