@@ -32,14 +32,21 @@ fn the_probe_and_the_grace_period_follow_the_settings() {
 }
 
 #[test]
+fn settings_that_the_chart_overrides_are_accepted() {
+    if !rig::require(Tool::Program("helm")) {
+        return;
+    }
+    let values = "config.listen=0.0.0.0:4437,config.admin_listen=:9090,config.data-dir=/other";
+    assert_eq!(template(values).unwrap(), template("").unwrap());
+}
+
+#[test]
 fn a_setting_that_cannot_take_effect_is_refused() {
     if !rig::require(Tool::Program("helm")) {
         return;
     }
     for (values, said) in [
-        ("config.admin_listen=:9090", "use adminListen"),
-        ("config.listen=:80", "use service.port"),
-        ("config.data-dir=/other", "no effect"),
+        ("config.listen=127.0.0.1:4437", "use service.port"),
         ("adminListen=:0", "a fixed port"),
         ("config.shutdown-timeout=60", "such as 30s"),
         ("storage.persistent=false", "needs config.archive"),

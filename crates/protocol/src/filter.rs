@@ -139,7 +139,7 @@ impl Condition {
             let end = string_length(rest.as_bytes()).or(plain.filter(|end| *end > 0));
             let name;
             (name, after) = rest.split_at(end.ok_or_else(invalid)?);
-            spelling::check_name(name, path.is_empty() && after.starts_with('.'))?;
+            spelling::check_name(name)?;
             path.push(value::unquote(name).ok_or_else(|| InvalidFilter::InvalidText(rest.into()))?);
         }
         let found = OPERATORS.into_iter().find(|(text, _)| after.starts_with(text));
@@ -148,6 +148,9 @@ impl Condition {
             return Err(InvalidFilter::PathTooLong(path.join(".")));
         }
         let (left, values) = list.split_at(list.len() - after.len() + text.len());
+        if operator == Operator::NotEqual {
+            spelling::check_negated(left)?;
+        }
         let (values, rest) = value::parse_all(left, values)?;
         if values.len() > 1 && operator.has_order() {
             return Err(InvalidFilter::ManyValues(list.to_owned()));

@@ -8,12 +8,11 @@
 {{- range $key, $value := .Values.config }}
 {{- $_ := set $config (replace "_" "-" $key) $value }}
 {{- end }}
-{{- range $key, $instead := dict "listen" "use service.port" "admin-listen" "use adminListen" "data-dir" "the data is on the chart's volume" }}
-{{- if hasKey $config $key }}
-{{- fail (printf "config.%s would have no effect: %s" $key $instead) }}
+{{- $listen := get $config "listen" | join "," }}
+{{- if regexMatch "^((127\\.|localhost|\\[::1\\])[^,]*,?)+$" $listen }}
+{{- fail (printf "config.listen=%s cannot keep the server private: the pod listens on all addresses for its service. Remove it, and use service.port" $listen) }}
 {{- end }}
-{{- end }}
-{{- toJson $config }}
+{{- omit $config "listen" "admin-listen" "data-dir" | toJson }}
 {{- end }}
 
 {{/* The seconds of a time such as `1m 30s`. Each part is rounded up. */}}

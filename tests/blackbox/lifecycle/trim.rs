@@ -144,9 +144,18 @@ async fn a_request_that_deletes_refuses_a_filter() {
     let stream = Stream::create(server.address(), "application/json").await;
     stream.append(r#"[{"user":"ada"},{"user":"bob"}]"#).await;
     let request = |method, query| Request::new(method, format!("{}?{query}", stream.path));
-    for query in
-        ["where=user=ada", "%77here=user=ada", "wehre=user=ada", "fold=key", "offset=now-1"]
-    {
+    for query in [
+        "where=user=ada",
+        "%77here=user=ada",
+        "wehre=user=ada",
+        "WHERE=user=ada",
+        "where%5Buser%5D=ada",
+        "filter=user=ada",
+        "fodl=key",
+        "fold=key",
+        "offset=now-1",
+        "dryRun",
+    ] {
         let trim = request("PATCH", query).header("Stream-Earliest-Offset", "now");
         stream.send(&trim).await.expect_problem(400, "unknown_parameter");
     }

@@ -42,8 +42,8 @@ const PARAMETERS: &[(&str, u16, u16)] = &[
     ("closed", RAW, 0),
     ("keep-alive", RAW, 0),
     ("prefix", LIST | FOLLOW, 0),
-    ("after", LIST, FOLLOW),
-    ("limit", LIST, FOLLOW),
+    ("after", LIST, 0),
+    ("limit", LIST, 0),
     ("stream", FOLLOW, LIST),
 ];
 
@@ -104,7 +104,7 @@ impl Query {
                 }
                 seen |= 1 << index;
                 valid = valid.and_then(|()| query.set(operation, &name, &value));
-            } else if set & (TRIM | ERASE) != 0 && !name.starts_with("ds-") {
+            } else if set == ERASE && !name.starts_with("ds-") || set == TRIM && restricts(&name) {
                 // If a misspelt `where` were ignored, all messages of a range would be destroyed.
                 return Err(unknown_parameter(&name, description));
             } else if refused & set != 0 {
@@ -183,6 +183,13 @@ impl Query {
         }
         Ok(())
     }
+}
+
+/// Whether a parameter seems meant to spare messages, in any case and with at most one typing slip.
+fn restricts(name: &str) -> bool {
+    const WORDS: [&str; 6] = ["where", "filter", "fold", "offset", "limit", "dry-run"];
+    let name = name.split(['[', '.']).next().unwrap_or(name).trim().to_ascii_lowercase();
+    name.len() < 10 && WORDS.iter().any(|word| strsim::osa_distance(word, &name) <= 1)
 }
 
 /// The set of an operation, and its name in errors.
@@ -302,7 +309,7 @@ mod tests {
             (List, "stream=a", "unknown_parameter"),
             (Follow, "stream=a&stream=b&live=sse&live=sse", "ok"),
             (Follow, "offset=1&offset=2", "repeated_parameter"),
-            (Follow, "limit=1", "unknown_parameter"),
+            (Follow, "limit=1&after=a", "ok"),
             (Raw, "offset=-1&missing=204&closed=204&keep-alive=15", "ok"),
             (Raw, "offset=-1&missing=404", "invalid_raw_parameter"),
             (Raw, "offset=-1&closed", "invalid_raw_parameter"),

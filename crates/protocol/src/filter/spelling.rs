@@ -4,6 +4,7 @@
 
 use super::InvalidFilter::{self, Misspelt};
 
+const PATH: &str = "a path is names with dots, such as value.n; an unusual name needs double quotes, such as \"log.level\"=error";
 const JOINED: &str = "join conditions by a comma and values by |, such as level=info|error,ms>10; a text that contains a condition needs double quotes";
 
 /// Whether the first word of a text has an operator.
@@ -11,17 +12,22 @@ fn is_condition(text: &str) -> bool {
     text.split_whitespace().next().is_some_and(|word| word.contains(['=', '<', '>']))
 }
 
-/// Checks a name as it is written. `is_root` if it is the first of several.
-pub(super) fn check_name(name: &str, is_root: bool) -> Result<(), InvalidFilter> {
-    let is_index = |text: &str| text.starts_with(|c: char| c.is_ascii_digit() || c == '*');
-    let is_path = (is_root && name == "$") || name.split('[').skip(1).any(is_index);
-    let has_sign = name.starts_with(['\'', '(']) || name.ends_with(['\\', '~', '*']);
-    if (is_path || has_sign || name.starts_with("NOT ")) && !name.starts_with('"') {
-        return Err(Misspelt(
-            "a path is names with dots, such as value.n; an unusual name needs double quotes, such as \"log.level\"=error",
-        ));
-    }
-    Ok(())
+/// Checks a name as it is written.
+pub(super) fn check_name(name: &str) -> Result<(), InvalidFilter> {
+    let opens_group = name.starts_with('(') && !name.contains(')');
+    let has_sign = name.starts_with('\'') || name.ends_with(['\\', '~']);
+    if opens_group || has_sign || name.starts_with("NOT ") { Err(Misspelt(PATH)) } else { Ok(()) }
+}
+
+/// Checks the path before `!=`. Members may have names such as `k[0]`. But if an index is meant,
+/// the condition holds for every message, and an erasure would destroy them all.
+pub(super) fn check_negated(path: &str) -> Result<(), InvalidFilter> {
+    let is_index = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
+    let has_index = path
+        .split('"')
+        .step_by(2)
+        .any(|plain| plain.split('[').skip(1).any(is_index) || plain.contains('*'));
+    if has_index || path.starts_with("$.") { Err(Misspelt(PATH)) } else { Ok(()) }
 }
 
 /// Checks a value without quotes. `left` is the path and the operator before the values.
@@ -91,10 +97,10 @@ mod tests {
             ("level=a|b OR ms!=1", "join conditions"),
             ("level=error|level=info", "join conditions"),
             ("level=error||ms>10", "join conditions"),
-            ("$.level=error", "a path is"),
+            ("$.level!=error", "a path is"),
             (r"log\.level=error", "a path is"),
-            ("tags[0]=x", "a path is"),
-            ("items[*].id=1", "a path is"),
+            ("tags[0]!=x", "a path is"),
+            ("items[*].id!=1", "a path is"),
             ("'level'=error", "a path is"),
             ("(level=error)", "a path is"),
             ("NOT level=error", "a path is"),
@@ -111,6 +117,8 @@ mod tests {
             "title=War AND Peace,run=make&&ls",
             "url=/a?b=1&c=2|/a?b=2,type=text/html;charset=utf-8",
             "$ref=a,$=1,a.$.id=1,size (kB)>1,filter[name]=a",
+            "k[0]=1,a.k[*]>1,$.id=1,(ms)<1,name*=a",
+            r#""k[0]"!=1,"$".id!=1"#,
             "note=a||b,n>1",
             r#""$".id=1,"tags[0]"="<3",say="a=1 AND b=2""#,
             r#"say=" == 'a' , ",n>1"#,

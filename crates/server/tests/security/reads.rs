@@ -52,8 +52,6 @@ async fn a_restriction_that_cannot_be_applied_is_refused() {
         ("GET", "?live=sse&offset=-1&prefix=a&where=to=ada", "invalid_where"),
         ("GET", "?live=sse&offset=-1&stream=a&wh%65re=to=ada", "invalid_where"),
         ("GET", "?live=sse&offset=-1&fold=key", "invalid_fold"),
-        ("GET", "?live=sse&offset=-1&after=a", "unknown_parameter"),
-        ("GET", "?live=sse&offset=-1&limit=1", "unknown_parameter"),
         ("GET", "?where=to=ada", "invalid_where"),
         ("GET", "?fold=key", "invalid_fold"),
         ("GET", "?stream=a", "unknown_parameter"),
