@@ -2,10 +2,11 @@
 //! themselves run.
 //!
 //! ccd8d3b9 added `client`, `consumer`, `quarantine`, `resume` and `serve`. Its other programs make
-//! the same calls as those of 749bce9.
+//! the same calls as those of 749bce9. 5781d377 added `authorizer` and `supervised`.
 #![allow(dead_code, reason = "programs that serve until they are stopped are only compiled")]
 #![allow(clippy::match_bool, reason = "the programs stay as they were released")]
 
+mod authorizer;
 mod client;
 mod consumer;
 mod custom_restart_policy;
@@ -20,6 +21,7 @@ mod quarantine;
 mod resume;
 mod serve;
 mod simple_demo;
+mod supervised;
 mod worker;
 
 #[test]

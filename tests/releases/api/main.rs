@@ -27,3 +27,4 @@ fn file_copy(copy: &streamkeeper_http::FileCopy) -> Option<streamkeeper_storage:
 }
 
 include!("items.txt");
+include!("aliases.txt");

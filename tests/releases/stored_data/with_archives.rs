@@ -1,5 +1,5 @@
-//! The sample of ccd8d3b9 with the real binary: directories, an export, an archive, backups, a
-//! directory with stubs, and a key file.
+//! The samples of ccd8d3b9 and 5781d377 with the real binary: directories, an export, an archive,
+//! backups, a directory with stubs, and a key file.
 //!
 //! The clock is the real one. The streams of the sample live for a century, and its signed URL
 //! until 2036. Its keys open nothing else.
@@ -13,7 +13,7 @@ use streamkeeper_testkit::binary::address_of;
 
 use super::{Stored, answers};
 
-const RELEASE: &str = "ccd8d3b";
+const RELEASES: [&str; 2] = ["ccd8d3b", "5781d37"];
 
 impl Stored {
     /// Runs a command of the binary in the folder of the sample.
@@ -44,73 +44,111 @@ impl Stored {
     }
 }
 
-#[tokio::test]
-async fn a_directory_of_ccd8d3b9_opens_completely() {
-    let stored = Stored::unpack(RELEASE);
-    for directory in ["ordered", "killed"] {
-        stored.tool(&["log", "check", directory]);
-        stored.serves(directory, &stored.answers("ordered"), &[]).await;
+/// Removes the entity tags that contain the revision of an erasure.
+fn forget_revisions(recorded: &mut Value) {
+    for answer in recorded["answers"].as_array_mut().unwrap() {
+        let head = answer["head"].as_object_mut().unwrap();
+        head.retain(|name, value| name != "etag" || !value.to_string().contains(":r"));
     }
 }
 
-/// It says version 1, although it has folded tables.
 #[tokio::test]
-async fn an_export_of_ccd8d3b9_is_imported_completely() {
-    let stored = Stored::unpack(RELEASE);
-    stored.tool(&["log", "import", "ordered.jsonl", "imported"]);
-    let mut recorded = stored.answers("ordered");
-    // An export does not have the revision that entity tags get after an erasure.
-    for answer in recorded["answers"].as_array_mut().unwrap() {
-        answer["head"].as_object_mut().unwrap().remove("etag");
+async fn a_directory_of_each_release_opens_completely() {
+    for stored in RELEASES.map(Stored::unpack) {
+        for directory in ["ordered", "killed"] {
+            stored.tool(&["log", "check", directory]);
+            stored.serves(directory, &stored.answers("ordered"), &[]).await;
+        }
     }
-    stored.serves("imported", &recorded, &[]).await;
+}
+
+/// That of ccd8d3b9 says version 1, although it has folded tables.
+#[tokio::test]
+async fn an_export_of_each_release_is_imported_completely() {
+    for stored in RELEASES.map(Stored::unpack) {
+        stored.tool(&["log", "import", "ordered.jsonl", "imported"]);
+        let mut recorded = stored.answers("ordered");
+        // An export does not have the revision that entity tags get after an erasure.
+        forget_revisions(&mut recorded);
+        stored.serves("imported", &recorded, &[]).await;
+    }
 }
 
 #[test]
 fn an_export_for_ccd8d3b9_is_the_one_that_it_wrote() {
-    let stored = Stored::unpack(RELEASE);
+    let stored = Stored::unpack("ccd8d3b");
     stored.tool(&["log", "export", "ordered", "--for", "0.1.1", "-o", "again.jsonl"]);
     let read = |file| std::fs::read(stored.dir.join(file)).unwrap();
     assert!(read("again.jsonl") == read("ordered.jsonl"));
 }
 
 #[tokio::test]
-async fn keys_and_a_signed_url_of_ccd8d3b9_are_valid() {
-    let stored = Stored::unpack(RELEASE);
-    stored.serves("ordered", &stored.answers("access"), &["--keys", "keys.json"]).await;
-}
-
-#[tokio::test]
-async fn each_state_in_an_archive_and_in_backups_of_ccd8d3b9_is_restored() {
-    let stored = Stored::unpack(RELEASE);
-    let (states, backups) = (stored.answers("states"), stored.answers("backups"));
-    let states = states.as_array().unwrap();
-    let archived = states.iter().map(|state| ("archive", &state["at"], state));
-    let backed_up = backups.as_array().unwrap().iter().map(|backup| {
-        ("backups", &backup["at"], &states[backup["state"].as_u64().unwrap() as usize])
-    });
-    for (number, (folder, at, state)) in archived.chain(backed_up).enumerate() {
-        let directory = format!("{folder}-{number}");
-        stored.tool(&["restore", &stored.url(folder), &directory, "--at", at.as_str().unwrap()]);
-        stored.serves(&directory, state, &[]).await;
+async fn keys_and_a_signed_url_of_each_release_are_valid() {
+    for stored in RELEASES.map(Stored::unpack) {
+        stored.serves("ordered", &stored.answers("access"), &["--keys", "keys.json"]).await;
     }
-    let flags = ["--archive", &stored.url("archive"), "--archive-restore"];
-    stored.serves("started", states.last().unwrap(), &flags).await;
 }
 
 #[tokio::test]
-async fn stubs_of_ccd8d3b9_are_read_from_their_archive() {
-    let stored = Stored::unpack(RELEASE);
-    let flags = ["--archive", &stored.url("bucket"), "--local-bytes", "1MiB"];
-    stored.serves("tiered", &stored.answers("tiered"), &flags).await;
+async fn each_state_in_an_archive_and_in_backups_of_each_release_is_restored() {
+    for stored in RELEASES.map(Stored::unpack) {
+        let (mut states, backups) = (stored.answers("states"), stored.answers("backups"));
+        let states = states.as_array_mut().unwrap();
+        // A restore may undo an erasure, so it changes the revision. ccd8d3b9 records no restores.
+        if !stored.dir.ends_with("data-ccd8d3b") {
+            states.iter_mut().for_each(forget_revisions);
+        }
+        let archived = states.iter().map(|state| ("archive", &state["at"], state));
+        let backed_up = backups.as_array().unwrap().iter().map(|backup| {
+            ("backups", &backup["at"], &states[backup["state"].as_u64().unwrap() as usize])
+        });
+        for (number, (folder, at, state)) in archived.chain(backed_up).enumerate() {
+            let directory = format!("{folder}-{number}");
+            stored.tool(&[
+                "restore",
+                &stored.url(folder),
+                &directory,
+                "--at",
+                at.as_str().unwrap(),
+            ]);
+            stored.serves(&directory, state, &[]).await;
+        }
+        let flags = ["--archive", &stored.url("archive"), "--archive-restore"];
+        stored.serves("started", states.last().unwrap(), &flags).await;
+    }
 }
 
 #[tokio::test]
-async fn an_archive_with_offloaded_history_of_ccd8d3b9_is_restored() {
-    let stored = Stored::unpack(RELEASE);
-    let (url, recorded) = (stored.url("bucket"), stored.answers("tiered"));
-    stored.tool(&["restore", &url, "restored"]);
-    stored.serves("restored", &recorded, &[]).await;
-    let flags = ["--archive", &url, "--archive-restore", "--local-bytes", "1MiB"];
-    stored.serves("started", &recorded, &flags).await;
+async fn stubs_of_each_release_are_read_from_their_archive() {
+    for stored in RELEASES.map(Stored::unpack) {
+        let flags = ["--archive", &stored.url("bucket"), "--local-bytes", "1MiB"];
+        stored.serves("tiered", &stored.answers("tiered"), &flags).await;
+    }
+}
+
+#[tokio::test]
+async fn an_archive_with_offloaded_history_of_each_release_is_restored() {
+    for stored in RELEASES.map(Stored::unpack) {
+        let (url, recorded) = (stored.url("bucket"), stored.answers("tiered"));
+        stored.tool(&["restore", &url, "whole"]);
+        stored.serves("whole", &recorded, &[]).await;
+        let flags = ["--archive", &url, "--archive-restore", "--local-bytes", "1MiB"];
+        stored.serves("started", &recorded, &flags).await;
+    }
+}
+
+/// The sample of format 4 is the restored log of 5781d377 after one more start.
+#[tokio::test]
+async fn offsets_that_a_restore_has_lost_stay_refused() {
+    let (stored, newer) = (Stored::unpack("5781d37"), Stored::unpack("format-4"));
+    let mut recorded = stored.answers("restored");
+    for sample in [&stored, &newer] {
+        sample.tool(&["log", "check", "restored"]);
+        sample.serves("restored", &recorded, &[]).await;
+        let format = std::fs::read_to_string(sample.dir.join("restored/FORMAT")).unwrap();
+        assert_eq!(format, "streamkeeper-log 4\n");
+    }
+    stored.tool(&["log", "import", "restored.jsonl", "imported"]);
+    forget_revisions(&mut recorded);
+    stored.serves("imported", &recorded, &[]).await;
 }
