@@ -5,7 +5,7 @@
  * @property {"write" | "resume" | "alone"} load the worker makes the answers, or reads them, or there is no worker
  * @property {string} language
  * @property {number} count answers at the same time
- * @property {"streamkeeper" | "redis"} store
+ * @property {"streamkeeper" | "chats" | "redis"} store
  * @property {"" | "tls" | "distant" | "tokens" | "cluster"} variant
  *
  * @typedef {{ scenario: string, ours: Case, baseline: Case }} Comparison
@@ -18,6 +18,12 @@ const MEDIUM = { node: [100], python: [100] }
 export const SCENARIOS = {
   answers: { about: "keep, beside XADD", counts: USUAL },
   resumed: { about: "resume in another process, beside XREAD BLOCK", counts: USUAL, both: { load: "resume" } },
+  chats: {
+    about: "a chat with one tab, beside keep",
+    counts: { node: USUAL.node },
+    both: { store: "streamkeeper" },
+    ours: { store: "chats" },
+  },
   one: { about: "a single answer", counts: { node: [1], python: [1] } },
   tls: { about: "TLS to the server, beside Redis without TLS", counts: MEDIUM, ours: { variant: "tls" } },
   distant: { about: "both stores 20 ms away", counts: MEDIUM, both: { variant: "distant" } },

@@ -188,3 +188,22 @@ test("a worker of each language settles the runs of the other", async () => {
   }
   assert.deepEqual(ends, [events, events])
 })
+
+test("an approval during the run of another tab waits for its end, and a stop overtakes it", async (t) => {
+  const chat = world.chat()
+  const tab = await openTab(t, chat)
+  const [script, history] = ["#pay #wait | paid", []]
+  for (const [id, end, line] of [
+    ["q1", () => chat.release(), "[output-available] paid"],
+    ["q2", tab.stop, "[output-denied]"],
+  ]) {
+    await chat.post(ask(id, script))
+    await sees(tab, "[approval-requested]")
+    tab.approve(true)
+    await has(tab, "status", "submitted")
+    await end()
+    history.push(script, line)
+    await chat.shows([tab], history)
+  }
+  assert.equal(chat.model.payments.length, 1)
+})

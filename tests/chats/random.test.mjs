@@ -10,7 +10,7 @@ import { nodeTab } from "./kit/tabs.mjs"
 import { Program, World, becomes, isBusy } from "./kit/world.mjs"
 
 const SEED = Number(process.env.STREAMKEEPER_SEED ?? 1)
-const [ROUNDS, AT_ONCE] = process.env.STREAMKEEPER_LONG === "1" ? [25, 20] : [1, 6]
+const [ROUNDS, AT_ONCE] = process.env.STREAMKEEPER_LONG === "1" ? [50, 10] : [1, 6]
 const ACTIONS = 12
 const PATIENCE_MS = 180_000
 const SCRIPTS = ["a b c d e f", "a #pay | b c", "#pay | #pay | a", "a #locate | b c", "#quick | a #pay | b", "a b #fail"]
@@ -112,6 +112,16 @@ class History {
     return stored
   }
 
+  /** Adds the state of this history to an error. */
+  explain = async (error) => {
+    const last = await this.chat.last()
+    const run = last?.run && (await (await fetch(`${this.chat.stream}/runs/${last.run}`)).text())
+    const tabs = this.tabs.map((tab) => ({ ...tab.state(), messages: undefined, stored: tab.transport.getState().status }))
+    const requests = world.front.seen.filter(({ url }) => url.includes(this.chat.path)).slice(-10)
+    const state = { now: Date.now(), calls: this.chat.model.calls.length, tabs, last, run, requests }
+    throw new Error(`${this.chat.id} at step ${this.step}: ${JSON.stringify(state)}`, { cause: error })
+  }
+
   /** Replays the log without the code under test. Returns its records. */
   async check(stored) {
     const records = stored.length ? await (await fetch(`${this.chat.stream}/history`)).json() : []
@@ -160,8 +170,8 @@ test(`${ROUNDS * AT_ONCE} random histories lose nothing and repeat nothing (seed
   const counts = { payments: 0 }
   for (let round = 0; round < ROUNDS; round++) {
     const histories = Array.from({ length: AT_ONCE }, (_, index) => new History(`${round} ${index}`))
-    await Promise.all([makeFaults(round, histories), ...histories.map((history) => history.play())])
-    const logs = await Promise.all(histories.map(async (history) => history.check(await history.finish())))
+    await Promise.all([makeFaults(round, histories), ...histories.map((history) => history.play().catch(history.explain))])
+    const logs = await Promise.all(histories.map(async (history) => history.check(await history.finish().catch(history.explain))))
     for (const { kind, how } of logs.flat()) counts[kind ?? how] = (counts[kind ?? how] ?? 0) + 1
     for (const { chat } of histories) counts.payments += chat.model.payments.length
     if (ROUNDS > 1) console.log(`${(round + 1) * AT_ONCE} histories: ${JSON.stringify(counts)}`)

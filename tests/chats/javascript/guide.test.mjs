@@ -34,7 +34,11 @@ async function followGuide(t) {
   const [a, b] = [await context.newPage(), await context.newPage()]
   const bothShow = (text) => Promise.all([a, b].map((page) => page.getByText(text).waitFor()))
   const click = (page, name) => page.getByRole("button", { name }).click()
-  const ask = (text) => a.getByLabel("Your message").fill(text).then(() => click(a, "Send"))
+  const ask = (text) =>
+    a
+      .getByLabel("Your message")
+      .fill(text)
+      .then(() => click(a, "Send"))
   for (const page of [a, b]) await page.goto(`${app.url}/first`)
   await bothShow("live, ready")
   await ask("Hello")

@@ -18,7 +18,7 @@ const PROFILES = {
   text: { text: true },
   small: { maxBody: 1000, followFor: 0.2, startTimeout: 0.1 },
   beating: { heartbeat: 0.3 },
-  quick: { heartbeat: 0.5, deadAfter: 2 },
+  quick: { heartbeat: 1, deadAfter: 3 },
   queue: { queue: true },
   hasty: { queue: true, queueTimeout: 0.1, heartbeat: 0.3 },
 }

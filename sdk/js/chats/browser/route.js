@@ -13,6 +13,9 @@ const BYTES_PER_MS = 20
 /** Heartbeats that may be missing before a connection is replaced. */
 const MISSED_HEARTBEATS = 3
 
+/** With a shorter limit, the tabs of an overloaded worker would add to its load by reconnecting. */
+const LEAST_SILENCE_MS = 5000
+
 const unavailable = () => new ChatError("unavailable", "The chat cannot be reached at the moment.")
 
 /** The pause after a number of failures. It is random, so that tabs do not return all at once. @param {number} failures */
@@ -68,7 +71,7 @@ class Route {
         lines[0] = rest + lines[0]
         rest = lines.pop() ?? ""
         for (const frame of lines.filter((line) => line.startsWith("data:")).map((line) => JSON.parse(line.slice(5)))) {
-          silenceMs ??= MISSED_HEARTBEATS * frame.heartbeat
+          silenceMs ??= Math.max(LEAST_SILENCE_MS, MISSED_HEARTBEATS * frame.heartbeat)
           onFrame(frame)
         }
         clearTimeout(timer)

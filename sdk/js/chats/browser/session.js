@@ -29,10 +29,10 @@ class Session {
   /** The last attempt that has received a frame. @type {AbortController | undefined} */
   #answered
   #isHeld = false
-  /** Turns that the view does not have yet. */
-  #sending = 0
-  /** The last POST. It never rejects, and has the id of the answer if it was an accepted turn. @type {Promise<string | undefined>} */
-  #posted = Promise.resolve(undefined)
+  /** Turns that the view does not have yet, with the id of the answer once they are accepted. @type {Set<{ reply?: string }>} */
+  #sending = new Set()
+  /** The last POST. It never rejects. @type {Promise<unknown>} */
+  #posted = Promise.resolve()
   /** @type {State} */
   state = { messages: [], status: "ready", connection: "connecting", ending: undefined, error: undefined }
 
@@ -63,7 +63,9 @@ class Session {
    */
   async send(request, headers) {
     const { view } = this
-    this.#sending++
+    /** @type {{ reply?: string }} */
+    const turn = {}
+    this.#sending.add(turn)
     const leave = this.subscribe(() => {})
     try {
       if (this.state.connection === "paused" || this.state.connection === "refused") this.#reconnect()
@@ -72,12 +74,12 @@ class Session {
       if (request.kind === "continue" && view.last.run === request.seen) await this.#until(() => view.last.run !== request.seen)
       const { run } = await this.#inOrder(async () => {
         if (!(await this.#until(() => view.offset !== undefined, this.#route.retryMs))) throw unavailable()
-        return this.#route.post({ ...request, tab: this.tab }, headers)
+        return Object.assign(turn, await this.#route.post({ ...request, tab: this.tab }, headers))
       })
       await this.#catchUp(run)
       return run
     } finally {
-      this.#sending--
+      this.#sending.delete(turn)
       this.#publish()
       leave()
     }
@@ -85,12 +87,12 @@ class Session {
 
   /** Stops the answer that this tab has just asked for, or else the one that it shows. @returns {Promise<boolean>} */
   async stop() {
-    const [shown, asked] = [this.view.last.reply, this.#sending ? this.#posted : undefined]
+    const [shown, asked] = [this.view.last.reply, [...this.#sending]]
     const { stopped } = await this.#inOrder(async () => {
-      const id = (await asked) ?? shown
+      const id = asked.flatMap(({ reply }) => reply ?? []).at(-1) ?? shown
       return id ? this.#route.post({ kind: "stop", id }) : { stopped: false }
     })
-    // The next turn of this tab must not look stale or be mixed with the stopped one.
+    // The caller expects to see the end, so a polling tab reads at once.
     if (stopped && !this.#isHeld) this.#attempt.abort()
     if (stopped) await this.#until(() => !this.view.running, ECHO_MS)
     return stopped
@@ -99,7 +101,7 @@ class Session {
   /** @param {() => Promise<any>} post */
   #inOrder(post) {
     const response = this.#posted.then(post)
-    this.#posted = response.then(({ reply }) => reply).catch(() => undefined)
+    this.#posted = response.catch(() => {})
     return response
   }
 
@@ -129,7 +131,7 @@ class Session {
 
   /** A hidden tab stays connected only for its own run, whose tools it may have to execute. */
   get #isNeeded() {
-    return !isHidden() || this.#sending > 0 || this.view.running?.turn.tab === this.tab
+    return !isHidden() || this.#sending.size > 0 || this.view.running?.turn.tab === this.tab
   }
 
   #reconnect() {
@@ -192,7 +194,7 @@ class Session {
   /** @param {Partial<State>} [change] */
   #publish(change) {
     const { running } = this.view
-    const status = running?.events.length ? "streaming" : running || this.#sending ? "submitted" : "ready"
+    const status = running?.events.length ? "streaming" : running || this.#sending.size ? "submitted" : "ready"
     const state = /** @type {State} */ ({ ...this.state, ...change, status })
     if (Object.entries(state).some(([name, value]) => value !== Reflect.get(this.state, name))) this.state = state
     if (state.connection === "live" && !this.#isNeeded) this.#attempt.abort()

@@ -15,9 +15,10 @@ const json = (status, value, headers) =>
 
 /** The pieces of a body. Express and Fastify may have parsed it already. @param {any} request @returns {AsyncIterable<Uint8Array> | Uint8Array[]} */
 function piecesOf(request) {
-  const { body } = request
+  const { body, raw = request } = request
   if (typeof request.headers.get === "function") return body ?? []
-  if (body === undefined) return (request.raw ?? request).iterator({ destroyOnReturn: false })
+  // Express 4 sets `body` to an empty object even if no parser has read it.
+  if (raw.readableDidRead === false && raw.readable) return raw.iterator({ destroyOnReturn: false })
   return [body instanceof Uint8Array ? body : new TextEncoder().encode(typeof body === "string" ? body : JSON.stringify(body))]
 }
 

@@ -1,6 +1,9 @@
 // The JavaScript interface of chats. tests/chats has the behaviour that both languages share.
 
 import assert from "node:assert/strict"
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
 import { after, test } from "node:test"
 import { connectChat } from "../../chats/client.js"
 import { createChats, plainText, shutdown } from "../../chats/index.js"
@@ -98,6 +101,21 @@ test("a wrong URL reaches `onError`, and the page gets no detail", async (t) => 
   )
   assert.equal(chat.getState().connection, "refused")
   assert.match(chat.errors[0].message, /wrong/)
+})
+
+test("the documented grants on the owner's prefix are enough", async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "streamkeeper-chats-"))
+  t.after(() => rmSync(folder, { recursive: true }))
+  const keys = ["--keys", join(folder, "keys.json")]
+  const auth = Program.run("key", "create", ...keys, "--grant", "create,append,close,read,delete:ada/").trim()
+  const guarded = await Program.server(...keys).start()
+  const { chats, name, ask, end, errors } = open(t, () => pieces(), { url: `${new URL(guarded.url).origin}/v1/stream`, auth })
+  await ask({ id: "q", content: "Hi" })
+  assert.deepEqual([await end(), (await chats.list("ada")).chats[0].title], [["done", "ab"], "Hi"])
+  assert.equal(await chats.remove(name, "q"), true)
+  await chats.delete(name)
+  await assert.rejects(chats.load("eve/0"), { code: "forbidden" })
+  assert.deepEqual(errors, [])
 })
 
 test("wrong options and arguments are named", async () => {
