@@ -14,6 +14,7 @@ mod garbage;
 mod journal;
 mod machine;
 mod manifests;
+mod names;
 mod needed;
 mod offload;
 mod restore;

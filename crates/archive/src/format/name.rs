@@ -44,7 +44,7 @@ pub struct FiledName {
     pub last: u64,
     /// Its generation.
     pub generation: u64,
-    /// Its salt.
+    /// Its salt. A server may change the lower half, to get a name that was never used.
     pub salt: u64,
 }
 

@@ -6,7 +6,6 @@ use streamkeeper_protocol::Timestamp;
 
 use super::error::ArchiverError;
 use super::machine::Event;
-use super::manifests::named;
 use super::upkeep::Wait;
 use super::writer::Writer;
 use crate::format::{FiledName, FiledObject, Name};
@@ -35,7 +34,7 @@ impl Writer {
             checker.damage.iter().map(|(_, error)| error.to_string()).collect();
         checker.damage.iter().for_each(|(_, error)| self.report_damage(error));
         self.progress.send_modify(|progress| progress.damage = damage);
-        let files: HashMap<_, _> = named(self.log.filed()).await?.into_iter().collect();
+        let files: HashMap<_, _> = self.named(self.log.filed()).await?.into_iter().collect();
         let (mut is_repaired, mut needs_copy) = (false, false);
         for (name, _) in checker.damage {
             let object = filed.iter().find(|filed| Name::Filed(filed.name) == name);

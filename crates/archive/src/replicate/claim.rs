@@ -41,6 +41,7 @@ impl Writer {
         let Some(id) = survey.open(&self.bucket, claimed.map(|owner| owner.id)).await? else {
             return Ok(Event::Lost);
         };
+        self.choose_names(&survey).await?;
         // A log that takes over may be a snapshot, and lack what the last server had not sent.
         let is_stopped = state.as_ref().is_some_and(|state| state.is_stopped);
         let may_lose =
@@ -66,7 +67,9 @@ impl Writer {
             // A restore must not take the archive for complete once clients can append. And a
             // server on a copy of this directory must stop deleting before this one uploads.
             let is_last = survey.step.as_ref().is_some_and(|(_, step)| step.nonce == self.nonce);
-            if !is_last && self.step(&mut None).await? == Event::Lost {
+            if !is_last
+                && (self.step(&mut None).await? == Event::Lost || self.is_outdated(&survey).await?)
+            {
                 return Ok(Event::Lost);
             }
             return Ok(Event::Claimed { is_new_term: false });
@@ -160,7 +163,12 @@ impl Writer {
             return Ok(false);
         }
         // The previous writer reports a manifest as archived only if it finds no claim afterwards.
-        Ok(self.bucket.numbers(Name::Cut(survey.next_manifest)).await?.is_empty())
+        Ok(!self.is_outdated(survey).await?)
+    }
+
+    /// Whether a manifest was written since a survey.
+    async fn is_outdated(&self, survey: &Survey) -> Result<bool, ArchiverError> {
+        Ok(!self.bucket.numbers(Name::Cut(survey.next_manifest)).await?.is_empty())
     }
 
     /// Makes the offsets of data that this log lacks stale.

@@ -10,7 +10,6 @@ use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::Timestamp;
 
 use super::error::ArchiverError;
-use super::manifests::named;
 use super::needed::Needed;
 use super::status::set_time;
 use super::writer::Writer;
@@ -28,7 +27,7 @@ impl Writer {
         let Some((mut needed, oldest)) = self.history(&manifests).await? else { return Ok(()) };
         let others = self.candidates().await?;
         // After the listing: the objects of a later writer, and of later segments, are not in it.
-        let files = named(self.log.filed()).await?;
+        let files = self.named(self.log.filed()).await?;
         needed.keep_log(files.into_iter().map(|(name, _)| name), self.log.end().segment);
         if !self.is_owner_of(manifests.last().map(|(name, _)| *name)).await? {
             return Ok(());

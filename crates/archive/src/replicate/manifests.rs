@@ -36,7 +36,7 @@ impl Writer {
         let Some(number) = self.choose(&before, &files, hash) else { return Ok(()) };
         let whole = (number == files.len()).then_some((at, erasures));
         files.truncate(number);
-        let files = named(files).await?;
+        let files = self.named(files).await?;
         let next_segment = files.last().map_or(0, |(name, _)| name.last + 1);
 
         let known: HashMap<_, _> = before.filed.iter().map(|filed| (filed.name, *filed)).collect();
@@ -181,15 +181,4 @@ impl Writer {
         let dir = self.dir.0.clone();
         blocking(dir.join("keys"), move || read_keys(&dir).map(Keys::object)).await
     }
-}
-
-/// Adds the names that files have in the archive.
-pub(super) async fn named(
-    files: Vec<FiledFile>,
-) -> Result<Vec<(FiledName, FiledFile)>, ArchiverError> {
-    let name = |file: FiledFile| {
-        let (first, last, generation) = cover(&file);
-        Ok((FiledName { first, last, generation, salt: file.salt()? }, file))
-    };
-    blocking("filed", move || files.into_iter().map(name).collect()).await
 }

@@ -8,7 +8,6 @@ use streamkeeper_storage_log::FiledFile;
 use tokio::time::Instant;
 
 use super::error::ArchiverError;
-use super::manifests::named;
 use super::start::ArchiveRefusal;
 use super::writer::{Writer, blocking, cover};
 use crate::ArchiveError;
@@ -53,7 +52,7 @@ impl Writer {
     async fn replace(&self, file: FiledFile, object: FiledObject) -> Result<(), ArchiverError> {
         let name = Name::Filed(object.name);
         let damaged = |what| ArchiveError::object(&self.bucket, name)(Unreadable::Damaged(what));
-        if named(vec![file.clone()]).await?.iter().any(|(name, _)| *name != object.name) {
+        if self.named(vec![file.clone()]).await?.iter().any(|(name, _)| *name != object.name) {
             return Err(damaged("the disk has another file of this name").into());
         }
         if !is_intact(&self.bucket, name, object.size, object.checksum).await? {
@@ -92,7 +91,7 @@ impl Writer {
             return Ok(());
         }
         let stored = self.bucket.filed().await?;
-        let files = named(files).await?;
+        let files = self.named(files).await?;
         if files.iter().all(|(name, file)| stored.get(&Name::Filed(*name)) == Some(&file.size)) {
             return Ok(());
         }

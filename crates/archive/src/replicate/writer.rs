@@ -47,6 +47,8 @@ pub(super) struct Progress {
     pub(super) journal: ArchivedJournal,
     /// Filed segments that are known to be stored.
     pub(super) filed: Vec<FiledObject>,
+    /// The names of the segments that the log had at the claim, by the names from their salts.
+    pub(super) names: Arc<HashMap<FiledName, FiledName>>,
     /// The last manifest; an empty one if there is none.
     pub(super) manifest: Arc<Manifest>,
     /// Number of the log's erasures that the last manifest contains completely.
@@ -83,6 +85,7 @@ impl Progress {
             next_manifest: 0,
             journal: ArchivedJournal::default(),
             filed: Vec::new(),
+            names: Arc::default(),
             manifest: Arc::default(),
             erasures: 0,
             sent: restorable,

@@ -177,3 +177,33 @@ async fn a_log_with_stubs_is_refused_without_its_archive() {
     kit.restart(store.bucket("a"), quick()).await.unwrap();
     assert_eq!(kit.contents().await, contents);
 }
+
+#[tokio::test]
+async fn late_deletions_of_a_replaced_server_do_no_harm() {
+    let store = S3Server::start();
+    let filed = || store.names().into_iter().filter(|name| name.contains("/filed/"));
+    let mut old = offloaded_log(&store, 1000).await;
+    old.caught_up().await;
+    let (contents, dir) = (old.contents().await, tempfile::tempdir().unwrap());
+    let earlier = crate::Restore::find(&store.bucket("a"), None).await.unwrap();
+    earlier.write(&store.bucket("a"), dir.path(), &mut |_, _| {}).await.unwrap();
+    let mut deleted: Vec<String> = filed().collect();
+    for stream in 1..STREAMS {
+        old.delete(stream).await;
+    }
+    all_offloaded(&old).await;
+    old.pass_until("the deletion", || !store.contains("1/0 1/0 ")).await;
+    old.stop().await;
+    deleted.retain(|name| store.object(name).is_none());
+
+    let taking_over = ArchiveOptions { takes_over: true, ..quick() };
+    let mut next = Kit::start_in(dir, store.bucket("a"), taking_over).await.unwrap();
+    next.caught_up().await;
+    next.stop().await;
+    // The next run finds the new names.
+    next.restart(store.bucket("a"), tiered()).await.unwrap();
+    all_offloaded(&next).await;
+    deleted.iter().for_each(|name| store.replace(name, None));
+    assert_eq!(next.contents().await, contents);
+    assert_eq!(restored(&store.bucket("a")).await, contents);
+}

@@ -35,6 +35,8 @@ pub(super) struct Link {
     /// The number of gates that requests still pass, and the mode after them.
     plan: Arc<watch::Sender<(u32, Mode)>>,
     random: Arc<Mutex<SmallRng>>,
+    /// The filed segments that were deleted through this link.
+    deleted: Arc<Mutex<Vec<Path>>>,
     /// Whether the next manifest is the first one of a process, and the bucket right after that
     /// manifest.
     pub(super) first_manifest: Arc<Mutex<(bool, Option<InMemory>)>>,
@@ -47,6 +49,7 @@ impl Link {
             objects,
             plan: Arc::new(watch::Sender::new((0, Mode::Up))),
             random,
+            deleted: Arc::default(),
             first_manifest: Arc::default(),
         }
     }
@@ -54,6 +57,14 @@ impl Link {
     /// Changes the mode after some gates. A request has one before its effect, and one after it.
     pub(super) fn set(&self, gates: u32, mode: Mode) {
         self.plan.send_replace((gates, mode));
+    }
+
+    /// Lets a delayed attempt of each earlier deletion of a filed segment arrive.
+    pub(super) async fn repeat_deletions(&self) {
+        let deleted = self.deleted.lock().clone();
+        for path in deleted {
+            self.objects.delete(&path).await.unwrap();
+        }
     }
 
     pub(super) fn is_up(&self) -> bool {
@@ -124,7 +135,13 @@ impl ObjectStore for Link {
         let link = self.clone();
         let delete = move |path: Path| {
             let link = link.clone();
-            async move { link.request(link.objects.delete(&path)).await.map(|()| path) }
+            async move {
+                link.request(link.objects.delete(&path)).await?;
+                if path.as_ref().contains("/filed/") {
+                    link.deleted.lock().push(path.clone());
+                }
+                Ok(path)
+            }
         };
         paths.and_then(delete).boxed()
     }

@@ -337,6 +337,9 @@ impl World {
 
     /// Restores the newest state, and compares it with the promises.
     pub(super) async fn check(&mut self) {
+        for machine in &self.machines {
+            machine.link.repeat_deletions().await;
+        }
         self.observe().await;
         let is_done = |machine: &Machine| match &machine.process {
             Process::Off => true,
