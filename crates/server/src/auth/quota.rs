@@ -69,6 +69,8 @@ struct Quota {
     used: Mutex<Usage>,
     /// The time of the next count. `None`: as soon as possible.
     due_at: Mutex<Option<Instant>>,
+    /// The shards of a cluster that the last count covers; `None` if they have moved during it.
+    counted_shards: Mutex<Option<Vec<u32>>>,
     /// The usage on the other nodes of a cluster.
     elsewhere: Mutex<Elsewhere>,
     /// Held by the request that may have to ask them.
@@ -174,7 +176,11 @@ impl Quotas {
             let writes = std::mem::take(&mut *self.writes.lock());
             _ = timeout(MAX_PAUSE, writes.closed()).await;
             for quota in due {
-                if let Err(error) = quota.count(counted).await {
+                let before = self.shards();
+                let outcome = quota.count(counted).await;
+                *quota.counted_shards.lock() =
+                    self.shards().filter(|now| Some(now) == before.as_ref());
+                if let Err(error) = outcome {
                     tracing::warn!(quota = %quota.limit, %error, "cannot measure the usage of a quota");
                 }
             }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::{Value, from_value, json};
 use streamkeeper_http::Reservation;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::usage::{KINDS, Totals, Usage, limits};
 use super::{COUNT_PATIENCE, Quota, Quotas};
@@ -19,11 +19,17 @@ use crate::config::StreamQuota;
 
 /// Time for which the answers of the other nodes are used.
 const VALIDITY: Duration = Duration::from_secs(1);
+/// Pause between two questions while shards move.
+const PAUSE: Duration = Duration::from_millis(50);
+/// A key in an answer that lacks the usage of some shards of its node.
+const INCOMPLETE: &str = "incomplete";
 
 /// The usage of a quota on the other nodes.
 #[derive(Default)]
 pub(super) struct Elsewhere {
     totals: Totals,
+    /// The shards that this node had when the others answered.
+    own_shards: Option<Vec<u32>>,
     /// The usage that this node may reach without asking again, and until when.
     allowance: Option<(Totals, Instant)>,
 }
@@ -49,11 +55,13 @@ impl Quotas {
             let asked = quotas.upgrade().zip(from_value::<(String, bool)>(question).ok());
             Box::pin(async move {
                 let Some((quotas, (name, recounts))) = asked else { return Value::Null };
-                if recounts {
+                if recounts || !quotas.is_counted(&name) {
                     quotas.recount(&name).await;
                 }
                 let used = |it: &Quota| (it.limit.to_string(), json!(it.used.lock().totals()));
-                quotas.of(&name).map(used).collect()
+                let mark = (!quotas.is_counted(&name))
+                    .then(|| (INCOMPLETE.to_owned(), json!(Totals::default())));
+                quotas.of(&name).map(used).chain(mark).collect()
             })
         }));
     }
@@ -62,6 +70,37 @@ impl Quotas {
     pub(super) fn shards(&self) -> Option<Vec<u32>> {
         let status = self.node.get()?.status();
         status.nodes.into_iter().find(|node| node.name == status.node).map(|node| node.shards)
+    }
+
+    /// Whether the counts of a name's quotas cover exactly the shards of this node.
+    fn is_counted(&self, name: &str) -> bool {
+        let shards = self.shards();
+        self.of(name).all(|quota| *quota.counted_shards.lock() == shards)
+    }
+
+    /// Waits for a new count and new answers if shards have come or gone. Otherwise their usage
+    /// could be in neither of them.
+    async fn follow_shards(&self, name: &str) {
+        let has_moved = || {
+            let shards = self.shards();
+            self.of(name).any(|quota| quota.elsewhere.lock().own_shards != shards)
+        };
+        let renewed = async {
+            while has_moved() {
+                if !self.is_counted(name) {
+                    self.recount(name).await;
+                }
+                self.ask_others(name, false).await;
+                if has_moved() {
+                    sleep(PAUSE).await;
+                }
+            }
+        };
+        if timeout(2 * COUNT_PATIENCE, renewed).await.is_err() {
+            // Later writes do not wait again.
+            let shards = self.shards();
+            self.of(name).for_each(|quota| quota.elsewhere.lock().own_shards.clone_from(&shards));
+        }
     }
 
     /// Like [`admit`](Self::admit), for the usage of all nodes.
@@ -75,6 +114,7 @@ impl Quotas {
         };
         // Requests that were added together could refuse each other.
         let _turn = first.turn.lock().await;
+        self.follow_shards(name).await;
         let before: Vec<Totals> = self.of(name).map(|it| it.used.lock().totals()).collect();
         let reservation = self.admit(name, more)?;
         let mut doubtful = Vec::new();
@@ -102,14 +142,19 @@ impl Quotas {
     pub(super) async fn ask_others(&self, name: &str, recounts: bool) {
         let Some(node) = self.node.get() else { return };
         let patience = COUNT_PATIENCE * if recounts { 2 } else { 1 };
+        let shards = self.shards();
         let answers = timeout(patience, node.usage_of_others(json!([name, recounts]))).await;
         let parse = |answer| from_value::<HashMap<String, Totals>>(answer).unwrap_or_default();
         let answers: Option<Vec<_>> =
             answers.ok().flatten().map(|all| all.into_iter().map(parse).collect());
+        let is_steady = self.shards() == shards && self.is_counted(name);
+        let answers =
+            answers.filter(|all| is_steady && !all.iter().any(|it| it.contains_key(INCOMPLETE)));
         let nodes = node.status().nodes.len().max(1) as u64;
         for quota in self.of(name) {
             let (used, mut elsewhere) = (quota.used.lock().totals(), quota.elsewhere.lock());
             if let Some(answers) = &answers {
+                elsewhere.own_shards.clone_from(&shards);
                 let key = quota.limit.to_string();
                 let of_nodes = || answers.iter().filter_map(|answer| answer.get(&key));
                 elsewhere.totals = array::from_fn(|at| {
