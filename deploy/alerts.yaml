@@ -70,6 +70,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: no node serves {{ $value }} shards, and their streams get 503"
           description: "streamkeeper cluster doctor names the reason."
+      - alert: StreamkeeperShardsMissing
+        expr: streamkeeper_cluster_shards_missing > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: JetStream has lost {{ $value }} shards"
+          description: "streamkeeper cluster doctor names them. Backups fail, and a stopped node does not start again."
   - name: streamkeeper-archive
     rules:
       - alert: StreamkeeperArchiveBehind

@@ -10,6 +10,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use streamkeeper_conformance::rig;
 use streamkeeper_conformance::{Server, binary};
@@ -37,7 +38,7 @@ pub(super) fn run(world: &World, dir: &Path, words: &str) -> Result<Vec<u8>, Str
 }
 
 #[track_caller]
-fn refused(outcome: Result<Vec<u8>, String>, reason: &str) {
+pub(super) fn refused(outcome: Result<Vec<u8>, String>, reason: &str) {
     let said = outcome.map(drop).unwrap_err();
     assert!(said.contains(reason), "{said}");
 }
@@ -46,7 +47,7 @@ pub(super) fn serve(dir: &Path) -> Server {
     Server::start(&["--storage", "log", "--data-dir", dir.to_str().unwrap()]).unwrap()
 }
 
-fn stream(server: &Server, name: &str) -> Stream {
+pub(super) fn stream(server: &Server, name: &str) -> Stream {
     Stream::at(server.authority().parse().unwrap(), format!("{MOUNT}/{name}"), JSON)
 }
 
@@ -185,9 +186,7 @@ async fn nodes_purge_nothing_that_a_snapshot_needs() {
     deleted.delete().await.expect(204);
     // The node has asked whether it may purge, and has asked again.
     for _ in 0..2 {
-        streamkeeper_testkit::within("a question", futures::StreamExt::next(&mut questions))
-            .await
-            .unwrap();
+        streamkeeper_testkit::within("a question", questions.next()).await.unwrap();
     }
     let state = snapshot.load(&StreamName::new("deleted").unwrap()).await.unwrap().unwrap();
     let range = Range { name: None, id: state.id, from: 0, until: state.tail, max_bytes: 99 };
@@ -197,6 +196,29 @@ async fn nodes_purge_nothing_that_a_snapshot_needs() {
     let messages = || world.nats.monitor(0, "/jsz?streams=true").unwrap()["messages"].as_u64();
     let before = messages();
     until(DEADLINE, "the purge", async || (messages() < before).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listener_in_nats_is_not_waited_for_again_but_a_snapshot_is() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let node = world.node("n1");
+    let client = async_nats::connect(world.nats.urls()).await.unwrap();
+    let mut questions = client.subscribe("streamkeeper-snapshots").await.unwrap();
+    client.flush().await.unwrap();
+    let erased = Stream::create(node.address(), JSON).await;
+    for _ in 0..6 {
+        erased.append(r#""secret""#).await;
+    }
+    let erase = Request::new("PATCH", &erased.path).header("Stream-Erase", "-1..now");
+    erased.send(&erase).await.expect(200);
+    let asked = std::iter::from_fn(|| questions.next().now_or_never()?).count();
+    assert!(asked < 6, "{asked} questions");
+
+    let _snapshot = JetStreamSnapshot::take(world.options()).await.unwrap();
+    erased.delete().await.expect(204);
+    for _ in 0..2 {
+        streamkeeper_testkit::within("a question", questions.next()).await.unwrap();
+    }
 }
 
 /// Writes numbers to a stream and trims it. Forks it now and then, and deletes older forks. Records

@@ -4,6 +4,7 @@ use futures::future::join_all;
 use streamkeeper_testkit::{DEADLINE, until};
 
 use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::moves::stream;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quota_holds_for_all_nodes_together() {
@@ -35,4 +36,29 @@ async fn a_quota_holds_for_all_nodes_together() {
     let (created, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.status == 201);
     assert!(created.len() <= 3, "{} streams", created.len());
     assert!(refused.iter().all(|answer| answer.text().contains("quota_exceeded")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_quota_stays_full_while_shards_move() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let flags = ["--quota", "streams=12:q/"];
+    let first = world.node_with("n1", &flags);
+    let create = async |number: usize| {
+        let new = stream(&first.server, &format!("q/{number}"));
+        new.send(&new.put()).await
+    };
+    for number in 0..12 {
+        create(number).await.expect(201);
+    }
+    let expect_full = async || {
+        for answer in join_all((12..24).map(&create)).await {
+            assert!(answer.text().contains("quota_exceeded"), "{answer:?}");
+        }
+    };
+    let second = world.node_with("n2", &flags);
+    expect_full().await;
+    first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
+    expect_full().await;
+    assert!(second.server.terminate(DEADLINE).unwrap().success());
+    expect_full().await;
 }

@@ -4,11 +4,13 @@ use async_nats::jetstream::{self, Context};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value, json};
+use streamkeeper_conformance::rig;
 use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{DEADLINE, Request, Stream, until};
 
-use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::moves;
 
 /// All messages of a cluster in format 1, by shard and sequence number, followed by its answers.
 const SAMPLE: &str = include_str!("format-1.jsonl");
@@ -24,8 +26,9 @@ async fn serve(world: &World, sample: &str) -> Node {
     drop(JetStreamStorage::connect(world.options()).await.unwrap());
     let jetstream = connect(world).await;
     let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
-    // Releases up to 0.1.1 have no such key.
+    // Releases up to 0.1.1 have neither key, and 0.1.2 has only the first.
     bucket.stream.purge().filter("$KV.streamkeeper.format").await.unwrap();
+    bucket.stream.purge().filter("$KV.streamkeeper.id").await.unwrap();
     let lines = sample.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let (answers, messages): (Vec<_>, Vec<_>) = lines.partition(|line| line["read"].is_string());
     for message in messages {
@@ -55,6 +58,20 @@ async fn serve(world: &World, sample: &str) -> Node {
         }
     }
     node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_that_the_release_0_1_2_wrote_is_served_and_backed_up() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let node = serve(&world, include_str!("release-0.1.2.jsonl")).await;
+    let dir = tempfile::tempdir().unwrap();
+    moves::run(&world, dir.path(), "backup NATS copy").unwrap();
+    for server in [&node.server, &moves::serve(&dir.path().join("copy"))] {
+        let chat = moves::stream(server, "chat");
+        chat.send(&chat.post("0").producer("p", 0, 1)).await.expect(204);
+        chat.send(&chat.post("4").producer("p", 0, 2)).await.expect(200);
+        assert_eq!(chat.text().await.replace(' ', ""), r#"["one",null,"three",4]"#);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,11 +121,7 @@ async fn filters_and_erasures_are_refused_while_a_node_is_older() {
     let own = bucket.get("node.n1").await.unwrap().unwrap();
     assert_eq!(serde_json::from_slice::<Value>(&own).unwrap()["version"], 2);
 
-    // The heartbeat of 0.1.1. The node is leaving, so that it gets no shards.
-    let old =
-        json!({"url": node.server.url(), "shards": {}, "leaving": true, "start": 1, "beat": 1});
-    bucket.put("node.old", old.to_string().into()).await.unwrap();
-    jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
+    announce_old_node(&world, node.server.url(), json!({})).await;
     node.until_shards(&[("n1", SHARDS), ("old", 0)]).await;
     let delete = Request::new("DELETE", format!("{}?where=a=1", stream.path));
     let many = Request::new("GET", format!("{MOUNT}?prefix=g/&live=sse&offset=-1&wh%65re=a=1"));
@@ -127,4 +140,47 @@ async fn filters_and_erasures_are_refused_while_a_node_is_older() {
     let is_answered = async || (stream.send(&delete).await.status == 400).then_some(());
     until(DEADLINE, "the answer of a cluster without old nodes", is_answered).await;
     stream.send(&erase).await.expect(200);
+}
+
+/// Writes the heartbeat of a node of 0.1.1 with these shards and terms.
+async fn announce_old_node(world: &World, url: &str, shards: Value) {
+    let jetstream = connect(world).await;
+    let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
+    // The node is leaving, so that it gets no other shards.
+    let old = json!({"url": url, "shards": shards, "leaving": true, "start": 1, "beat": 1});
+    bucket.put("node.old", old.to_string().into()).await.unwrap();
+    jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
+    jetstream.client().flush().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_owner_gets_no_write_that_is_bound_to_an_incarnation() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let node = world.node("n1");
+    // This name is on shard 5.
+    let chat = moves::stream(&node.server, "chat");
+    let created = chat.send(&chat.put()).await.expect(201);
+    announce_old_node(&world, node.server.url(), json!({"5": 999})).await;
+    node.until_shards(&[("n1", SHARDS - 1), ("old", 1)]).await;
+    for write in [chat.post("1"), Request::new("DELETE", &chat.path)] {
+        let bound =
+            write.header("Stream-Incarnation", created.header("stream-incarnation").unwrap());
+        chat.send(&bound).await.expect_problem(503, "node_too_old");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_silent_old_node_prevents_erasures_until_it_is_forgotten() {
+    let Some(world) = World::start(2 * LEASE) else { return };
+    drop(JetStreamStorage::connect(world.options()).await.unwrap());
+    announce_old_node(&world, &format!("http://{}", rig::address()), json!({})).await;
+    let node = world.node("n1");
+    node.until_shards(&[("n1", SHARDS)]).await;
+    let chat = moves::stream(&node.server, "chat");
+    chat.send(&chat.put().body(r#"["secret"]"#)).await.expect(201);
+    let erase = Request::new("PATCH", &chat.path).header("Stream-Erase", "message:0");
+    chat.send(&erase).await.expect_problem(503, "node_too_old");
+    assert!(super::operators::cluster(&world, &["forget", "old"]).status.success());
+    until(DEADLINE, "the erasure", async || (chat.send(&erase).await.status == 200).then_some(()))
+        .await;
 }

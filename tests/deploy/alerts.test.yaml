@@ -120,3 +120,10 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: [{ labels: '{alertname="StreamkeeperArchiveReadsFail"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'streamkeeper_cluster_shards_missing', values: 1x60 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="StreamkeeperShardsMissing"}', value: 1 }]

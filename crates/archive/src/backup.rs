@@ -35,6 +35,16 @@ pub struct Uploaded {
     pub kept_bytes: u64,
 }
 
+/// The relation between the backups in one archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Lineage {
+    /// Each backup continues the journal of the previous one.
+    Log,
+    /// Each backup is a new snapshot of the same cluster. They share only its identity.
+    Snapshots,
+}
+
 /// Writes the state of a log to an archive, which is created if there is none. `time` is that of
 /// the state. Reports progress as the bytes that are in the archive, and the total.
 ///
@@ -47,12 +57,27 @@ pub async fn back_up(
     time: Timestamp,
     progress: &mut (dyn FnMut(u64, u64) + Send),
 ) -> Result<Uploaded, ArchiveError> {
+    back_up_as(Lineage::Log, log, bucket, time, progress).await
+}
+
+/// Runs [`back_up`] for any lineage.
+///
+/// # Errors
+///
+/// See [`back_up`].
+pub async fn back_up_as(
+    lineage: Lineage,
+    log: HeldLog,
+    bucket: &Bucket,
+    time: Timestamp,
+    progress: &mut (dyn FnMut(u64, u64) + Send),
+) -> Result<Uploaded, ArchiveError> {
     let survey = Survey::take(bucket).await?;
     if survey.step.as_ref().is_some_and(|(_, step)| step.writer == WriterKind::Server) {
         return Err(ArchiveError::Followed(bucket.url().to_owned()));
     }
     let previous = survey.manifest();
-    if previous.is_some_and(|manifest| !continues(&log, manifest)) {
+    if previous.is_some_and(|manifest| !continues(lineage, &log, manifest)) {
         return Err(ArchiveError::OtherLog(bucket.url().to_owned()));
     }
     survey.open(bucket, None).await?.ok_or_else(|| ArchiveError::Busy(bucket.url().to_owned()))?;
@@ -103,7 +128,10 @@ async fn create_own(bucket: &Bucket, name: Name, object: Bytes) -> Result<(), Ar
 }
 
 /// Whether a log is a later state of the one in a manifest.
-fn continues(log: &HeldLog, manifest: &Manifest) -> bool {
+fn continues(lineage: Lineage, log: &HeldLog, manifest: &Manifest) -> bool {
+    if lineage == Lineage::Snapshots {
+        return manifest.identity.zip(log.history.as_ref()).is_some_and(|(a, b)| a.log == b.log);
+    }
     let end = End::of(manifest);
     let segment = log.journal.iter().find(|segment| segment.number == end.position.segment);
     let segment = segment.map(|segment| (segment.salt, segment.file.length()));

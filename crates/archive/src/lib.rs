@@ -15,6 +15,8 @@ mod tests;
 pub mod tier;
 mod verify;
 
+#[doc(hidden)]
+pub use backup::{Lineage, back_up_as};
 pub use backup::{Uploaded, back_up};
 pub use error::ArchiveError;
 pub use head::Head;

@@ -15,6 +15,7 @@ use std::process::{self, ExitCode};
 use bytes::{Buf, Bytes};
 use bytesize::ByteSize;
 use clap::Args;
+use streamkeeper_archive::Lineage;
 use streamkeeper_archive::bucket::Bucket;
 use streamkeeper_storage::durable::{self, Draft};
 use streamkeeper_storage_log::{BackupReport, Repair};
@@ -138,7 +139,7 @@ impl Backup {
     /// directory.
     fn send(&self, bucket: &Bucket) -> Result<(), Failure> {
         let url = match Location::of(&self.source) {
-            Location::Directory(dir) => return upload::upload(dir, bucket),
+            Location::Directory(dir) => return upload::upload(dir, Lineage::Log, bucket),
             Location::Server(url) => url,
         };
         // Other users of the machine must not read the streams.
@@ -146,7 +147,8 @@ impl Backup {
         let failed = |error| Failure::general(format!("{}: {error}", private.display()));
         fs::DirBuilder::new().mode(0o700).create(&private).map_err(failed)?;
         let copy = private.join("log");
-        let sent = self.fetch(url, &copy).and_then(|()| upload::upload(&copy, bucket));
+        let lineage = self.nats.of(&self.source).map_or(Lineage::Log, |_| Lineage::Snapshots);
+        let sent = self.fetch(url, &copy).and_then(|()| upload::upload(&copy, lineage, bucket));
         let removed = fs::remove_dir_all(&private).map_err(failed);
         sent.and(removed)
     }

@@ -52,6 +52,11 @@ enum Action {
         /// The --node-name of the node
         node: String,
     },
+    /// Give up the streams of a shard that JetStream has lost. Stop all nodes first
+    AbandonShard {
+        /// The number of the shard, as `doctor` reports it
+        shard: u32,
+    },
 }
 
 impl ClusterCommand {

@@ -16,6 +16,11 @@ pub(crate) const IMPORTING: &str = "importing";
 /// The key in the bucket whose revision is the number of the latest erasure.
 pub(crate) const ERASURE_KEY: &str = "erasure";
 
+/// The key of the cluster's identity. It is written once all shards exist.
+pub(crate) const ID_KEY: &str = "id";
+/// The key of the last restore that may have lost data.
+pub(crate) const RESTORE_KEY: &str = "restore";
+
 /// The key of the number of shards.
 pub(crate) const SHARDS: &str = "shards";
 pub(crate) const MAX_SHARDS: u32 = 1024;

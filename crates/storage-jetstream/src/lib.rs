@@ -34,20 +34,23 @@ mod connect;
 mod format;
 mod nats;
 mod replicas;
+mod shards;
 mod storage;
 mod streams;
 mod task;
 mod transfer;
 mod write;
 
-pub use connect::patiently;
 pub use format::names::shard_of;
 pub use format::{FORMAT_KEY, check_format};
 pub use nats::NatsOptions;
 pub use nats::direct::direct_get;
 pub use nats::link::NatsLink;
 pub use nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
+pub use nats::retry::patiently;
 pub use replicas::{ShardReplicas, replicas};
+#[doc(hidden)]
+pub use shards::ShardStreams;
 pub use storage::JetStreamStorage;
 #[doc(hidden)]
 pub use transfer::{JetStreamImport, JetStreamSnapshot};

@@ -6,8 +6,10 @@ pub(crate) mod credentials;
 pub(crate) mod direct;
 pub(crate) mod errors;
 pub(crate) mod hedging;
+pub(crate) mod limit;
 pub(crate) mod link;
 pub(crate) mod options;
+pub(crate) mod retry;
 pub(crate) mod version;
 
 use std::fmt;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_nats::Client;
 use async_nats::jetstream::context::ContextBuilder;
-use async_nats::jetstream::stream::Info;
+use async_nats::jetstream::stream::{Info, PeerInfo};
 use futures::{StreamExt, stream};
 
 use crate::format::names::ClusterNames;
@@ -14,6 +14,10 @@ use crate::format::{SHARDS, shard_count};
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Number of shards that are queried concurrently.
 const AT_ONCE: usize = 16;
+/// Maximum number of Raft entries that a healthy replica lacks.
+const MAX_LAG: u64 = 1000;
+/// Maximum time since the last answer of a healthy replica that lacks entries.
+const MAX_SILENCE: Duration = Duration::from_secs(1);
 
 /// The NATS servers that replicate a shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,21 +37,50 @@ pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas
     let count = shard_count(&bucket.get(SHARDS).await.ok()??)?;
     let found = stream::iter(0..count).map(async |shard| {
         let stream = jetstream.get_stream(names.stream(shard)).await.ok();
-        ShardReplicas::of(stream.as_ref().map(|stream| stream.cached_info()))
+        ShardReplicas::of(stream.as_ref().map(|stream| stream.cached_info()), MAX_SILENCE)
     });
     Some(found.buffered(AT_ONCE).collect().await)
 }
 
 impl ShardReplicas {
-    pub(crate) fn of(info: Option<&Info>) -> Self {
+    /// A replica with a small lag is not behind if it has answered within `silence`.
+    pub(crate) fn of(info: Option<&Info>, silence: Duration) -> Self {
         let cluster = info.and_then(|info| info.cluster.as_ref());
         // A single server has no leader, but responds.
         let is_led = info.is_some() && cluster.is_none_or(|cluster| cluster.leader.is_some());
         let others = cluster.map_or(&[][..], |cluster| &cluster.replicas);
-        let behind = others.iter().filter(|server| server.offline || !server.current);
+        let behind = others.iter().filter(|server| !keeps_up(server, silence));
         Self {
             count: info.filter(|_| is_led).map_or(0, |info| info.config.num_replicas),
             behind: behind.map(|server| server.name.clone()).collect(),
+        }
+    }
+}
+
+/// In NATS, `current` means no lag at this instant. Under load a distant replica never has that.
+fn keeps_up(server: &PeerInfo, silence: Duration) -> bool {
+    // The time is zero if the server has never answered.
+    let answers = !server.active.is_zero() && server.active < silence;
+    !server.offline && (server.current || (answers && server.lag.unwrap_or(0) <= MAX_LAG))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_that_answers_may_lag_a_little() {
+        for (current, offline, millis, lag, expected) in [
+            (true, false, 1500, 0, true),
+            (false, false, 20, 2, true),
+            (false, false, 20, MAX_LAG + 1, false),
+            (false, false, 1500, 2, false),
+            (false, false, 0, 2, false),
+            (true, true, 20, 0, false),
+        ] {
+            let (active, lag) = (Duration::from_millis(millis), Some(lag));
+            let server = PeerInfo { name: "a".to_owned(), current, active, offline, lag };
+            assert_eq!(keeps_up(&server, MAX_SILENCE), expected, "{server:?}");
         }
     }
 }

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use futures::StreamExt;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use streamkeeper_protocol::stream::{Numbered, Record, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
@@ -20,14 +20,14 @@ use tokio::sync::{Mutex as TurnMutex, broadcast, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use self::acquire::{PAUSE, announce, scan};
-use crate::connect::{self, Connected};
+use crate::connect::{self, Connected, Purpose};
 use crate::format::names::{parse_subject, shard_of};
 use crate::nats::NatsOptions;
 use crate::nats::answer::number;
 use crate::nats::link::NatsLink;
 use crate::nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
+use crate::shards::ShardStreams;
 use crate::streams::Streams;
-use crate::streams::fetch::Source;
 use crate::streams::index::Life;
 use crate::streams::sweep;
 use crate::task::{self, Background};
@@ -49,8 +49,9 @@ const PATIENCE: Duration = Duration::from_secs(20);
 pub struct JetStreamStorage {
     node: Arc<Node>,
     nats: NatsOptions,
-    /// The sweeper, and the task that listens for announcements of other owners.
-    _background: [Background; 2],
+    restore: Option<RestoreId>,
+    /// The sweeper, and the tasks that watch for other owners and for lost shards.
+    _background: [Background; 3],
 }
 
 struct Node {
@@ -110,11 +111,13 @@ impl JetStreamStorage {
     ///
     /// See [`ConnectError`].
     pub async fn connect(options: JetStreamOptions) -> Result<Self, ConnectError> {
-        let Connected { source, shards, .. } = connect::open(&options, false).await?;
-        Ok(Self::start(source, shards, options))
+        Ok(Self::start(connect::open(&options, Purpose::Serve).await?, options))
     }
 
-    pub(crate) fn start(source: Source, shards: u32, options: JetStreamOptions) -> Self {
+    pub(crate) fn start(connected: Connected, options: JetStreamOptions) -> Self {
+        let Connected { source, shards, restore, .. } = connected;
+        let stored = ShardStreams::of(&source.link.client, source.names.clone(), shards);
+        let watcher = Background::start("looking for lost shards", move || stored.clone().watch());
         let streams = Arc::new(Streams::new(source, &options));
         let node = Arc::new(Node {
             streams: streams.clone(),
@@ -130,7 +133,7 @@ impl JetStreamStorage {
             let node = node.clone();
             move || listen(node.clone())
         });
-        Self { node, nats: options.nats, _background: [sweeper, listener] }
+        Self { node, nats: options.nats, restore, _background: [sweeper, listener, watcher] }
     }
 
     /// The number of shards, which was fixed when the cluster was created.
@@ -438,6 +441,10 @@ impl Storage for JetStreamStorage {
 
     fn name_of(&self, id: StreamId) -> Option<StreamName> {
         self.node.streams.index.by_id(id).map(|life| life.name.clone())
+    }
+
+    fn last_restore(&self) -> Option<RestoreId> {
+        self.restore
     }
 
     fn eraser(&self) -> Option<&dyn Eraser> {

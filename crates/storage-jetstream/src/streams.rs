@@ -7,6 +7,7 @@ pub(crate) mod inherited;
 pub(crate) mod numbers;
 pub(crate) mod overwrite;
 pub(crate) mod replacements;
+pub(crate) mod snapshots;
 pub(crate) mod sweep;
 pub(crate) mod takeover;
 
@@ -20,10 +21,11 @@ use tokio::sync::RwLock;
 use crate::format::limits::{BATCH_MESSAGES, Limits};
 use crate::nats::options::JetStreamOptions;
 use crate::streams::blocks::{Block, Cache};
-use crate::streams::fetch::Source;
+use crate::streams::fetch::{Located, Source};
 use crate::streams::index::{Index, Life};
 use crate::streams::inherited::Ancestors;
 use crate::streams::overwrite::ErasureNotifier;
+use crate::streams::snapshots::Snapshots;
 use crate::streams::sweep::Sweeper;
 
 /// Number of bytes of history that are read from JetStream at once.
@@ -37,6 +39,7 @@ pub(crate) struct Streams {
     pub(crate) index: Index,
     pub(crate) cache: Cache,
     pub(crate) sweeper: Sweeper,
+    pub(crate) snapshots: Snapshots,
     pub(crate) ancestors: Ancestors,
     /// Maximum number of messages in an atomic batch, as reported by the servers so far.
     pub(crate) batch_messages: AtomicUsize,
@@ -54,6 +57,7 @@ impl Streams {
             index: Index::new(options.max_awake),
             cache: Cache::new(options.cache_bytes),
             sweeper: Sweeper::default(),
+            snapshots: Snapshots::default(),
             ancestors: Ancestors::default(),
             batch_messages: AtomicUsize::new(BATCH_MESSAGES),
             erasing: RwLock::default(),
@@ -76,17 +80,18 @@ impl Streams {
         if held.ended || held.state.is_some() {
             return Ok(held.state);
         }
+        let erasure = self.cache.erasure();
         let groups = match self.source.groups(life, held.base, held.last, u64::MAX).await {
             Ok(groups) => groups,
             Err(StorageError::NotFound) => return Ok(None),
             Err(error) => return Err(error),
         };
         let mut state: Option<StreamState> = None;
-        for located in groups {
+        for located in &groups {
             // JetStream may have later groups than the index.
             let is_later = located.sequence > held.last && state.is_some();
-            if let Some(written) = located.group.state.filter(|_| !is_later) {
-                state = Some(written);
+            if let Some(written) = located.group.state.as_ref().filter(|_| !is_later) {
+                state = Some(written.clone());
                 continue;
             }
             // Records after a gap would give later records positions that are already taken.
@@ -104,6 +109,12 @@ impl Streams {
         let lost = || StorageError::Corrupt(format!("{}: no state in JetStream", life.name));
         let state = Arc::new(state.ok_or_else(lost)?);
         self.index.restore(life, held.last, &state);
+        // The messages came with the state, and a read often follows.
+        let mut block = Block { chunks: Vec::new(), next: held.base };
+        add_groups(&mut block, groups);
+        if !block.chunks.is_empty() {
+            self.keep(life, block, erasure);
+        }
         if state.kept() > 0 {
             // A crash may have happened before the truncated data was dropped.
             self.sweeper.add(life.clone());
@@ -150,7 +161,7 @@ impl Streams {
         erasure: u64,
     ) -> Result<Option<Arc<Block>>, StorageError> {
         let last = life.held().last;
-        let (mut chunks, mut next) = match self.cache.find(life.id, from) {
+        let (chunks, next) = match self.cache.find(life.id, from) {
             Some(block) if block.end() > from => {
                 if block.next > last || block.size() >= BLOCK_BYTES {
                     return Ok(Some(block));
@@ -159,28 +170,38 @@ impl Streams {
                 (block.chunks.clone(), block.next)
             }
             Some(block) => (Vec::new(), block.next),
+            None if from == 0 => (Vec::new(), 1),
             None => (Vec::new(), self.source.locate(life, from).await?),
         };
-        while next <= last {
-            let groups = self.source.groups(life, next, last, BLOCK_BYTES).await?;
-            for located in groups {
-                next = located.sequence + 1;
-                let Some(chunk) = located.group.into_chunk(located.label.position) else {
-                    continue;
-                };
-                // Data before a gap was dropped during the read.
-                if chunks.last().is_some_and(|before| before.end() != chunk.position) {
-                    chunks.clear();
-                }
-                chunks.push(chunk);
-            }
-            if chunks.last().is_some_and(|chunk| chunk.end() > from) {
-                let block = Arc::new(Block { chunks: join_small(&chunks), next });
-                self.cache.insert(life.id, block.clone(), erasure);
-                return Ok(Some(block));
+        let mut block = Block { chunks, next };
+        while block.next <= last {
+            let groups = self.source.groups(life, block.next, last, BLOCK_BYTES).await?;
+            add_groups(&mut block, groups);
+            if block.end() > from {
+                return Ok(Some(self.keep(life, block, erasure)));
             }
         }
         Ok(None)
+    }
+
+    /// Caches a block that was read after the erasure with a number.
+    fn keep(&self, life: &Life, block: Block, erasure: u64) -> Arc<Block> {
+        let block = Arc::new(Block { chunks: join_small(&block.chunks), ..block });
+        self.cache.insert(life.id, block.clone(), erasure);
+        block
+    }
+}
+
+/// Adds the messages of the groups that follow a block.
+fn add_groups(block: &mut Block, groups: Vec<Located>) {
+    for located in groups {
+        block.next = located.sequence + 1;
+        let Some(chunk) = located.group.into_chunk(located.label.position) else { continue };
+        // Data before a gap was dropped during the read.
+        if block.end() != chunk.position {
+            block.chunks.clear();
+        }
+        block.chunks.push(chunk);
     }
 }
 

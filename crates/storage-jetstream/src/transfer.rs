@@ -7,18 +7,21 @@ use std::time::Duration;
 use async_nats::jetstream::kv;
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use futures::{TryFutureExt, TryStreamExt};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::StreamState;
+use streamkeeper_protocol::stream::{RestoreId, StreamState};
+use streamkeeper_protocol::subscription::SubscriptionId;
 use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 
-use crate::connect::{self, Connected, patiently};
-use crate::format::{FORMAT_KEY, IMPORTING, SHARDS, shards_value};
+use crate::connect::{self, Connected, Purpose};
+use crate::format::{FORMAT_KEY, IMPORTING, RESTORE_KEY, SHARDS, shards_value};
 use crate::nats::options::{AcquireError, JetStreamOptions};
+use crate::nats::retry::patiently;
 use crate::storage::JetStreamStorage;
 use crate::streams::Streams;
 use crate::streams::fetch::Source;
 use crate::streams::index::Life;
+use crate::streams::snapshots::hold_back;
 use crate::streams::takeover::{self, Failure};
 use crate::task::Background;
 
@@ -33,6 +36,8 @@ const AT_ONCE: usize = 16;
 /// Each shard is seen at another moment, so a fork may lack its source. Nodes purge nothing while
 /// they reach this process. If data is purged all the same, reading it fails.
 pub struct JetStreamSnapshot {
+    /// The identity of the cluster.
+    pub cluster_id: u64,
     streams: Streams,
     bucket: kv::Store,
     _answers: Background,
@@ -45,25 +50,25 @@ impl JetStreamSnapshot {
     ///
     /// JetStream does not answer, or the data has an unknown format.
     pub async fn take(options: JetStreamOptions) -> Result<Self, Failure> {
-        let Connected { source, bucket, shards } = connect::open(&options, false).await?;
-        let client = source.link.client.clone();
-        let questions = client.subscribe(source.names.snapshots()).await?;
-        let mut answers = Some(questions.for_each(move |question| {
-            let client = client.clone();
-            async move {
-                let Some(reply) = question.reply else { return };
-                // Without a connection, the reads fail, too.
-                let _ = client.publish(reply, Bytes::new()).await;
-            }
-        }));
-        let answers = Background::start("holding back purges", move || {
-            futures::future::OptionFuture::from(answers.take()).map(drop)
-        });
-        let streams = Streams::new(source, &options);
+        let Connected { source, bucket, shards, id, .. } =
+            connect::open(&options, Purpose::Read).await?;
+        let answers = hold_back(&source).await?;
+        let is_subscription = |life: &Arc<Life>| SubscriptionId::of_stream(&life.name).is_some();
+        let mut lives = Vec::new();
         for shard in 0..shards {
-            streams.index.insert(living(&streams.source, shard).await?);
+            lives.extend(living(&source, shard).await?);
         }
-        Ok(Self { streams, bucket, _answers: answers })
+        // The streams are seen after all subscriptions, so that no cursor is beyond a tail.
+        if lives.iter().any(is_subscription) {
+            lives.retain(is_subscription);
+            for shard in 0..shards {
+                let later = living(&source, shard).await?;
+                lives.extend(later.into_iter().filter(|life| !is_subscription(life)));
+            }
+        }
+        let streams = Streams::new(source, &options);
+        streams.index.insert(lives);
+        Ok(Self { cluster_id: id, streams, bucket, _answers: answers })
     }
 
     /// A value in the bucket of the cluster.
@@ -151,8 +156,9 @@ impl JetStreamImport {
     ///
     /// JetStream does not answer, or the data has an unknown format.
     pub async fn connect(options: JetStreamOptions) -> Result<Self, Failure> {
-        let Connected { source, bucket, shards } = connect::open(&options, true).await?;
-        let storage = JetStreamStorage::start(source.clone(), shards, options);
+        let connected = connect::open(&options, Purpose::Import).await?;
+        let (source, bucket) = (connected.source.clone(), connected.bucket.clone());
+        let storage = JetStreamStorage::start(connected, options);
         Ok(Self { storage, source, bucket, revision: 0 })
     }
 
@@ -197,6 +203,19 @@ impl JetStreamImport {
     /// JetStream does not answer.
     pub async fn set_value(&self, key: &str, value: Vec<u8>) -> Result<(), Failure> {
         Ok(self.bucket.put(key, value.into()).await.map(drop)?)
+    }
+
+    /// Records the last restore of the imported streams, see [`Storage::last_restore`].
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer.
+    pub async fn set_restore(&self, restore: Option<RestoreId>) -> Result<(), Failure> {
+        match restore {
+            Some(it) => self.set_value(RESTORE_KEY, it.number().to_string().into()).await,
+            // An earlier import may have set it.
+            None => Ok(self.bucket.delete(RESTORE_KEY).await?),
+        }
     }
 
     /// Lets nodes serve the streams. Their states may have restore points.

@@ -1,6 +1,7 @@
 //! A TCP proxy to a local port, with which a test can interrupt connections.
 
 use std::net::TcpListener as StdListener;
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -28,6 +29,11 @@ pub struct Link {
 impl Link {
     /// Creates an open link to the port `to`.
     pub fn new(to: u16) -> Self {
+        Self::delayed(to, Duration::ZERO)
+    }
+
+    /// The same with a delay for each piece of data that is sent to the port.
+    pub fn delayed(to: u16, delay: Duration) -> Self {
         let listener = StdListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("an address").port();
         listener.set_nonblocking(true).expect("a socket");
@@ -35,7 +41,7 @@ impl Link {
         let (sender, way) = watch::channel(Way::Open);
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
-                tokio::spawn(connect(near, to, way.clone()));
+                tokio::spawn(connect(near, to, delay, way.clone()));
             }
         });
         Self { port, way: sender }
@@ -52,7 +58,7 @@ impl Link {
     }
 }
 
-async fn connect(near: TcpStream, to: u16, mut way: watch::Receiver<Way>) {
+async fn connect(near: TcpStream, to: u16, delay: Duration, mut way: watch::Receiver<Way>) {
     // The connection is accepted but not served, as by a frozen machine.
     if !way.wait_for(|way| *way != Way::Silent).await.is_ok_and(|way| *way == Way::Open) {
         return;
@@ -62,15 +68,23 @@ async fn connect(near: TcpStream, to: u16, mut way: watch::Receiver<Way>) {
     let _ = (near.set_nodelay(true), far.set_nodelay(true));
     let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
     tokio::select! {
-        () = carry(near_in, far_out, way.clone()) => {}
-        () = carry(far_in, near_out, way.clone()) => {}
+        () = carry(near_in, far_out, delay, way.clone()) => {}
+        () = carry(far_in, near_out, Duration::ZERO, way.clone()) => {}
         _ = way.wait_for(|way| *way == Way::Closed) => {}
     }
 }
 
-async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut way: watch::Receiver<Way>) {
+async fn carry(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    delay: Duration,
+    mut way: watch::Receiver<Way>,
+) {
     let mut buffer = vec![0; 64 << 10];
     while let Ok(read @ 1..) = from.read(&mut buffer).await {
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
         // Data received before or during a silence is forwarded after it, if the connection is
         // still open.
         if way.wait_for(|way| *way != Way::Silent).await.is_err()

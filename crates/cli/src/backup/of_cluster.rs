@@ -7,6 +7,8 @@ use std::path::Path;
 
 use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage::durable::{Draft, folder_of};
+use streamkeeper_storage_log::History;
+use streamkeeper_storage_log::env::RealEnv;
 
 use crate::cluster;
 use crate::terminal::block_on;
@@ -40,7 +42,9 @@ pub(super) fn copy(nats: &NatsConfig, target: &Path) -> Result<(), Failure> {
         // The failure of one side ends the other one. A closed pipe is a quiet failure.
         (Err(failure), _) if !failure.is_quiet() => Err(failure),
         (_, Err(error)) => Err(failed(&error)),
-        (_, Ok(_)) => {
+        (exported, Ok(_)) => {
+            let history = History::of_snapshot(exported?.1, &RealEnv);
+            history.write(&RealEnv, draft.path()).map_err(|error| failed(&error))?;
             let moved = fs::rename(keys, draft.path().join("keys"));
             moved.and_then(|()| draft.finish()).map_err(|error| failed(&error))
         }

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytesize::ByteSize;
-use streamkeeper_archive::back_up;
 use streamkeeper_archive::bucket::{Bucket, RetryConfig};
+use streamkeeper_archive::{Lineage, back_up_as};
 use streamkeeper_server::{Clock, SystemClock};
 use streamkeeper_storage_log::hold;
 
@@ -28,14 +28,14 @@ pub(crate) fn open(url: &str) -> Result<Bucket, Failure> {
 }
 
 /// Uploads what the archive lacks of a log.
-pub(super) fn upload(log: &Path, bucket: &Bucket) -> Result<(), Failure> {
+pub(super) fn upload(log: &Path, lineage: Lineage, bucket: &Bucket) -> Result<(), Failure> {
     // The files contain everything that was acknowledged before this time.
     let time = SystemClock.now();
     let held = hold(log).map_err(Failure::general)?;
     let bar = progress::bytes();
     let uploaded = terminal::block_on(async {
         let mut show = |done, all| progress::show(&bar, done, all);
-        back_up(held, bucket, time, &mut show).await.map_err(Failure::general)
+        back_up_as(lineage, held, bucket, time, &mut show).await.map_err(Failure::general)
     });
     bar.finish_and_clear();
     let uploaded = uploaded?;

@@ -40,13 +40,13 @@ struct Outline {
 }
 
 /// Writes the streams with a prefix, and the sources of their forks. Writes the webhook keys to
-/// the file `keys`, if the cluster has any.
+/// the file `keys`, if the cluster has any. Also returns the identity of the cluster.
 pub(crate) async fn export(
     nats: &NatsConfig,
     prefix: &str,
     keys: Option<&Path>,
     output: &mut dyn Write,
-) -> Result<ExportReport, Failure> {
+) -> Result<(ExportReport, u64), Failure> {
     let taken = streamkeeper_server::cluster::snapshot(nats).await;
     let (snapshot, stored_keys) = taken.map_err(|error| super::failed(nats, &error))?;
     if let Some((file, keys)) = keys.zip(stored_keys) {
@@ -61,7 +61,7 @@ pub(crate) async fn export(
     }
     let ancestors = choose(&mut outlines, prefix);
     let bytes = write(&snapshot, &outlines, output).await?;
-    Ok(ExportReport { streams: outlines.len() as u64, bytes, ancestors })
+    Ok((ExportReport { streams: outlines.len() as u64, bytes, ancestors }, snapshot.cluster_id))
 }
 
 async fn outlines(storage: &dyn Storage) -> Result<Outlines, Failure> {

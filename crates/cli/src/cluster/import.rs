@@ -8,7 +8,7 @@ use std::fs;
 use std::io::{self, BufRead};
 use std::path::Path;
 
-use streamkeeper_protocol::stream::{Marks, Producers, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Marks, Producers, RestoreId, StreamId, StreamState};
 use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage::{Commit, Storage};
 use streamkeeper_storage_log::lines::{ExportReader, Exported};
@@ -29,7 +29,7 @@ struct Checked {
     report: ImportReport,
     /// The number of messages of each stream that has several lines of them.
     counts: HashMap<StreamId, u64>,
-    has_restore_points: bool,
+    restore: Option<RestoreId>,
 }
 
 /// Checks the whole export, and then reads it again to import it. `keys` has webhook keys.
@@ -48,7 +48,8 @@ pub(crate) async fn import<R: BufRead>(
     let incomplete =
         |error| failed(nats, &error).then("No node starts until the import is repeated");
     write(&import.storage, input()?, &checked.counts).await.map_err(incomplete)?;
-    import.finish(checked.has_restore_points).await.map_err(incomplete)?;
+    import.set_restore(checked.restore).await.map_err(incomplete)?;
+    import.finish(checked.restore.is_some()).await.map_err(incomplete)?;
     Ok(checked.report)
 }
 
@@ -71,7 +72,7 @@ fn check(input: impl BufRead) -> Result<Checked, ImportError> {
             checked.counts.insert(state.id, count);
         }
         checked.report.streams += 1;
-        checked.has_restore_points |= state.restore_points().next().is_some();
+        checked.restore = checked.restore.max(state.last_restore());
     }
     bar.finish_and_clear();
     Ok(checked)

@@ -23,6 +23,7 @@ pub(super) async fn run(action: Action, nats: &NatsConfig) -> Result<(), Failure
         Action::Status => status(&bucket).await.map_err(Failure::general)?,
         Action::Doctor => doctor(&bucket).await?,
         Action::Drain { node } => drain(&bucket, &node).await?,
+        Action::AbandonShard { shard } => abandon(&bucket, shard).await?,
         Action::Forget { node } => {
             if find(&bucket, &node).await?.lives {
                 let reason = format!("{node} is running: stop it, and it leaves the list");
@@ -39,6 +40,22 @@ pub(super) async fn run(action: Action, nats: &NatsConfig) -> Result<(), Failure
     }
     Ok(())
 }
+
+async fn abandon(bucket: &ClusterBucket, shard: u32) -> Result<(), Failure> {
+    let refuse = |why: String| Err(Failure::general(format!("{why}; nothing was changed")));
+    let shards = bucket.replicas().await;
+    let count = shards.ok_or_else(|| Failure::general("JetStream does not answer"))?.len() as u32;
+    if !bucket.lost_shards(count).await.map_err(Failure::general)?.contains_key(&shard) {
+        return refuse(format!("shard {shard} is not missing"));
+    }
+    // A running node remembers the streams and the term of the lost shard.
+    let nodes = bucket.sightings(LOOK).await.map_err(Failure::general)?;
+    if let Some((node, _)) = nodes.iter().find(|(_, sighting)| sighting.lives) {
+        return refuse(format!("node {node} is running: stop all nodes"));
+    }
+    bucket.recreate_shard(shard, count).await.map_err(Failure::general)
+}
+
 async fn status(bucket: &ClusterBucket) -> Result<(), BucketError> {
     let nodes = bucket.sightings(LOOK).await?;
     let mut out = io::stdout().lock();
@@ -78,8 +95,11 @@ async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
     }
     let shards = bucket.replicas().await;
     let shards = shards.ok_or_else(|| Failure::general("JetStream does not answer"))?;
+    let lost = bucket.lost_shards(shards.len() as u32).await.map_err(Failure::general)?;
     for (shard, replicas) in (0..).zip(&shards) {
-        if replicas.count == 0 {
+        if let Some(error) = lost.get(&shard) {
+            findings.report(Severity::Error, &error.to_string());
+        } else if replicas.count == 0 {
             let text =
                 format!("shard {shard}: JetStream has no leader for it, so it takes nothing");
             findings.report(Severity::Error, &text);

@@ -23,7 +23,7 @@ pub(crate) async fn export(
     _: &str,
     _: Option<&Path>,
     _: &mut dyn Write,
-) -> Result<ExportReport, Failure> {
+) -> Result<(ExportReport, u64), Failure> {
     refuse("a URL of NATS")
 }
 

@@ -154,7 +154,7 @@ impl Export {
             (Some(nats), _) => {
                 let keys = self.webhook_keys.as_deref();
                 let export = cluster::export(&nats, &self.prefix, keys, &mut output);
-                let ExportReport { streams, bytes, ancestors } = terminal::block_on(export)?;
+                let ExportReport { streams, bytes, ancestors } = terminal::block_on(export)?.0;
                 Ok(Summary { streams, bytes, ancestors })
             }
             _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),

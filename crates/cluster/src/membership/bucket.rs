@@ -22,8 +22,8 @@ use bytes::Bytes;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use streamkeeper_storage_jetstream::{
-    ConnectError, FORMAT_KEY, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, check_format,
-    patiently, replicas,
+    ConnectError, FORMAT_KEY, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, ShardStreams,
+    check_format, patiently, replicas,
 };
 use tokio::time::sleep;
 
@@ -219,6 +219,28 @@ impl ClusterBucket {
     /// does not answer.
     pub async fn replicas(&self) -> Option<Vec<ShardReplicas>> {
         replicas(self.link.client(), &self.store.name).await
+    }
+
+    /// The shards among `count` whose stream JetStream has lost, each with its error.
+    #[doc(hidden)]
+    pub async fn lost_shards(
+        &self,
+        count: u32,
+    ) -> Result<BTreeMap<u32, ConnectError>, BucketError> {
+        Ok(self.shard_streams(count)?.lost().await.into_iter().collect())
+    }
+
+    /// Creates a lost shard again, empty, with as many replicas as the bucket has.
+    #[doc(hidden)]
+    pub async fn recreate_shard(&self, shard: u32, count: u32) -> Result<(), BucketError> {
+        let replicas = self.store.stream.cached_info().config.num_replicas as u32;
+        let created = self.shard_streams(count)?.create(shard, replicas).await;
+        created.map(drop).map_err(failed("creating a shard"))
+    }
+
+    fn shard_streams(&self, count: u32) -> Result<ShardStreams, BucketError> {
+        let streams = ShardStreams::new(self.link.client(), &self.store.name, count);
+        streams.ok_or_else(|| failed("opening")("it belongs to no cluster"))
     }
 
     /// Requests a node to hand its shards over, or allows it to have shards again.

@@ -92,8 +92,17 @@ impl Roster {
 
     /// A live member that is older than a version.
     pub(crate) fn older_than(&self, version: u64, now: Instant) -> Option<&str> {
-        let is_older = |node: &&str| self.versions.get(*node).is_some_and(|has| *has < version);
-        self.live(now).map(|(node, _)| node).find(is_older)
+        self.live(now).map(|(node, _)| node).find(|node| self.is_older(node, version))
+    }
+
+    /// The same among all members. A silent one may only be paused.
+    pub(crate) fn listed_older_than(&self, version: u64) -> Option<&str> {
+        self.members.keys().map(String::as_str).find(|node| self.is_older(node, version))
+    }
+
+    /// Whether a member is older than a version.
+    pub(crate) fn is_older(&self, node: &str, version: u64) -> bool {
+        self.versions.get(node).is_some_and(|has| *has < version)
     }
 
     /// The node that serves a shard. If several claim it, the one with the latest term.

@@ -15,6 +15,7 @@ use http::{Method, Request, StatusCode};
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use streamkeeper::StreamName;
+use streamkeeper::protocol::header_name::STREAM_INCARNATION;
 use streamkeeper_http::{BatchRouter, Located, Operation, Problem, StreamService};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::{Instant, sleep};
@@ -75,16 +76,17 @@ impl Cluster {
         self.serve_stream(streams, &name, parts, body, arrival).await
     }
 
-    /// Refuses a request that a live node would get wrong, because it is too old.
+    /// Refuses a request that a node would get wrong, because it is too old.
     fn check_versions(&self, parts: &Parts, located: &Located) -> Option<Problem> {
         let erases = parts.method == Method::PATCH
             && Operation::of(&parts.method, &parts.uri, &parts.headers) == Operation::Erase;
-        let query = parts.uri.query().or(erases.then_some(""))?;
+        if erases {
+            let refusal = |old: &str| Problem::node_too_old(old, "Stream-Erase");
+            return self.node.state(|state, _| state.roster.listed_older_than(2).map(refusal));
+        }
+        let query = parts.uri.query()?;
         let old =
             self.node.state(|state, now| state.roster.older_than(2, now).map(str::to_owned))?;
-        if erases {
-            return Some(Problem::node_too_old(&old, "Stream-Erase"));
-        }
         // Version 1 ignores filters, except when it reads one stream.
         let is_ignored = match located {
             Located::Stream(_) => !matches!(parts.method, Method::GET | Method::HEAD),
@@ -93,6 +95,13 @@ impl Cluster {
         let mut names = form_urlencoded::parse(query.as_bytes()).map(|(name, _)| name);
         let name = names.find(|name| is_ignored && ["where", "fold"].contains(&&**name))?;
         Some(Problem::node_too_old(&old, &name))
+    }
+
+    /// Refuses a write whose `Stream-Incarnation` the owner would ignore, because it is too old.
+    fn check_owner(&self, owner: &Owner, parts: &Parts) -> Option<Problem> {
+        let is_bound = !parts.method.is_safe() && parts.headers.contains_key(STREAM_INCARNATION);
+        (is_bound && self.node.state(|state, _| state.roster.is_older(&owner.node, 2)))
+            .then(|| Problem::node_too_old(&owner.node, "Stream-Incarnation"))
     }
 
     /// Gets the response to a read from the owner of a stream. Returns `None` if that is this node,
@@ -159,6 +168,9 @@ impl Cluster {
                 // paused, so it tries again.
                 sleep(RETRY_PAUSE).await;
                 continue;
+            }
+            if let Some(problem) = self.check_owner(&owner, &parts) {
+                return refuse(streams, parts, body, problem).await;
             }
             if redirects && may_follow(streams, &parts).await {
                 return redirect(streams, &owner, parts, body).await;

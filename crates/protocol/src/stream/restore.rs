@@ -25,7 +25,7 @@ const TAG: u64 = 0xa5;
 const POSITION_BITS: u32 = 56;
 
 /// A restore that may have lost acknowledged data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RestoreId(u64);
 
 impl RestoreId {
@@ -33,6 +33,11 @@ impl RestoreId {
     /// The time must be after the creation of all restored streams.
     pub const fn new(number: u64) -> Self {
         Self(number)
+    }
+
+    /// The number of the restore, see [`new`](Self::new).
+    pub const fn number(self) -> u64 {
+        self.0
     }
 
     fn point(self, position: u64) -> StreamId {
@@ -105,6 +110,12 @@ impl StreamState {
     pub fn restore_points(&self) -> impl Iterator<Item = StreamId> {
         let parts = self.producers.epochs.iter().flat_map(|parts| parts.iter());
         parts.map(|part| part.id).filter(|id| position_of(*id).is_some())
+    }
+
+    /// The restore of the newest restore point.
+    pub fn last_restore(&self) -> Option<RestoreId> {
+        let (high, _) = self.restore_points().last()?.as_uuid().as_u64_pair();
+        Some(RestoreId((high >> 16) << 12 | high & 0xfff))
     }
 
     /// Adds the next restore point. Returns `false` if the id is none.

@@ -314,7 +314,7 @@ pub async fn snapshot(
     config: &NatsConfig,
 ) -> Result<(JetStreamSnapshot, Option<Bytes>), Box<dyn Error + Send + Sync>> {
     check_files(config)?;
-    // Fails if there is no such cluster, which the snapshot would create.
+    // Fails at once if there is no such cluster.
     bucket(config).await?;
     let snapshot = JetStreamSnapshot::take(options(config)).await?;
     let keys = snapshot.value(WEBHOOK_KEYS).await?;

@@ -12,6 +12,9 @@ const MAX_RECORD: u64 = 256 << 20;
 /// Size in bytes of messages at which a round takes no more commits.
 const MAX_ROUND: u64 = 8 << 20;
 
+/// Size in bytes up to which a group, a stream or a read counts as small.
+pub(crate) const SMALL_BYTES: u64 = 256 << 10;
+
 /// Limits for one write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Limits {

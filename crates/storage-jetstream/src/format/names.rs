@@ -92,6 +92,11 @@ impl ClusterNames {
         format!("{}-snapshots", self.0)
     }
 
+    /// The subject on which snapshots announce themselves.
+    pub(crate) fn snapshot_news(&self) -> String {
+        format!("{}-snapshot-news", self.0)
+    }
+
     /// The subjects on which it repeats the announcements of the owners of all shards.
     pub(crate) fn owners(&self) -> String {
         format!("{}-tail.*.{OWNER}", self.0)

@@ -13,13 +13,13 @@ use bytes::Bytes;
 use futures::StreamExt;
 use serde_json::{Value, json};
 use streamkeeper_storage::StorageError;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::nats::answer::{ANSWER, Page, PageReceiver, Received, sequence};
 use crate::nats::hedging::hedged_request;
+use crate::nats::limit::Lane;
 use crate::nats::link::NatsLink;
-use crate::task;
 
 /// Time after which an unanswered request is repeated.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -69,20 +69,14 @@ pub async fn direct_get(
 /// Like `direct_get`, on a shared connection: waits until the answer fits into its limit.
 pub(crate) async fn read(
     link: &NatsLink,
+    lane: Lane,
     stream: &str,
     question: &Value,
 ) -> Result<Page, StorageError> {
-    let asked = link.asked.clone().acquire_many_owned(kib(question)).await;
-    let asked = asked.map_err(|_| failed("the connection was closed"))?;
     let (client, repeated) = (link.client.clone(), link.repeated.clone());
-    let (stream, question) = (stream.to_owned(), question.clone());
-    let (reply, result) = oneshot::channel();
-    task::run(async move { page(&client, &repeated, &stream, &question).await }, move |page| {
-        drop(asked);
-        // The reader may have left.
-        let _ = reply.send(page.unwrap_or_else(|_| Err(failed("its task has panicked"))));
-    });
-    result.await.map_err(failed)?
+    let (stream, cost, question) = (stream.to_owned(), kib(question), question.clone());
+    let read = async move { page(&client, &repeated, &stream, &question).await };
+    link.asked.run(lane, cost, read).await?
 }
 
 /// See [`NatsLink::read_all`].
@@ -97,7 +91,7 @@ pub(crate) async fn read_all(
         let question = json!({
             "seq": next, "next_by_subj": filter, "batch": PAGE, "max_bytes": PAGE_BYTES,
         });
-        let page = timeout_at(deadline, read(link, stream, &question)).await;
+        let page = timeout_at(deadline, read(link, Lane::Small, stream, &question)).await;
         let page = page.map_err(|_| failed("timed out"))??;
         let last = page.messages.last().and_then(|message| message.headers.as_ref());
         next = last.map_or(next, |headers| sequence(headers) + 1);

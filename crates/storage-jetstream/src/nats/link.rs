@@ -14,6 +14,7 @@ use crate::nats::NatsOptions;
 use crate::nats::answer::ANSWER;
 use crate::nats::confirmations::{Confirmations, Target};
 use crate::nats::direct::{self, ASKED_KIB, REPEATED};
+use crate::nats::limit::Limit;
 use crate::nats::options::ConnectError;
 use crate::nats::version::Support;
 
@@ -22,6 +23,9 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Limit for the bytes of large batches in transit, in KiB. More would delay pings and
 /// acknowledgements on a slow network, and the connection would be considered dead.
 const SENT_KIB: usize = 16 << 10;
+/// Number of shards that are scanned concurrently. More would only delay JetStream's answers,
+/// heartbeats included.
+const SCANS: u32 = 4;
 
 /// A connection to NATS and its known properties.
 ///
@@ -34,7 +38,9 @@ pub struct NatsLink {
     /// The client's connection count when the server's version was last checked.
     checked: AtomicU64,
     /// Limits the bytes that were requested and not received yet, in KiB.
-    pub(crate) asked: Arc<Semaphore>,
+    pub(crate) asked: Limit,
+    /// Limits the shards that are scanned.
+    pub(crate) scans: Limit,
     /// Limits the requests that are repeated.
     pub(crate) repeated: Arc<Semaphore>,
     /// Limits the bytes that were sent and not acknowledged yet, in KiB.
@@ -57,7 +63,8 @@ impl NatsLink {
             client,
             confirmations: Confirmations::default(),
             checked: AtomicU64::new(0),
-            asked: Arc::new(Semaphore::new(ASKED_KIB as usize)),
+            asked: Limit::new(ASKED_KIB),
+            scans: Limit::new(SCANS),
             repeated: Arc::new(Semaphore::new(REPEATED)),
             sent: Semaphore::new(SENT_KIB),
         };

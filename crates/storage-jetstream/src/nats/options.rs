@@ -79,6 +79,19 @@ pub enum ConnectError {
     /// The data has the format of a newer release, or its import is incomplete.
     #[error("{0}")]
     Format(String),
+    /// JetStream has lost the stream of a shard.
+    #[error(
+        "shard {shard} is missing: JetStream has lost the stream {stream}. Bring back its NATS \
+         servers, or restore a backup. To give up its data, stop all nodes and run \
+         `streamkeeper cluster abandon-shard {shard}`"
+    )]
+    #[non_exhaustive]
+    MissingShard {
+        /// The number of the shard.
+        shard: u32,
+        /// Its stream.
+        stream: String,
+    },
     /// An existing stream has a setting with which it would lose records.
     #[error("the JetStream stream {stream} must not have {what}: records would be lost")]
     Unsafe {

@@ -10,10 +10,10 @@ use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::{Commit, Eraser, Revision, StorageError};
 
 use super::JetStreamStorage;
-use crate::connect::patiently;
 use crate::format::names::Replaced;
 use crate::format::{FORMAT_KEY, SHARDS, shards_value};
 use crate::nats::answer::ANSWER;
+use crate::nats::retry::patiently;
 use crate::streams::fetch::Located;
 use crate::streams::index::Life;
 use crate::streams::overwrite::{ErasureNotifier, failed};

@@ -11,16 +11,18 @@ use async_nats::Message;
 use async_nats::jetstream::Context;
 use async_nats::jetstream::context::ContextBuilder;
 use bytes::{Bytes, BytesMut};
-use serde_json::json;
+use serde_json::{Value, json};
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::StorageError;
 use tokio::time::{Instant, sleep};
 
 use crate::format::group::{self, Group};
 use crate::format::label::{self, Kind, Label};
+use crate::format::limits::SMALL_BYTES;
 use crate::format::names::ClusterNames;
-use crate::nats::answer::{self, number, sequence};
+use crate::nats::answer::{self, Page, number, sequence};
 use crate::nats::direct;
+use crate::nats::limit::Lane;
 use crate::nats::link::NatsLink;
 use crate::streams::index::{Life, LifeState};
 
@@ -83,7 +85,9 @@ impl Source {
         let (mut parts, mut previous) = (Vec::<Bytes>::new(), 0);
         while next <= until && (bytes < max_bytes || !parts.is_empty()) {
             let count = if next == until { 1 } else { BATCH };
-            let answer = self.messages(life, next, count, max_bytes.clamp(1, BATCH_BYTES)).await;
+            // Most reads end with their first answer, and need not reserve room for a large one.
+            let most = if next == from && !is_large(life) { SMALL_BYTES } else { BATCH_BYTES };
+            let answer = self.messages(life, next, count, max_bytes.clamp(1, most)).await;
             if life.held().ended {
                 return Err(StorageError::NotFound);
             }
@@ -197,7 +201,7 @@ impl Source {
     /// repeat the request.
     pub(crate) async fn last(&self, shard: u32, id: StreamId) -> Option<Arc<Life>> {
         let question = json!({ "multi_last": [self.names.subject(shard, id)] });
-        let found = direct::read(&self.link, &self.names.stream(shard), &question).await.ok()?;
+        let found = self.ask(Lane::Small, shard, &question).await.ok()?;
         let headers = found.messages.into_iter().next()?.headers?;
         let Label { kind, base, name, .. } = Label::parse(headers.get(label::HEADER)?.as_str())?;
         let held =
@@ -215,7 +219,7 @@ impl Source {
         let question = json!({
             "multi_last": [self.names.subject(shard, id)], "up_to_seq": before.saturating_sub(1).max(1),
         });
-        let page = direct::read(&self.link, &self.names.stream(shard), &question).await?;
+        let page = self.ask(Lane::Small, shard, &question).await?;
         let found = page.messages.into_iter().next().and_then(|message| message.headers);
         let found = found.and_then(|headers| {
             let label = Label::parse(headers.get(label::HEADER)?.as_str())?;
@@ -245,7 +249,8 @@ impl Source {
                 "seq": from, "next_by_subj": subject, "batch": count, "max_bytes": max_bytes,
             }),
         };
-        let page = direct::read(&self.link, &self.names.stream(life.shard), &question).await?;
+        let lane = if is_large(life) || max_bytes > SMALL_BYTES { Lane::Bulk } else { Lane::Small };
+        let page = self.ask(lane, life.shard, &question).await?;
         let originals = page.messages.into_iter().map(|message| stored(life, message));
         let originals = originals.collect::<Result<Vec<_>, _>>()?;
         // Looked up after the answer, which may lack an original that was replaced just now.
@@ -258,7 +263,9 @@ impl Source {
         {
             let replaced = replacements.lock().first_in(next..=until);
             if let Some((sequence, copy)) = replaced {
-                let Some(found) = self.first_from(life.shard, copy).await? else { break };
+                let question = json!({ "seq": copy, "next_by_subj": self.names.all(life.shard) });
+                let mut page = self.ask(lane, life.shard, &question).await?;
+                let Some(found) = page.messages.pop() else { break };
                 if found.headers.as_ref().map(answer::sequence) != Some(copy) {
                     replacements.lock().forget(sequence, copy);
                     continue;
@@ -275,12 +282,15 @@ impl Source {
         Ok(merged)
     }
 
-    /// Requests the first message of a shard at or after a sequence number, once.
-    async fn first_from(&self, shard: u32, from: u64) -> Result<Option<Message>, StorageError> {
-        let question = json!({ "seq": from, "next_by_subj": self.names.all(shard) });
-        let page = direct::read(&self.link, &self.names.stream(shard), &question).await?;
-        Ok(page.messages.into_iter().next())
+    /// Sends one request for messages of a shard.
+    async fn ask(&self, lane: Lane, shard: u32, question: &Value) -> Result<Page, StorageError> {
+        direct::read(&self.link, lane, &self.names.stream(shard), question).await
     }
+}
+
+/// Whether a stream is known to have much data.
+fn is_large(life: &Life) -> bool {
+    life.held().state.is_some_and(|state| state.stored_bytes() > SMALL_BYTES)
 }
 
 fn lags(sequence: u64) -> StorageError {

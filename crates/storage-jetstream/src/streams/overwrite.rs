@@ -5,8 +5,10 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use async_nats::jetstream::stream::LastRawMessageErrorKind::NoMessageFound;
+use async_nats::jetstream::stream::Stream;
 use futures::future::BoxFuture;
 use streamkeeper_storage::StorageError;
+use tokio::time::{Instant, sleep};
 
 use crate::format::ERASURE_KEY;
 use crate::nats::answer::ANSWER;
@@ -17,6 +19,8 @@ use crate::streams::index::Life;
 
 /// Timeout for overwriting a message. Each NATS server rewrites a file of up to 8 MiB for it.
 const OVERWRITE: Duration = Duration::from_secs(10);
+/// Pause before the leader is asked again about its replicas.
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// Passes the number of an erasure to all nodes. Fails unless the owners of all shards have it.
 pub(crate) type ErasureNotifier =
@@ -74,13 +78,8 @@ impl Streams {
                         self.announce_erasure().await?;
                         replacements.lock().is_announced = true;
                     }
-                    self.source.wait_for_snapshots().await;
-                    // A server that catches up from a snapshot of Raft would not overwrite.
-                    let info = stream.get_info().await.map_err(failed)?;
-                    if let Some(server) = ShardReplicas::of(Some(&info)).behind.first() {
-                        let why = "is away or behind, and the erasure is complete when it is back";
-                        return Err(failed(format!("the NATS server {server} {why}")));
-                    }
+                    self.snapshots.wait(&self.source).await;
+                    expect_replicas(&stream).await?;
                     stream.delete_message(sequence).await.map_err(failed)?;
                 }
             }
@@ -94,5 +93,23 @@ impl Streams {
         let number = bucket.map_err(failed)?.put(ERASURE_KEY, "".into()).await.map_err(failed)?;
         self.cache.note_erasure(number);
         self.notify().await
+    }
+}
+
+/// Fails unless each replica of a shard is current, or answers its leader during the call. A server
+/// that catches up from a snapshot of Raft would not overwrite.
+async fn expect_replicas(stream: &Stream<()>) -> Result<(), StorageError> {
+    let begun = Instant::now();
+    loop {
+        let waited = begun.elapsed();
+        let info = stream.get_info().await.map_err(failed)?;
+        let Some(server) = ShardReplicas::of(Some(&info), waited).behind.pop() else {
+            return Ok(());
+        };
+        if waited > ANSWER {
+            let why = "is away or behind, and the erasure is complete when it is back";
+            return Err(failed(format!("the NATS server {server} {why}")));
+        }
+        sleep(PAUSE).await;
     }
 }

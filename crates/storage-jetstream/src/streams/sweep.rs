@@ -13,11 +13,9 @@ use futures::stream;
 use parking_lot::Mutex;
 use streamkeeper_storage::StorageError;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::nats::answer::ANSWER;
 use crate::streams::Streams;
-use crate::streams::fetch::Source;
 use crate::streams::index::Life;
 use crate::streams::overwrite::failed;
 
@@ -87,7 +85,7 @@ async fn sweep(streams: &Streams, life: &Arc<Life>) -> Result<(), StorageError> 
         // The last state must stay, even if no message before it does.
         Some(source.locate(life, kept).await?.min(held.base))
     };
-    source.wait_for_snapshots().await;
+    streams.snapshots.wait(source).await;
     let jetstream = jetstream::new(source.link.client.clone());
     let stream = jetstream.get_stream_no_info(source.names.stream(life.shard)).await;
     let (stream, subject) = (stream.map_err(failed)?, source.names.subject(life.shard, life.id));
@@ -105,15 +103,4 @@ async fn sweep(streams: &Streams, life: &Arc<Life>) -> Result<(), StorageError> 
     }
     .map(drop)
     .map_err(failed)
-}
-
-impl Source {
-    /// Waits until no snapshot needs the data that is about to be removed. One that begins later
-    /// already has the message that frees the data.
-    pub(crate) async fn wait_for_snapshots(&self) {
-        let ask = || self.link.client.request(self.names.snapshots(), "".into());
-        while matches!(timeout(ANSWER, ask()).await, Ok(Ok(_))) {
-            sleep(PAUSE).await;
-        }
-    }
 }

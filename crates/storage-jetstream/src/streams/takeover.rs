@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use crate::format::label::{self, Kind, Label};
 use crate::format::names::{Replaced, parse_replacement, parse_subject};
 use crate::nats::hedging::hedged_request;
+use crate::nats::limit::Lane;
 use crate::streams::fetch::Source;
 use crate::streams::index::{Life, LifeState};
 
@@ -27,9 +28,6 @@ pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 const SILENCE: Duration = Duration::from_secs(5);
 /// Time after which an unanswered request is repeated.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Limits the shards that are scanned concurrently. More would only delay JetStream's answers,
-/// heartbeats included.
-static SCANS: Semaphore = Semaphore::const_new(4);
 /// Limits the shards whose requests are repeated concurrently. JetStream goes through all streams
 /// of the shard for each request.
 static REPEATED: Semaphore = Semaphore::const_new(1);
@@ -44,7 +42,18 @@ pub(crate) async fn scan(
     term: u64,
     repairs: bool,
 ) -> Result<Vec<Arc<Life>>, Failure> {
-    let _scan = SCANS.acquire().await;
+    let (owned, subjects) = (source.clone(), subjects.to_vec());
+    let listed = async move { list(&owned, shard, &subjects, term, repairs).await };
+    source.link.scans.run(Lane::Small, 1, listed).await?
+}
+
+async fn list(
+    source: &Source,
+    shard: u32,
+    subjects: &[String],
+    term: u64,
+    repairs: bool,
+) -> Result<Vec<Arc<Life>>, Failure> {
     // JetStream may have no leader to answer, or may choose a dead server for it. It reports
     // neither.
     let (mut next, mut messages) =

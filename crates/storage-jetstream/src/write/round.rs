@@ -11,7 +11,7 @@ use streamkeeper_storage::{Completer, Entry, StorageError};
 
 use crate::format::group;
 use crate::format::label::{Kind, Label};
-use crate::format::limits::Limits;
+use crate::format::limits::{Limits, SMALL_BYTES};
 use crate::streams::index::{Index, Life, LifeState};
 use crate::write::batch::{Batch, Outgoing, Replacement, divide, proof};
 use crate::write::queue::Barrier;
@@ -46,6 +46,8 @@ struct Staged {
     /// One for each record and for the replacement, in order.
     completers: Vec<Completer>,
     is_new: bool,
+    /// The beginning of the group, if a copy of its state follows it.
+    copied_base: Option<u64>,
 }
 
 impl Round {
@@ -62,9 +64,18 @@ impl Round {
     fn add(&mut self, life: Arc<Life>, state: Option<StreamState>, position: u64, is_new: bool) {
         self.ids.insert(life.id, self.streams.len());
         let (held, records, completers) = (LifeState::default(), Vec::new(), Vec::new());
-        let replacement = None;
-        let staged =
-            Staged { life, held, state, position, records, replacement, completers, is_new };
+        let (replacement, copied_base) = (None, None);
+        let staged = Staged {
+            life,
+            held,
+            state,
+            position,
+            records,
+            replacement,
+            completers,
+            is_new,
+            copied_base,
+        };
         self.streams.push(staged);
     }
 
@@ -189,8 +200,13 @@ impl Round {
     }
 
     /// The number of the next streams that end at or before a sequence number, and the end of the
-    /// last one.
-    pub(crate) fn ended_by(&self, streams: usize, sequence: u64) -> (usize, Option<u64>) {
+    /// last one. A group counts without the copy of its state, because readers see it.
+    pub(crate) fn ended_by(&mut self, streams: usize, sequence: u64) -> (usize, Option<u64>) {
+        for Staged { held, copied_base, .. } in &mut self.streams[..streams] {
+            if let Some(base) = copied_base.take_if(|_| held.last == sequence + 1) {
+                (held.last, held.base) = (sequence, base);
+            }
+        }
         let ends = self.streams[..streams].iter().map(|staged| staged.held.last);
         let ended: Vec<u64> = ends.take_while(|end| *end <= sequence).collect();
         (ended.len(), ended.last().copied())
@@ -290,7 +306,20 @@ impl Staged {
         };
         let (position, base, name) = (self.position, held.base, self.life.name.clone());
         let last = Label { kind, term, position, base, part: parts - 1, name };
-        messages.extend(divide(self.life.id, None, last, payload, size));
+        messages.extend(divide(self.life.id, None, last.clone(), payload, size));
+        self.copied_base = None;
+        // A copy of the state follows a large group, so that loading the stream fetches no data.
+        if let Some((encoded, state)) = state.zip(self.state.as_ref())
+            && written > SMALL_BYTES
+            && encoded.len() < size / 8
+            && messages.len() < limits.messages
+        {
+            held.last += 1;
+            self.copied_base = Some(std::mem::replace(&mut held.base, held.last));
+            let label = Label { position: state.tail, base: held.base, part: 0, ..last };
+            let body = group::encode(Some(&encoded), &[]);
+            messages.extend(divide(self.life.id, None, label, body, size));
+        }
         messages
     }
 }
@@ -303,4 +332,32 @@ fn answer(waiting: &mut Vec<Barrier>, outcome: &Result<(), StorageError>) {
 /// The approximate size of a record, including the cost of reading it.
 fn record_bytes(record: &Record) -> u64 {
     64 + record.batch().map_or(0, |batch| batch.size())
+}
+
+#[cfg(test)]
+mod tests {
+    use streamkeeper_protocol::Timestamp;
+    use streamkeeper_protocol::stream::StreamConfig;
+    use streamkeeper_storage::Commit;
+
+    use super::*;
+
+    #[test]
+    fn a_large_group_is_stored_with_or_without_the_copy_of_its_state() {
+        for (stored, expected) in [(10, None), (11, Some((10, 11))), (12, Some((12, 12)))] {
+            let (limits, index) = (Limits::new(1 << 20, 1000), Index::new(10));
+            let (id, at) = (StreamId::new(uuid::Uuid::from_u128(1)), Timestamp::from_millis(1));
+            let batch = streamkeeper_protocol::Batch::one(vec![0; 1_500_000].into());
+            let config = StreamConfig::default();
+            let record = Record::Created { id, config, origin: None, batch, closed: false, at };
+            let entry = Entry { name: StreamName::new("a").unwrap(), id, follows: 0, record };
+            let mut round = Round::new(limits);
+            round.commit(0, &index, entry, Commit::pending().0);
+            assert_eq!(round.batch(1, 10, limits).unwrap().messages.len(), 3);
+            let (whole, _) = round.ended_by(1, stored);
+            round.stored(whole, &index);
+            let held = index.by_id(id).map(|life| life.held());
+            assert_eq!(held.map(|held| (held.base, held.last)), expected);
+        }
+    }
 }

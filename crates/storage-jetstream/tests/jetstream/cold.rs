@@ -5,9 +5,11 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::join_all;
 use streamkeeper_conformance::NatsServers;
 use streamkeeper_conformance::rig::{self, Tool};
+use streamkeeper_storage::Storage;
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions};
 use tokio::time::timeout;
 
@@ -62,9 +64,8 @@ async fn readers_of_cold_history_do_not_overrun_the_connection() {
         let cold = Cold::new(count, Duration::from_millis(milliseconds)).await;
         join_all(cold.streams.iter().map(|stream| cold.read(stream))).await;
         assert_eq!(cold.counter("slow_consumers"), 0, "it has closed connections");
-        // Each stream is fetched twice: for its state, and for its reader.
         let sent = cold.counter("out_bytes");
-        assert!(sent < (3 * count * BYTES) as u64, "{sent} bytes for {count} streams");
+        assert!(sent < (3 * count * BYTES / 2) as u64, "{sent} bytes for {count} streams");
     }
 }
 
@@ -80,4 +81,19 @@ async fn readers_that_leave_do_not_overrun_the_connection() {
     }
     cold.read(&cold.streams[0]).await;
     assert_eq!(cold.counter("slow_consumers"), 0, "it has closed connections");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn states_are_loaded_without_data_and_sleeping_readers_block_no_others() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let cold = Cold::new(2, Duration::ZERO).await;
+    for stream in &cold.streams {
+        assert_eq!(cold.storage.load(&stream.name).await.expect("it is loaded"), stream.state);
+    }
+    assert!(cold.counter("out_bytes") < BYTES as u64 / 10);
+    let mut sleeping: Vec<_> = (0..30).map(|_| cold.read(&cold.streams[0]).boxed()).collect();
+    sleeping.retain_mut(|read| read.now_or_never().is_none());
+    timeout(Duration::from_secs(60), cold.read(&cold.streams[1])).await.expect("it ends");
 }

@@ -5,8 +5,10 @@
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
+use streamkeeper_protocol::Timestamp;
 
 use super::format::RESTORED;
 use super::journal::{self, JournalPosition};
@@ -62,6 +64,30 @@ impl History {
             is_backup: false,
             runs: vec![Run { id: run, end }],
         }
+    }
+
+    /// The history of a log that had none.
+    pub(crate) fn first(env: &dyn Env) -> Self {
+        Self::new(env.draw(), None, Self::EARLIER_RUNS, None)
+    }
+
+    /// The history of a backup of another storage, which has the identity `log`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_snapshot(log: u64, env: &dyn Env) -> Self {
+        Self { is_backup: true, ..Self::new(log, None, env.draw(), None) }
+    }
+
+    /// Reads the history for a use of the streams: a start, or an export. Any such use of a backup
+    /// is a restore, which the result includes.
+    pub(crate) fn for_use(env: &dyn Env, dir: &Path) -> io::Result<Self> {
+        let mut history = Self::read(env, dir)?.unwrap_or_else(|| Self::first(env));
+        if std::mem::take(&mut history.is_backup) {
+            #[expect(clippy::disallowed_methods, reason = "it only distinguishes two restores")]
+            let now = Timestamp::from(SystemTime::now());
+            history.note_restore(now.as_millis().unsigned_abs() + 1, env.draw());
+        }
+        Ok(history)
     }
 
     /// The id of the last run.

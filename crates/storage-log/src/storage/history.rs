@@ -2,9 +2,6 @@
 
 use std::io;
 use std::sync::atomic::Ordering;
-use std::time::SystemTime;
-
-use streamkeeper_protocol::Timestamp;
 
 use super::LogStorage;
 use crate::engine::Engine;
@@ -20,16 +17,9 @@ pub(super) fn begin_run(engine: &Engine) -> io::Result<History> {
         Some((number, segment)) => JournalPosition::new(*number, segment.file.len()?),
         None => JournalPosition::new(first, 0),
     };
-    let found = History::read(env, &engine.dir)?;
-    let mut history =
-        found.unwrap_or_else(|| History::new(env.draw(), None, History::EARLIER_RUNS, None));
+    let mut history = History::for_use(env, &engine.dir)?;
     if history.run() == History::EARLIER_RUNS {
         history.earlier_erasures = engine.erasures();
-    }
-    if std::mem::take(&mut history.is_backup) {
-        #[expect(clippy::disallowed_methods, reason = "it only distinguishes two restores")]
-        let now = Timestamp::from(SystemTime::now());
-        history.note_restore(now.as_millis().unsigned_abs() + 1, env.draw());
     }
     if history.restore.is_some() {
         Format::Known(RESTORED).mark(env, &engine.dir)?;

@@ -17,6 +17,7 @@ use crate::OpenError;
 use crate::env::{Env, RealEnv};
 use crate::files::filed::Cover;
 use crate::files::format::{FORMAT, Format};
+use crate::files::history::History;
 use crate::files::journal;
 
 /// Maximum number of attempts. Compaction can interrupt each one, but files segments only about
@@ -127,10 +128,9 @@ fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
         durable::replace(&keys.join(name), &key, PRIVATE)?;
         report.copied_bytes += key.len() as u64;
     }
-    if let Some(mut history) = held.history {
-        history.is_backup = true;
-        history.write(&RealEnv, target)?;
-    }
+    let mut history = held.history.unwrap_or_else(|| History::first(&RealEnv));
+    history.is_backup = true;
+    history.write(&RealEnv, target)?;
     fs::write(target.join(FORMAT), Format::Known(held.format).text())?;
     Ok(report)
 }

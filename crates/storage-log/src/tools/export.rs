@@ -52,7 +52,8 @@
 //! first message, `lengths` of all, and `bytes` in base64. The messages are in stored form: those
 //! of JSON streams end with a comma.
 //!
-//! The same streams always produce the same bytes, regardless of how they are stored.
+//! The same streams always produce the same bytes, regardless of how they are stored. Only the
+//! export of a backup differs each time, because it adds a restore point to each stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -169,8 +170,8 @@ fn write(
     let (chosen, ancestors) = choose(&catalog, prefix);
     let bytes = chosen.iter().map(|id| size(&catalog, &coverage, *id)).sum();
     // An import has no history, so streams without an append since the last restore note it here.
-    let history = History::read(&*catalog.env, &catalog.dir).map_err(OpenError::from)?;
-    let restore = history.and_then(|history| history.restore).map(RestoreId::new);
+    let history = History::for_use(&*catalog.env, &catalog.dir).map_err(OpenError::from)?;
+    let restore = history.restore.map(RestoreId::new);
     let mut states = chosen.iter().filter_map(|id| catalog.stream(*id)?.state.as_ref());
     let is_newer = restore.is_some()
         || states.any(|state| state.config.folded || state.restore_points().next().is_some());

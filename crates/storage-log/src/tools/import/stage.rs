@@ -10,7 +10,8 @@ use crate::codec;
 use crate::engine::{Engine, LOCK, LogOptions};
 use crate::env::Env;
 use crate::files::filed::{Cover, FiledWriter};
-use crate::files::format::Format;
+use crate::files::format::{Format, RESTORED};
+use crate::files::history::History;
 use crate::tools::check::{Repair, check_in};
 use crate::tools::lines::ExportReader;
 
@@ -33,7 +34,9 @@ pub(super) fn stage(
     let mut writer =
         FiledWriter::create(&**env, &filed_dir, COVER, None).map_err(ImportError::Write)?;
     let (mut export, mut report) = (ExportReader::new(input)?, ImportReport::default());
+    let mut restore = None;
     while let Some(stream) = export.next_stream()? {
+        restore = restore.max(stream.state.last_restore());
         while let Some(chunk) = export.next_messages()? {
             writer.add(&chunk).map_err(ImportError::Write)?;
             report.bytes += chunk.batch.size();
@@ -47,7 +50,14 @@ pub(super) fn stage(
         report.streams += 1;
     }
     writer.finish().map_err(|unfinished| ImportError::Write(unfinished.error))?;
-    Format::Missing.mark(&**env, dir).map_err(ImportError::Write)?;
+    if let Some(restore) = restore {
+        // Subscriptions need it for the offsets that they report.
+        let mut history = History::first(&**env);
+        history.restore = Some(restore.number());
+        history.write(&**env, dir).map_err(ImportError::Write)?;
+    }
+    let format = if restore.is_some() { Format::Known(RESTORED) } else { Format::Missing };
+    format.mark(&**env, dir).map_err(ImportError::Write)?;
     env.sync_dir(dir).map_err(ImportError::Write)?;
     drop(lock);
     verify(env, dir, report.streams)?;
