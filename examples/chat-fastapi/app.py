@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Annotated, Any
 
-from fastapi import BackgroundTasks, Cookie, Depends, FastAPI, HTTPException, Request, Response
+from fastapi import Cookie, Depends, FastAPI, HTTPException, Request, Response
 from fastapi.responses import FileResponse, PlainTextResponse, RedirectResponse, StreamingResponse
 from pydantic import BaseModel
 
@@ -52,11 +52,14 @@ def event(**data: str) -> str:
 
 
 @app.post("/api/chat")
-async def ask(request: Request, question: Question, user: User, afterwards: BackgroundTasks) -> Response:
-    run = await answers.keep(request, ["users", user, question.id])
-    await run.save(question.messages)
+async def ask(request: Request, question: Question, user: User) -> Response:
     reply_id, text = secrets.token_hex(8), {"type": "text", "text": ""}
-    afterwards.add_task(run.save, [*question.messages, {"id": reply_id, "role": "assistant", "parts": [text]}])
+
+    async def save(end: streamkeeper.End) -> None:
+        await end.save([*question.messages, {"id": reply_id, "role": "assistant", "parts": [text]}])
+
+    run = await answers.keep(request, ["users", user, question.id], on_end=save)
+    await run.save(question.messages)
 
     async def events() -> AsyncIterator[str]:
         yield event(type="start", messageId=reply_id) + event(type="text-start", id="0")

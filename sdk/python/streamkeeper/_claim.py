@@ -91,8 +91,12 @@ class Claim(Recorder):
 
     async def accept(self, content_type: str) -> None:
         """Takes the name for a response of this type."""
-        if self._marker and not self._ending and (ending := await self._take_over(self._marker)):
-            self._abort(ending)
+        try:
+            if self._marker and not self._ending and (ending := await self._take_over(self._marker)):
+                self._abort(ending)
+        except AnswerError as error:
+            # For the framework the response has begun, so its handlers of exceptions cannot answer.
+            self._abort("failed", error)
         await self.declare(content_type)
 
     async def withdraw(self) -> None:

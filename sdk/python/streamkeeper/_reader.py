@@ -89,7 +89,7 @@ class Reader:
     def headers(self) -> dict[str, str]:
         """The headers of a response with this answer."""
         content_type = self.rendering.content_type
-        charset = "" if "charset" in content_type.lower() else "; charset=utf-8"
+        charset = "" if self.rendering.kind == "lines" or "charset" in content_type.lower() else "; charset=utf-8"
         headers = {"content-type": content_type + charset, **LIVE_HEADERS}
         if self.rendering.kind == "events" and self.rendering.format in (None, "ai-sdk", "ai-sdk-tools"):
             headers["x-vercel-ai-ui-message-stream"] = "v1"

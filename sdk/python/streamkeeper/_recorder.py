@@ -60,7 +60,7 @@ class Recorder:
             self._untrack = _running.track(self.shut_down, is_job=is_job)
 
     async def begin(self, life: Life) -> None:
-        """Claims the stream by a first append. If it was stopped or replaced meanwhile, the answer is aborted."""
+        """Claims the stream by a first append. If it is closed, replaced or taken, the answer is aborted."""
         self._adopt(await self._open(life))
 
     async def declare(self, content_type: str) -> None:

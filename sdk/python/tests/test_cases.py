@@ -9,7 +9,7 @@ from urllib.parse import unquote
 
 import pytest
 
-from kit import ROOT
+from kit import ROOT, fetch
 from streamkeeper import AnswerError, Answers, _history, sign
 from streamkeeper._events import Splitter, detect, last_event
 
@@ -76,3 +76,13 @@ def test_signing(case):
         signed = sign(case["url"], case["key"], datetime.fromtimestamp(case["expiresAt"], timezone.utc), case["method"])
         assert signed.startswith(case["url"])
         assert signed.endswith(f"&ds-signature={case['signature']}")
+
+
+@cases("stored")
+def test_stored(case, site):
+    headers = {"content-type": "text/event-stream", "stream-closed": "true"}
+    life = fetch(site.answers.url(site.name), "PUT", headers, case["stored"].encode())[1]["stream-incarnation"]
+    tab = site.resume()
+    tab.thread.join(60)
+    served = (tab.response.headers["content-type"], tab.raw.decode().replace(life, "LIFE"), tab.is_cut)
+    assert served == (case["type"], case["served"], case.get("isBroken", False))

@@ -2,6 +2,7 @@
 
 import os
 import re
+import runpy
 import socket
 import subprocess
 import sys
@@ -83,6 +84,17 @@ def test_the_complete_chat_works_with_the_key_of_the_guide(folder):
 def test_the_test_of_the_guide_passes(folder):
     subprocess.run([sys.executable, "-m", "pytest", "-q", "test_job.py"], cwd=folder, check=True)
     assert (folder / "streamkeeper/py.typed").exists()
+
+
+def test_the_hook_and_the_flask_application_of_the_guide_work(folder, server, monkeypatch, name):
+    monkeypatch.setenv("STREAM_URL", server.url)
+    saving, client = runpy.run_path(folder / "saving.py"), runpy.run_path(folder / "wsgi.py")["app"].test_client()
+    with saving["answers"].sync_writer(name) as answer:
+        answer.send(1)
+    assert saving["database"] == {name: ("done", "data: 1\n\n")}
+    client.post(f"/chats/{name}").close()
+    assert b"data: kept" in client.get(f"/chats/{name}").data
+    assert client.post(f"/chats/{name}/stop").json == {"stopped": False}
 
 
 def test_excerpts_are_from_the_example():

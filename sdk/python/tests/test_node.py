@@ -8,7 +8,8 @@ import sys
 import pytest
 
 import streamkeeper
-from kit import HERE, ROOT
+from kit import HERE, ROOT, until
+from site_kit import events, silent_after
 
 
 @pytest.mark.parametrize(("file", "programs"), [("both", ["node"]), ("browser", ["node", "/usr/bin/chromium"])])
@@ -23,3 +24,28 @@ def test_with_node(file, programs):
     environment.update(STREAMKEEPER_PYTHON=sys.executable, STREAMKEEPER_BIN=str(streamkeeper.binary_path()))
     flags = ["--test", "--test-reporter=spec", "--test-timeout=300000", "--test-force-exit"]
     subprocess.run(["node", *flags, HERE / f"node/{file}.test.mjs"], env=environment, check=True)
+
+
+REPLACE = """
+const answers = require("streamkeeper/answers").createAnswers({ url: process.argv[1] })
+const body = new ReadableStream({ start: (to) => to.enqueue(Buffer.from("data: node\\r\\n\\r\\n")) })
+const model = async () => new Response(body, { headers: { "content-type": "text/event-stream" } })
+answers.keep(process.argv[2], model, { key: "k", exact: true, onEnd: (end) => end.save([end.reason]) })
+  .then((it) => it.text())
+"""
+
+
+def test_hooks_keys_and_exact_answers_work_across_the_packages(site):
+    if not shutil.which("node") or not (ROOT / "sdk/js/node_modules").exists():
+        pytest.skip("run `npm ci` in sdk/js")
+    ends = []
+    old = site.ask(events(silent_after("data: python\n\n")), on_end=lambda end: ends.append(end.reason))
+    with subprocess.Popen(["node", "-e", REPLACE, site.stream_url, site.name], cwd=ROOT / "sdk/js") as node:
+        try:
+            assert (b"replaced" in old.end().raw, ends) == (True, ["replaced"])
+            until(lambda: b"data: node" in site.stored, "answer")
+            joined = site.ask(events([]), key="k")
+            assert (site.stop(), site.answers.sync_load(site.name)) == (True, ["stopped"])
+            assert joined.end().raw.startswith(b"data: node\r\n\r\nevent: abort\n")
+        finally:
+            node.kill()

@@ -71,6 +71,16 @@ def test_a_pending_question_survives_a_later_one_that_is_refused(site):
         assert b"data: new" in asking.result().end().raw
 
 
+def test_a_name_that_cannot_be_taken_over_gives_an_ending_and_an_error(server):
+    def fault(request):
+        return 403 if request.method == "DELETE" and ".next" not in request.path else None
+
+    with Gateway(server.url, fault) as gateway, Site(gateway.url) as site:
+        site.ask(events([OLD])).end()
+        assert site.ask(events(silent_after(NEW))).end().raw.startswith(b": streamkeeper failed")
+    assert [error.code for error in site.errors] == ["forbidden"]
+
+
 def test_a_key_for_only_the_name_still_replaces_resumes_and_stops(server):
     with (
         Gateway(server.url, lambda request: 403 if ".next" in request.path else None) as gateway,

@@ -7,6 +7,8 @@ import threading
 
 import flask
 import pytest
+from django.conf import settings
+from django.test import RequestFactory
 
 from kit import HERE
 
@@ -59,6 +61,14 @@ def test_a_flask_answer_survives_a_refusal_is_joined_and_stopped(answers, name, 
     again = ask(pytest.fail, key="a")
     assert (started.wait(60), answers.sync_stop(name), closed.wait(60)) == (True, True, True)
     assert (first.data, b"stopped" in first.data) == (again.data, True)
+
+
+def test_django_under_wsgi_keeps_and_resumes_lines(answers, name):
+    if not settings.configured:
+        settings.configure()
+    request, kind = RequestFactory().post("/"), "application/x-ndjson"
+    for response in (answers.sync_keep(request, name, ["1\n"], content_type=kind), answers.sync_resume(request, name)):
+        assert (response.getvalue(), response["content-type"]) == (b"1\n", kind)
 
 
 def test_an_exception_of_a_flask_generator_is_an_error_event(ask, caplog):

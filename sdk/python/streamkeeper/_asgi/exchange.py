@@ -98,7 +98,7 @@ class Exchange:
                     # The handler was stopped before its response.
                     self._start_relay(self._serve_own(self._claim, None))
                 await self._finish()
-        except BaseException:
+        except (Exception, asyncio.CancelledError):
             if self._claim:
                 self._inbox.disconnect()
                 await self._claim.interrupt()

@@ -23,8 +23,10 @@ MAX_ENTRY_BYTES = 64 << 10
 _FULL_BYTES = 512 << 10
 _MAX_ENTRIES = 1000
 _MAX_REQUESTS = 4
-_GAP_SECONDS = 0.008
+_GAP_SECONDS = 0.012
 """Least time between two requests. A request costs more processor time than ten events do."""
+_LINGER_SECONDS = 0.003
+"""Wait for the tokens of other answers, if the last request had several. A model server makes them in step."""
 _GAP_PER_CREDENTIAL = 0.002
 _MAX_GAP_SECONDS = 0.25
 _REFUSED_SECONDS = 30.0
@@ -54,6 +56,7 @@ class Batcher:
         self._requests = 0
         self._timer: asyncio.Handle | None = None
         self._next_at = 0.0
+        self._linger = 0.0
         self._refused_until = 0.0
         self._full_bytes = _FULL_BYTES
 
@@ -66,7 +69,7 @@ class Batcher:
         """Asks the member for its entry when the next request leaves."""
         self._waiting.append(member)
         if is_urgent:
-            self._next_at = 0
+            self._next_at = self._linger = 0
             if self._timer:
                 self._timer.cancel()
                 self._timer = None
@@ -75,7 +78,7 @@ class Batcher:
 
     def _schedule(self) -> None:
         if self._waiting and not self._timer and self._requests < _MAX_REQUESTS:
-            self._timer = self._loop.call_later(max(self._next_at - time.monotonic(), 0), self._depart)
+            self._timer = self._loop.call_later(max(self._next_at - time.monotonic(), self._linger), self._depart)
 
     def _depart(self) -> None:
         members: list[Member] = []
@@ -93,6 +96,7 @@ class Batcher:
         # With a credential for each user nothing is shared, so their number limits the rate of requests.
         gap = min(max(_GAP_SECONDS, _GAP_PER_CREDENTIAL * len(_batchers)), _MAX_GAP_SECONDS)
         self._timer, self._next_at = None, 0 if self._waiting else time.monotonic() + gap
+        self._linger = _LINGER_SECONDS if len(members) > 1 and not self._waiting else 0
         self._schedule()
 
     async def _post(self, body: bytes, count: int) -> list[Result]:

@@ -124,7 +124,8 @@ class Producer:
         except UnicodeDecodeError:
             data = f',"base64":"{base64.b64encode(self._body).decode()}"'
         close = ',"close":true' if self._closes else ""
-        return f'{self._entry},"seq":{self._sequence}}}{data}{close}}}'
+        claim = "" if self._sequence else ',"seq":"0"'
+        return f'{self._entry},"seq":{self._sequence}}}{claim}{data}{close}}}'
 
     def settle(self, result: Result) -> None:
         if self.state != "open":
@@ -187,6 +188,9 @@ class Producer:
         if delay := min(delay, patience):
             await asyncio.sleep(delay)
         headers = {"producer-id": self._id, "producer-epoch": "0", "producer-seq": str(self._sequence)}
+        if not self._sequence:
+            # Only one writer can make the first append.
+            headers["stream-seq"] = "0"
         if self._body:
             headers["content-type"] = self.life.content_type
         if self._closes:
@@ -206,7 +210,7 @@ class Producer:
             self._stored(offset, is_new=reply.status == 200)
         elif reply.status == 403 and "producer-epoch" in reply.headers:
             self._abort("fenced")
-        elif reply.status == 403 or (reply.status == 409 and "stream-closed" not in reply.headers):
+        elif reply.status == 403 or (reply.status == 409 and self._sequence and "stream-closed" not in reply.headers):
             raise stream.refusal("POST", reply)
         else:
             self._abort("overtaken")
