@@ -39,7 +39,8 @@ class Question {
   constructor(stream, settings, options) {
     const { name = "", key, onEnd = settings.onEnd, exact = settings.exact } = options
     this.#stream = stream
-    this.#settings = { ...settings, exact }
+    // The client of TanStack AI gives an id to the data after it, and would get one event twice when it joins.
+    this.#settings = { ...settings, exact, isIdFirst: Boolean(options.request) }
     this.#options = options
     const text = () => storedText(this.#recording.life, this.#start)
     /** @type {Recording} */

@@ -62,6 +62,7 @@ function settle(options) {
     endMs: time("endTimeout", 0.001),
     flushMs,
     exact,
+    isIdFirst: false,
     keepAlive,
     onEnd,
     onError,

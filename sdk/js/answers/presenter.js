@@ -19,6 +19,7 @@ class Presenter {
   #splitter = new Splitter()
   #id
   #seen
+  #isIdFirst
   #count = 0
   /** @type {ReturnType<typeof kindOf>} */
   #exactKind
@@ -27,10 +28,11 @@ class Presenter {
   /** Whether the writer was asked to end the answer. */
   isEnding = false
 
-  /** @param {{ id?: string, format?: import("./endings.js").Format, exactType?: string, seen?: number }} answer */
-  constructor({ id, format, exactType, seen = 0 }) {
+  /** @param {{ id?: string, format?: import("./endings.js").Format, exactType?: string, seen?: number, isIdFirst?: boolean }} answer */
+  constructor({ id, format, exactType, seen = 0, isIdFirst }) {
     this.#id = id
     this.#seen = seen
+    this.#isIdFirst = isIdFirst
     this.#exactKind = exactType ? kindOf(exactType) : undefined
     this.format = format
   }
@@ -75,7 +77,8 @@ class Presenter {
     this.format ??= detect([this.#exactKind ? parsed(block) : block])
     if (++this.#count <= this.#seen) return ""
     if (this.#exactKind) return unwrap(block)
-    return hasId(block) ? `${block}\n` : `${block}id: ${eventId(this.#id, this.#count)}\n\n`
+    const id = hasId(block) ? "" : `id: ${eventId(this.#id, this.#count)}\n`
+    return this.#isIdFirst ? `${id}${block}\n` : `${block}${id}\n`
   }
 }
 

@@ -138,7 +138,7 @@ const outletFor = ({ keepAlive, heartbeatMs }, exactType) =>
  */
 async function serve({ life: found, page, format, exactType, note }, settings, outlet, { seen, feed }) {
   const life = found.retrying(settings.retryMs)
-  const presenter = new Presenter({ id: life.id, format, exactType, seen })
+  const presenter = new Presenter({ id: life.id, format, exactType, seen, isIdFirst: settings.isIdFirst })
   const hasEvents = isEventStream(exactType ?? CONTENT_TYPE)
   let isDead = false
 

@@ -33,7 +33,7 @@ const { canShare } = require("./transport.js")
  */
 
 /** Longest wait of a token for others. A request costs a worker as much as ten tokens. */
-const PACE_MS = 24
+const PACE_MS = 22
 
 /** Shared requests in flight. Beyond them entries wait, so requests grow under overload. Urgent ones may double it. */
 const IN_FLIGHT = 4

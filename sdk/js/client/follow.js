@@ -26,8 +26,8 @@ const { exchange } = require("./transport.js")
 /** The server sends a first event at once. Without it in this time, a proxy holds the events back. */
 const FIRST_EVENT_MS = 1000
 
-/** Time with long-polls after a connection that has brought no event. */
-const POLLING_MS = 30_000
+/** Times with long-polls after connections in a row that have brought no event. The first may be due to load or a restart. */
+const POLLING_MS = [0, 3000, 30_000]
 
 /** Events of a connection after which it looks for a local writer. A reader may come before the writer has begun. */
 const FEED_LOOKS = 5
@@ -39,6 +39,7 @@ class Follower {
   #isUpToDate = false
   #heardAt = performance.now()
   #pollsUntil = -Infinity
+  #failures = 0
   /** @type {string | null} */
   #cursor = null
   /** @type {unknown} */
@@ -169,7 +170,8 @@ class Follower {
     })
     return () => {
       isConnected = false
-      if (!hasEvent) this.#pollsUntil = performance.now() + POLLING_MS
+      if (hasEvent) this.#failures = 0
+      else this.#pollsUntil = performance.now() + POLLING_MS[Math.min(this.#failures++, POLLING_MS.length - 1)]
       clearTimeout(timer)
       abort()
       return undefined

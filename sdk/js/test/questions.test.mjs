@@ -109,10 +109,12 @@ test("a key does not join a failed answer, and `join` only a running one", async
   assert.deepEqual(await data(other.keep(answer.name, () => typed("data: 2\n\n"), { join: true })), ["2"])
 })
 
-test("a repeated POST continues after its Last-Event-ID", async () => {
-  const answer = await ask(one)
+test("a repeated POST continues after its Last-Event-ID, which precedes the data of its event", async () => {
+  const answer = await ask(one, { request: new Request("http://localhost") })
   await answer.say("1")
-  const request = new Request("http://localhost", { headers: { "Last-Event-ID": /^id: (.*)$/m.exec(answer.client.text)[1] } })
+  const request = new Request("http://localhost", {
+    headers: { "Last-Event-ID": /^id: (.*)\ndata: 1$/m.exec(answer.client.text)[1] },
+  })
   const repeated = await other.keep(answer.name, never, request)
   await answer.say("2").then(answer.finish)
   assert.deepEqual(await data(repeated), ["2"])
