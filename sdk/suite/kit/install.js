@@ -36,8 +36,8 @@ export const PYTHON_ENV = { PYTHONPATH: PYTHON_PACKAGE }
  * @param {string} name @param {string[]} packages
  */
 export function installPython(name, packages, interpreter = "python3") {
-  const manifest = readFileSync(join(PYTHON_PACKAGE, "pyproject.toml"), "utf8")
-  const folder = cached(name, [interpreter, ...packages, manifest].join("\n"), (folder) => {
+  const dependencies = /^dependencies = [^\]]*/m.exec(readFileSync(join(PYTHON_PACKAGE, "pyproject.toml"), "utf8"))
+  const folder = cached(name, [interpreter, ...packages, dependencies].join("\n"), (folder) => {
     run([interpreter, "-m", "venv", folder])
     run([join(folder, "bin/python"), ...PIP, PYTHON_PACKAGE, ...packages])
   })

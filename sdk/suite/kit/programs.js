@@ -1,6 +1,6 @@
 // Child processes, ports and temporary folders. All of them end with this process.
 
-import { spawn } from "node:child_process"
+import { execFileSync, spawn } from "node:child_process"
 import { randomInt } from "node:crypto"
 import { mkdtempSync, rmSync } from "node:fs"
 import { connect, createServer } from "node:net"
@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { fileURLToPath } from "node:url"
 
 export const ROOT = fileURLToPath(new URL("../../..", import.meta.url))
-const LOG_CHARACTERS = 8000
+const LOG_CHARACTERS = 200_000
 
 /** @type {Set<Program>} */
 const running = new Set()
@@ -117,6 +117,12 @@ export class Program {
       throw new Error(`cannot start ${this.command.join(" ")}\n${this.log}`, { cause })
     }
     return this
+  }
+
+  /** The memory of the program and its children. */
+  residentMiB() {
+    const lines = execFileSync("ps", ["-o", "rss=", "--sid", `${this.pid}`], { encoding: "utf8" }).split("\n")
+    return lines.reduce((sum, kib) => sum + Number(kib) / 1024, 0)
   }
 
   /** Sends SIGTERM to the main process, as a process manager does. */

@@ -1,0 +1,116 @@
+// A TLS proxy between package and server, which spoils the requests that a test chooses.
+
+import { readFileSync } from "node:fs"
+import { request } from "node:http"
+import { createServer as createHttpsServer } from "node:https"
+import { connect, createServer } from "node:net"
+import { pipeline } from "node:stream"
+import { buffer } from "node:stream/consumers"
+import { setTimeout as sleep } from "node:timers/promises"
+import { listen } from "./programs.js"
+import { newCertificate } from "./servers.js"
+
+/**
+ * @import { IncomingMessage, ServerResponse } from "node:http"
+ * @typedef {object} Exchange
+ * @property {string} path
+ * @property {import("node:net").Socket} socket the package's connection, below TLS
+ * @property {ServerResponse} response
+ * @property {() => Promise<IncomingMessage>} forward sends the request to the server
+ * @typedef {(exchange: Exchange) => unknown} Fault
+ */
+
+const BAD_RECORD = Buffer.concat([Buffer.from([23, 3, 3, 0, 32]), Buffer.alloc(32)])
+
+/** @param {IncomingMessage} reply @param {ServerResponse} response */
+function sendHead(reply, response) {
+  response.writeHead(reply.statusCode ?? 502, reply.headers).flushHeaders()
+}
+
+/** @param {number} delayMs @returns {Fault} */
+const pass =
+  (delayMs) =>
+  async ({ forward, response }) => {
+    const reply = await forward()
+    await sleep(delayMs)
+    sendHead(reply, response)
+    pipeline(reply, response, () => {})
+  }
+
+/** @param {number} status @returns {Fault} */
+const page =
+  (status) =>
+  ({ response }) =>
+    response.writeHead(status, { "Content-Type": "text/html" }).end("<h1>Gateway</h1>\n\n")
+
+/** @param {number} status @returns {Fault} */
+const redirect =
+  (status) =>
+  ({ response, path }) =>
+    response.writeHead(status, { Location: path }).end()
+
+/** @type {Fault} */
+const reset = ({ socket }) => socket.resetAndDestroy()
+
+/** The same fault after the server has carried out the request. @param {Fault} fault @returns {Fault} */
+const afterwards = (fault) => (exchange) => exchange.forward().then((reply) => fault(exchange) && reply.destroy())
+
+/** Faults that must not cost an answer. @type {Record<string, Fault>} */
+export const TRANSIENT = {
+  resets: reset,
+  "lost responses": afterwards(reset),
+  "broken TLS records": afterwards(({ socket }) => socket.write(BAD_RECORD)),
+  "delayed responses": pass(500),
+  "pages with status 502": page(502),
+  "pages with status 504 for stored requests": afterwards(page(504)),
+  async "requests that arrive after their repetition"(exchange) {
+    reset(exchange)
+    const reply = await sleep(500).then(exchange.forward)
+    reply.destroy()
+  },
+  async "cut responses"({ forward, response }) {
+    const reply = await forward()
+    sendHead(reply, response)
+    for await (const bytes of reply) return response.write(bytes.subarray(0, bytes.length >> 1), () => response.destroy())
+    response.end()
+  },
+}
+
+/** Faults that may end an answer, but only with an error. @type {Record<string, Fault>} */
+export const MISLEADING = Object.fromEntries([
+  ...[301, 308].map((status) => [`redirects with status ${status}`, redirect(status)]),
+  ...[200, 403, 404].map((status) => [`pages with status ${status}`, page(status)]),
+])
+
+/** Swallows the response, and leaves the connection open. */
+export const SILENCE = afterwards(() => true)
+
+/** @param {string} target @param {() => Fault | undefined} choose */
+export async function startFaultyProxy(target, choose) {
+  const { cert, key, env } = newCertificate()
+  /** The outer connections, by the port from which they are relayed. @type {Map<unknown, Exchange["socket"]>} */
+  const sockets = new Map()
+
+  const inner = createHttpsServer({ cert: readFileSync(cert), key: readFileSync(key) }, async (incoming, response) => {
+    const { url: path = "", method, headers } = incoming
+    const socket = sockets.get(incoming.socket.remotePort)
+    try {
+      const body = await buffer(incoming)
+      /** @type {Exchange["forward"]} */
+      const forward = () =>
+        new Promise((resolve, reject) => request(target, { path, method, headers }, resolve).on("error", reject).end(body))
+      if (socket) await (choose() ?? pass(0))({ path, socket, response, forward })
+    } catch {
+      // Either side has hung up.
+      response.destroy()
+    }
+  })
+  const innerPort = await listen(inner)
+
+  const outer = createServer({ noDelay: true }, (socket) => {
+    const relay = connect({ port: innerPort, host: "127.0.0.1", noDelay: true }, () => sockets.set(relay.localPort, socket))
+    pipeline(socket, relay, socket, () => relay.destroy())
+  })
+  for (const server of [inner, outer]) server.unref()
+  return { url: `https://127.0.0.1:${await listen(outer)}`, env }
+}

@@ -1,0 +1,57 @@
+// The JavaScript set-ups. All but Hono are projects of their own, with the package as `npm pack` makes it.
+
+import { cpSync, readdirSync, rmSync } from "node:fs"
+import { join } from "node:path"
+import { installNpm, run } from "../kit/install.js"
+import { ROOT, newFolder } from "../kit/programs.js"
+
+const APPS = join(ROOT, "sdk/suite/apps/js")
+const EXPRESS = "express@5.3.0"
+const env = { NEXT_TELEMETRY_DISABLED: "1", DENO_NO_UPDATE_CHECK: "1", DO_NOT_TRACK: "1" }
+let tarball = ""
+
+function pack() {
+  const folder = newFolder()
+  run(["npm", "pack", "--silent", join(ROOT, "sdk/js")], folder)
+  return join(folder, readdirSync(folder)[0])
+}
+
+/**
+ * @param {string} name @param {string[]} packages @param {string} start @param {string} [build]
+ * @returns {import("./setup.js").Setup}
+ */
+const project = (name, packages, start, build) => ({
+  prepare() {
+    const cwd = installNpm(name, packages)
+    rmSync(join(cwd, "node_modules/streamkeeper"), { recursive: true, force: true })
+    run(
+      ["npm", "install", "--no-save", "--no-audit", "--no-fund", "--prefer-offline", "--loglevel=error", (tarball ||= pack())],
+      cwd,
+    )
+    cpSync(APPS, cwd, { recursive: true })
+    const withTools = { ...env, PATH: `${join(cwd, "node_modules/.bin")}:${process.env.PATH}` }
+    if (build) run(build.split(" "), cwd, withTools)
+    return { program: "env", args: start, cwd, env: withTools }
+  },
+})
+
+/** @type {Record<string, import("./setup.js").Setup>} */
+export const JAVASCRIPT = {
+  hono: { prepare: () => ({ program: process.execPath, args: "hono.js", cwd: APPS }) },
+  express: project("express", [EXPRESS], "node express.js"),
+  fastify: project("fastify", ["fastify@5.12.10"], "node fastify.js"),
+  next: project("next", ["next@16.5.3", "react@19.3.1", "react-dom@19.3.1"], "next start next -H 127.0.0.1", "next build next"),
+  bun: project("bun", ["bun@1.5.0"], "bun bun.js"),
+  // The command `deno` of npm is a wrapper that does not pass signals on.
+  deno: project("deno", ["deno@2.9.6"], "node_modules/deno/deno run --allow-net=127.0.0.1 --allow-env --allow-read deno.js"),
+  workerd: {
+    ...project(
+      "workerd",
+      ["workerd@1.20261211.1", "esbuild@0.28.2"],
+      "workerd serve workerd.capnp --socket-addr http=127.0.0.1:PORT",
+      "esbuild workerd.js --bundle --format=esm --conditions=workerd,worker --log-level=warning --outfile=bundle.js",
+    ),
+    limits: { hasNoDeadline: true },
+  },
+  "oldest-node": project("oldest-node", [EXPRESS, `node-linux-${process.arch}@18.0.0`], "node express.js"),
+}

@@ -1,0 +1,21 @@
+// The description of a set-up.
+
+/**
+ * @typedef {object} Launch
+ * @property {string} program
+ * @property {string} args separated by spaces; `PORT` and `DRAIN_SECONDS` stand for these variables
+ * @property {string} cwd
+ * @property {NodeJS.ProcessEnv} [env]
+ */
+
+/**
+ * Behaviours that a platform makes impossible. The table in docs/answers.md names each of them.
+ * @typedef {object} Limits
+ * @property {boolean} [stopsAtNextToken] a thread that waits for the model cannot be interrupted
+ * @property {boolean} [hasNoDeadline] the code that writes the answer gets no signal at a deploy
+ * @property {boolean} [buffersResponses] the application server holds all that a client has not read
+ */
+
+/** @typedef {{ prepare: () => Launch, limits?: Limits }} Setup */
+
+export {}

@@ -1,0 +1,108 @@
+// Behind a faulty proxy, each answer is exact, or ends with an error that the application also gets.
+
+import assert from "node:assert/strict"
+import { after, before, describe, test } from "node:test"
+import { Chat, assertHonest } from "../kit/client.js"
+import { MISLEADING, SILENCE, TRANSIENT, startFaultyProxy } from "../kit/faulty-proxy.js"
+import { Program, eventually } from "../kit/programs.js"
+import { Model } from "../kit/provider.js"
+import { startServer } from "../kit/servers.js"
+import { IS_LONG, SEED, newRandom } from "../kit/settings.js"
+import { LANGUAGES, startWorker } from "../setups/index.js"
+
+/** @import { Fault } from "../kit/faulty-proxy.js" */
+
+const [ANSWERS, TOKENS] = IS_LONG ? [20, 20] : [6, 10]
+const OPTIONS = { heartbeat: 1, startTimeout: 60 }
+/** The long form also has each fault alone. */
+const CASES = {
+  "transient faults": Object.values(TRANSIENT),
+  "misleading responses": Object.values(MISLEADING),
+  ...(IS_LONG && { ...TRANSIENT, ...MISLEADING, "responses that never come": SILENCE }),
+}
+
+after(Program.killAll)
+
+describe(`a faulty proxy, seed ${SEED}`, { concurrency: true }, () => {
+  for (const setup of LANGUAGES) describe(setup, { concurrency: false }, () => defineTests(setup))
+})
+
+/** @param {string} setup */
+function defineTests(setup) {
+  const random = newRandom(setup)
+  /** @type {() => Fault | undefined} */
+  let choose = () => undefined
+  /** @type {Program[]} */
+  let [writer, reader] = []
+
+  before(async () => {
+    const proxy = await startFaultyProxy((await startServer()).url, () => choose())
+    const start = () => startWorker(setup, proxy, OPTIONS, proxy.env)
+    ;[writer, reader] = await Promise.all([start(), start()])
+  })
+
+  /** @param {Program} worker @param {Chat} chat @param {unknown} seen */
+  const reports = (worker, chat, seen) =>
+    eventually(`the application gets an error for ${seen}`, () => new RegExp(`reported: .*${chat.id}`).test(worker.log), 30)
+
+  /** @param {Chat} chat */
+  async function begin(chat) {
+    const model = new Model()
+    const own = chat.ask(writer, model, { saveEnd: random.below(2) === 0 })
+    await eventually("the question is accepted or refused", () => model.calls || own.ending, 300)
+    return { chat, model, own }
+  }
+
+  /** @param {Awaited<ReturnType<typeof begin>>} answer */
+  async function complete({ chat, model, own }) {
+    if (model.calls) await model.say(1)
+    await eventually("the answer begins", () => own.tokens.length || own.ending, 300)
+    const other = own.tokens.length ? chat.resume(reader) : undefined
+    if (model.calls) await model.say(TOKENS, { pauseMs: 100, padding: random.pick([0, 0, 0, 20_000]) })
+    model.finish()
+    await Promise.all([own.closed, other?.closed])
+    return { chat, model, own, other }
+  }
+
+  /** Returns whether all readers got the whole answer. @param {Awaited<ReturnType<typeof complete>>} answer */
+  async function verify({ chat, model, own, other }) {
+    assert.ok(model.calls <= 1, "the model is called once")
+    if (own.status !== 503) {
+      assert.equal(own.status, 200, `${own}`)
+      assertHonest(own, model)
+    }
+    if (own.status === 503 || own.ending !== "done") await reports(writer, chat, own)
+    if (!other) return false
+
+    const stored = await chat.resume(reader).ended()
+    assertHonest(stored, model)
+    if (stored.ending !== "done") await reports(writer, chat, stored)
+    for (const tab of [own, other]) assert.ok(tab.tokens.length <= stored.tokens.length, "all that was shown is stored")
+    if (other.status === 503) return false
+    assert.equal(other.status, 200, `${other}`)
+    assertHonest(other, model)
+    if (other.ending !== stored.ending) await reports(reader, chat, other)
+    return [own, other, stored].every(({ ending }) => ending === "done")
+  }
+
+  for (const [title, some] of Object.entries(CASES)) {
+    test(title, { timeout: 600_000 }, async (t) => {
+      const faults = [some].flat()
+      writer.log = reader.log = ""
+      // Half of the answers begin before the faults, which might otherwise refuse all questions.
+      const half = () => Array.from({ length: ANSWERS / 2 }, () => begin(new Chat()))
+      const early = half()
+      await Promise.all(early)
+      let spoiled = 0
+      choose = () => (random.below(some === SILENCE ? 20 : 5) === 0 ? faults[spoiled++ % faults.length] : undefined)
+      const answers = await Promise.all([...early, ...half()].map((begun) => begun.then(complete))).finally(
+        () => (choose = () => undefined),
+      )
+
+      const whole = (await Promise.all(answers.map(verify))).filter(Boolean).length
+      t.diagnostic(`${spoiled} spoiled requests; ${whole} of ${ANSWERS} answers whole`)
+      assert.ok(spoiled > 0)
+      if (Object.values(TRANSIENT).includes(faults[0])) assert.equal(whole, ANSWERS, writer.log + reader.log)
+    })
+  }
+}

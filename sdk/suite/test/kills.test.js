@@ -1,0 +1,146 @@
+// Random kills of servers, writing workers and reading workers, in both languages at once.
+
+import assert from "node:assert/strict"
+import { connect, createServer } from "node:net"
+import { pipeline } from "node:stream"
+import { afterEach, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
+import { Chat, assertHonest } from "../kit/client.js"
+import { Program, eventually, listen } from "../kit/programs.js"
+import { Model } from "../kit/provider.js"
+import { isOk, startCluster, startServer } from "../kit/servers.js"
+import { IS_LONG, SEED, newRandom } from "../kit/settings.js"
+import { LANGUAGES, startWorker } from "../setups/index.js"
+
+const KILLS = Number(process.env.STREAMKEEPER_KILLS ?? (IS_LONG ? 200 : 3))
+const [ANSWERS, PAUSE_MS] = IS_LONG ? [50, 700] : [5, 200]
+const OPTIONS = { heartbeat: 2, deadAfter: 12, startTimeout: 60 }
+
+class Campaign {
+  isEnding = false
+  /** @type {unknown[]} */
+  failures = []
+  /** @type {Set<Promise<unknown>>} */
+  checks = new Set()
+  /** The answers that have begun and whose model still runs. */
+  running = 0
+  counts = { done: 0, interrupted: 0, reconnects: 0 }
+
+  /** @param {string} name @param {Program[]} servers @param {Program[]} writers @param {Program[]} readers */
+  constructor(name, servers, writers, readers) {
+    this.servers = servers
+    this.writers = writers
+    this.readers = readers
+    this.random = newRandom(`answers on ${name}`)
+    this.victims = newRandom(`kills on ${name}`)
+  }
+
+  /** Reads to the end like an `EventSource`, which reconnects. @param {Chat} chat @param {import("../kit/client.js").Tab} tab */
+  async follow(chat, tab) {
+    const tokens = []
+    for (let lastId = ""; ; this.counts.reconnects++) {
+      const ending = await tab.closed
+      assert.ok([0, 200, 204].includes(tab.status), `${tab}`)
+      tokens.push(...tab.tokens)
+      if (ending !== "broken" || this.failures.length) return { tokens, ending }
+      lastId = tab.lastId || lastId
+      await sleep(300)
+      tab = chat.resume(this.random.pick(this.readers), lastId)
+    }
+  }
+
+  /** Makes one answer. Its readers are checked later, because those of a dead worker wait. @param {Program} writer */
+  async answer(writer) {
+    const [chat, model, pid] = [new Chat(), new Model(), writer.pid]
+    const own = chat.ask(writer, model, { saveEnd: this.random.below(4) === 0 })
+    await eventually("the model is called", () => model.calls || own.ending)
+    if (model.calls) await model.say(1)
+    await eventually("the answer begins", () => own.tokens.length || own.ending)
+    if (!own.tokens.length) {
+      assert.equal(own.ending, "broken", `${own}\n${writer.log}`)
+      return sleep(500)
+    }
+
+    const tabs = [own, chat.resume(this.random.pick(this.readers))]
+    const check = Promise.all(tabs.map((tab) => this.follow(chat, tab))).then(([first, second]) => {
+      assertHonest(first, model)
+      assert.deepEqual(second, first, "all readers see the same")
+      if (first.ending === "done") return this.counts.done++
+      assert.equal(first.ending, "interrupted", writer.log)
+      assert.ok(writer.pid !== pid && own.ending === "broken", `the answer of a living worker was interrupted\n${writer.log}`)
+      return this.counts.interrupted++
+    })
+    this.watch(check)
+    this.running++
+    await model.say(5 + this.random.below(30), { pauseMs: PAUSE_MS, padding: this.random.below(20) ? 0 : 10_000 })
+    model.finish()
+    this.running--
+  }
+
+  /** @param {Promise<unknown>} check */
+  watch(check) {
+    this.checks.add(check)
+    check.catch((error) => this.failures.push(error)).finally(() => this.checks.delete(check))
+  }
+
+  /** @param {string} what @param {() => unknown} condition */
+  async until(what, condition) {
+    await eventually(what, () => this.failures.length || condition(), 180)
+    if (this.failures.length) throw this.failures[0]
+  }
+
+  /** @param {Program} writer */
+  async keepAsking(writer) {
+    while (!this.isEnding) await this.answer(writer)
+  }
+
+  async run() {
+    const { servers, writers, readers, victims } = this
+    const slots = writers.flatMap((writer) => Array(ANSWERS).fill(writer))
+    for (const writer of slots) this.watch(this.keepAsking(writer))
+    const roles = [servers, writers, readers]
+    try {
+      for (let kill = 0; kill < KILLS; kill++) {
+        // The limit on checks gives readers the time to notice dead workers.
+        await this.until("the workers are busy", () => this.running >= 0.8 * slots.length && this.checks.size < 5 * slots.length)
+        await sleep(victims.below(1000))
+        const victim = victims.pick(roles[kill] ?? victims.pick(roles))
+        await victim.kill()
+        await sleep(victims.below(300))
+        await victim.start()
+        if (servers.includes(victim)) await this.until("the server is ready", () => isOk(`${victim.url}/readyz`))
+      }
+    } finally {
+      this.isEnding = true
+    }
+    await this.until("all readers have an ending", () => this.checks.size === 0)
+    assert.ok(this.counts.done > 0)
+    return this.counts
+  }
+}
+
+/** A load balancer that gives each connection to the next node, alive or not. @param {Program[]} nodes */
+async function balance(nodes) {
+  let next = 0
+  const server = createServer({ noDelay: true }, (client) => {
+    const node = connect({ host: "127.0.0.1", port: nodes[next++ % nodes.length].port, noDelay: true })
+    pipeline(client, node, client, () => node.destroy())
+  })
+  return { url: `http://127.0.0.1:${await listen(server.unref())}` }
+}
+
+const STORES = {
+  "one server": async () => [await startServer()],
+  "three nodes": async () => (await startCluster(1)).nodes,
+}
+
+afterEach(Program.killAll)
+
+for (const [name, start] of Object.entries(STORES)) {
+  test(`after ${KILLS} kills on ${name}, each answer is exact or an exact beginning with an error, seed ${SEED}`, async (t) => {
+    const servers = await start()
+    const entry = servers.length > 1 ? await balance(servers) : servers[0]
+    const workers = () => Promise.all(LANGUAGES.map((setup) => startWorker(setup, entry, OPTIONS)))
+    t.diagnostic(JSON.stringify(await new Campaign(name, servers, await workers(), await workers()).run()))
+  })
+}
