@@ -57,7 +57,8 @@ async function startDistance(target) {
 
 /** @param {Case} measured @param {NodeJS.ProcessEnv} env */
 async function startWorker({ language, store }, env) {
-  const command = language === "node" ? [process.execPath, "workers/node.js"] : [installPython("bench", PYTHON_PACKAGES), "workers/python.py"]
+  const command =
+    language === "node" ? [process.execPath, "workers/node.js"] : [installPython("bench", PYTHON_PACKAGES), "workers/python.py"]
   const port = await freePort()
   return new Program([...command, store, port], { port, cwd, core: MEASURED_CORE, env: { ...PYTHON_ENV, ...env } }).start()
 }

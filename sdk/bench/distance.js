@@ -7,7 +7,10 @@ const [port, target] = process.argv.slice(2).map(Number)
 
 createServer({ noDelay: true }, (client) => {
   const server = connect({ host: "127.0.0.1", port: target, noDelay: true })
-  for (const [from, to] of [[client, server], [server, client]]) {
+  for (const [from, to] of [
+    [client, server],
+    [server, client],
+  ]) {
     from.on("data", (bytes) => setTimeout(() => to.write(bytes), DELAY_MS))
     from.on("close", () => setTimeout(() => to.end(), DELAY_MS))
     from.on("error", () => to.destroy())

@@ -1,10 +1,9 @@
 // Writes answers straight into a store. It takes the place of workers, for which two cores have no room.
 
-import { request } from "node:http"
 import { connect } from "node:net"
 import { createInterface } from "node:readline"
-import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
+import { send } from "./client.js"
 import { dueAt, now, token } from "./tokens.js"
 
 /**
@@ -18,17 +17,6 @@ const MAX_ENTRIES = 1000
 const INTERVAL_MS = 8
 const contentType = "text/event-stream"
 
-/** @param {string} method @param {string} url @param {string} type @param {string} body */
-async function send(method, url, type, body) {
-  /** @type {import("node:http").IncomingMessage} */
-  const response = await new Promise((resolve, reject) => {
-    request(url, { method, headers: { "Content-Type": type } }, resolve).on("error", reject).end(body)
-  })
-  const reply = await text(response)
-  if (Number(response.statusCode) >= 300) throw new Error(`${method} ${url}: ${response.statusCode} ${reply}`)
-  return reply
-}
-
 /** @param {string} url @returns {Connection} */
 const toStreamkeeper = (url) => ({
   async append(tokens) {
@@ -36,7 +24,7 @@ const toStreamkeeper = (url) => ({
       const producer = { id: "bench", epoch: 0, seq: n }
       return { stream: `${name}/answer`, contentType, text: token(n, due), producer, close: isLast || undefined }
     })
-    const { results } = JSON.parse(await send("POST", `${url}/__ds/batch`, "application/json", JSON.stringify({ entries })))
+    const { results } = JSON.parse(await send("POST", `${url}/__ds/batch`, JSON.stringify({ entries })))
     for (const result of results) if (result.status >= 300) throw new Error(`append refused: ${JSON.stringify(result)}`)
   },
   close() {},
@@ -63,13 +51,14 @@ function toRedis(url) {
 }
 
 /** @template T @param {T[]} items @param {number} size */
-const split = (items, size) => Array.from({ length: Math.ceil(items.length / size) }, (_, n) => items.slice(n * size, (n + 1) * size))
+const split = (items, size) =>
+  Array.from({ length: Math.ceil(items.length / size) }, (_, n) => items.slice(n * size, (n + 1) * size))
 
 /** Creates the streams for `feed`. @param {string} url @param {string[]} names */
 export async function create(url, names) {
   if (url.startsWith("redis")) return
   for (const some of split(names, 50)) {
-    await Promise.all(some.map((name) => send("PUT", `${url}/${name}/answer`, contentType, ": streamkeeper\n\n")))
+    await Promise.all(some.map((name) => send("PUT", `${url}/${name}/answer`, ": streamkeeper\n\n", contentType)))
   }
 }
 

@@ -5,13 +5,15 @@ import { writeFileSync } from "node:fs"
 import { cpus } from "node:os"
 import { parseArgs } from "node:util"
 import { Program } from "../suite/kit/programs.js"
+import { idleTabs, longChat } from "./chats.js"
 import { SHARED_CORE, deploy } from "./deployment.js"
-import { LANGUAGES, chart, medians, table } from "./report.js"
+import { LANGUAGES, chart, medians, tables } from "./report.js"
 import { round } from "./round.js"
 import { SCENARIOS, comparisons } from "./scenarios.js"
 
 /** @import { Case, Comparison } from "./scenarios.js" */
 
+const LOADS = { write: round, resume: round, alone: round, turns: longChat, tabs: idleTabs }
 const USAGE = `Usage: sdk/bench/run [OPTION]... [SCENARIO]...
 
   --rounds N       rounds of each case; the table has their medians (3)
@@ -23,12 +25,23 @@ const USAGE = `Usage: sdk/bench/run [OPTION]... [SCENARIO]...
   --chart FILE     draw the scenarios answers and server as SVG
 
 Scenarios (default: all):
-${Object.entries(SCENARIOS).map(([name, { about }]) => `  ${name.padEnd(17)}${about}`).join("\n")}`
+${Object.entries(SCENARIOS)
+  .map(([name, { about }]) => `  ${name.padEnd(17)}${about}`)
+  .join("\n")}`
 
 function readOptions() {
   const text = /** @type {const} */ ({ type: "string" })
   const { values, positionals } = parseArgs({
-    options: { rounds: text, seconds: text, ramp: text, language: text, answers: text, json: text, chart: text, help: { type: "boolean" } },
+    options: {
+      rounds: text,
+      seconds: text,
+      ramp: text,
+      language: text,
+      answers: text,
+      json: text,
+      chart: text,
+      help: { type: "boolean" },
+    },
     allowPositionals: true,
   })
   /** @param {string} flag @param {string} value */
@@ -56,7 +69,9 @@ const label = (measured) => Object.values(measured).join(" ").trim()
  * @param {Comparison[]} group @param {ReturnType<typeof readOptions>} options
  */
 async function measure(group, options) {
-  const cases = new Map(group.flatMap(({ ours, baseline }) => [ours, baseline]).map((each) => [label(each), each]))
+  const cases = new Map(
+    group.flatMap(({ ours, baseline }) => (baseline ? [ours, baseline] : [ours])).map((each) => [label(each), each]),
+  )
   /** @type {Record<string, import("./round.js").Figures[]>} */
   const figures = {}
   const deployed = await Promise.all([...cases].map(async ([name, each]) => ({ name, deployment: await deploy(each) })))
@@ -64,7 +79,7 @@ async function measure(group, options) {
   for (let n = 1; n <= Math.ceil(options.rounds); n++) {
     for (const { name, deployment } of deployed) {
       console.error(`round ${n}: ${name}`)
-      const result = await round(deployment, options)
+      const result = await LOADS[deployment.load](deployment, options)
       figures[name] = [...(figures[name] ?? []), result]
       if (result.incomplete) console.error(deployment.worker?.log)
     }
@@ -72,23 +87,36 @@ async function measure(group, options) {
   await Program.killAll()
   return group.map(({ scenario, ours, baseline }) => {
     const { language, count } = ours
-    return { scenario, language, count, ours: medians(figures[label(ours)]), baseline: medians(figures[label(baseline)]) }
+    return {
+      scenario,
+      language,
+      count,
+      ours: medians(figures[label(ours)]),
+      baseline: baseline ? medians(figures[label(baseline)]) : {},
+    }
   })
 }
 
 async function main() {
   const options = readOptions()
   if (options.help) return console.log(USAGE)
+  if (parseInt(process.versions.node) < 22) throw new Error("the benchmark needs Node.js 22 or newer")
   execFileSync("taskset", ["-acp", `${SHARED_CORE}`, `${process.pid}`])
   const all = options.scenarios.flatMap((name) => comparisons(name, options))
   const load = (/** @type {Comparison} */ { ours }) => `${ours.load} ${ours.language} ${ours.count}`
   const results = []
   try {
-    for (const each of new Set(all.map(load))) results.push(...(await measure(all.filter((other) => load(other) === each), options)))
+    for (const each of new Set(all.map(load)))
+      results.push(
+        ...(await measure(
+          all.filter((other) => load(other) === each),
+          options,
+        )),
+      )
   } finally {
     results.sort((a, b) => options.scenarios.indexOf(a.scenario) - options.scenarios.indexOf(b.scenario))
     console.log(`${cpus()[0].model}, Node.js ${process.version}. Medians of ${options.rounds} rounds, as ours / baseline.\n`)
-    console.log(table(results))
+    console.log(tables(results))
     if (options.json) writeFileSync(options.json, JSON.stringify(results, null, 2))
   }
   if (options.chart) writeFileSync(options.chart, chart(results))

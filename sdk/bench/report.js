@@ -10,11 +10,16 @@ export const LANGUAGES = { node: "Node.js", python: "Python" }
 const COLUMNS = {
   tokensPerSecond: "tokens/s",
   busyPercent: "busy, %",
+  storeBusyPercent: "store busy, %",
   workerMicros: "worker, µs",
   storeMicros: "store, µs",
   memoryMiB: "memory, MiB",
   p99Ms: "delay p99, ms",
   firstMs: "first token, ms",
+  openMs: "open, ms",
+  turnMs: "turn, ms",
+  stopMs: "stop, ms",
+  reconnectMs: "reconnect, ms",
   incomplete: "incomplete",
 }
 const WITH_RATIO = ["workerMicros", "storeMicros", "memoryMiB"]
@@ -26,21 +31,32 @@ export function medians(rounds) {
 }
 
 /** @param {number} value */
-export const rounded = (value) => value.toLocaleString("en", { maximumFractionDigits: value < 10 ? 1 : 0 })
+const rounded = (value) => value.toLocaleString("en", { maximumFractionDigits: value < 10 ? 1 : 0 })
 
-/** @param {string[]} titles @param {string[][]} rows */
-export const markdown = (titles, rows) => [titles, titles.map(() => "---"), ...rows].map((cells) => `| ${cells.join(" | ")} |`).join("\n")
+/** @param {Result} result @param {string} key */
+function cell({ ours, baseline }, key) {
+  const values = [ours[key], baseline[key]].filter(Number.isFinite)
+  const ratio = values.length === 2 && WITH_RATIO.includes(key) ? ` = **${(values[0] / values[1]).toFixed(2)}**` : ""
+  return values.map(rounded).join(" / ") + ratio
+}
+
+/** One table for each set of figures. @param {Result[]} results */
+export function tables(results) {
+  const groups = [...Map.groupBy(results, ({ ours }) => Object.keys(ours).join()).values()]
+  return groups.map(table).join("\n\n")
+}
 
 /** @param {Result[]} results */
-export function table(results) {
-  const rows = results.map(({ scenario, language, count, ours, baseline }) => {
-    const cells = Object.keys(COLUMNS).map((key) => {
-      const ratio = WITH_RATIO.includes(key) ? ` = **${(ours[key] / baseline[key]).toFixed(2)}**` : ""
-      return Number.isNaN(ours[key]) ? "" : `${rounded(ours[key])} / ${rounded(baseline[key])}${ratio}`
-    })
-    return [scenario, LANGUAGES[language] ?? "", rounded(count), ...cells]
-  })
-  return markdown(["scenario", "worker", "answers", ...Object.values(COLUMNS)], rows)
+function table(results) {
+  const columns = Object.entries(COLUMNS).filter(([key]) => key in results[0].ours)
+  const titles = ["scenario", "worker", "count", ...columns.map(([, title]) => title)]
+  const rows = results.map((result) => [
+    result.scenario,
+    LANGUAGES[result.language] ?? "",
+    rounded(result.count),
+    ...columns.map(([key]) => cell(result, key)),
+  ])
+  return [titles, titles.map(() => "---"), ...rows].map((cells) => `| ${cells.join(" | ")} |`).join("\n")
 }
 
 /** Bars for the processor time of a token, from the scenarios `answers` and `server`. @param {Result[]} results */
@@ -69,7 +85,9 @@ export function chart(results) {
     bar(160, 44, 16, 1, "Redis stream, appendfsync always"),
     ...rows.flatMap(({ label, values }, row) => [
       `<text x="20" y="${TOP + row * ROW + 22}">${label}</text>`,
-      ...values.map((value, series) => bar(LEFT, TOP + row * ROW + series * 18, Math.ceil(value * scale), series, `${rounded(value)} µs`)),
+      ...values.map((value, series) =>
+        bar(LEFT, TOP + row * ROW + series * 18, Math.ceil(value * scale), series, `${rounded(value)} µs`),
+      ),
     ]),
     "</svg>\n",
   ].join("\n")

@@ -2,13 +2,13 @@
 
 /**
  * @typedef {object} Case
- * @property {"write" | "resume" | "alone"} load the worker makes the answers, or reads them, or there is no worker
+ * @property {"write" | "resume" | "alone" | "turns" | "tabs"} load the work of the worker; `alone` has none
  * @property {string} language
- * @property {number} count answers at the same time
+ * @property {number} count answers at the same time, or turns, or tabs
  * @property {"streamkeeper" | "chats" | "redis"} store
  * @property {"" | "tls" | "distant" | "tokens" | "cluster"} variant
  *
- * @typedef {{ scenario: string, ours: Case, baseline: Case }} Comparison
+ * @typedef {{ scenario: string, ours: Case, baseline?: Case }} Comparison
  */
 
 const USUAL = { node: [30, 300], python: [30, 200] }
@@ -28,8 +28,19 @@ export const SCENARIOS = {
   tls: { about: "TLS to the server, beside Redis without TLS", counts: MEDIUM, ours: { variant: "tls" } },
   distant: { about: "both stores 20 ms away", counts: MEDIUM, both: { variant: "distant" } },
   tokens: { about: "a JWT for each user, beside Redis without a login", counts: MEDIUM, ours: { variant: "tokens" } },
-  cluster: { about: "three nodes and three NATS servers, beside one Redis", counts: { node: [100] }, ours: { variant: "cluster" } },
+  cluster: {
+    about: "three nodes and three NATS servers, beside one Redis",
+    counts: { node: [100] },
+    ours: { variant: "cluster" },
+  },
   server: { about: "the store without a worker", counts: { none: [3000] }, both: { load: "alone" } },
+  chats: { about: "the chat layer, beside keep", counts: MEDIUM, both: { store: "streamkeeper" }, ours: { store: "chats" } },
+  turns: {
+    about: "requests in a long chat",
+    counts: { node: [100, 1000], python: [100, 1000] },
+    ours: { store: "chats", load: "turns" },
+  },
+  tabs: { about: "idle tabs of chats", counts: { node: [1000], python: [1000] }, ours: { store: "chats", load: "tabs" } },
 }
 
 /**
@@ -43,7 +54,8 @@ export function comparisons(scenario, selection) {
     (selection.counts ?? counts[language]).map((count) => {
       /** @type {Case} */
       const baseline = { load: "write", language, count, store: "redis", variant: "", ...both }
-      return { scenario, baseline, ours: { ...baseline, store: "streamkeeper", ...ours } }
+      // A load that only we have has no baseline.
+      return { scenario, baseline: ours?.load ? undefined : baseline, ours: { ...baseline, store: "streamkeeper", ...ours } }
     }),
   )
 }

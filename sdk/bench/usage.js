@@ -1,4 +1,4 @@
-// Processor time and memory of other processes, from Linux's /proc.
+// The processor time of other processes, and statistics.
 
 import { readFileSync, readdirSync } from "node:fs"
 
@@ -31,7 +31,3 @@ export function startClock(processes) {
   const before = threadTimes(processes)
   return () => sum([...threadTimes(processes)].map(([thread, time]) => time - (before.get(thread) ?? 0))) / 1000
 }
-
-/** @param {Processes} processes */
-export const residentMiB = (processes) =>
-  sum(processes.map(({ pid }) => parseInt(readFileSync(`/proc/${pid}/status`, "utf8").split("VmRSS:")[1]))) / 1024

@@ -5,9 +5,11 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { dueAt, now, token } from "../tokens.js"
 
 const headers = { "Content-Type": "text/event-stream" }
+const OPENING = 'data: {"type":"start"}\n\ndata: {"type":"text-start","id":"0"}\n\n'
 
 /** @param {number} tokens */
-async function* model(tokens) {
+async function* model(tokens, opening = "") {
+  if (opening) yield Buffer.from(opening)
   const start = now()
   for (let n = 0; n < tokens; n++) {
     const wait = dueAt(start, n) - now()
@@ -79,11 +81,28 @@ const stores = {
   },
 }
 
-const routes = await stores[process.argv[2]]()
-createServer(async ({ method = "", url = "", headers: { authorization } }, response) => {
-  const [, name, tokens] = url.split("/")
-  const body = await routes[method](name, Number(tokens), authorization)
-  response.writeHead(200, headers)
-  for await (const piece of body ?? []) response.write(piece)
-  response.end()
-}).listen({ host: "127.0.0.1", port: Number(process.argv[3]), backlog: 4096 })
+/** @param {Record<string, Route>} routes @returns {import("node:http").RequestListener} */
+const serveAnswers =
+  (routes) =>
+  async ({ method = "", url = "", headers: { authorization } }, response) => {
+    const [, name, tokens] = url.split("/")
+    const body = await routes[method](name, Number(tokens), authorization)
+    response.writeHead(200, headers)
+    for await (const piece of body ?? []) response.write(piece)
+    response.end()
+  }
+
+/** The same paths are the route of a chat. @returns {Promise<import("node:http").RequestListener>} */
+async function serveChats() {
+  const { createChats, pipe } = await import("streamkeeper/chats")
+  const chats = createChats()
+  return async (request, response) => {
+    const [, name, tokens] = `${request.url}`.split(/[/?]/)
+    const answer = () => new Response(ReadableStream.from(model(Number(tokens), OPENING)), { headers })
+    await pipe(await chats.handle([name, "chat"], request, answer), response)
+  }
+}
+
+const [store, port] = process.argv.slice(2)
+const listener = store === "chats" ? await serveChats() : serveAnswers(await stores[store]())
+createServer(listener).listen({ host: "127.0.0.1", port: Number(port), backlog: 4096 })
