@@ -111,9 +111,9 @@ export class Chat {
     this.headers = { "X-User": user }
   }
 
-  /** @param {Host} host @param {Model} model @param {{ earlier?: string[], saveEnd?: boolean }} options */
-  ask({ url }, model, { earlier = [], saveEnd = false } = {}) {
-    const body = JSON.stringify({ messages: [...earlier, model.question], saveEnd })
+  /** @param {Host} host @param {Model} model @param {{ earlier?: string[], saveEnd?: boolean, type?: string }} options */
+  ask({ url }, model, { earlier = [], saveEnd = false, type = "text/event-stream" } = {}) {
+    const body = JSON.stringify({ messages: [...earlier, model.question], saveEnd, type })
     return new Tab("POST", `${url}/chats/${this.id}`, { ...this.headers, "Content-Type": "application/json" }, body)
   }
 

@@ -51,7 +51,7 @@ export const JAVASCRIPT = {
       "workerd serve workerd.capnp --socket-addr http=127.0.0.1:PORT",
       "esbuild workerd.js --bundle --format=esm --conditions=workerd,worker --log-level=warning --outfile=bundle.js",
     ),
-    limits: { hasNoDeadline: true },
+    limits: { hasNoDeadline: true, exitsWithLastClient: true },
   },
   "oldest-node": project("oldest-node", [EXPRESS, `node-linux-${process.arch}@18.0.0`], "node express.js"),
 }

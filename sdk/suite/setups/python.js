@@ -25,7 +25,7 @@ const server = (python, command, limits) => ({
 /** @param {string} pool @returns {Setup} */
 const celery = (pool) => ({
   prepare: () => ({ program: "./celery.sh", args: pool, cwd, env: { ...PYTHON_ENV, PYTHON: full() } }),
-  limits: { stopsAtNextToken: true, hasNoDeadline: true },
+  limits: { stopsAtNextToken: true, hasFewThreads: true, hasNoDeadline: true },
 })
 
 const UVICORN = "uvicorn --port PORT --log-level warning --timeout-graceful-shutdown DRAIN_SECONDS"
@@ -38,7 +38,7 @@ export const PYTHON = {
   granian: server(full, "granian --port PORT --interface asgi fastapi_app:app"),
   gunicorn: server(full, `${GUNICORN} -k asgi fastapi_app:app`),
   daphne: server(full, "daphne --port PORT --verbosity 0 django_app:app"),
-  flask: server(full, `${GUNICORN} --config flask_gunicorn.py flask_app:app`, { stopsAtNextToken: true }),
+  flask: server(full, `${GUNICORN} --config flask_gunicorn.py flask_app:app`, { stopsAtNextToken: true, hasFewThreads: true }),
   "celery-prefork": celery("prefork"),
   "celery-gevent": celery("gevent"),
   "oldest-fastapi": server(oldest, `${UVICORN} fastapi_app:app`),

@@ -13,6 +13,8 @@
  * @typedef {object} Limits
  * @property {boolean} [stopsAtNextToken] a thread that waits for the model cannot be interrupted
  * @property {boolean} [hasNoDeadline] the code that writes the answer gets no signal at a deploy
+ * @property {boolean} [exitsWithLastClient] a deploy waits only for open connections
+ * @property {boolean} [hasFewThreads] each reader or answer occupies one of a fixed number
  * @property {boolean} [buffersResponses] the application server holds all that a client has not read
  */
 

@@ -75,6 +75,18 @@ export const CONCURRENT = {
     assert.deepEqual(await chat.history(second), [model.question, "failed"])
   },
 
+  async "plain text is kept, and a cut one does not look complete"({ begin, second }) {
+    const [whole, cut] = [await begin({ type: "text/plain" }), await begin({ type: "text/plain" })]
+    whole.model.finish()
+    await whole.allShow("done")
+    for (const { lastId, rest, response } of [whole.own, whole.other]) {
+      assert.deepEqual([lastId, rest, response?.headers["content-type"]?.split(";")[0]], ["", "", "text/plain"])
+    }
+    await cut.chat.stop(second)
+    cut.model.fail()
+    await cut.allShow("broken")
+  },
+
   async "an answer continues when all clients have left"({ begin, second }) {
     const { chat, model, own, other } = await begin()
     for (const tab of [own, other]) tab.leave()
@@ -165,12 +177,14 @@ export const CONCURRENT = {
     if (!limits.hasNoDeadline) assert.deepEqual(await endless.chat.history(second), [endless.model.question, "interrupted"])
   },
 
-  async "a deploy waits although no client is connected"({ begin, addWorker }) {
+  async "a deploy waits although no client is connected"({ begin, addWorker, limits }) {
     const worker = await addWorker()
     const { model, own, other } = await begin({ at: worker })
     own.leave()
     await model.say(1, { pauseMs: 500 })
+    await other.has(4)
     worker.terminate()
+    if (limits.exitsWithLastClient) return other.shows(model, "interrupted")
     await model.say(4, { pauseMs: 1000 })
     model.finish()
     await other.shows(model, "done")
@@ -180,6 +194,14 @@ export const CONCURRENT = {
 
 /** Behaviours that need the site for themselves. @type {Behaviours} */
 export const EXCLUSIVE = {
+  async "silent answers and their readers do not block new ones"({ begin, limits }) {
+    const answers = []
+    const count = IS_LONG && !limits.hasFewThreads ? 300 : 5
+    while (answers.length < count) answers.push(...(await Promise.all(Array.from({ length: 5 }, () => begin()))))
+    for (const { model } of answers) model.finish()
+    for (const { model, own, other } of answers) for (const tab of [own, other]) await tab.shows(model, "done")
+  },
+
   async "a client that stops reading does not hold up the answer"({ begin, first, limits }, t) {
     const { model, own, other } = await begin()
     own.response?.pause()

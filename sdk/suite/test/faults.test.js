@@ -53,6 +53,15 @@ function defineTests(setup) {
     return { chat, model, own }
   }
 
+  /** A chat whose next question must replace an answer. */
+  async function usedChat() {
+    const { chat, model, own } = await begin(new Chat())
+    await model.say(1)
+    model.finish()
+    await own.shows(model, "done")
+    return chat
+  }
+
   /** @param {Awaited<ReturnType<typeof begin>>} answer */
   async function complete({ chat, model, own }) {
     if (model.calls) await model.say(1)
@@ -90,12 +99,12 @@ function defineTests(setup) {
       const faults = [some].flat()
       writer.log = reader.log = ""
       // Half of the answers begin before the faults, which might otherwise refuse all questions.
-      const half = () => Array.from({ length: ANSWERS / 2 }, () => begin(new Chat()))
-      const early = half()
+      const chats = await Promise.all(Array.from({ length: ANSWERS }, (_, n) => (n % 2 ? usedChat() : new Chat())))
+      const early = chats.splice(ANSWERS / 2).map(begin)
       await Promise.all(early)
       let spoiled = 0
       choose = () => (random.below(some === SILENCE ? 20 : 5) === 0 ? faults[spoiled++ % faults.length] : undefined)
-      const answers = await Promise.all([...early, ...half()].map((begun) => begun.then(complete))).finally(
+      const answers = await Promise.all([...early, ...chats.map(begin)].map((begun) => begun.then(complete))).finally(
         () => (choose = () => undefined),
       )
 

@@ -24,6 +24,8 @@ class Campaign {
   checks = new Set()
   /** The answers that have begun and whose model still runs. */
   running = 0
+  /** Chats whose answer all readers have seen. They get the next questions. @type {Chat[]} */
+  idle = []
   counts = { done: 0, interrupted: 0, reconnects: 0 }
 
   /** @param {string} name @param {Program[]} servers @param {Program[]} writers @param {Program[]} readers */
@@ -51,7 +53,7 @@ class Campaign {
 
   /** Makes one answer. Its readers are checked later, because those of a dead worker wait. @param {Program} writer */
   async answer(writer) {
-    const [chat, model, pid] = [new Chat(), new Model(), writer.pid]
+    const [chat, model, pid] = [this.idle.pop() ?? new Chat(), new Model(), writer.pid]
     const own = chat.ask(writer, model, { saveEnd: this.random.below(4) === 0 })
     await eventually("the model is called", () => model.calls || own.ending)
     if (model.calls) await model.say(1)
@@ -65,6 +67,7 @@ class Campaign {
     const check = Promise.all(tabs.map((tab) => this.follow(chat, tab))).then(([first, second]) => {
       assertHonest(first, model)
       assert.deepEqual(second, first, "all readers see the same")
+      if (this.random.below(2)) this.idle.push(chat)
       if (first.ending === "done") return this.counts.done++
       assert.equal(first.ending, "interrupted", writer.log)
       assert.ok(writer.pid !== pid && own.ending === "broken", `the answer of a living worker was interrupted\n${writer.log}`)

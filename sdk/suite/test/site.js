@@ -37,7 +37,7 @@ export async function startSite(setup) {
 
   /**
    * An answer with three tokens, read by the tab that asked and by one at another worker.
-   * @param {{ at?: Host, also?: Host, chat?: Chat, earlier?: string[], saveEnd?: boolean }} options
+   * @param {{ at?: Host, also?: Host, chat?: Chat, earlier?: string[], saveEnd?: boolean, type?: string }} options
    */
   async function begin({ at = first, also = second, chat = new Chat(), ...question } = {}) {
     const model = new Model()

@@ -3,7 +3,7 @@
 import { AnswerError, createAnswers } from "streamkeeper/answers"
 
 /** @typedef {Parameters<import("streamkeeper/answers").Answers["resume"]>[1]} AnyRequest */
-/** @typedef {{ messages: string[], saveEnd: boolean }} Question */
+/** @typedef {{ messages: string[], saveEnd: boolean, type: string }} Question */
 
 /** @param {Record<string, string | undefined>} env @param {import("streamkeeper/answers").AnswersOptions} [options] */
 export function createChat(env, options) {
@@ -19,14 +19,14 @@ export function createChat(env, options) {
     const name = ["users", user ?? "", id]
     return {
       /** @param {Question} question */
-      ask: ({ messages, saveEnd }) =>
+      ask: ({ messages, saveEnd, type }) =>
         answers
           .keep(
             name,
             async ({ signal, save }) => {
               await save(messages)
               const { body, status } = await fetch(`${env.MODEL_URL}`, { method: "POST", body: JSON.stringify(messages), signal })
-              return new Response(body, { status, headers: { "Content-Type": "text/event-stream" } })
+              return new Response(body, { status, headers: { "Content-Type": type } })
             },
             { onEnd: saveEnd ? ({ reason, save }) => save([...messages, reason]) : undefined },
           )

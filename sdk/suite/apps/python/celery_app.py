@@ -22,7 +22,7 @@ redis: Any = Redis(unix_socket_path=os.environ["REDIS_SOCKET"], decode_responses
 @jobs.task
 def write_answer(answer_name: list[str], question: dict[str, Any], ticket: str) -> None:
     try:
-        with answers.sync_writer(answer_name, on_end=sync_end_hook(question)) as answer:
+        with answers.sync_writer(answer_name, content_type=question["type"], on_end=sync_end_hook(question)) as answer:
             answer.save(question["messages"])
             redis.rpush(ticket, "begun")
             with closing(sync_model(question["messages"])) as pieces:

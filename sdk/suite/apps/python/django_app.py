@@ -17,7 +17,7 @@ async def ask(request: ASGIRequest, chat: str) -> StreamingHttpResponse:
     question = json.loads(request.body)
     run = await answers.keep(request, name(request, chat), on_end=end_hook(question))
     await run.save(question["messages"])
-    return StreamingHttpResponse(model(question["messages"]), content_type="text/event-stream")
+    return StreamingHttpResponse(model(question["messages"]), content_type=question["type"])
 
 
 async def answer(request: ASGIRequest, chat: str) -> Any:

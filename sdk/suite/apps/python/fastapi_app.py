@@ -17,7 +17,7 @@ async def ask(request: Request, chat: str) -> Response:
     question = await request.json()
     run = await answers.keep(request, name(request, chat), on_end=end_hook(question))
     await run.save(question["messages"])
-    return StreamingResponse(model(question["messages"]), media_type="text/event-stream")
+    return StreamingResponse(model(question["messages"]), media_type=question["type"])
 
 
 @app.get("/chats/{chat}")
