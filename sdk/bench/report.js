@@ -35,6 +35,7 @@ const rounded = (value) => value.toLocaleString("en", { maximumFractionDigits: v
 
 /** @param {Result} result @param {string} key */
 function cell({ ours, baseline }, key) {
+  if (!Number.isFinite(ours[key])) return ""
   const values = [ours[key], baseline[key]].filter(Number.isFinite)
   const ratio = values.length === 2 && WITH_RATIO.includes(key) ? ` = **${(values[0] / values[1]).toFixed(2)}**` : ""
   return values.map(rounded).join(" / ") + ratio

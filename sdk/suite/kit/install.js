@@ -28,8 +28,8 @@ function cached(name, version, fill) {
 const PIP = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
 const PYTHON_PACKAGE = join(ROOT, "sdk/python")
 
-/** Makes Python import the package from this checkout, so that an edit needs no installation. */
-export const PYTHON_ENV = { PYTHONPATH: PYTHON_PACKAGE }
+/** Makes Python import the package from this checkout, and keep its bytecode for the next start. */
+export const PYTHON_ENV = { PYTHONPATH: PYTHON_PACKAGE, PYTHONDONTWRITEBYTECODE: "" }
 
 /**
  * The interpreter of an environment with these packages and the dependencies of ours.

@@ -15,6 +15,7 @@
  * @property {boolean} [hasNoDeadline] the code that writes the answer gets no signal at a deploy
  * @property {boolean} [exitsWithLastClient] a deploy waits only for open connections
  * @property {boolean} [hasFewThreads] each reader or answer occupies one of a fixed number
+ * @property {boolean} [dropsStalledClients] the application server closes a connection whose client does not read
  * @property {boolean} [buffersResponses] the application server holds all that a client has not read
  */
 

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict"
 import { setTimeout as sleep } from "node:timers/promises"
-import { Chat } from "../kit/client.js"
+import { Chat, assertBeginning } from "../kit/client.js"
 import { eventually } from "../kit/programs.js"
 import { Model } from "../kit/provider.js"
 import { PROXIES, startProxy } from "../kit/proxies.js"
@@ -194,6 +194,18 @@ export const CONCURRENT = {
 
 /** Behaviours that need the site for themselves. @type {Behaviours} */
 export const EXCLUSIVE = {
+  async "all tabs continue after a kill of the server, whose absence is named"({ begin, server, first }) {
+    const { model, allShow } = await begin()
+    const talking = model.say(50, { pauseMs: 10 })
+    await sleep(100)
+    await server.kill()
+    await Promise.all([talking, assertRefused(first, "unavailable"), sleep(IS_LONG ? 28_000 : 0)])
+    await server.start()
+    await model.say(3)
+    model.finish()
+    await allShow("done")
+  },
+
   async "silent answers and their readers do not block new ones"({ begin, limits }) {
     const answers = []
     const count = IS_LONG && !limits.hasFewThreads ? 300 : 5
@@ -219,21 +231,12 @@ export const EXCLUSIVE = {
     model.finish()
     await other.shows(model, "done")
     own.response?.resume()
-    await own.shows(model, "done")
+    await own.ended()
+    if (limits.dropsStalledClients && own.ending === "broken") assertBeginning(own.tokens, model)
+    else await own.shows(model, "done")
     model.tokens = []
   },
 
-  async "all tabs continue after a kill of the server, whose absence is named"({ begin, server, first }) {
-    const { model, allShow } = await begin()
-    const talking = model.say(50, { pauseMs: 10 })
-    await sleep(100)
-    await server.kill()
-    await Promise.all([talking, assertRefused(first, "unavailable"), sleep(IS_LONG ? 28_000 : 0)])
-    await server.start()
-    await model.say(3)
-    model.finish()
-    await allShow("done")
-  },
 }
 
 /** @param {import("../kit/client.js").Host} worker @param {string} code */

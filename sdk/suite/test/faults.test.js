@@ -77,7 +77,7 @@ function defineTests(setup) {
   async function verify({ chat, model, own, other }) {
     assert.ok(model.calls <= 1, "the model is called once")
     if (own.status !== 503) {
-      assert.equal(own.status, 200, `${own}`)
+      assert.equal(own.status, 200, `${own}\n${writer.log}`)
       assertHonest(own, model)
     }
     if (own.status === 503 || own.ending !== "done") await reports(writer, chat, own)
@@ -88,7 +88,7 @@ function defineTests(setup) {
     if (stored.ending !== "done") await reports(writer, chat, stored)
     for (const tab of [own, other]) assert.ok(tab.tokens.length <= stored.tokens.length, "all that was shown is stored")
     if (other.status === 503) return false
-    assert.equal(other.status, 200, `${other}`)
+    assert.equal(other.status, 200, `${other}\n${reader.log}`)
     assertHonest(other, model)
     if (other.ending !== stored.ending) await reports(reader, chat, other)
     return [own, other, stored].every(({ ending }) => ending === "done")

@@ -13,8 +13,8 @@ import { IS_LONG, SEED, newRandom } from "../kit/settings.js"
 import { LANGUAGES, startWorker } from "../setups/index.js"
 
 const KILLS = Number(process.env.STREAMKEEPER_KILLS ?? (IS_LONG ? 200 : 3))
-const [ANSWERS, PAUSE_MS] = IS_LONG ? [50, 700] : [5, 200]
-const OPTIONS = { heartbeat: 2, deadAfter: 12, startTimeout: 60 }
+const [ANSWERS, PAUSE_MS] = IS_LONG ? [50, 1000] : [5, 200]
+const OPTIONS = { startTimeout: 60, ...(!IS_LONG && { heartbeat: 1, deadAfter: 12 }) }
 
 class Campaign {
   isEnding = false
@@ -75,7 +75,7 @@ class Campaign {
     })
     this.watch(check)
     this.running++
-    await model.say(5 + this.random.below(30), { pauseMs: PAUSE_MS, padding: this.random.below(20) ? 0 : 10_000 })
+    await model.say(5 + this.random.below(20), { pauseMs: PAUSE_MS, padding: this.random.below(20) ? 0 : 10_000 })
     model.finish()
     this.running--
   }
@@ -97,21 +97,29 @@ class Campaign {
     while (!this.isEnding) await this.answer(writer)
   }
 
+  /** @param {Program} victim @param {number} delayMs */
+  async crash(victim, delayMs) {
+    await sleep(delayMs)
+    await victim.kill()
+    await victim.start()
+    if (this.servers.includes(victim)) await this.until("the server is ready", () => isOk(`${victim.url}/readyz`))
+  }
+
   async run() {
     const { servers, writers, readers, victims } = this
     const slots = writers.flatMap((writer) => Array(ANSWERS).fill(writer))
     for (const writer of slots) this.watch(this.keepAsking(writer))
     const roles = [servers, writers, readers]
     try {
-      for (let kill = 0; kill < KILLS; kill++) {
+      for (let kills = 0; kills < KILLS; ) {
         // The limit on checks gives readers the time to notice dead workers.
         await this.until("the workers are busy", () => this.running >= 0.8 * slots.length && this.checks.size < 5 * slots.length)
-        await sleep(victims.below(1000))
-        const victim = victims.pick(roles[kill] ?? victims.pick(roles))
-        await victim.kill()
-        await sleep(victims.below(300))
-        await victim.start()
-        if (servers.includes(victim)) await this.until("the server is ready", () => isOk(`${victim.url}/readyz`))
+        // The first round hits each role. Later ones hit one to four processes, whose absences overlap.
+        const hit = kills ? Array.from({ length: 1 + victims.below(4) }, () => victims.pick(roles)) : roles
+        const round = [...new Set(hit.map(victims.pick))].slice(0, KILLS - kills)
+        await Promise.all(round.map((victim) => this.crash(victim, victims.below(1000))))
+        kills += round.length
+        if (IS_LONG) console.error(`${kills} kills: ${JSON.stringify(this.counts)}`)
       }
     } finally {
       this.isEnding = true
