@@ -37,6 +37,8 @@ export async function startCluster(replicas, core) {
   })
   const nats = await Promise.all(starting)
   const flags = ["--storage", "jetstream", "--nats", urls(clients), "--nats-replicas", `${replicas}`]
+  // On a busy machine, living nodes miss the default lease.
+  flags.push("--cluster-lease", "5s")
   const nodes = await Promise.all(["a", "b", "c"].map((name) => startServer([...flags, "--node-name", name], core)))
   await eventually("each node has a third of the shards", () => {
     const status = execFileSync(BINARY, ["cluster", "--nats", urls(clients), "status"], { encoding: "utf8" })

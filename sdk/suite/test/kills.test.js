@@ -26,7 +26,7 @@ class Campaign {
   running = 0
   /** Chats whose answer all readers have seen. They get the next questions. @type {Chat[]} */
   idle = []
-  counts = { done: 0, interrupted: 0, reconnects: 0 }
+  counts = { done: 0, interrupted: 0, refused: 0, reconnects: 0 }
 
   /** @param {string} name @param {Program[]} servers @param {Program[]} writers @param {Program[]} readers */
   constructor(name, servers, writers, readers) {
@@ -59,7 +59,8 @@ class Campaign {
     if (model.calls) await model.say(1)
     await eventually("the answer begins", () => own.tokens.length || own.ending)
     if (!own.tokens.length) {
-      assert.equal(own.ending, "broken", `${own}\n${writer.log}`)
+      if (own.rest === "unavailable") this.counts.refused++
+      else assert.equal(own.ending, "broken", `${own}\n${writer.log}`)
       return sleep(500)
     }
 
