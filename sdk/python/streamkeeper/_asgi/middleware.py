@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import signal
 import sys
+import threading
+from types import FrameType
 from typing import Any, Awaitable, Callable
 
+from .._errors import IncompleteAnswer
 from .._options import require_seconds
 from .._running import SHUTDOWN_SECONDS, finish_requests
 from .._tasks import spawn
@@ -15,6 +19,8 @@ from .inbox import Message, Receive, Scope, Send
 
 _CANCELLING_SERVERS = ("daphne.server", "gunicorn.workers.gasgi")
 """Modules of the servers that cancel a request some seconds after its client has left."""
+_WAITING_SERVERS = ("granian.asgi", "gunicorn.workers.gasgi")
+"""Modules of the servers that end the lifespan only after the last connection, and cancel no request before."""
 
 
 class ResumableMiddleware:
@@ -23,7 +29,9 @@ class ResumableMiddleware:
     Add it before other middleware, so that it is the innermost one.
 
     Args:
-        shutdown_timeout: The seconds for which the server's shutdown waits for kept answers.
+        shutdown_timeout: The seconds for which the server's shutdown waits for kept answers. Default: 25, from the
+            end of the server's own wait for requests. Under granian and `gunicorn -k asgi`, a given value counts from
+            SIGTERM.
         detach: Whether requests run in a task of their own, which survives if the server cancels a kept request after
             its client has left. Default: only under Daphne and `gunicorn -k asgi`.
     """
@@ -32,12 +40,13 @@ class ResumableMiddleware:
         self,
         app: Callable[..., Awaitable[None]],
         *,
-        shutdown_timeout: float = SHUTDOWN_SECONDS,
+        shutdown_timeout: float | None = None,
         detach: bool | None = None,
     ) -> None:
-        require_seconds("shutdown_timeout", shutdown_timeout)
         self.app = app
-        self._shutdown_timeout = shutdown_timeout
+        self._has_deadline = shutdown_timeout is not None
+        self._shutdown_timeout = SHUTDOWN_SECONDS if shutdown_timeout is None else shutdown_timeout
+        require_seconds("shutdown_timeout", self._shutdown_timeout)
         self._detach = detach
         self._is_started = False
         self._is_draining = False
@@ -51,7 +60,11 @@ class ResumableMiddleware:
         elif scope["type"] != "http" or SCOPE_KEY in scope:
             await self.app(scope, receive, send)
         elif self._detach:
-            await self._run_detached(Exchange(scope, receive, send))
+            try:
+                await self._run_detached(Exchange(scope, receive, send))
+            except IncompleteAnswer:
+                if not _cut_daphne_connection(send):
+                    raise
         else:
             await Exchange(scope, receive, send).run(self.app)
 
@@ -63,6 +76,20 @@ class ResumableMiddleware:
         reactor: Any = sys.modules.get("twisted.internet.reactor")
         if "daphne.server" in sys.modules and getattr(reactor, "running", False):
             reactor.addSystemEventTrigger("before", "shutdown", self._drain_for_daphne)
+        if self._has_deadline and any(server in sys.modules for server in _WAITING_SERVERS):
+            self._drain_at_sigterm()
+
+    def _drain_at_sigterm(self) -> None:
+        loop, previous = asyncio.get_running_loop(), signal.getsignal(signal.SIGTERM)
+        if not callable(previous) or threading.current_thread() is not threading.main_thread():
+            return
+
+        def handle(number: int, frame: FrameType | None) -> None:
+            if loop.is_running():
+                loop.call_soon_threadsafe(lambda: spawn(finish_requests(self._shutdown_timeout)))
+            previous(number, frame)
+
+        signal.signal(signal.SIGTERM, handle)
 
     def _drain_for_daphne(self) -> object:
         self._is_draining = True
@@ -109,3 +136,15 @@ class ResumableMiddleware:
             for step in ("startup", "shutdown"):
                 await receive_late()
                 await send({"type": f"lifespan.{step}.complete"})
+
+
+def _cut_daphne_connection(send: Send) -> bool:
+    """Daphne leaves a response open after an exception. Its `send` is a partial function of Twisted's request."""
+    request: Any = next(iter(getattr(send, "args", ())), None)
+    if type(request).__module__ != "daphne.http_protocol" or not request.channel:
+        return False
+    if request.clientproto == b"HTTP/2":
+        request.channel.abortConnection()
+    else:
+        request.channel.loseConnection()
+    return True
