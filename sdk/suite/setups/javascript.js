@@ -41,7 +41,10 @@ export const JAVASCRIPT = {
   express: project("express", [EXPRESS], "node express.js"),
   fastify: project("fastify", ["fastify@5.12.10"], "node fastify.js"),
   next: project("next", ["next@16.5.3", "react@19.3.1", "react-dom@19.3.1"], "next start next -H 127.0.0.1", "next build next"),
-  bun: { ...project("bun", ["bun@1.5.0"], "BUN_CONFIG_MAX_HTTP_REQUESTS=4096 bun bun.js"), limits: { dropsStalledClients: true } },
+  bun: {
+    ...project("bun", ["bun@1.5.0"], "BUN_CONFIG_MAX_HTTP_REQUESTS=4096 bun bun.js"),
+    limits: { dropsStalledClients: true },
+  },
   // The command `deno` of npm is a wrapper that does not pass signals on.
   deno: project("deno", ["deno@2.9.6"], "node_modules/deno/deno run --allow-net=127.0.0.1 --allow-env --allow-read deno.js"),
   workerd: {

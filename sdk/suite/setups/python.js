@@ -37,7 +37,7 @@ export const PYTHON = {
   hypercorn: server(full, "hypercorn --bind 127.0.0.1:PORT --graceful-timeout DRAIN_SECONDS fastapi_app:app"),
   granian: server(full, "granian --port PORT --interface asgi fastapi_app:app"),
   gunicorn: server(full, `${GUNICORN} -k asgi fastapi_app:app`),
-  daphne: server(full, "daphne --port PORT --verbosity 0 django_app:app"),
+  daphne: server(full, "daphne --port PORT --verbosity 0 django_app:app", { buffersResponses: true }),
   flask: server(full, `${GUNICORN} --config flask_gunicorn.py flask_app:app`, { stopsAtNextToken: true, hasFewThreads: true }),
   "celery-prefork": celery("prefork"),
   "celery-gevent": celery("gevent"),

@@ -199,8 +199,7 @@ export const EXCLUSIVE = {
     const talking = model.say(50, { pauseMs: 10 })
     await sleep(100)
     await server.kill()
-    await Promise.all([talking, assertRefused(first, "unavailable"), sleep(IS_LONG ? 28_000 : 0)])
-    await server.start()
+    await Promise.all([talking, assertRefused(first, "unavailable"), sleep(IS_LONG ? 28_000 : 0)]).finally(() => server.start())
     await model.say(3)
     model.finish()
     await allShow("done")
@@ -236,7 +235,6 @@ export const EXCLUSIVE = {
     else await own.shows(model, "done")
     model.tokens = []
   },
-
 }
 
 /** @param {import("../kit/client.js").Host} worker @param {string} code */

@@ -1,6 +1,7 @@
 """Django under ASGI."""
 
 import json
+import secrets
 from typing import Any
 
 from chat import DRAIN_SECONDS, answers, end_hook, model, name, refusal
@@ -38,5 +39,5 @@ async def history(request: ASGIRequest, chat: str) -> JsonResponse:
 
 
 urlpatterns = [path("chats/<chat>", answer), path("chats/<chat>/stop", stop), path("chats/<chat>/history", history)]
-settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"])
+settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"], SECRET_KEY=secrets.token_hex())
 app = streamkeeper.ResumableMiddleware(get_asgi_application(), shutdown_timeout=DRAIN_SECONDS)

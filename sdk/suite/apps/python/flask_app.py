@@ -19,7 +19,9 @@ def ask(chat: str) -> Any:
         run.save(question["messages"])
         return sync_model(question["messages"])
 
-    return answers.sync_keep(request, name(request, chat), answer, content_type=question["type"], on_end=sync_end_hook(question))
+    return answers.sync_keep(
+        request, name(request, chat), answer, content_type=question["type"], on_end=sync_end_hook(question)
+    )
 
 
 @app.get("/chats/<chat>")

@@ -1,6 +1,9 @@
 """The configuration of gunicorn for Flask."""
 
 import os
+import signal
+from threading import Thread
+from typing import Any
 
 import streamkeeper
 
@@ -9,5 +12,11 @@ worker_class = "gthread"
 threads = 100
 
 
-def worker_exit(server: object, worker: object) -> None:
-    streamkeeper.sync_shutdown(float(os.environ["DRAIN_SECONDS"]))
+def post_worker_init(worker: Any) -> None:
+    """Starts the deadline at SIGTERM. The hook `worker_exit` would run only after the last client has left."""
+
+    def drain(*arguments: object) -> None:
+        Thread(target=streamkeeper.sync_shutdown, args=[float(os.environ["DRAIN_SECONDS"])]).start()
+        worker.handle_exit(*arguments)
+
+    signal.signal(signal.SIGTERM, drain)
