@@ -13,7 +13,7 @@ import { IS_LONG, SEED, newRandom } from "../kit/settings.js"
 import { LANGUAGES, startWorker } from "../setups/index.js"
 
 const KILLS = Number(process.env.STREAMKEEPER_KILLS ?? (IS_LONG ? 200 : 3))
-const [ANSWERS, PAUSE_MS] = IS_LONG ? [50, 1000] : [5, 200]
+const [ANSWERS, PAUSE_MS] = IS_LONG ? [50, 2000] : [5, 200]
 const OPTIONS = { startTimeout: 60, ...(!IS_LONG && { heartbeat: 1, deadAfter: 12 }) }
 
 class Campaign {
@@ -76,7 +76,7 @@ class Campaign {
     })
     this.watch(check)
     this.running++
-    await model.say(5 + this.random.below(20), { pauseMs: PAUSE_MS, padding: this.random.below(20) ? 0 : 10_000 })
+    await model.say(2 + this.random.below(30), { pauseMs: PAUSE_MS, padding: this.random.below(20) ? 0 : 10_000 })
     model.finish()
     this.running--
   }
@@ -115,8 +115,8 @@ class Campaign {
       for (let kills = 0; kills < KILLS; ) {
         // The limit on checks gives readers the time to notice dead workers.
         await this.until("the workers are busy", () => this.running >= 0.8 * slots.length && this.checks.size < 5 * slots.length)
-        // The first round hits each role. Later ones hit one to four processes, whose absences overlap.
-        const hit = kills ? Array.from({ length: 1 + victims.below(4) }, () => victims.pick(roles)) : roles
+        // The first round hits each role. Later ones hit one or more processes, whose absences overlap.
+        const hit = kills ? Array.from({ length: 1 + victims.below(8) }, () => victims.pick(roles)) : roles
         const round = [...new Set(hit.map(victims.pick))].slice(0, KILLS - kills)
         await Promise.all(round.map((victim) => this.crash(victim, victims.below(1000))))
         kills += round.length
@@ -153,6 +153,11 @@ for (const [name, start] of Object.entries(STORES)) {
     const servers = await start()
     const entry = servers.length > 1 ? await balance(servers) : servers[0]
     const workers = () => Promise.all(LANGUAGES.map((setup) => startWorker(setup, entry, OPTIONS)))
-    t.diagnostic(JSON.stringify(await new Campaign(name, servers, await workers(), await workers()).run()))
+    const [writers, readers] = await Promise.all([workers(), workers()])
+    const counts = await new Campaign(name, servers, writers, readers).run().catch((error) => {
+      for (const { log, port } of [...servers, ...writers, ...readers]) t.diagnostic(`log of port ${port}: ${log.slice(-3000)}`)
+      throw error
+    })
+    t.diagnostic(JSON.stringify(counts))
   })
 }
