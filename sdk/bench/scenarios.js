@@ -18,12 +18,6 @@ const MEDIUM = { node: [100], python: [100] }
 export const SCENARIOS = {
   answers: { about: "keep, beside XADD", counts: USUAL },
   resumed: { about: "resume in another process, beside XREAD BLOCK", counts: USUAL, both: { load: "resume" } },
-  chats: {
-    about: "a chat with one tab, beside keep",
-    counts: { node: USUAL.node },
-    both: { store: "streamkeeper" },
-    ours: { store: "chats" },
-  },
   one: { about: "a single answer", counts: { node: [1], python: [1] } },
   tls: { about: "TLS to the server, beside Redis without TLS", counts: MEDIUM, ours: { variant: "tls" } },
   distant: { about: "both stores 20 ms away", counts: MEDIUM, both: { variant: "distant" } },

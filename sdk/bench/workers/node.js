@@ -37,24 +37,6 @@ const stores = {
     }
   },
 
-  async chats() {
-    const { handle } = (await import("streamkeeper/chats")).createChats()
-    const body = { kind: "ask", tab: "tab", message: { id: "q", role: "user", parts: [{ type: "text", text: "Hi" }] } }
-    const recordMark = 'data: {"'.length
-    return {
-      async *POST(name, tokens) {
-        const answer = () => new Response(ReadableStream.from(model(tokens)), { headers })
-        await handle([name, "chat"], { method: "POST", headers: { "content-type": "application/json" }, body }, answer)
-        let records = 0
-        for await (const frame of (await handle([name, "chat"], { method: "GET", headers: {} }, answer)).body ?? []) {
-          // The second frame of records is the end, which has all tokens again.
-          if (frame[recordMark] === "r".charCodeAt(0) && ++records === 2) return
-          yield frame
-        }
-      },
-    }
-  },
-
   async redis() {
     const { createClient } = await import("redis")
     const redis = await createClient({ url: process.env.STREAM_URL }).connect()
