@@ -78,12 +78,13 @@ struct Claims {
     exp: f64,
     #[serde(default)]
     nbf: Option<f64>,
+    /// Words in a text (RFC 9068), or a list of them. Anything else grants nothing.
     #[serde(default)]
-    scope: Option<String>,
+    scope: Value,
     /// Only the elements of our type are parsed: the type defines the members (RFC 9396, section
     /// 2).
     #[serde(default)]
-    authorization_details: Option<Vec<Value>>,
+    authorization_details: Value,
 }
 
 #[derive(Deserialize)]
@@ -284,19 +285,24 @@ fn accept(claims: Claims, policy: &TokenPolicy, now: Timestamp) -> Result<Princi
     {
         return Err(Rejected::NotYet);
     }
-    let details = claims.authorization_details.unwrap_or_default().into_iter();
-    let mut ours = details.filter(|detail| detail["type"] == DETAIL_TYPE).peekable();
+    let details = match claims.authorization_details {
+        Value::Array(details) => details,
+        one => vec![one],
+    };
+    let mut ours = details.into_iter().filter(|detail| detail["type"] == DETAIL_TYPE).peekable();
     let grants = match ours.peek() {
         Some(_) => detailed(ours),
         // A scope is for many servers; what is no grant of ours is for another.
-        None => claims
-            .scope
-            .iter()
-            .flat_map(|scope| scope.split_ascii_whitespace())
-            .filter_map(|one| one.parse().ok())
-            .collect(),
+        None => words(&claims.scope).into_iter().filter_map(|one| one.parse().ok()).collect(),
     };
     Ok(Principal { id: claims.sub, grants, tenant: String::new(), expires_at: Some(expires_at) })
+}
+
+fn words(scope: &Value) -> Vec<&str> {
+    match scope {
+        Value::Array(list) => list.iter().filter_map(Value::as_str).collect(),
+        text => text.as_str().unwrap_or_default().split_ascii_whitespace().collect(),
+    }
 }
 
 /// The grants of the details with our type. A malformed detail grants nothing.

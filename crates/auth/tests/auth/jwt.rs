@@ -130,6 +130,24 @@ fn a_token_has_the_grants_of_its_scope() {
 }
 
 #[test]
+fn optional_claims_of_any_shape_leave_a_token_valid() {
+    let issuer = Issuer::ed("k");
+    let ours = json!({ "type": "durable_streams", "actions": ["read"], "locations": ["a"] });
+    for (name, value, may_append) in [
+        ("scope", json!(["openid", 7, "append:orders/"]), true),
+        ("scope", json!([]), false),
+        ("scope", json!({ "append:orders/": true }), false),
+        ("scope", json!(7), false),
+        ("authorization_details", json!({ "type": "account" }), true),
+        ("authorization_details", json!(""), true),
+        ("authorization_details", ours, false),
+    ] {
+        let principal = verify(&issuer.token(&with(name, value.clone())), &issuer.keys()).unwrap();
+        assert_eq!(principal.may(Permission::Append, "orders/1"), may_append, "{name}: {value}");
+    }
+}
+
+#[test]
 fn details_come_before_the_scope() {
     let issuer = Issuer::ed("k");
     let details = json!([

@@ -2,6 +2,7 @@
 
 use http::Method;
 use http::request::Parts;
+use streamkeeper::protocol::header::stream_closed;
 use streamkeeper_auth::signed_url::{LIVE, VERSION};
 use streamkeeper_http::{Access, Action, Resource, StreamService};
 
@@ -56,12 +57,17 @@ pub(super) fn uncovered(access: &Access<'_>) -> Option<String> {
             format!("the URL is not signed for the header {header}: sign it with the parameter {HEADER}{header}=VALUE")
         })
     };
+    // A live append that is aborted keeps its messages, and does not close the stream.
+    let closed = request.headers.get("stream-closed").filter(|_| has("ds-header-stream-closed"));
+    let may_stay_open = request.headers.contains_key("stream-append")
+        && closed.is_some_and(|value| stream_closed(value.as_bytes()));
     match action {
         Action::Batch => Some(BODY.to_owned()),
         Action::Fork => needs("stream-forked-from"),
         Action::EraseInherited => Some("the URL is signed for the fork, not for its source".into()),
         // A signature of an earlier release may have been made for any of the following.
         _ if !has(VERSION) => None,
+        Action::Create | Action::AppendAndClose if may_stay_open => needs("stream-append"),
         Action::Append | Action::AppendAndClose if request.method == Method::PUT => {
             needs("stream-append")
         }

@@ -66,6 +66,19 @@ async fn a_header_that_selects_another_operation_must_be_signed() {
 }
 
 #[tokio::test]
+async fn a_url_that_closes_is_live_only_if_it_is_signed_so() {
+    let (server, root) = prepared().await;
+    for (method, name, done) in [("POST", "a", 204), ("PUT", "new", 201)] {
+        for (more, expected) in [("", 403), ("&ds-header-stream-append=live", done)] {
+            let path = format!("/v1/stream/{name}?ds-header-stream-closed=true{more}");
+            let request = server.request(method, &signed(&root, method, &path, future()));
+            let request = request.header(CLOSE.0, CLOSE.1).header("stream-append", "live");
+            assert_eq!(send(request.body("last")).await.status(), expected, "{method} {path}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_url_either_lists_streams_or_follows_them() {
     let (server, root) = prepared().await;
     let sign = |url: &str| signed(&root, "GET", url, future());
