@@ -1,6 +1,7 @@
 //! Shares memory and processor time between requests, so that large ones do not delay small ones.
 
 pub(crate) mod budget;
+mod memory;
 mod others_first;
 pub(crate) mod wake_flag;
 

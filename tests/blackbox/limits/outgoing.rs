@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use streamkeeper::SystemConfig;
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
+use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{InProcess, Setup, Stream, eventually};
 
 /// The size of one message, which exceeds the socket buffers. Encoded in base64, it uses the whole
@@ -79,4 +80,24 @@ async fn the_newest_messages_of_many_streams_share_a_bounded_room() {
         assert!(kept <= 1 << 20, "{kept}");
     }
     assert!(server.keeper.tail_cache_bytes() > 0);
+}
+
+#[tokio::test]
+async fn stalled_readers_leave_room_for_other_reads() {
+    let options = HttpConfig::default().outgoing_bytes(4 << 20);
+    let server = Setup { options: options.clone(), ..Setup::default() }.start().await;
+    let stream = Stream::create(server.address, "application/json").await;
+    let message = format!(r#"{{"n":1,"text":"{}"}}"#, "x".repeat(10_000));
+    stream.append(format!("[{}]", vec![message; 500].join(","))).await;
+    // Without sockets, whose buffers would take the responses.
+    let streams = StreamService::new(server.keeper.clone(), options).at(MOUNT);
+    let mut stalled = Vec::new();
+    for query in ["where=n=1", "offset=-1", "page-size=100000"].repeat(6) {
+        let request =
+            http::Request::get(format!("{}?{query}", stream.path)).header("host", "localhost");
+        let Ok(response) = streams.serve(request.body(String::new()).unwrap()).await;
+        assert_eq!(response.status(), 200, "{query} beside {} others", stalled.len());
+        stalled.push(response);
+    }
+    assert!(streams.outgoing_bytes() <= 4 << 20);
 }

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::memory::Memory;
+pub(crate) use super::memory::MemoryPermit;
 use super::{OthersFirst, yield_once};
 use crate::config::MAX_WAIT;
 
@@ -16,11 +18,13 @@ use crate::config::MAX_WAIT;
 /// they come from the cache of pages. The connection limit bounds their number.
 pub(crate) const SMALL_BYTES: u64 = 64 << 10;
 
+/// Divisor: the part of the free memory that is a fair share.
+const SHARE_PART: u64 = 16;
+
 /// Limits the total number of buffered response bytes.
 #[derive(Debug, Clone)]
 pub(crate) struct Budget {
-    memory: Arc<Semaphore>,
-    total: usize,
+    memory: Memory,
     /// Maximum time that a response waits for memory.
     max_wait: Duration,
     /// One permit per core.
@@ -34,12 +38,9 @@ pub(crate) struct BudgetExhausted;
 
 impl Budget {
     pub(crate) fn new(bytes: usize, max_wait: Duration) -> Self {
-        // Limited by what a semaphore and a single permit can count.
-        let total = bytes.clamp(1, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         Self {
-            memory: Arc::new(Semaphore::new(total)),
-            total,
+            memory: Memory::new(bytes as u64),
             max_wait: max_wait.min(MAX_WAIT),
             core_permits: Arc::new(Semaphore::new(cores)),
         }
@@ -57,7 +58,13 @@ impl Budget {
 
     /// Number of bytes that are currently reserved.
     pub(crate) fn reserved(&self) -> usize {
-        self.total.saturating_sub(self.memory.available_permits())
+        self.memory.reserved() as usize
+    }
+
+    /// Number of bytes that a response should buffer at most, if it has the choice. It falls as the
+    /// memory fills, so that stalled readers leave some to others.
+    pub(crate) fn fair_share(&self) -> u64 {
+        (self.memory.free() / SHARE_PART).max(SMALL_BYTES)
     }
 
     /// Whether the permits of all cores are taken, so that other responses may be waiting.
@@ -67,24 +74,17 @@ impl Budget {
 
     /// Reserves memory if it is available immediately.
     pub(crate) fn try_reserve(&self, bytes: u64) -> Option<MemoryPermit> {
-        self.memory.clone().try_acquire_many_owned(self.count(bytes)).ok().map(MemoryPermit)
+        self.memory.try_reserve(bytes)
     }
 
-    /// Waits for memory, in FIFO order. A response that is larger than the whole budget reserves
-    /// all of it.
+    /// Waits for memory. Cancel safe.
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<MemoryPermit, BudgetExhausted> {
         if let Some(permit) = self.try_reserve(bytes) {
             return Ok(permit);
         }
         before_queueing().await;
-        let count = self.count(bytes);
-        let permit = timeout(self.max_wait, self.memory.clone().acquire_many_owned(count)).await;
-        permit.map_err(|_| BudgetExhausted)?.map(MemoryPermit).map_err(|_| BudgetExhausted)
-    }
-
-    fn count(&self, bytes: u64) -> u32 {
-        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX).min(self.total);
-        u32::try_from(bytes).unwrap_or(u32::MAX)
+        let permit = timeout(self.max_wait, self.memory.reserve(bytes)).await;
+        permit.map_err(|_| BudgetExhausted)?.map_err(|_| BudgetExhausted)
     }
 }
 
@@ -125,26 +125,10 @@ impl Pacer {
     }
 }
 
-/// Reserved memory, released on drop.
-#[derive(Debug)]
-pub(crate) struct MemoryPermit(OwnedSemaphorePermit);
-
 impl MemoryPermit {
-    /// Whether the reservation covers `bytes`, or the whole budget.
-    pub(crate) fn is_for(&self, bytes: u64, budget: &Budget) -> bool {
-        u64::try_from(self.0.num_permits()).unwrap_or(u64::MAX) >= bytes.min(budget.total as u64)
-    }
-
-    /// Reduces the reservation to `bytes`.
-    pub(crate) fn shrink(&mut self, bytes: u64) {
-        let keep = usize::try_from(bytes).unwrap_or(usize::MAX);
-        let spare = self.0.num_permits().saturating_sub(keep);
-        drop(self.0.split(spare));
-    }
-
     /// Makes the reservation shareable.
     pub(crate) fn share(self) -> SharedPermit {
-        Arc::new(self.0)
+        Arc::new(self)
     }
 
     /// Attaches the reservation to buffers, and reduces it to their size. It is released when the
@@ -189,9 +173,9 @@ mod tests {
         let other = budget.reserve(94).await.unwrap();
         let last = buffers[1].slice(2..);
         drop((buffers, other));
-        assert!(budget.reserve(95).await.is_err());
+        assert_eq!(budget.reserved(), 6);
         drop(last);
-        budget.reserve(100).await.unwrap();
+        assert_eq!(budget.reserved(), 0);
     }
 
     #[tokio::test(start_paused = true)]

@@ -144,7 +144,7 @@ impl Connection {
             return true;
         }
         self.permit = shared.and_then(SharedChunk::held).or_else(|| {
-            let spare = spare.filter(|permit| permit.is_for(bytes, budget));
+            let spare = spare.filter(|permit| permit.is_for(bytes));
             let permit = spare.or_else(|| budget.try_reserve(bytes))?.share();
             shared.inspect(|shared| shared.hold(&permit));
             Some(permit)

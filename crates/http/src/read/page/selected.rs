@@ -53,12 +53,16 @@ pub(super) async fn read(
     page_bytes: u64,
     is_live: bool,
 ) -> Result<PagePieces, Problem> {
-    let (api, in_memory) = (&renderer.api, page_bytes.min(MAX_MEMORY_BYTES));
+    let (api, mut in_memory) = (&renderer.api, page_bytes.min(MAX_MEMORY_BYTES));
     // A page that is counted back must reach its end, or a client that pages backwards has a gap.
     let is_whole = from.counts_back();
     let examined = if is_whole { in_memory } else { page_bytes.saturating_mul(EXAMINED_PAGES) };
     let mut reader = api.keeper.open_page(name, from, examined).await?;
     renderer.projection.folds |= reader.is_folded() && !is_live;
+    if !is_whole && !renderer.projection.folds {
+        // A filter has the same result if it is applied while the page is sent.
+        in_memory = in_memory.min(api.budget.fair_share());
+    }
     // Twice the page, because the response is a copy.
     let wanted = (reader.left() > SMALL_BYTES).then(|| 2 * reader.left().min(in_memory));
     let permit =
