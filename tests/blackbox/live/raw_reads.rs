@@ -220,6 +220,28 @@ async fn idle_event_streams_get_comments_between_events_only() {
 }
 
 #[tokio::test]
+async fn a_resumed_read_gets_comments_only_if_it_begins_between_events() {
+    let server = Shared::with(PATIENT);
+    let mut readers = Vec::new();
+    for appends in [&["data: Hel"][..], &["data: 1", "\n"], &["data: 1\r\n", "\r", "\n"], &[]] {
+        let stream = Stream::create(server.address(), EVENTS).await;
+        for text in appends {
+            stream.append(*text).await;
+        }
+        let request = stream.get(&format!("offset={}&live=raw&keep-alive=1", stream.tail().await));
+        readers.push((Reader::begin(&stream, &request).await, stream));
+    }
+    for (mut between, _) in readers.split_off(2) {
+        between.until(": keep-alive\n").await;
+    }
+    for (mut within, stream) in readers {
+        stream.append_and_close("\n\n").await;
+        assert!(within.ends_properly().await);
+        assert_eq!(within.text, "\n\n");
+    }
+}
+
+#[tokio::test]
 async fn http_1_0_is_refused_while_the_end_could_not_be_seen() {
     let server = Shared::with(PATIENT);
     let stream = Stream::create(server.address(), "text/plain").await;

@@ -12,7 +12,7 @@ use http::header::{
     HeaderValue, IF_RANGE, RANGE, UPGRADE,
 };
 use http::{StatusCode, Version};
-use streamkeeper::{Follower, Metadata, ReadError, ReadFrom, StreamName};
+use streamkeeper::{Follower, Metadata, Offset, ReadError, ReadFrom, StreamName};
 
 use super::connection::{Connection, End, Source};
 use crate::fairness::budget::SMALL_BYTES;
@@ -83,7 +83,11 @@ pub(in crate::read) async fn handle(
     }
     // A read begins with a whole message, of which the client may have a part.
     let skipped = position.saturating_sub(follower.next_offset().position());
-    let data = Data { follower, skipped, ending: [b'\n'; 3] };
+    let ending = match query.keep_alive {
+        Some(_) => Box::pin(ending_before(api, name, start.position())).await,
+        None => None,
+    };
+    let data = Data { follower, skipped, ending: ending.unwrap_or_default() };
     let mut response = connection.respond(data, Ok(()), query.keep_alive, None);
     let headers = response.headers_mut();
     describe(headers, &stream, &etag);
@@ -96,6 +100,20 @@ pub(in crate::read) async fn handle(
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
     Ok(response)
+}
+
+/// The last bytes before a position, because a read may begin within an event. `None` if they
+/// cannot be read: comments then wait for the next end of an event.
+async fn ending_before(api: &Api, name: &StreamName, position: u64) -> Option<Ending> {
+    let mut ending = Ending([b'\n'; 3]);
+    let mut at = position.saturating_sub(ending.0.len() as u64);
+    while at < position {
+        let page =
+            api.keeper.read(name, ReadFrom::At(Offset::new(at)), position - at).await.ok()?;
+        page.raw().iter().for_each(|data| ending.push(data));
+        at = Some(page.next_offset.position()).filter(|next| (at + 1..=position).contains(next))?;
+    }
+    Some(ending)
 }
 
 /// Checks that the data of a stream can be sent as the request asks.
@@ -139,8 +157,19 @@ struct Data {
     follower: Follower,
     /// Number of bytes that the client already has.
     skipped: u64,
-    /// The last bytes that were sent.
-    ending: [u8; 3],
+    ending: Ending,
+}
+
+/// The last bytes that the client has.
+#[derive(Default)]
+struct Ending([u8; 3]);
+
+impl Ending {
+    fn push(&mut self, data: &[u8]) {
+        for byte in &data[data.len().saturating_sub(self.0.len())..] {
+            self.0 = [self.0[1], self.0[2], *byte];
+        }
+    }
 }
 
 impl Source for Data {
@@ -158,9 +187,7 @@ impl Source for Data {
         }
         self.skipped -= skipped;
         data.advance(skipped as usize);
-        for byte in &data[data.len().saturating_sub(3)..] {
-            self.ending = [self.ending[1], self.ending[2], *byte];
-        }
+        self.ending.push(&data);
         if !data.is_empty() {
             to.send(data);
         }
@@ -168,6 +195,6 @@ impl Source for Data {
     }
 
     fn keep_alive(&self) -> Option<Bytes> {
-        EVENT_ENDS.iter().any(|end| self.ending.ends_with(end)).then_some(KEEP_ALIVE)
+        EVENT_ENDS.iter().any(|end| self.ending.0.ends_with(end)).then_some(KEEP_ALIVE)
     }
 }
