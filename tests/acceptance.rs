@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed test panics")]
 
 mod blackbox;
+mod differential;
 mod matrix;
 mod model;
 mod releases;

@@ -17,6 +17,8 @@ mod requests;
 mod rules;
 mod site;
 
+pub(crate) use self::site::certify;
+
 use std::ops::Range;
 
 use streamkeeper_conformance::rig;

@@ -207,7 +207,7 @@ fn cases(seed: u64, keys: &mut Keys) -> Vec<Case> {
 }
 
 /// Writes a certificate and its key. Returns the configuration of a client that trusts it.
-fn certify(certificate: &str, key: &str) -> ClientConfig {
+pub(crate) fn certify(certificate: &str, key: &str) -> ClientConfig {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     std::fs::write(certificate, made.cert.pem()).unwrap();
     std::fs::write(key, made.signing_key.serialize_pem()).unwrap();

@@ -27,7 +27,9 @@ const NEVER_SAYS: &[(&str, &[&str], &[&str])] = &[
             "crates/server/src/connection/direct/refusal.rs",
             "crates/server/src/connection/direct/sendfile.rs",
             // It writes only what hyper passes to it.
-            "crates/server/src/connection/socket.rs",
+            "crates/server/src/connection/socket/linux.rs",
+            // It only shuts the socket down.
+            "crates/server/src/connection/task.rs",
         ],
     ),
     ("crates/supervisor/src", &["streamkeeper_", "Offset", "Record"], &[]),

@@ -20,6 +20,7 @@ pub(crate) fn run(settings: Settings, warnings: &[String]) -> ExitCode {
     for warning in warnings {
         tracing::warn!("{warning}");
     }
+    allocator::fit(settings.config.limits.memory);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return Failure::general(error).report(),

@@ -136,6 +136,24 @@ impl StreamService {
         self.api.budget.reserved()
     }
 
+    /// Bytes that pending requests hold.
+    #[doc(hidden)]
+    pub fn pending_bytes(&self) -> usize {
+        self.api.keeper.pending_bytes()
+    }
+
+    /// Number of open live appends.
+    #[doc(hidden)]
+    pub fn live_appends(&self) -> usize {
+        self.api.live_appends.open()
+    }
+
+    /// Number of open live reads.
+    #[doc(hidden)]
+    pub fn live_readers(&self) -> usize {
+        self.api.live_readers.open()
+    }
+
     /// The limits of live readers, which can be changed at runtime.
     pub fn live_reader_limits(&self) -> LiveReaderLimits {
         self.api.live_readers.clone()

@@ -1,5 +1,7 @@
 //! Dispatches requests to the streams, the cluster or the other routes.
 
+mod request_body;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -13,7 +15,9 @@ use hyper::body::Incoming;
 use streamkeeper_http::{ResponseFuture, StreamService};
 use tower::{Service, ServiceExt};
 
+use self::request_body::RequestBody;
 use crate::cluster::ClusterNode;
+use crate::memory::MemoryGuard;
 
 /// The service of every listener. With a single type, hyper is compiled only once.
 #[derive(Clone)]
@@ -33,6 +37,7 @@ struct Shared {
 /// The streams below one path.
 pub(crate) struct BasePath {
     pub(crate) streams: StreamService,
+    pub(crate) memory: MemoryGuard,
     /// Other routes below the same path, if there are any.
     pub(crate) shared_with: Option<SharedRoutes>,
 }
@@ -94,6 +99,7 @@ impl Service<Request<Incoming>> for App {
 
     fn call(&mut self, request: Request<Incoming>) -> Self::Future {
         let Shared { base_paths, node, routes } = &*self.shared;
+        let request = RequestBody::wrap(request);
         let path = request.uri().path();
         if let Some(node) = node.as_ref().filter(|node| node.is_internal(path, request.headers())) {
             let node = node.clone();
@@ -102,7 +108,10 @@ impl Service<Request<Incoming>> for App {
         let base = base_paths.iter().find(|base| base.streams.has(path));
         let neighbour = base.and_then(|base| base.shared_with);
         match base.filter(|_| !neighbour.is_some_and(|neighbour| neighbour.owns(&request))) {
-            Some(base) => serve(base, node.as_ref(), request),
+            Some(base) => match base.memory.refusal(&base.streams, &request) {
+                Some(problem) => base.streams.refuse(request, problem),
+                None => serve(base, node.as_ref(), request),
+            },
             None => {
                 let answer = routes.clone().oneshot(request.map(Body::new));
                 async move {
@@ -120,7 +129,7 @@ impl Service<Request<Incoming>> for App {
 fn serve(
     base: &BasePath,
     node: Option<&Arc<dyn ClusterNode>>,
-    request: Request<Incoming>,
+    request: Request<RequestBody>,
 ) -> ResponseFuture {
     let streams = &base.streams;
     let may_be_page = matches!(base.shared_with, Some(SharedRoutes::Pages))

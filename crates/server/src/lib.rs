@@ -52,6 +52,8 @@ mod webhooks;
 
 pub use config::ServerConfig;
 pub use error::{AuthError, RunError, ServerStartError};
+#[doc(hidden)]
+pub use memory::available as available_memory;
 pub use peer::{ClientCertificate, Peer};
 pub use reload::Reload;
 pub use server::{Server, run};

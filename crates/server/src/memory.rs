@@ -1,5 +1,7 @@
 //! The memory budget of the process, and the limits and caches that fit into it.
 
+mod guard;
+
 use std::fs;
 use std::path::Path;
 
@@ -7,6 +9,7 @@ use streamkeeper::{REQUEST_OVERHEAD, Streamkeeper};
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_storage::Storage;
 
+pub(crate) use self::guard::MemoryGuard;
 use crate::config::ServerConfig;
 
 /// Divisor: requests, responses and caches together may hold a third of the memory. The rest is for
@@ -128,7 +131,8 @@ impl Caches {
 
 /// Available memory: that of the machine, or the limit of a cgroup (a container, a systemd unit) if
 /// that is lower. `None` if it is unknown.
-fn available() -> Option<u64> {
+#[doc(hidden)]
+pub fn available() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo").ok();
     let machine = machine.and_then(|text| kibibytes(&text, "MemTotal:"));
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -138,7 +142,11 @@ fn available() -> Option<u64> {
 
 /// Resident memory of the process.
 pub(crate) fn resident() -> Option<u64> {
-    kibibytes(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+    of_process("VmRSS:")
+}
+
+fn of_process(key: &str) -> Option<u64> {
+    kibibytes(&fs::read_to_string("/proc/self/status").ok()?, key)
 }
 
 /// The value of a line such as `MemTotal:  16384 kB`, in bytes.

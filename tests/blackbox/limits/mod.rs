@@ -1,6 +1,7 @@
 //! Limits on what clients can make the server hold.
 
 mod body_limit;
+mod memory;
 mod outgoing;
 mod overload;
 mod reloading;

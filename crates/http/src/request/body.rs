@@ -209,6 +209,9 @@ where
             joined.extend_from_slice(&data);
         }
     }
+    if !body.is_end_stream() {
+        confirm_end().await;
+    }
     target.authorization.check_valid(api).map_err(Refused::Ended)?;
     // Most bodies arrive in one piece, which is a part of the connection's read buffer. A large one
     // is not copied. A small one is, because it would keep the whole buffer in memory.
@@ -220,6 +223,14 @@ where
         joined.freeze()
     };
     Ok(ReadBody { bytes, permit })
+}
+
+/// Never completes if the body that has just ended was reset by its client.
+///
+/// hyper reports an HTTP/2 reset with `NO_ERROR` as the end of the body, and behind the layers of
+/// an application the two look the same. But it drops a reset request as soon as that waits.
+pub(crate) async fn confirm_end() {
+    crate::fairness::yield_once().await;
 }
 
 fn overloaded(why: Unavailable) -> Refused {

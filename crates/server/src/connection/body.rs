@@ -139,15 +139,9 @@ impl http_body::Body for WatchedBody {
             return Poll::Ready(frame);
         }
         if this.rest.is_empty() {
-            match ready!(this.report.enter(|| this.body.poll_frame(context))) {
-                Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => *this.rest = data,
-                    Err(frame) => {
-                        return Poll::Ready(Some(Ok(frame.map_data(|_| unreachable!()))));
-                    }
-                },
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-                None => return Poll::Ready(None),
+            match data_of(ready!(this.report.enter(|| this.body.poll_frame(context)))) {
+                Ok(data) => *this.rest = data,
+                Err(other) => return pass_on(other),
             }
         }
         let bytes = this.rest.split_to(this.rest.len().min(PIECE));
@@ -174,6 +168,18 @@ impl http_body::Body for WatchedBody {
     }
 }
 
+/// The data of a frame, or else the trailers, the error or the end.
+fn data_of(frame: After) -> Result<Bytes, After> {
+    match frame {
+        Some(Ok(frame)) => frame.into_data().map_err(|trailers| Some(Ok(trailers))),
+        end => Err(end),
+    }
+}
+
+fn pass_on(frame: After) -> Poll<Option<Result<Frame<Piece>, axum::Error>>> {
+    Poll::Ready(frame).map_ok(|frame| frame.map_data(Piece::from))
+}
+
 /// Collects up to `most` available bytes of a body, so that the socket gets them in one call. Sets
 /// `is_waiting` if the body was polled until it had no more data.
 fn gather(
@@ -188,36 +194,24 @@ fn gather(
         Some(frame) => *frame,
         None => ready!(body.as_mut().poll_frame(context)),
     };
-    let data = match frame {
-        Some(Ok(frame)) => match frame.into_data() {
-            Ok(data) => data,
-            Err(frame) => return Poll::Ready(Some(Ok(frame.map_data(Piece::from)))),
-        },
-        Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-        None => return Poll::Ready(None),
+    let data = match data_of(frame) {
+        Ok(data) => data,
+        Err(other) => return pass_on(other),
     };
     if body.is_end_stream() || data.len() >= most {
         return Poll::Ready(Some(Ok(Frame::data(data.into()))));
     }
     let mut gathered = Gathering::default();
     gathered.push(data);
-    while !gathered.is_full(most) && !body.is_end_stream() {
+    while after.is_none() && !gathered.is_full(most) && !body.is_end_stream() {
         let Poll::Ready(frame) = body.as_mut().poll_frame(context) else {
             *is_waiting = true;
             break;
         };
-        let other = match frame {
-            Some(Ok(frame)) => match frame.into_data() {
-                Ok(data) => {
-                    gathered.push(data);
-                    continue;
-                }
-                Err(trailers) => Some(Ok(trailers)),
-            },
-            end => end,
-        };
-        *after = Some(Box::new(other));
-        break;
+        match data_of(frame) {
+            Ok(data) => gathered.push(data),
+            Err(other) => *after = Some(Box::new(other)),
+        }
     }
     Poll::Ready(Some(Ok(Frame::data(gathered.into()))))
 }
@@ -242,7 +236,7 @@ mod tests {
 
     fn body(length: usize, is_http2: bool) -> (Arc<Activity>, WatchedBody) {
         let activity = Arc::new(Activity::default());
-        let request = OpenRequest::begin(&activity, is_http2, false);
+        let request = OpenRequest::begin(&activity, false);
         let body = Body::from(vec![7; length]);
         (activity, WatchedBody::new(body, request, report(), is_http2, false, false))
     }
@@ -293,7 +287,7 @@ mod tests {
             let (activity, _) = body(0, is_http2);
             let pieces = std::iter::repeat_n(Bytes::from(vec![7; SHARE]), 4 * share / SHARE);
             let pieces = stream::iter(pieces.map(|piece| Ok::<_, Infallible>(Frame::data(piece))));
-            let request = OpenRequest::begin(&activity, is_http2, false);
+            let request = OpenRequest::begin(&activity, false);
             let body = Body::new(StreamBody::new(pieces));
             let mut body = WatchedBody::new(body, request, report(), is_http2, has_tls, false);
             let mut turns = 0;
@@ -316,7 +310,7 @@ mod tests {
         let (activity, _) = body(0, false);
         let events = ["one", "two"].map(|event| Ok::<_, Infallible>(Frame::data(event.into())));
         let live = Body::new(StreamBody::new(stream::iter(events)));
-        let request = OpenRequest::begin(&activity, false, true);
+        let request = OpenRequest::begin(&activity, true);
         let mut body = WatchedBody::new(live, request, report(), false, false, true);
         for event in ["one", "two"] {
             let mut piece = body.frame().await.expect("a frame").expect("a frame");
@@ -336,7 +330,7 @@ mod tests {
             count.fetch_add(1, Ordering::Relaxed);
             Poll::<Option<Result<Frame<Bytes>, Infallible>>>::Pending
         });
-        let request = OpenRequest::begin(&activity, false, true);
+        let request = OpenRequest::begin(&activity, true);
         let body = WatchedBody::new(
             Body::new(StreamBody::new(nothing)),
             request,

@@ -1,11 +1,13 @@
 //! The limits of connections.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::config::ServerConfig;
 use crate::descriptors;
+use crate::memory::MemoryGuard;
 
 /// Minimum size of hyper's read buffer for a request head.
 pub(super) const LEAST_HEAD: usize = 8 << 10;
@@ -46,19 +48,13 @@ pub struct ConnectionLimits {
     pub http2_max_arriving: usize,
     /// Interval of HTTP/2 pings, and the time limit for their answers. Default: 20 s.
     pub http2_ping_interval: Duration,
+    pub(crate) memory: MemoryGuard,
 }
 
 /// The connection limits that can change while the server runs. Changes apply to new connections.
 /// Clones share the same limits.
 #[derive(Debug, Clone)]
-pub(crate) struct ConnectionCaps(Arc<Caps>);
-
-#[derive(Debug, Default)]
-struct Caps {
-    connections: AtomicUsize,
-    per_address: AtomicUsize,
-    new_per_address: AtomicUsize,
-}
+pub(crate) struct ConnectionCaps(Arc<Mutex<ConnectionLimits>>);
 
 /// The connections of one address.
 #[derive(Debug, Clone, Copy, Default)]
@@ -70,26 +66,22 @@ pub(super) struct OfAddress {
 
 impl ConnectionCaps {
     pub(crate) fn new(limits: &ConnectionLimits) -> Self {
-        let caps = Self(Arc::default());
-        caps.set(limits);
-        caps
+        Self(Arc::new(Mutex::new(limits.clone())))
     }
 
     /// Replaces the limits.
     pub(crate) fn set(&self, limits: &ConnectionLimits) {
-        self.0.connections.store(limits.max_connections, Ordering::Relaxed);
-        let per_address = limits.max_per_address.unwrap_or(usize::MAX);
-        self.0.per_address.store(per_address, Ordering::Relaxed);
-        let new_per_address = limits.max_new_per_address.unwrap_or(usize::MAX);
-        self.0.new_per_address.store(new_per_address, Ordering::Relaxed);
+        self.0.lock().clone_from(limits);
     }
 
     /// Whether a limit is reached, given the total number of connections and those of the new
     /// connection's address.
     pub(super) fn are_reached(&self, connections: usize, of_address: OfAddress) -> bool {
-        connections >= self.0.connections.load(Ordering::Relaxed)
-            || of_address.open >= self.0.per_address.load(Ordering::Relaxed)
-            || of_address.new >= self.0.new_per_address.load(Ordering::Relaxed)
+        let limits = self.0.lock();
+        connections >= limits.max_connections
+            || limits.max_per_address.is_some_and(|most| of_address.open >= most)
+            || limits.max_new_per_address.is_some_and(|most| of_address.new >= most)
+            || limits.memory.refuses_connection(connections)
     }
 }
 
@@ -108,6 +100,7 @@ impl Default for ConnectionLimits {
             http2_max_streams: 256,
             http2_max_arriving: 32 << 20,
             http2_ping_interval: Duration::from_secs(20),
+            memory: MemoryGuard::default(),
         }
     }
 }
@@ -116,6 +109,7 @@ impl ConnectionLimits {
     /// Derives the limits from a configuration. `longest_live` is the regular maximum duration of a
     /// live read.
     pub(crate) fn of(config: &ServerConfig, longest_live: Duration) -> Self {
+        let memory = MemoryGuard::of(config);
         let ServerConfig { connections: config, limits, .. } = config;
         let possible = descriptors::connections_within(descriptors::raise_limit());
         let asked = config.max_connections.unwrap_or(possible);
@@ -140,6 +134,7 @@ impl ConnectionLimits {
             // An eighth of the memory for all incomplete bodies, but at least one body.
             http2_max_arriving: (limits.max_pending / 16).max(limits.max_body),
             http2_ping_interval: config.http2_ping_interval,
+            memory,
         }
     }
 

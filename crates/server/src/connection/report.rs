@@ -23,14 +23,8 @@ pub(super) struct RequestReports {
 pub(super) struct RequestReport {
     context: RequestContext,
     /// The reports at the end of the request, if any are enabled.
-    active: Option<Box<ActiveReports>>,
-}
-
-#[derive(Debug)]
-struct ActiveReports {
-    line: Option<AccessLine>,
-    /// The span ends on drop.
-    span: Option<RequestSpan>,
+    line: Option<Box<AccessLine>>,
+    span: Option<Box<RequestSpan>>,
 }
 
 /// A line of the access log. Omits the query, which may contain a signature.
@@ -52,7 +46,7 @@ impl RequestReports {
 
 impl RequestReport {
     pub(super) fn new(context: RequestContext) -> Self {
-        Self { context, active: None }
+        Self { context, line: None, span: None }
     }
 
     /// Starts the enabled reports.
@@ -63,9 +57,8 @@ impl RequestReport {
         address: IpAddr,
     ) {
         let traces = reports.traces.as_ref();
-        let span = traces.map(|traces| traces.begin(request, address, &mut self.context));
-        let line = reports.logs_access.then(|| AccessLine::begin(request, address));
-        self.active = Some(Box::new(ActiveReports { line, span }));
+        self.span = traces.map(|traces| traces.begin(request, address, &mut self.context).into());
+        self.line = reports.logs_access.then(|| AccessLine::begin(request, address).into());
     }
 
     /// Runs a part of the request's work within its context.
@@ -74,18 +67,17 @@ impl RequestReport {
     }
 
     pub(super) fn answered(&mut self, status: StatusCode) {
-        let Some(ActiveReports { line, span }) = self.active.as_deref_mut() else { return };
-        if let Some(line) = line {
+        if let Some(line) = &mut self.line {
             line.status = Some(status);
         }
-        if let Some(span) = span {
+        if let Some(span) = &mut self.span {
             span.answered(status);
         }
     }
 
     /// Records body bytes that were passed to the connection.
     pub(super) fn sent(&mut self, bytes: usize) {
-        if let Some(ActiveReports { line: Some(line), .. }) = self.active.as_deref_mut() {
+        if let Some(line) = &mut self.line {
             line.bytes += bytes as u64;
         }
     }
@@ -93,7 +85,7 @@ impl RequestReport {
 
 impl Drop for RequestReport {
     fn drop(&mut self) {
-        if let Some(ActiveReports { line: Some(line), .. }) = self.active.as_deref() {
+        if let Some(line) = &self.line {
             self.context.enter(|| line.write());
         }
     }

@@ -173,6 +173,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::super::activity::OpenRequest;
+    use super::super::state::ConnectionState;
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -206,7 +207,7 @@ mod tests {
         }
 
         fn request(&self) -> OpenRequest {
-            OpenRequest::begin(&self.activity, false, false)
+            OpenRequest::begin(&self.activity, false)
         }
     }
 
@@ -262,7 +263,8 @@ mod tests {
     #[test]
     fn bytes_of_http_2_are_no_head() {
         let mut pinging = Watched::new();
-        drop(OpenRequest::begin(&pinging.activity, true, false));
+        drop(pinging.request());
+        *pinging.activity.state() = ConnectionState::Http2;
         for second in 0..75 {
             pinging.activity.received(17);
             assert_eq!(pinging.watch(second, second), None);
@@ -298,7 +300,7 @@ mod tests {
     #[test]
     fn a_piece_that_an_http_2_client_does_not_take_ends_the_connection() {
         let mut stuck = Watched::new();
-        let _request = OpenRequest::begin(&stuck.activity, true, false);
+        let _request = OpenRequest::begin(&stuck.activity, false);
         assert_eq!(stuck.watch(0, 30), None);
         let _piece = stuck.activity.pending().enter();
         // Meanwhile, other streams of the connection make progress.
@@ -311,7 +313,7 @@ mod tests {
     #[test]
     fn a_live_read_that_outlasts_the_longest_ends_the_connection() {
         let mut stuck = Watched::new();
-        let _request = OpenRequest::begin(&stuck.activity, false, true);
+        let _request = OpenRequest::begin(&stuck.activity, true);
         let (second, order, cause) = stuck.watch(0, 300).expect("a verdict");
         assert_eq!((order, cause), (Order::Cut, CloseReason::LiveTooLong));
         assert!((100..=200).contains(&second), "{second}");

@@ -15,6 +15,7 @@ use crate::backend::Backend;
 use crate::cluster::page_of_owner;
 use crate::config::ServerConfig;
 use crate::config::routes::DEFAULT_BASE_PATHS;
+use crate::memory::MemoryGuard;
 use crate::operators::{StreamGate, method_not_allowed};
 use crate::telemetry::health::{self, Health};
 
@@ -38,6 +39,7 @@ pub(super) struct ClientRoutes {
     /// Whether the base paths are those of the default.
     has_default_paths: bool,
     has_pages: bool,
+    memory: MemoryGuard,
 }
 
 impl ClientRoutes {
@@ -56,7 +58,8 @@ impl ClientRoutes {
             gatekeeper.share_quotas(node);
         }
         let has_pages = !config.web.no_pages && has(PAGE_STREAMS) && !has("");
-        Self { http, gatekeeper, added: Router::new(), base_paths, has_default_paths, has_pages }
+        let (added, memory) = (Router::new(), MemoryGuard::of(config));
+        Self { http, gatekeeper, added, base_paths, has_default_paths, has_pages, memory }
     }
 
     /// Creates the service for the streams, without a base path.
@@ -90,6 +93,7 @@ impl ClientRoutes {
         });
         let base_paths = base_paths.map(|path| BasePath {
             streams: streams.clone().at(path),
+            memory: self.memory,
             shared_with: match path.as_str() {
                 "" => Some(SharedRoutes::Paths(HEALTH)),
                 PAGES if self.has_pages => Some(SharedRoutes::Pages),

@@ -38,6 +38,7 @@ const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Gauge, Zero, "streamkeeper_live_readers", "Reads that wait for data: long-polls, server-sent events and raw reads"),
     (Gauge, Zero, "streamkeeper_live_appends", "Appends whose messages are stored as they arrive (--max-live-appends)"),
     (Counter, Zero, "streamkeeper_live_appends_refused_total", "Live appends beyond --max-live-appends"),
+    (Counter, Zero, "streamkeeper_memory_refusals_total", "Connections and requests refused because --memory is nearly used up"),
     (Gauge, Later, "streamkeeper_streams_stored", "Stored streams, including deleted ones that forks still read"),
     (Gauge, Later, "streamkeeper_streams_awake", "Streams with a running actor; the others are dormant"),
     (Gauge, Later, "streamkeeper_streams_quarantined", "Streams in quarantine, because they have crashed too often"),

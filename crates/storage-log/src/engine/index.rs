@@ -12,6 +12,8 @@ use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use hashbrown::HashTable;
 use parking_lot::{Mutex, RwLock};
@@ -41,6 +43,8 @@ pub(crate) struct Index {
     names: RwLock<BTreeSet<ByName>>,
     /// Streams that are or were awake, in the order in which they were woken.
     awake: Mutex<VecDeque<Arc<Stream>>>,
+    /// Number of removals since `awake` was last searched for ended streams.
+    removed: AtomicUsize,
     /// Maximum number of streams that are awake.
     max_awake: usize,
 }
@@ -51,6 +55,7 @@ impl Index {
             ids: [const { RwLock::new(HashTable::new()) }; SHARDS],
             names: RwLock::default(),
             awake: Mutex::default(),
+            removed: AtomicUsize::new(0),
             max_awake,
         }
     }
@@ -95,6 +100,13 @@ impl Index {
         let mut names = self.names.write();
         if names.get(stream.name.as_str()).is_some_and(|named| Arc::ptr_eq(&named.0, stream)) {
             names.remove(stream.name.as_str());
+        }
+        drop(names);
+        // Ended streams would stay in the queue, and in memory, until many others are woken.
+        let mut awake = self.awake.lock();
+        if self.removed.fetch_add(1, Relaxed) >= awake.len() / 2 {
+            self.removed.store(0, Relaxed);
+            awake.retain(|stream| Arc::strong_count(stream) > 1);
         }
     }
 

@@ -48,6 +48,8 @@ impl CacheBudget {
     /// Changes the limit and evicts caches until it is met, including those in use.
     pub(crate) fn set_limit(&self, limit: usize) {
         self.limit.store(limit as u64, Ordering::Relaxed);
+        // The entry of a dropped cache keeps its allocation.
+        self.caches.lock().retain(|cache| cache.strong_count() > 0);
         let listed = self.caches.lock().len();
         // A cache that was in use is emptied the second time.
         for _ in 0..=2 * listed / MAX_CHECKS {

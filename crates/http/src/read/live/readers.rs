@@ -45,6 +45,10 @@ impl LiveReaderLimits {
         self.0.most_of_stream.store(most, Ordering::Relaxed);
     }
 
+    pub(crate) fn open(&self) -> usize {
+        self.0.readers.load(Ordering::Relaxed)
+    }
+
     /// Takes a slot for a new reader. One of many streams counts only as a reader of the server.
     pub(super) fn admit(
         &self,

@@ -55,6 +55,8 @@ impl Ticket {
             _ if operation.is_live_read() => return None,
             Operation::Read | Operation::Head => Kind::Read,
             Operation::Delete => Kind::Delete,
+            Operation::Trim | Operation::Erase => Kind::ReadAndWrite,
+            _ if operation.is_live_append() => Kind::ReadAndWrite,
             _ => Kind::Write,
         };
         // Most reads have nothing to wait for.

@@ -25,6 +25,8 @@ pub(super) enum Kind {
     /// Waits like a write, and also until earlier reads are answered: after the deletion they would
     /// find nothing.
     Delete,
+    /// A write that first reads the stream, so it waits until all earlier requests are answered.
+    ReadAndWrite,
     /// A write that has reached its stream and is not answered yet.
     Submitted,
 }
@@ -41,7 +43,7 @@ impl EarlierKinds {
     fn add(&mut self, kind: Kind) {
         match kind {
             Kind::Read => self.reads = true,
-            Kind::Write | Kind::Delete => self.writes = true,
+            Kind::Write | Kind::Delete | Kind::ReadAndWrite => self.writes = true,
             Kind::Submitted => self.submitted = true,
         }
     }
@@ -51,6 +53,7 @@ impl EarlierKinds {
             Kind::Read => self.writes || self.submitted,
             Kind::Write => self.writes,
             Kind::Delete => self.writes || self.reads,
+            Kind::ReadAndWrite => self.writes || self.reads || self.submitted,
             Kind::Submitted => false,
         }
     }

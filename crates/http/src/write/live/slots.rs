@@ -47,6 +47,10 @@ impl LiveAppends {
         }
     }
 
+    pub(crate) fn open(&self) -> usize {
+        self.open.load(Ordering::Relaxed)
+    }
+
     /// Takes a slot for a new live append.
     pub(super) fn admit(&self) -> Result<LiveAppendSlot<'_>, Problem> {
         // Increment before comparing, so that concurrent appends cannot exceed the limit.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 use crate::connection::activity::Activity;
 use crate::connection::generations::Generation;
@@ -98,17 +98,6 @@ impl Buf for Piece {
         if self.first.is_empty() {
             self.pending = None;
         }
-    }
-
-    fn copy_to_bytes(&mut self, length: usize) -> Bytes {
-        if length > self.first.len() {
-            let mut all = BytesMut::with_capacity(length);
-            all.put(self.take(length));
-            return all.freeze();
-        }
-        let bytes = self.first.slice(..length);
-        self.advance(length);
-        bytes
     }
 }
 

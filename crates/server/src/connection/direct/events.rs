@@ -12,7 +12,7 @@ use http_body::Body;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use crate::connection::body::{Piece, WatchedBody};
-use crate::connection::socket::WatchedSocket;
+use crate::connection::http1_socket::Http1Socket;
 
 /// Maximum length of a chunk header: 16 hexadecimal digits and a line break.
 const CHUNK_HEAD: usize = 18;
@@ -26,7 +26,7 @@ pub(super) fn is_stream(head: &Parts, is_raw: bool) -> bool {
 }
 
 /// Sends events with chunked transfer coding (RFC 9112, section 7.1).
-pub(super) async fn send(body: &mut WatchedBody, socket: &mut WatchedSocket) -> io::Result<()> {
+pub(super) async fn send(body: &mut WatchedBody, socket: &mut Http1Socket) -> io::Result<()> {
     while let Some(frame) = poll_fn(|context| poll_frame(body, socket, context)).await {
         let Ok(data) = frame?.into_data() else { continue };
         if !data.has_remaining() {
@@ -55,7 +55,7 @@ fn chunk_head(mut length: usize, buffer: &mut [u8; CHUNK_HEAD]) -> &[u8] {
 /// Returns the next frame of the body, or an error if the client has disconnected.
 fn poll_frame(
     body: &mut WatchedBody,
-    socket: &mut WatchedSocket,
+    socket: &mut Http1Socket,
     context: &mut Context<'_>,
 ) -> Poll<Option<io::Result<http_body::Frame<Piece>>>> {
     match Pin::new(body).poll_frame(context) {

@@ -21,8 +21,6 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// resets the connection, and the client might not see the response.
 const MOST_READ: u64 = 64 << 10;
 
-const PROBLEM_JSON: &str = "application/problem+json";
-
 /// Connections that are being rejected.
 #[derive(Debug, Default)]
 pub(in crate::connection) struct Refusals {
@@ -36,7 +34,7 @@ impl Refusals {
     pub(in crate::connection) fn refuse(&mut self, stream: TcpStream, has_tls: bool) {
         metrics::counter!("streamkeeper_connections_refused_total").increment(1);
         tracing::warn!(
-            "connection rejected: --max-connections, or a connection limit per address, is reached"
+            "connection rejected: --max-connections, --memory or a limit per address is reached"
         );
         self.new += 1;
         // With TLS, the handshake for a rejection would cost more than serving the request.
@@ -55,9 +53,8 @@ impl Refusals {
 
     /// Waits until a rejected connection is closed. Waits forever if there is none. Cancel safe.
     pub(in crate::connection) async fn reap(&mut self) {
-        match self.responses.join_next().await {
-            Some(_) => {}
-            None => std::future::pending().await,
+        if self.responses.join_next().await.is_none() {
+            std::future::pending().await
         }
     }
 }
@@ -72,22 +69,17 @@ async fn respond(mut stream: TcpStream) -> io::Result<()> {
 fn too_many_connections() -> String {
     let detail = "too many connections to the server or from this client; try again later";
     let status = StatusCode::SERVICE_UNAVAILABLE;
-    let body = problem_body(status, "too_many_connections", detail);
-    let length = body.len();
+    let body = json!({
+        "type": "about:blank", "title": status.canonical_reason(), "status": status.as_u16(),
+        "detail": detail, "code": "too_many_connections",
+    });
+    let length = body.to_string().len();
     format!(
-        "HTTP/1.1 {status}\r\ncontent-type: {PROBLEM_JSON}\r\ncontent-length: {length}\r\n\
+        "HTTP/1.1 {status}\r\ncontent-type: application/problem+json\r\ncontent-length: {length}\r\n\
          cache-control: no-store\r\nx-content-type-options: nosniff\r\n\
          cross-origin-resource-policy: cross-origin\r\naccess-control-allow-origin: *\r\n\
          access-control-expose-headers: *\r\nretry-after: 1\r\nconnection: close\r\n\r\n{body}"
     )
-}
-
-fn problem_body(status: StatusCode, code: &str, detail: &str) -> String {
-    let title = status.canonical_reason();
-    json!({
-        "type": "about:blank", "title": title, "status": status.as_u16(), "detail": detail, "code": code,
-    })
-    .to_string()
 }
 
 #[cfg(test)]

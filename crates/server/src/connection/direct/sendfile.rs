@@ -38,8 +38,9 @@ fn read(part: &FilePart) -> io::Result<Vec<u8>> {
 /// Sends as much as the socket accepts. Returns 0 if the data is not cached.
 #[cfg(target_os = "linux")]
 async fn send_cached(socket: &WatchedSocket, part: &FilePart) -> io::Result<usize> {
+    use crate::connection::socket::linux::send_file;
     let send = |stream: &tokio::net::TcpStream| {
-        if is_cached(part) { crate::connection::socket::send_file(stream, part) } else { Ok(0) }
+        if is_cached(part) { send_file(stream, part) } else { Ok(0) }
     };
     std::future::poll_fn(|context| socket.poll_send(context, send)).await
 }
@@ -83,12 +84,8 @@ mod tests {
         let client = TcpStream::connect(listener.local_addr().unwrap());
         let (mut client, stream) = (client.await.unwrap(), listener.accept().await.unwrap().0);
         let sending = tokio::spawn(async move {
-            let mut socket = WatchedSocket::new(
-                stream,
-                Arc::new(Activity::default()),
-                Default::default(),
-                false,
-            );
+            let mut socket =
+                WatchedSocket::new(stream, Arc::new(Activity::default()), Default::default());
             let part = |offset, length| FilePart { file: file.clone(), offset, length };
             send(&mut socket, part(1000, 500_000)).await.unwrap();
             let cut = send(&mut socket, part(599_990, 20)).await;

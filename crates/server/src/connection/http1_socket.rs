@@ -1,0 +1,152 @@
+//! The socket of an HTTP/1 connection, with or without TLS. Ends a read whose client has left.
+//!
+//! hyper does not read during a response, but it flushes whenever it waits. A client that has left
+//! looks like one that has only closed its sending side, and still expects its responses. So once
+//! the connection has been silent for [`PATIENCE`]:
+//!
+//! * A live read ends, because it could wait forever.
+//! * Another read sends the first byte of its response early. The system of a client that has left
+//!   answers with a reset, which ends the read. Other clients notice nothing.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep, sleep};
+use tokio_rustls::server::TlsStream;
+
+use super::socket::{ClientSide, WatchedSocket};
+use super::state::ConnectionState;
+
+/// Time without traffic after which the client is checked, and the time between two checks.
+const PATIENCE: Duration = Duration::from_millis(250);
+
+/// The start of every response.
+const FIRST_BYTE: &[u8; 1] = b"H";
+
+/// A socket, or TLS on top of one.
+pub(super) trait ByteStream: AsyncRead + AsyncWrite + Unpin {
+    fn socket(&mut self) -> &mut WatchedSocket;
+
+    /// See [`WatchedSocket::poll_client_side`].
+    fn poll_client(&mut self, context: &mut Context<'_>) -> Poll<ClientSide> {
+        self.socket().poll_client_side(context)
+    }
+}
+
+impl ByteStream for WatchedSocket {
+    fn socket(&mut self) -> &mut WatchedSocket {
+        self
+    }
+}
+
+impl ByteStream for TlsStream<WatchedSocket> {
+    fn socket(&mut self) -> &mut WatchedSocket {
+        self.get_mut().0
+    }
+
+    fn poll_client(&mut self, context: &mut Context<'_>) -> Poll<ClientSide> {
+        // A client may end TLS and leave its socket open.
+        let has_ended =
+            matches!(ready!(Pin::new(&mut *self).poll_fill_buf(context)), Ok([]) | Err(_));
+        match self.socket().poll_client_side(context) {
+            Poll::Pending | Poll::Ready(ClientSide::Open) if has_ended => {
+                Poll::Ready(ClientSide::Closed)
+            }
+            side => side,
+        }
+    }
+}
+
+/// A stream whose flush fails if the client of a read has left.
+pub(super) struct Http1Socket<S = WatchedSocket> {
+    pub(super) stream: S,
+    /// Time of the last read or write.
+    used: Instant,
+    /// Wakes the task for the next check, if the socket will not.
+    timer: Option<Pin<Box<Sleep>>>,
+    /// Whether the first byte of the next write was sent already.
+    is_ahead: bool,
+}
+
+impl<S: ByteStream> Http1Socket<S> {
+    pub(super) fn new(stream: S) -> Self {
+        Self { stream, used: Instant::now(), timer: None, is_ahead: false }
+    }
+
+    /// Applies the rules of this module. Everything that was written before must be flushed.
+    fn check_client(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let activity = self.stream.socket().activity();
+        let is_live = activity.live_reads() > 0;
+        if !is_live && !matches!(*activity.state(), ConnectionState::Read) {
+            return Ok(());
+        }
+        let Poll::Ready(side) = self.stream.poll_client(context) else { return Ok(()) };
+        let left = PATIENCE.checked_sub(self.used.elapsed());
+        let may_have_left = side == ClientSide::Closed && left.is_none();
+        if side == ClientSide::Reset || may_have_left && is_live {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        if may_have_left && !self.is_ahead {
+            let written = Pin::new(&mut self.stream).poll_write(context, FIRST_BYTE)?;
+            self.is_ahead = written == Poll::Ready(FIRST_BYTE.len());
+        }
+        let timer = self.timer.insert(Box::pin(sleep(left.unwrap_or(PATIENCE))));
+        if timer.as_mut().poll(context).is_ready() {
+            context.waker().wake_by_ref();
+        }
+        Ok(())
+    }
+}
+
+impl<S: ByteStream> AsyncRead for Http1Socket<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
+        self.used = Instant::now();
+        Poll::Ready(read)
+    }
+}
+
+impl<S: ByteStream> AsyncWrite for Http1Socket<S> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[io::IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if std::mem::take(&mut self.is_ahead) {
+            debug_assert!(pieces[0].starts_with(FIRST_BYTE));
+            return Poll::Ready(Ok(FIRST_BYTE.len()));
+        }
+        let written = Pin::new(&mut self.stream).poll_write_vectored(context, pieces);
+        self.used = Instant::now();
+        written
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(Pin::new(&mut self.stream).poll_flush(context))?;
+        self.stream.socket().activity().state().flushed();
+        Poll::Ready(self.check_client(context))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,62 @@
+//! The state of a connection. It is the only way in which a request steers its socket.
+//!
+//! ```text
+//! request arrives          its response is ready                  hyper has sent the head
+//!
+//! Plain, Read        ───►  Plain, Copy
+//!                    ───►  HeadOfEvents, HeadOfPage         ───►  Direct
+//! LiveAppend         ───►  Plain, BodyUnread
+//! Http2
+//! ```
+
+use streamkeeper_http::{FileCopy, Operation};
+
+/// The state of a connection. Each HTTP/1 request replaces that of the request before it.
+#[derive(Debug, Clone, Default)]
+pub(super) enum ConnectionState {
+    /// hyper reads and writes HTTP/1, and the socket does nothing special.
+    #[default]
+    Plain,
+    /// HTTP/2. Its requests are concurrent, so the state never changes again.
+    Http2,
+    /// A read that is not live has no response yet. It can be dropped if its client has left.
+    Read,
+    /// The body of a live append is arriving.
+    LiveAppend,
+    /// The last response was ready while the body of its request was still arriving.
+    BodyUnread,
+    /// hyper sends a body that has a copy in a file.
+    Copy(#[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "no sendfile"))] FileCopy),
+    /// hyper sends only the head of an event stream.
+    HeadOfEvents,
+    /// hyper sends only the head of a page, which follows at once.
+    HeadOfPage,
+    /// hyper has nothing left to write, so the body can be sent without it.
+    Direct,
+}
+
+impl ConnectionState {
+    /// The state after the head of a request has arrived.
+    pub(super) fn of_request(operation: Operation, is_http2: bool) -> Self {
+        match operation {
+            _ if is_http2 => Self::Http2,
+            Operation::Read | Operation::Head => Self::Read,
+            _ if operation.is_live_append() => Self::LiveAppend,
+            _ => Self::Plain,
+        }
+    }
+
+    /// Records that a response is ready.
+    pub(super) fn answered(&mut self, is_body_unread: bool) {
+        if !matches!(self, Self::Http2) {
+            *self = if is_body_unread { Self::BodyUnread } else { Self::Plain };
+        }
+    }
+
+    /// Records that hyper has written all that it had.
+    pub(super) fn flushed(&mut self) {
+        if matches!(self, Self::HeadOfEvents | Self::HeadOfPage) {
+            *self = Self::Direct;
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! The memory of the process: it stays below `--memory`, and returns to the system.
+#![cfg(target_os = "linux")]
+
+use std::time::Duration;
+
+use streamkeeper_conformance::Server;
+use streamkeeper_testkit::binary::address_of;
+use streamkeeper_testkit::request::chunk_of;
+use streamkeeper_testkit::{Connection, Request, Stream, until};
+use tempfile::TempDir;
+
+const PATIENCE: Duration = Duration::from_secs(90);
+
+fn start(flags: &[&str]) -> (TempDir, Server) {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&[flags, &["--data-dir", dir.path().to_str().unwrap()]].concat());
+    (dir, server.unwrap())
+}
+
+/// The memory of a server without its program, in MiB.
+fn used(server: &Server) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+    let mut words = status.split_whitespace().skip_while(|word| *word != "RssAnon:");
+    words.nth(1).unwrap().parse::<u64>().unwrap() >> 10
+}
+
+#[tokio::test]
+async fn live_appends_are_refused_before_the_memory_is_exceeded() {
+    let (_dir, server) = start(&["--memory", "128MiB", "--max-head", "1MiB"]);
+    let stream = Stream::create(address_of(&server), "text/plain").await;
+    // A connection keeps the buffer for its head, so a few hundred fill the memory.
+    let post =
+        stream.post("").header("Stream-Append", "live").header("Cookie", "x".repeat(200_000));
+    let head = post.head("Transfer-Encoding: chunked\r\nExpect: 100-continue\r\n");
+    let mut writers = Vec::new();
+    let refusal = loop {
+        let mut writer = Connection::open(stream.address).await;
+        writer.write(&head).await;
+        match writer.head().await.unwrap() {
+            response if response.status == 100 => writers.push(writer),
+            response => break response,
+        }
+        assert!(used(&server) < 128, "with {} writers", writers.len());
+    };
+    assert!(refusal.expect(503).header("retry-after").is_some());
+    stream.append("short requests are served").await;
+    writers[0].write(&[chunk_of(b", and admitted ones"), chunk_of(b"")].concat()).await;
+    writers[0].response("POST").await.expect(204);
+    drop(writers);
+    let post = post.body("again");
+    until(PATIENCE, "room", async || (stream.send(&post).await.status == 204).then_some(())).await;
+}
+
+#[tokio::test]
+async fn the_memory_of_deleted_streams_returns_to_the_system() {
+    let (_dir, server) = start(&[]);
+    let (address, idle) = (address_of(&server), used(&server));
+    let for_all = async |method| {
+        let send = async |client| {
+            let mut connection = Connection::open(address).await;
+            for number in 0..100 {
+                let request = Request::new(method, format!("/v1/stream/{client}/{number}"));
+                let request = if method == "PUT" { request.body([b'x'; 200]) } else { request };
+                assert!(connection.send(&request).await.status < 300);
+            }
+        };
+        futures::future::join_all((0..60).map(&send)).await;
+    };
+    for_all("PUT").await;
+    let half = idle.midpoint(used(&server));
+    for_all("DELETE").await;
+    until(PATIENCE, "half is returned", async || (used(&server) <= half).then_some(())).await;
+}
