@@ -11,6 +11,9 @@ from .._tasks import spawn
 from .batch import Batcher, Result
 from .stream import MISSING, Life
 
+_MAX_FAILURES = 3
+"""Failed entries in a row before a long-poll. One slow batch must not open a connection for each silent answer."""
+
 
 class Watch:
     """Asks by an entry of a batch, or else by a long-poll.
@@ -23,7 +26,9 @@ class Watch:
         self._on_change = on_change
         self._tail = life.offset
         self._is_asking = False
-        self._needs_poll = False
+        self._failures = 0
+        name = life.route and life.route.name
+        self._entry = json.dumps({"stream": name, "incarnation": life.incarnation, "head": True})
         self._poll: asyncio.Task[None] | None = None
 
     def check(self, tail: str, batcher: Batcher | None) -> None:
@@ -31,7 +36,7 @@ class Watch:
         if self._is_asking:
             return
         self._is_asking, self._tail = True, tail
-        if batcher and batcher.is_usable and not self._needs_poll:
+        if batcher and batcher.is_usable and self._failures < _MAX_FAILURES:
             batcher.submit(self)
         else:
             # After an error the answer continues, and learns of a stop with its next append.
@@ -43,13 +48,13 @@ class Watch:
             self._poll.cancel()
 
     def entry(self) -> str | None:
-        route = self._life.route
-        return json.dumps({"stream": route and route.name, "incarnation": self._life.incarnation, "head": True})
+        return self._entry
 
     def settle(self, result: Result) -> None:
         status = result.get("status")
-        self._is_asking, self._needs_poll = False, status not in (200, 412, *MISSING)
-        if not self._needs_poll and (status != 200 or result.get("closed") or result.get("offset") != self._tail):
+        self._is_asking = False
+        self._failures = 0 if status in (200, 412, *MISSING) else self._failures + 1
+        if not self._failures and (status != 200 or result.get("closed") or result.get("offset") != self._tail):
             self._on_change(self._tail)
 
     async def _wait(self) -> None:
@@ -61,4 +66,4 @@ class Watch:
         except AnswerError as error:
             if error.code != "unavailable":
                 raise
-        self._is_asking = self._needs_poll = False
+        self._is_asking, self._failures = False, 0
