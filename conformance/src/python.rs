@@ -1,5 +1,4 @@
-//! Finds Python on this machine, and installs the pinned packages of `sdk/python/tests` into a virtual
-//! environment in the target directory.
+//! Installs pinned Python packages into virtual environments in the target directory.
 
 use std::fs::{self, File};
 use std::io;

@@ -258,3 +258,27 @@ async fn questions_of_nodes_are_nothing_to_clients() {
         answer.expect_problem(404, "not_found");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_that_only_a_fork_keeps_have_their_numbers() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let nodes = world.three().await;
+    let source = nodes[0].fresh("source", "text/plain").await;
+    source.send(&source.put()).await.expect(201);
+    source.append("x".repeat(300_000)).await;
+    for number in 1..10 {
+        source.append(number.to_string()).await;
+    }
+    let trim = |to| Request::new("PATCH", &source.path).header("Stream-Earliest-Offset", to);
+    source.send(&trim("message:3")).await.expect(200);
+    let mut forks = Vec::new();
+    for node in &nodes {
+        let fork = node.fresh("fork", "text/plain").await;
+        fork.send(&fork.put_fork(&source)).await.expect(201);
+        forks.push(fork);
+    }
+    source.send(&trim("message:7")).await.expect(200);
+    for fork in forks {
+        assert_eq!(fork.read("offset=message:5").await.expect(200).text(), "56789");
+    }
+}

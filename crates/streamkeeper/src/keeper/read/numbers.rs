@@ -286,18 +286,47 @@ impl Streamkeeper {
         max_bytes: u64,
     ) -> Result<Option<(Numbered, Vec<Chunk>)>, ReadError> {
         let storage = &self.system.runtime.storage;
-        let (id, name) = (part.id, name.cloned());
-        let range = Range { name: name.clone(), id, from: from.position, until, max_bytes };
+        let range =
+            Range { name: name.cloned(), id: part.id, from: from.position, until, max_bytes };
         let chunks = storage.read(range).await?;
         let Some(first) = chunks.first() else { return Ok(None) };
         if first.position == from.position {
             return Ok(Some((from, chunks)));
         }
-        let known = storage.numbered_before(name.as_ref(), id, first.position).await?;
-        let known = known.filter(|known| known.position == first.position);
-        let unknown = || StorageError::Unavailable("the storage does not number messages".into());
-        Ok(Some((known.ok_or_else(unknown)?, chunks)))
+        Ok(Some((self.count_back(name, part, first.position).await?, chunks)))
     }
+
+    /// Numbers a boundary from the next one that the storage knows. It may know none among the
+    /// messages that only forks keep.
+    async fn count_back(
+        &self,
+        name: Option<&StreamName>,
+        part: Contribution,
+        position: u64,
+    ) -> Result<Numbered, ReadError> {
+        // `at` has the number of messages between `position` and `chunks`.
+        let (mut at, mut chunks) = (Numbered::new(position, 0), Vec::new());
+        loop {
+            let end = after(at, &chunks);
+            let known = self.numbered_before(name, part, end.position).await?;
+            if let Some(known) = known.filter(|known| known.position >= at.position) {
+                let begins = chunks.iter().flat_map(Chunk::messages).map(|(begin, _)| begin);
+                let between = begins.take_while(|begin| *begin < known.position).count() as u64;
+                let number = known.messages.checked_sub(at.messages + between);
+                return Ok(Numbered::new(position, number.ok_or_else(not_numbered)?));
+            }
+            let (id, from, max_bytes) = (part.id, end.position, LARGEST_READ_BYTES);
+            let range = Range { name: name.cloned(), id, from, until: u64::MAX, max_bytes };
+            (at, chunks) = (end, self.system.runtime.storage.read(range).await?);
+            if chunks.first().is_none_or(|first| first.position != from) {
+                return Err(not_numbered().into());
+            }
+        }
+    }
+}
+
+fn not_numbered() -> StorageError {
+    StorageError::Unavailable("the storage does not number messages".into())
 }
 
 /// The boundary after messages that begin at `from`.
