@@ -43,12 +43,15 @@ const server = await Program.server(
   "create,append,close,read,delete:users/{sub}/",
 ).start()
 const url = `${server.url}/v1/stream`
+const unexpected = []
 after(async () => {
+  const errors = [...unexpected]
   await Program.endAll()
   rmSync(folder, { recursive: true })
+  assert.deepEqual(errors, [])
 })
 
-const create = (options) => createAnswers({ url, auth, onError: assert.ifError, ...options })
+const create = (options) => createAnswers({ url, auth, onError: (error) => unexpected.push(error), ...options })
 const { keep, load, resume, stop } = create()
 const http = (name, method, headers, body) =>
   fetch(`${url}/${name}`, { method, headers: { Authorization: `Bearer ${auth}`, ...headers }, body })
@@ -449,5 +452,6 @@ describe("signed URLs", () => {
     assert.equal(await status(await sign(`${address}?ds-header-stream-closed=true`, auth, 60, "POST"), close), 204)
     assert.match(await reader.text(), /^: streamkeeper\n/)
     await eventually("the abort", () => answer.signal.aborted)
+    await answer.response.text()
   })
 })
