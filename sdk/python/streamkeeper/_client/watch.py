@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import time
 from typing import Callable
 
 from .._errors import AnswerError
@@ -11,6 +12,10 @@ from .._tasks import spawn
 from .batch import Batcher, Result
 from .stream import MISSING, Life
 
+_SLOW_SECONDS = 0.3
+_REST_FACTOR = 10
+"""A response that is later than `_SLOW_SECONDS` delays the next entry, which leaves a busy server time for stops."""
+_MAX_REST_SECONDS = 5.0
 _MAX_FAILURES = 3
 """Failed entries in a row before a long-poll. One slow batch must not open a connection for each silent answer."""
 
@@ -27,13 +32,14 @@ class Watch:
         self._tail = life.offset
         self._is_asking = False
         self._failures = 0
+        self._asked_at = self._rests_until = 0.0
         name = life.route and life.route.name
         self._entry = json.dumps({"stream": name, "incarnation": life.incarnation, "head": True})
         self._poll: asyncio.Task[None] | None = None
 
     def check(self, tail: str, batcher: Batcher | None) -> None:
         """Asks whether the stream is open and ends at this offset, unless a question is on its way."""
-        if self._is_asking:
+        if self._is_asking or time.monotonic() < self._rests_until:
             return
         self._is_asking, self._tail = True, tail
         if batcher and batcher.is_usable and self._failures < _MAX_FAILURES:
@@ -48,10 +54,12 @@ class Watch:
             self._poll.cancel()
 
     def entry(self) -> str | None:
+        self._asked_at = time.monotonic()
         return self._entry
 
     def settle(self, result: Result) -> None:
-        status = result.get("status")
+        status, now = result.get("status"), time.monotonic()
+        self._rests_until = now + min(_REST_FACTOR * (now - self._asked_at - _SLOW_SECONDS), _MAX_REST_SECONDS)
         self._is_asking = False
         self._failures = 0 if status in (200, 412, *MISSING) else self._failures + 1
         if not self._failures and (status != 200 or result.get("closed") or result.get("offset") != self._tail):
