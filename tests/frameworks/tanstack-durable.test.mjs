@@ -19,7 +19,7 @@ async function read(response, length = Infinity) {
   return text()
 }
 
-test("an answer is read again from its start", { skip: !isInstalled && "it is not installed" }, async () => {
+test("an answer is read again from its start", { skip: !isInstalled && "@tanstack/ai-durable-stream is not installed" }, async () => {
   const streams = new DurableStreamTestServer({ port: 0 })
   process.env.STREAM_SERVER = await streams.start()
   after(() => streams.stop())

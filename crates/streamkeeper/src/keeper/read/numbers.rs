@@ -293,12 +293,12 @@ impl Streamkeeper {
         if first.position == from.position {
             return Ok(Some((from, chunks)));
         }
-        Ok(Some((self.count_back(name, part, first.position).await?, chunks)))
+        Ok(Some((self.number_from_next(name, part, first.position).await?, chunks)))
     }
 
     /// Numbers a boundary from the next one that the storage knows. It may know none among the
     /// messages that only forks keep.
-    async fn count_back(
+    async fn number_from_next(
         &self,
         name: Option<&StreamName>,
         part: Contribution,
