@@ -14,10 +14,13 @@ from fastapi import FastAPI, Request
 from fastapi.responses import StreamingResponse
 
 RATE = 30
+OPENING = 'data: {"type":"start"}\n\ndata: {"type":"text-start","id":"0"}\n\n'
 app = FastAPI()
 
 
-async def model(tokens: int) -> AsyncIterator[str]:
+async def model(tokens: int, opening: str = "") -> AsyncIterator[str]:
+    if opening:
+        yield opening
     start = time.monotonic()
     for n in range(tokens):
         due = start + n / RATE
@@ -44,6 +47,18 @@ def use_streamkeeper() -> None:
     @app.get("/{name}/{tokens}")
     async def resume(request: Request, name: str) -> Any:
         return await shared.resume(request, [name, "answer"])
+
+
+def use_chats() -> None:
+    import streamkeeper
+    from streamkeeper.chats import Chats
+
+    app.add_middleware(streamkeeper.ResumableMiddleware)
+    chats = Chats()
+
+    @app.api_route("/{name}/{tokens}", methods=["GET", "POST"])
+    async def route(request: Request, name: str, tokens: int) -> Any:
+        return await chats.handle(request, [name, "chat"], lambda _: respond(model(tokens, OPENING)))
 
 
 def use_redis() -> None:
@@ -73,5 +88,5 @@ def use_redis() -> None:
         return respond(read(name, tokens))
 
 
-{"streamkeeper": use_streamkeeper, "redis": use_redis}[sys.argv[1]]()
+{"streamkeeper": use_streamkeeper, "chats": use_chats, "redis": use_redis}[sys.argv[1]]()
 uvicorn.run(app, host="127.0.0.1", port=int(sys.argv[2]), log_level="warning", backlog=4096)

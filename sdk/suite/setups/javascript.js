@@ -24,10 +24,7 @@ const project = (name, packages, start, build) => ({
   prepare() {
     const cwd = installNpm(name, packages)
     rmSync(join(cwd, "node_modules/streamkeeper"), { recursive: true, force: true })
-    run(
-      ["npm", "install", "--no-save", "--no-audit", "--no-fund", "--prefer-offline", "--loglevel=error", (tarball ||= pack())],
-      cwd,
-    )
+    run(["tar", "-xzf", (tarball ||= pack()), "--transform=s,^package,node_modules/streamkeeper,"], cwd)
     cpSync(APPS, cwd, { recursive: true })
     const withTools = { ...env, PATH: `${join(cwd, "node_modules/.bin")}:${process.env.PATH}` }
     if (build) run(build.split(" "), cwd, withTools)
