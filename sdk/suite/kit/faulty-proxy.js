@@ -49,8 +49,8 @@ const redirect =
   ({ response, path }) =>
     response.writeHead(status, { Location: path }).end()
 
-/** @type {Fault} */
-const reset = ({ socket }) => socket.resetAndDestroy()
+/** Node.js hangs at its exit after the reset of a socket that was already ending. @type {Fault} */
+const reset = ({ socket }) => (socket.writable ? socket.resetAndDestroy() : socket.destroy())
 
 /** The same fault after the server has carried out the request. @param {Fault} fault @returns {Fault} */
 const afterwards = (fault) => (exchange) => exchange.forward().then((reply) => fault(exchange) && reply.destroy())
