@@ -47,21 +47,21 @@ class Options:
     tls: ssl.SSLContext | None
 
     def __post_init__(self) -> None:
-        _require(_is_base_url(self.url), "url (STREAM_URL) must have the form http://HOST:PORT/v1/stream")
+        require(_is_base_url(self.url), "url (STREAM_URL) must have the form http://HOST:PORT/v1/stream")
         for name, value in self.headers.items():
             is_valid = isinstance(value, str) and _HEADER_NAME.fullmatch(name) and _HEADER_VALUE.fullmatch(value)
-            _require(is_valid, f"the header {name!r} must be printable ASCII")
-        _require(self.format in (None, *get_args(Format)), f"format must be one of {', '.join(get_args(Format))}")
-        _require(type(self.ttl) is int and self.ttl > 0, "ttl must be a whole number of seconds above 0")
+            require(is_valid, f"the header {name!r} must be printable ASCII")
+        require(self.format in (None, *get_args(Format)), f"format must be one of {', '.join(get_args(Format))}")
+        require(type(self.ttl) is int and self.ttl > 0, "ttl must be a whole number of seconds above 0")
         for name in ("heartbeat", "dead_after", "start_timeout", "retry_timeout", "end_timeout", "flush_interval"):
             require_seconds(name, getattr(self, name))
-        _require(self.end_timeout > 0, "end_timeout must be above 0")
-        _require(0 < self.heartbeat < self.dead_after, "heartbeat must be above 0 and below dead_after")
-        _require(callable(self.on_error), "on_error must be a function")
-        _require(self.on_end is None or callable(self.on_end), "on_end must be a function")
+        require(self.end_timeout > 0, "end_timeout must be above 0")
+        require(0 < self.heartbeat < self.dead_after, "heartbeat must be above 0 and below dead_after")
+        require(callable(self.on_error), "on_error must be a function")
+        require(self.on_end is None or callable(self.on_end), "on_end must be a function")
         for name in ("exact", "keep_alive", "trust_env"):
-            _require(isinstance(getattr(self, name), (bool, type(None))), f"{name} must be True or False")
-        _require(self.tls is None or isinstance(self.tls, ssl.SSLContext), "tls must be an ssl.SSLContext")
+            require(isinstance(getattr(self, name), (bool, type(None))), f"{name} must be True or False")
+        require(self.tls is None or isinstance(self.tls, ssl.SSLContext), "tls must be an ssl.SSLContext")
 
     @property
     def identity(self) -> object:
@@ -102,7 +102,7 @@ class Options:
 
 def require_seconds(name: str, value: object) -> None:
     """Raises `invalid_option` unless the value is a time."""
-    _require(isinstance(value, (int, float)) and 0 <= value < math.inf, f"{name} must be seconds")
+    require(isinstance(value, (int, float)) and 0 <= value < math.inf, f"{name} must be seconds")
 
 
 def _is_id(value: object) -> bool:
@@ -120,6 +120,7 @@ def _is_base_url(url: str) -> bool:
     return parts.scheme in ("http", "https") and has_address and is_plain
 
 
-def _require(condition: object, message: str) -> None:
+def require(condition: object, message: str) -> None:
+    """Raises `invalid_option` unless the condition holds."""
     if not condition:
         raise AnswerError("invalid_option", message)

@@ -46,7 +46,7 @@ def position(scope: Scope) -> tuple[str | None, str | None]:
 
 def wsgi_position(request: WsgiRequest) -> tuple[str | None, str | None]:
     """The same for a WSGI request whose response will be an answer."""
-    if not hasattr(request, "environ") or not _packages(request) & {"werkzeug", "django"}:
+    if not hasattr(request, "environ") or not packages_of(request) & {"werkzeug", "django"}:
         message = f"{type(request).__name__} is not a WSGI request of Flask or Django. Under ASGI, use keep and resume"
         raise AnswerError("invalid_option", message)
     request.environ.pop("HTTP_ACCEPT_ENCODING", None)
@@ -55,7 +55,7 @@ def wsgi_position(request: WsgiRequest) -> tuple[str | None, str | None]:
 
 def respond(request: object, reader: Reader | None, body_of: Callable[[Reader], object]) -> Any:
     """A response in the framework of the request; 204 without a reader."""
-    packages = _packages(request)
+    packages = packages_of(request)
     body, headers = (body_of(reader), reader.headers) if reader else (None, {"cache-control": "no-store"})
     if "starlette" in packages:
         module = importlib.import_module("starlette.responses")
@@ -75,5 +75,6 @@ def _position(last_event_id: str, query: str) -> tuple[str | None, str | None]:
     return last_event_id or None, parse_qs(query).get("starting_after", [None])[0]
 
 
-def _packages(request: object) -> set[str]:
+def packages_of(request: object) -> set[str]:
+    """The packages that define the class of a request, and its bases."""
     return {kind.__module__.partition(".")[0] for kind in type(request).__mro__}

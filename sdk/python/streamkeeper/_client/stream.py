@@ -231,7 +231,8 @@ def _is_from_server(method: str, reply: Reply) -> bool:
     if any(name in reply.headers for name in ("stream-next-offset", "producer-epoch")):
         return True
     if reply.is_success:
-        return method == "DELETE" and not reply.body
+        is_erasure = method == "PATCH" and reply.member("messages") is not None
+        return is_erasure or (method == "DELETE" and not reply.body)
     # Other servers of the protocol send no code, but a sentence such as "Stream not found".
     is_sentence = reply.body.lower().startswith(b"stream ")
     return method == "HEAD" or is_sentence or (isinstance(code := reply.member("code"), str) and code != "not_found")

@@ -1,0 +1,67 @@
+"""Chats in the format of the AI SDK."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+from urllib.parse import urlsplit
+
+from .._errors import invalid
+from .._json import Members, are_texts, member, pick
+from .._types import Draft, Message
+from .calls import answer_calls, is_call, last_step, parts_of, repair_part
+from .draft import PartsDraft
+
+
+class AiSdk:
+    """The UI messages and chunks of the AI SDK, which Pydantic AI also speaks."""
+
+    def question(self, message: Message) -> Message:
+        """Takes text, files and data. Options for the provider are left out: they could name another user's files."""
+        parts = [_question_part(part) for part in parts_of(message)]
+        if not parts:
+            raise invalid("`message.parts` must be an array of objects, and not empty")
+        return {**pick(message, "id", "role", "metadata"), "parts": parts}
+
+    def draft(self, id: str, base: Message | None) -> Draft:
+        """Folds chunks into one message."""
+        return PartsDraft(id, base)
+
+    def answer(self, message: Message, answers: list[Any]) -> Message:
+        """Requires one answer for each open call."""
+        return {**message, "parts": answer_calls(parts_of(message), answers)}
+
+    def repair(self, message: Message) -> Message:
+        """Open calls become errors, and open approvals become denials."""
+        parts = parts_of(message)
+        return {**message, "parts": [repair_part(part) for part in parts]} if parts else message
+
+    def is_waiting(self, message: Message) -> bool:
+        """Whether the last step has a call whose result the model has not seen."""
+        calls = filter(is_call, last_step(parts_of(message)))
+        return any(not call.get("providerExecuted") or "approval" in call for call in calls)
+
+    def text(self, message: Message) -> str:
+        """The text parts."""
+        return " ".join(str(member(part, "text", "")) for part in parts_of(message) if part.get("type") == "text")
+
+
+def _question_part(part: Members) -> Members:
+    kind, url = member(part, "type"), member(part, "url")
+    if kind == "text" and are_texts(part.get("text")):
+        return pick(part, "type", "text")
+    if kind == "file" and are_texts(url, part.get("mediaType"), member(part, "filename", "")) and _is_file_url(url):
+        return pick(part, "type", "mediaType", "filename", "url")
+    if are_texts(kind, member(part, "id", "")) and kind.startswith("data-"):
+        return {**pick(part, "type", "id"), "data": part.get("data")}
+    raise invalid("each part of a question must be text, data, or a file with a data:, http: or https: URL")
+
+
+def _is_file_url(url: str) -> bool:
+    if not url.startswith(("http://", "https://")):
+        return url.startswith("data:") and "," in url
+    try:
+        parts = urlsplit(url)
+        return parts.port != 0 and bool(re.fullmatch(r"[\w.:-]+", parts.hostname or ""))
+    except ValueError:
+        return False

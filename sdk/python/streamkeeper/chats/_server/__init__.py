@@ -1,0 +1,1 @@
+"""The streams of a chat, and its route."""

@@ -1,0 +1,176 @@
+"""The body of a GET. The log does not change during a run, so it follows either the log or the run, never both."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import signal
+import time
+from dataclasses import replace
+from typing import AsyncIterator
+
+from ..._client.follow import Follower
+from ..._client.stream import START, Life, Page
+from ..._errors import AnswerError
+from ..._events import CONTENT_TYPE, HEARTBEAT
+from ..._reader import Deliver, pull
+from ..._tasks import spawn
+from ..._writer import as_event
+from .._json import Members, omit
+from .._records import EMPTY, Record, is_turn, replay
+from .._requests import Position
+from .address import Address
+from .log import Log, read_log, records_of
+from .runs import StoredRun, append_end, close_run, inspect_run, is_overdue, read_run
+
+_MISSING_POLL_SECONDS = 1.0
+"""A GET creates nothing, so it polls for a chat that does not exist."""
+_SETTLE_SECONDS = 0.25
+"""Time for the writer of a closed run to append its end, before each follower tries."""
+
+
+class Feed:
+    """The frames for one tab."""
+
+    def __init__(self, chat: Address, position: Position) -> None:
+        self._chat = chat
+        self._position = position
+        self._tail: Life | None = None
+        self._last = EMPTY
+        self._sent = 0
+        """Events of the run in progress that the tab has."""
+        self._followed: str | None = None
+        """The run whose events this response has sent up to the end."""
+
+    async def open(self, seconds: float) -> AsyncIterator[bytes]:
+        """Reads the first frame at once, so that a failure has a status. The body ends after `seconds`."""
+        heartbeat = self._chat.options.heartbeat
+        # A list, so that an idle tab does not hold its history.
+        first = [as_event({**await self._start(), "heartbeat": math.ceil(1000 * heartbeat)}, CONTENT_TYPE)]
+
+        async def run(deliver: Deliver) -> None:
+            await deliver(first.pop())
+            deadline, frames = time.monotonic() + seconds, spawn(self._serve(deliver), self._report)
+            try:
+                while True:
+                    await asyncio.wait([frames], timeout=min(heartbeat, deadline - time.monotonic()))
+                    if frames.done() or time.monotonic() >= deadline or _is_server_exiting():
+                        return
+                    await deliver(HEARTBEAT)
+            finally:
+                frames.cancel()
+
+        return pull(run)
+
+    def _report(self, error: Exception) -> None:
+        # The tab connects again, and that request reports a server that is still away.
+        if not (isinstance(error, AnswerError) and error.code == "unavailable"):
+            self._chat.options.report(error)
+
+    async def _start(self) -> Members:
+        _, offset, events, _ = self._position
+        if offset is None:
+            return await self._snapshot()
+        frame = await self._read_after(offset)
+        if not frame["records"] and events is not None and offset != START:
+            log = await read_log(self._chat.log, f"{offset}-1")
+            self._last = log.records[0] if log and log.records else EMPTY
+            self._sent = events
+        return frame
+
+    async def _serve(self, deliver: Deliver) -> None:
+        while frame := await self._next(deliver):
+            if frame["records"]:
+                await deliver(as_event(frame, CONTENT_TYPE))
+
+    async def _next(self, deliver: Deliver) -> Members | None:
+        if self._tail and is_turn(self._last):
+            return await self._follow_run(self._tail, self._last, deliver)
+        if not self._position.is_live:
+            return None
+        if self._tail:
+            return await self._follow_log(self._tail)
+        await asyncio.sleep(_MISSING_POLL_SECONDS)
+        return await self._read_after(START)
+
+    async def _snapshot(self) -> Members:
+        log = await read_log(self._chat.log)
+        messages, last, _ = replay(log.records if log else [])
+        return {**self._advance(log), "records": [{**_shown(last), "from": 0, "messages": messages}]}
+
+    async def _read_after(self, offset: str) -> Members:
+        log = await read_log(self._chat.log, offset)
+        return await self._frame(log) if log or offset == START else await self._snapshot()
+
+    def _advance(self, log: Log | None) -> Members:
+        self._tail = log.tail if log else None
+        self._last, self._sent = log.last if log and is_turn(log.last) else EMPTY, 0
+        return {"offset": log.tail.offset if log else START}
+
+    async def _frame(self, log: Log | None) -> Members:
+        records = [_shown(record) for record in log.records] if log else []
+        last = records[-1] if records else {}
+        is_missed = last.get("tab") == self._position.tab and last.get("end") not in (None, self._followed)
+        if is_missed and (run := await read_run(self._chat, last["end"])):
+            last["events"] = run.events
+        return {**self._advance(log), "records": records}
+
+    async def _follow_log(self, tail: Life) -> Members | None:
+        """The frame of the next records."""
+
+        async def on_data(data: bytes) -> None:
+            if records := records_of(tail.stream, data):
+                raise _Arrival(records)
+
+        follower = Follower(tail, Page(b"", tail.offset), on_data)
+        try:
+            return await self._snapshot() if await follower.run(math.inf) == "gone" else None
+        except _Arrival as arrival:
+            return await self._frame(Log(replace(tail, offset=follower.page.offset), arrival.args[0]))
+
+    async def _follow_run(self, tail: Life, turn: Record, deliver: Deliver) -> Members | None:
+        """Sends the events of a run. Returns the frame of its end, unless the response ends first."""
+        chat = self._chat
+        if run := await inspect_run(chat, turn):
+            outcome = await self._send_events(run, turn, deliver)
+            if outcome not in ("closed", "gone"):
+                return None
+            self._followed = turn["run"]
+            run = run if outcome == "closed" else None
+        page = await chat.log.read(tail.offset, chat.options.start_timeout, wait=_SETTLE_SECONDS)
+        if page and page.offset == tail.offset:
+            await append_end(chat, tail, turn, run)
+        return await self._read_after(tail.offset)
+
+    async def _send_events(self, run: StoredRun, turn: Record, deliver: Deliver) -> str:
+        async def on_data(data: bytes) -> None:
+            run.push(data)
+            if events := run.events[self._sent :]:
+                self._sent += len(events)
+                await deliver(as_event({"events": events}, CONTENT_TYPE))
+
+        await on_data(b"")
+        if run.is_closed or not self._position.is_live:
+            return "closed" if run.is_closed else "open"
+        options, follower = self._chat.options, Follower(run.life, Page(b"", run.life.offset), on_data)
+        while True:
+            was_empty = run.is_empty
+            outcome = await follower.run(options.heartbeat if was_empty else options.dead_after)
+            if outcome != "silent":
+                return outcome
+            if not was_empty or (run.is_empty and is_overdue(turn)):
+                await close_run(run.life, "interrupted", follower.page.offset)
+
+
+class _Arrival(Exception):
+    """Ends the wait for a log. The argument is its new records."""
+
+
+def _shown(record: Record) -> Record:
+    return omit(record, "claims", "unknown")
+
+
+def _is_server_exiting() -> bool:
+    """Whether uvicorn waits for open responses. ASGI has no event for it: the lifespan ends only after them."""
+    server = getattr(signal.getsignal(signal.SIGTERM), "__self__", None)
+    return getattr(server, "should_exit", False) is True

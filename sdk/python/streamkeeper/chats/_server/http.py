@@ -1,0 +1,90 @@
+"""Reads the requests of Starlette and Django, and makes their responses."""
+
+from __future__ import annotations
+
+import importlib
+from typing import Any, AsyncIterator
+
+from ..._errors import AnswerError
+from ..._options import Options
+from ..._reader import LIVE_HEADERS
+from ..._responses import packages_of, scope_of
+from .._errors import ChatError, invalid
+from .._json import parse, serialize
+
+
+class Http:
+    """One request to the route of a chat."""
+
+    def __init__(self, request: Any) -> None:
+        packages = packages_of(request)
+        if not hasattr(request, "scope") or not packages & {"starlette", "django"}:
+            message = f"handle takes an ASGI request of Starlette, FastAPI or Django, not {type(request).__name__}"
+            raise AnswerError("invalid_option", message)
+        self.method: str = request.method
+        self.query: str = scope_of(request).get("query_string", b"").decode("latin-1")
+        self._request = request
+        self._is_django = "django" in packages
+        self._responses = importlib.import_module("django.http" if self._is_django else "starlette.responses")
+
+    async def read_json(self, max_body: int) -> object:
+        """The body. Raises `ChatError`."""
+        # A form of another site cannot send this type.
+        if self._request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
+            raise ChatError("unsupported_media_type", "The request must have the type application/json.")
+        body = await self._read(max_body)
+        if len(body) > max_body:
+            raise ChatError("too_large", f"The message is too large. The limit is {max_body} bytes.")
+        try:
+            # A repeated request must equal its stored form, which has no half characters.
+            return parse(serialize(parse(body.decode("utf-8-sig"))).decode())
+        except (ValueError, RecursionError):
+            raise invalid("the body must be JSON in UTF-8") from None
+
+    async def _read(self, max_body: int) -> bytearray:
+        if self._is_django:
+            return bytearray(self._request.read(max_body + 1))
+        body = bytearray()
+        try:
+            async for piece in self._request.stream():
+                body += piece
+                if len(body) > max_body:
+                    break
+        except importlib.import_module("starlette.requests").ClientDisconnect:
+            raise invalid("the body is incomplete") from None
+        return body
+
+    def json(self, status: int, value: object) -> Any:
+        """A response with a value, or with the details of a problem."""
+        content_type = "application/json" if status < 400 else "application/problem+json"
+        headers = {"content-type": content_type, "cache-control": "no-store"}
+        if status == 405:
+            headers["allow"] = "GET, POST"
+        if self._is_django:
+            return self._responses.HttpResponse(serialize(value), status=status, headers=headers)
+        return self._responses.Response(serialize(value), status, headers)
+
+    def events(self, body: AsyncIterator[bytes]) -> Any:
+        """A response of server-sent events."""
+        headers = {"content-type": "text/event-stream; charset=utf-8", "cache-control": "no-store, no-transform"}
+        kind = self._responses.StreamingHttpResponse if self._is_django else self._responses.StreamingResponse
+        return kind(body, headers={**LIVE_HEADERS, **headers})
+
+    def problem(self, error: ChatError | AnswerError, options: Options) -> Any:
+        """The response for an error. Faults of the application are raised again."""
+        refusal = error if isinstance(error, ChatError) else _refusal_of(error, options)
+        return self.json(refusal.status, {"status": refusal.status, "code": refusal.code, "detail": str(refusal)})
+
+
+def _refusal_of(error: AnswerError, options: Options) -> ChatError:
+    """The messages of the server name its URL, so they go only to `on_error`."""
+    if error.code == "invalid_option":
+        raise error
+    if error.code == "invalid_name":
+        return ChatError("invalid_name", "A chat cannot have this id.")
+    options.report(error)
+    if error.status == 413:
+        return ChatError("too_large", "The message is too large to be stored.")
+    if error.code == "unavailable":
+        return ChatError("unavailable", "The chat cannot be reached at the moment.")
+    return ChatError("storage_refused", "The chat's storage has refused the request. The application's log has the cause.")

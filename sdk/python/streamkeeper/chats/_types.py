@@ -1,0 +1,93 @@
+"""The public types. Frameworks evaluate their annotations, so these are valid in Python 3.8."""
+
+from dataclasses import dataclass
+from typing import Any, AsyncIterable, Awaitable, Callable, Dict, List, Literal, Optional, Protocol, TypedDict, Union
+
+Message = Dict[str, Any]
+"""A JSON object with `id` and `role`. The format defines its other members."""
+
+Ending = Literal["done", "stopped", "failed", "interrupted", "lost"]
+
+
+@dataclass(frozen=True)
+class Turn:
+    """A request for an answer."""
+
+    kind: Literal["ask", "edit", "regenerate", "continue"]
+    messages: List[Message]
+    """A copy of the stored history. It ends with the question, or with the message to continue."""
+    body: Dict[str, Any]
+    """The `body` that the page has sent. It is neither checked nor stored."""
+
+
+class StreamedResponse(Protocol):
+    """A streaming response of Starlette or Django, with server-sent events or text."""
+
+    status_code: int
+
+
+Events = Union[AsyncIterable[object], StreamedResponse]
+
+Answer = Callable[[Turn], Union[Events, Awaitable[Events]]]
+"""Calls the model, at most once for each turn. A stop, a deletion or a shutdown cancels it."""
+
+
+class Job(TypedDict):
+    """A run that waits for `Chats.write`. It can be sent as JSON."""
+
+    name: List[str]
+    run: str
+    body: Dict[str, Any]
+
+
+@dataclass(frozen=True)
+class ChatRow:
+    """A chat in a list. `at` is the time of its last question, in milliseconds since 1970."""
+
+    id: str
+    title: str
+    at: int
+
+
+@dataclass(frozen=True)
+class ChatPage:
+    """A part of a list. `next` is the `after` of the following page, if there is one."""
+
+    chats: List[ChatRow]
+    next: Optional[str]
+
+
+class Draft(Protocol):
+    """An answer that is built from its events."""
+
+    @property
+    def error(self) -> Optional[str]:
+        """The text of the first event that has reported a failure."""
+
+    def push(self, event: Any) -> bool:
+        """Adds an event, which may be any JSON value. Returns whether it is known and fits."""
+
+    def messages(self) -> List[Message]:
+        """The answer so far; empty if it has no content."""
+
+
+class ChatFormat(Protocol):
+    """The form of messages and events. Its methods are pure, and refuse input with `ChatError`."""
+
+    def question(self, message: Message) -> Message:
+        """The stored form of a browser's message. Only its `id` and `role` are checked already."""
+
+    def draft(self, id: str, base: Optional[Message]) -> Draft:
+        """Begins an answer, or continues `base`."""
+
+    def answer(self, message: Message, answers: List[Any]) -> Message:
+        """Applies a browser's approvals and tool results."""
+
+    def repair(self, message: Message) -> Message:
+        """Closes all that is open, so that a model accepts the message."""
+
+    def is_waiting(self, message: Message) -> bool:
+        """Whether a browser may continue this answer by itself."""
+
+    def text(self, message: Message) -> str:
+        """The text of a question, for the title."""

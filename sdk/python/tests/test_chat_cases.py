@@ -1,0 +1,42 @@
+"""The cases of sdk/cases/chats, which the npm package passes too."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from kit import ROOT
+from streamkeeper.chats import AiSdk, ChatError, PlainText
+from streamkeeper.chats._records import replay
+from streamkeeper.chats._requests import parse_request
+from streamkeeper.chats._rules import decide_end, decide_removal, decide_stop, decide_turn, title_of
+
+
+def fold(format, case):
+    draft = format.draft(case.id, getattr(case, "base", None))
+    assert all(map(draft.push, case.events))
+    return draft.messages()
+
+
+FORMATS = {"ai-sdk": AiSdk(), "text": PlainText()}
+RULES = {
+    "turns": lambda format, case: decide_turn(format, replay(case.log), parse_request(format, case.request), case.fresh),
+    "ends": lambda format, case: decide_end(format, case.turn, case.events, case.how),
+    "stops": lambda format, case: decide_stop(format, case.last, case.id),
+    "removals": lambda _, case: decide_removal(replay(case.log), case.id),
+    "titles": lambda format, case: title_of(format, case.messages),
+    "repairs": lambda format, case: format.repair(case.message),
+    "folds": fold,
+}
+CASES = [pytest.param(rule, case, id=f"{file}: {case['name']}") for file, rule in RULES.items() for case in json.loads((ROOT / f"sdk/cases/chats/{file}.json").read_bytes())]
+
+
+@pytest.mark.parametrize(("rule", "case"), CASES)
+def test_a_rule_gives_its_result_and_changes_no_input(rule, case):
+    before = json.dumps(case)
+    try:
+        result = rule(FORMATS.get(case.get("format")), SimpleNamespace(**case))
+    except ChatError as error:
+        result = {"error": error.code}
+    assert json.dumps(result, sort_keys=True) == json.dumps(case["expect"], sort_keys=True)
+    assert json.dumps(case) == before

@@ -1,0 +1,79 @@
+"""The Python back end of the tests. ../worker.mjs describes its routes."""
+
+import dataclasses
+import json
+import os
+import re
+import socket
+from functools import partial
+
+import httpx
+import uvicorn
+from starlette.applications import Starlette
+from starlette.responses import JSONResponse, Response, StreamingResponse
+from starlette.routing import Route
+
+from streamkeeper import AnswerError, Answers, ResumableMiddleware
+from streamkeeper.chats import AiSdk, ChatError, Chats, PlainText
+
+MODEL_URL = os.environ["MODEL_URL"]
+client = httpx.AsyncClient(timeout=None, trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
+
+
+def profile(text=False, queue=False, **given):
+    options = {re.sub("([A-Z])", r"_\1", name).lower(): value for name, value in given.items()}
+    own = {name: options.pop(name) for name in ("max_body", "queue_timeout", "follow_for") if name in options}
+    return Chats(Answers(**options), format=PlainText() if text else AiSdk(), **own), queue
+
+
+PROFILES = {name: profile(**options) for name, options in json.loads(os.environ["PROFILES"]).items()}
+
+
+async def model(name, turn):
+    response = await client.send(client.build_request("POST", MODEL_URL, json={"name": name, **vars(turn)}), stream=True)
+
+    async def body():
+        try:
+            async for piece in response.aiter_bytes():
+                yield piece
+        finally:
+            await response.aclose()
+
+    return StreamingResponse(body(), response.status_code, media_type=response.headers["content-type"])
+
+
+def admit(turn):
+    return Response("Too many questions.", 429) if turn.body.get("refuse") else None
+
+
+async def enqueue(job):
+    (await client.post(f"{MODEL_URL}/jobs", json=job)).raise_for_status()
+
+
+async def call(request):
+    asked = await request.json()
+    verb, args, chats = asked["verb"], asked["args"], PROFILES["chat"][0]
+    if verb == "write":
+        args.append(partial(model, args[0]["name"]))
+    try:
+        if verb == "list":
+            return JSONResponse({"result": dataclasses.asdict(await chats.list(args[0], **dict(*args[1:])))})
+        return JSONResponse({"result": await getattr(chats, verb)(*args)})
+    except (AnswerError, ChatError) as error:
+        return JSONResponse({"error": error.code})
+
+
+async def route(request):
+    path = request.path_params
+    (chats, queue), name = PROFILES[path["profile"]], ["users", path["user"], path["id"]]
+    if queue:
+        return await chats.handle(request, name, enqueue=enqueue, admit=admit)
+    return await chats.handle(request, name, partial(model, name), admit=admit)
+
+
+routes = [Route("/call", call, methods=["POST"]), Route("/{profile}/{user}/{id}", route, methods=["GET", "POST", "PUT"])]
+app = ResumableMiddleware(Starlette(routes=routes), shutdown_timeout=2)
+listener = socket.create_server(("127.0.0.1", int(os.environ["PORT"])))
+listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+print(f"listening on http://127.0.0.1:{listener.getsockname()[1]}", flush=True)
+uvicorn.Server(uvicorn.Config(app, log_level="warning", ws="none", timeout_keep_alive=600)).run([listener])
