@@ -20,7 +20,9 @@ def fold(format, case):
 
 FORMATS = {"ai-sdk": AiSdk(), "text": PlainText()}
 RULES = {
-    "turns": lambda format, case: decide_turn(format, replay(case.log), parse_request(format, case.request), case.fresh),
+    "turns": lambda format, case: decide_turn(
+        format, replay(case.log), parse_request(format, case.request), case.fresh
+    ),
     "ends": lambda format, case: decide_end(format, case.turn, case.events, case.how),
     "stops": lambda format, case: decide_stop(format, case.last, case.id),
     "removals": lambda _, case: decide_removal(replay(case.log), case.id),
@@ -28,7 +30,11 @@ RULES = {
     "repairs": lambda format, case: format.repair(case.message),
     "folds": fold,
 }
-CASES = [pytest.param(rule, case, id=f"{file}: {case['name']}") for file, rule in RULES.items() for case in json.loads((ROOT / f"sdk/cases/chats/{file}.json").read_bytes())]
+CASES = [
+    pytest.param(rule, case, id=f"{file}: {case['name']}")
+    for file, rule in RULES.items()
+    for case in json.loads((ROOT / f"sdk/cases/chats/{file}.json").read_bytes())
+]
 
 
 @pytest.mark.parametrize(("rule", "case"), CASES)

@@ -101,4 +101,4 @@ def test_excerpts_are_from_the_example():
     excerpts = [text for language, text in BLOCKS if language == "python" and not text.startswith("# ")]
     assert excerpts
     for text in excerpts:
-        assert text in (ROOT / "examples/chat-fastapi/app.py").read_text()
+        assert text in (ROOT / "examples/answers-fastapi/app.py").read_text()

@@ -1,4 +1,5 @@
 // examples/chat-aisdk in Chromium, on a laptop and a phone. STREAMKEEPER_SCREENSHOTS names a folder for pictures.
+// STREAMKEEPER_CHAT_EXAMPLE names another back end for the page, as a JSON array.
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
@@ -13,7 +14,8 @@ const [server, browser] = await Promise.all([Program.server().start(), launch()]
 after(() => Promise.all([browser.close(), Program.endAll()]))
 
 const variables = { STREAM_URL: `${new URL(server.url).origin}/v1/stream`, PACE: 20 }
-const app = await withVariables(variables, [process.execPath, join(example, "server.js")]).start()
+const command = JSON.parse(process.env.STREAMKEEPER_CHAT_EXAMPLE ?? "null") ?? [process.execPath, join(example, "server.js")]
+const app = await withVariables(variables, command).start()
 const folder = process.env.STREAMKEEPER_SCREENSHOTS
 const context = await browser.newContext({ deviceScaleFactor: folder ? 2 : 1 })
 context.setDefaultTimeout(120_000)

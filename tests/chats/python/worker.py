@@ -30,7 +30,9 @@ PROFILES = {name: profile(**options) for name, options in json.loads(os.environ[
 
 
 async def model(name, turn):
-    response = await client.send(client.build_request("POST", MODEL_URL, json={"name": name, **vars(turn)}), stream=True)
+    response = await client.send(
+        client.build_request("POST", MODEL_URL, json={"name": name, **vars(turn)}), stream=True
+    )
 
     async def body():
         try:
@@ -71,7 +73,10 @@ async def route(request):
     return await chats.handle(request, name, partial(model, name), admit=admit)
 
 
-routes = [Route("/call", call, methods=["POST"]), Route("/{profile}/{user}/{id}", route, methods=["GET", "POST", "PUT"])]
+routes = [
+    Route("/call", call, methods=["POST"]),
+    Route("/{profile}/{user}/{id}", route, methods=["GET", "POST", "PUT"]),
+]
 app = ResumableMiddleware(Starlette(routes=routes), shutdown_timeout=2)
 listener = socket.create_server(("127.0.0.1", int(os.environ["PORT"])))
 listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -14,4 +14,19 @@ from ._formats.ai_sdk import AiSdk
 from ._formats.plain_text import PlainText
 from ._types import Answer, ChatFormat, ChatPage, ChatRow, Draft, Ending, Job, Message, Turn
 
-__all__ = ["AiSdk", "Answer", "ChatError", "ChatErrorCode", "ChatFormat", "ChatPage", "ChatRow", "Chats", "Draft", "Ending", "Job", "Message", "PlainText", "Turn"]
+__all__ = [
+    "AiSdk",
+    "Answer",
+    "ChatError",
+    "ChatErrorCode",
+    "ChatFormat",
+    "ChatPage",
+    "ChatRow",
+    "Chats",
+    "Draft",
+    "Ending",
+    "Job",
+    "Message",
+    "PlainText",
+    "Turn",
+]

@@ -41,7 +41,15 @@ class Chats:
         follow_for: The seconds after which a GET ends. The tab connects again, and the application checks its access.
     """
 
-    def __init__(self, answers: Answers | None = None, *, format: ChatFormat | None = None, max_body: int = 4 << 20, queue_timeout: float = 300, follow_for: float = 60) -> None:
+    def __init__(
+        self,
+        answers: Answers | None = None,
+        *,
+        format: ChatFormat | None = None,
+        max_body: int = 4 << 20,
+        queue_timeout: float = 300,
+        follow_for: float = 60,
+    ) -> None:
         require(answers is None or isinstance(answers, Answers), "answers must be an Answers, such as Answers(url)")
         self._format: ChatFormat = AiSdk() if format is None else format
         require(
@@ -57,7 +65,15 @@ class Chats:
         self._queue_timeout = queue_timeout
         self._follow_for = follow_for
 
-    async def handle(self, request: AsgiRequest, name: Name, answer: Answer | None = None, *, enqueue: Callable[[Job], object] | None = None, admit: Callable[[Turn], object] | None = None) -> Any:
+    async def handle(
+        self,
+        request: AsgiRequest,
+        name: Name,
+        answer: Answer | None = None,
+        *,
+        enqueue: Callable[[Job], object] | None = None,
+        admit: Callable[[Turn], object] | None = None,
+    ) -> Any:
         """Serves GET and POST of a chat. Bad input and failures of the server become responses.
 
         The functions run in the event loop, and may be `async`.

@@ -4,9 +4,29 @@ from __future__ import annotations
 
 from typing import Literal
 
-ChatErrorCode = Literal["invalid_request", "invalid_name", "method_not_allowed", "busy", "stale", "stopped", "too_large", "unsupported_media_type", "storage_refused", "unavailable"]
+ChatErrorCode = Literal[
+    "invalid_request",
+    "invalid_name",
+    "method_not_allowed",
+    "busy",
+    "stale",
+    "stopped",
+    "too_large",
+    "unsupported_media_type",
+    "storage_refused",
+    "unavailable",
+]
 
-_STATUSES = {"method_not_allowed": 405, "busy": 409, "stale": 409, "stopped": 409, "too_large": 413, "unsupported_media_type": 415, "storage_refused": 500, "unavailable": 503}
+_STATUSES = {
+    "method_not_allowed": 405,
+    "busy": 409,
+    "stale": 409,
+    "stopped": 409,
+    "too_large": 413,
+    "unsupported_media_type": 415,
+    "storage_refused": 500,
+    "unavailable": 503,
+}
 
 
 class ChatError(Exception):

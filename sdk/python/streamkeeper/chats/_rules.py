@@ -69,7 +69,16 @@ def decide_end(format: ChatFormat, turn: Record, events: list[Any], closed_as: E
     error = "The answer does not have the format of this chat." if 0 < len(unknown) == len(events) else draft.error
     how = "failed" if closed_as == "done" and error is not None else closed_as
     messages = [message if how == "done" else format.repair(message) for message in draft.messages()]
-    record = {"from": turn["place"] if messages else turn["from"] + len(turn["messages"]), "messages": messages, "end": turn["run"], "how": how, **pick(turn, "reply", "tab"), "count": len(events), "error": error, "unknown": unknown or None}
+    record = {
+        "from": turn["place"] if messages else turn["from"] + len(turn["messages"]),
+        "messages": messages,
+        "end": turn["run"],
+        "how": how,
+        **pick(turn, "reply", "tab"),
+        "count": len(events),
+        "error": error,
+        "unknown": unknown or None,
+    }
     return pick(record, *record)
 
 
@@ -90,7 +99,12 @@ def decide_removal(chat: State, id: str) -> Record:
     """A record with the whole chat except one message. All records before it can be erased."""
     if is_turn(chat.last):
         raise busy()
-    return {**omit(chat.last, "unknown", "error"), "from": 0, "messages": [message for message in chat.messages if member(message, "id") != id], "claims": [pick(claim, "key", "run", "reply") for claim in chat.claims.values()]}
+    return {
+        **omit(chat.last, "unknown", "error"),
+        "from": 0,
+        "messages": [message for message in chat.messages if member(message, "id") != id],
+        "claims": [pick(claim, "key", "run", "reply") for claim in chat.claims.values()],
+    }
 
 
 def title_of(format: ChatFormat, messages: list[Message]) -> str:

@@ -33,7 +33,12 @@ def repair_part(part: Members) -> Members:
         return {**part, "state": "done"} if state == "streaming" else part
     if state in ("input-streaming", "input-available") or _is_approved(part) or part.get("preliminary"):
         effect = "did not run" if state == "input-streaming" else "may have run"
-        return {"input": {}, **omit(part, "output", "preliminary", "rawInput", "inputEncoding"), "state": "output-error", "errorText": f"The call was interrupted. The tool {effect}."}
+        return {
+            "input": {},
+            **omit(part, "output", "preliminary", "rawInput", "inputEncoding"),
+            "state": "output-error",
+            "errorText": f"The call was interrupted. The tool {effect}.",
+        }
     if _needs_approval(part):
         approval = merge(part.get("approval"), {"approved": False, "reason": "The call was not approved."})
         return {**part, "state": "output-denied", "approval": approval}

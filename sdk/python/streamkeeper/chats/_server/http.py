@@ -87,4 +87,6 @@ def _refusal_of(error: AnswerError, options: Options) -> ChatError:
         return ChatError("too_large", "The message is too large to be stored.")
     if error.code == "unavailable":
         return ChatError("unavailable", "The chat cannot be reached at the moment.")
-    return ChatError("storage_refused", "The chat's storage has refused the request. The application's log has the cause.")
+    return ChatError(
+        "storage_refused", "The chat's storage has refused the request. The application's log has the cause."
+    )

@@ -75,7 +75,14 @@ async def read_log(stream: Stream, offset: str = START) -> Log | None:
 
 async def append(tail: Life, record: Record) -> Life | None:
     """Returns the new end, or `None` if the log no longer ends at `tail`."""
-    reply = await request(tail.stream, "POST", headers={**JSON_TYPE, "if-match": tail.offset}, incarnation=tail.incarnation, body=serialize(record), accept=(412, *MISSING))
+    reply = await request(
+        tail.stream,
+        "POST",
+        headers={**JSON_TYPE, "if-match": tail.offset},
+        incarnation=tail.incarnation,
+        body=serialize(record),
+        accept=(412, *MISSING),
+    )
     return replace(tail, offset=reply.headers["stream-next-offset"]) if reply.is_success else None
 
 

@@ -10,13 +10,13 @@ from typing import Awaitable, Callable, NamedTuple
 from ..._client.stream import Life
 from ..._errors import AnswerError
 from .._errors import ChatError
-from .._records import Record, apply, is_turn, prompt_of, replay, run_of
+from .._records import Record, apply, prompt_of, replay, run_of
 from .._requests import Request
 from .._rules import decide_stop, decide_turn
 from .._types import Message
 from .address import Address
 from .log import JSON_TYPE, LAST, append, find, read_log, request, until_decided
-from .rows import write_row
+from .rows import delete_row, write_row
 from .runs import close_run, create_run, delete_run, now, read_settled, settle
 
 
@@ -30,7 +30,9 @@ class Claimed(NamedTuple):
     prompt: list[Message]
 
 
-async def claim(chat: Address, asked: Request, wait: float, admit: Callable[[Record, list[Message]], Awaitable[None]]) -> Claimed | Record:
+async def claim(
+    chat: Address, asked: Request, wait: float, admit: Callable[[Record, list[Message]], Awaitable[None]]
+) -> Claimed | Record:
     """Stores a turn, or returns `run` and `reply` of an equal one. `admit` refuses it by an exception."""
     id = secrets.token_hex(16)
     run: Life | None = None
@@ -71,6 +73,8 @@ async def claim(chat: Address, asked: Request, wait: float, admit: Callable[[Rec
         # After other errors the turn may be stored. Then its empty run is ended as interrupted.
         if run and (isinstance(error, ChatError) or error.status == 413):
             await delete_run(chat, id)
+            if (log := await read_log(chat.log, LAST)) and not log.records:
+                await delete_row(chat)
         raise
     if run and not isinstance(outcome, Claimed):
         await delete_run(chat, id)

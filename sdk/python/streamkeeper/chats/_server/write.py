@@ -26,7 +26,9 @@ _FAREWELL_SECONDS = 4.0
 """Time for the end record after the deadline of a shutdown, and for the cleanup of a cancelled function."""
 
 
-def tracked(work: Coroutine[Any, Any, T], on_error: Callable[[Exception], object] | None = None, *, is_job: bool = False) -> asyncio.Task[T]:
+def tracked(
+    work: Coroutine[Any, Any, T], on_error: Callable[[Exception], object] | None = None, *, is_job: bool = False
+) -> asyncio.Task[T]:
     """Starts a task for which `shutdown` waits."""
     task = spawn(work, on_error)
 
@@ -44,7 +46,9 @@ def turn_of(turn: Record, prompt: list[Message], body: Members) -> Turn:
     return Turn(turn["kind"], json.loads(serialize(prompt)), body)
 
 
-async def write(chat: Address, claimed: Claimed, body: Members, answer: Answer, *, is_job: bool = False) -> Ending | None:
+async def write(
+    chat: Address, claimed: Claimed, body: Members, answer: Answer, *, is_job: bool = False
+) -> Ending | None:
     """Returns the ending when that is in the log, or `None` if the run was taken or has ended."""
     model: asyncio.Task[None] | None = None
     recorder = Recorder(claimed.run.stream, lambda: model and model.cancel())

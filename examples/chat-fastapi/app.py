@@ -1,0 +1,87 @@
+"""A chat with Pydantic AI: a tool with an approval, a list of chats, and any number of tabs and workers."""
+
+import hashlib
+import json
+import logging
+import secrets
+from pathlib import Path
+from typing import Annotated, Any
+
+from fastapi import Cookie, Depends, FastAPI, HTTPException, Request, Response
+from fastapi.responses import FileResponse, PlainTextResponse
+from fastapi.staticfiles import StaticFiles
+from model import agent
+from pydantic_ai.ui.vercel_ai import VercelAIAdapter
+
+from streamkeeper import AnswerError, ResumableMiddleware
+from streamkeeper.chats import ChatError, ChatPage, Chats, Turn
+
+PAGE = Path(__file__).resolve().parents[1] / "chat-aisdk/dist"
+NO_STORE = {"cache-control": "no-store"}
+
+chats = Chats()
+app = FastAPI()
+# At SIGTERM, the running answers finish. The tabs connect to the next worker.
+app.add_middleware(ResumableMiddleware, shutdown_timeout=20)
+
+
+async def current_user(session: Annotated[str | None, Cookie()] = None) -> str:
+    """Replace this with your login. Here each browser is a user."""
+    if not session:
+        raise HTTPException(401, "Reload the page to log in.")
+    return hashlib.sha256(session.encode()).hexdigest()[:32]
+
+
+User = Annotated[str, Depends(current_user)]
+
+
+@app.get("/api/chats/{id}")
+@app.post("/api/chats/{id}")
+async def chat(request: Request, id: str, user: User) -> Any:
+    def answer(turn: Turn) -> Response:
+        body = json.dumps({"trigger": "submit-message", "id": id, "messages": turn.messages})
+        adapter = VercelAIAdapter(agent, VercelAIAdapter.build_run_input(body.encode()), sdk_version=7)
+        return adapter.streaming_response(adapter.run_stream())
+
+    return await chats.handle(request, ["users", user, id], answer)
+
+
+@app.get("/api/chats")
+async def list_chats(response: Response, user: User, after: str | None = None) -> ChatPage:
+    response.headers.update(NO_STORE)
+    return await chats.list(["users", user], after=after)
+
+
+@app.delete("/api/chats/{id}", status_code=204)
+async def delete_chat(id: str, user: User) -> None:
+    await chats.delete(["users", user, id])
+
+
+@app.delete("/api/chats/{id}/messages/{message}", status_code=204)
+async def remove_message(id: str, message: str, user: User) -> None:
+    await chats.remove(["users", user, id], message)
+
+
+@app.exception_handler(AnswerError)
+@app.exception_handler(ChatError)
+@app.exception_handler(HTTPException)
+async def report(request: Request, error: AnswerError | ChatError | HTTPException) -> Response:
+    """The page shows the text of a response that has failed."""
+    if isinstance(error, HTTPException):
+        return PlainTextResponse(error.detail, error.status_code)
+    if isinstance(error, ChatError):
+        return PlainTextResponse(str(error), error.status)
+    if error.code == "invalid_name":
+        return PlainTextResponse("A chat cannot have this id.", 400)
+    logging.error("%s", error)
+    return PlainTextResponse(f"Streamkeeper cannot be used ({error.code}). Check STREAM_URL and STREAM_AUTH.", 503)
+
+
+@app.get("/")
+async def page(session: Annotated[str | None, Cookie()] = None) -> Response:
+    response = FileResponse(PAGE / "index.html", headers=NO_STORE)
+    response.set_cookie("session", session or secrets.token_hex(16), max_age=365 * 86400, httponly=True)
+    return response
+
+
+app.mount("/", StaticFiles(directory=PAGE))

@@ -1,0 +1,169 @@
+"""The parts of chats that only Python has. tests/chats checks their behaviour from outside."""
+
+import asyncio
+import json
+import subprocess
+import sys
+
+import pytest
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+
+import streamkeeper
+from kit import HERE
+from streamkeeper import AnswerError, Answers
+from streamkeeper.chats import Chats, PlainText
+
+SCOPE = {"type": "http", "method": "POST", "path": "/", "headers": [(b"content-type", b"application/json")]}
+QUESTION = {"kind": "ask", "tab": "t", "message": {"id": "q", "role": "user", "content": "Hi"}}
+
+
+def post(**members):
+    async def receive():
+        return {"type": "http.request", "body": json.dumps({**QUESTION, **members}).encode()}
+
+    return Request(SCOPE, receive)
+
+
+async def hello(turn):
+    turn.messages[0]["content"] = "changed"
+    for piece in ("Hello ", "\ud83d", "\ude00"):
+        yield piece
+
+
+@pytest.fixture
+def errors():
+    return []
+
+
+@pytest.fixture
+def chats(server, errors):
+    return Chats(Answers(server.url, auth="", on_error=errors.append), format=PlainText())
+
+
+@pytest.fixture
+def job(chats, name):
+    jobs = []
+    assert asyncio.run(chats.handle(post(), name, enqueue=jobs.append)).status_code == 202
+    return json.loads(json.dumps(jobs[0]))
+
+
+def contents(chats, name):
+    return [message["content"] for message in asyncio.run(chats.load(name))]
+
+
+def test_a_job_that_one_process_gets_twice_is_written_once(chats, name, job, errors):
+    async def main():
+        return set(await asyncio.gather(chats.write(job, hello), chats.write(job, hello)))
+
+    assert asyncio.run(main()) == {"done", None}
+    assert (contents(chats, name), errors) == (["Hi", "Hello 😀"], [])
+
+
+@pytest.mark.parametrize("cause", ["stop", "shutdown", "cancel"])
+def test_a_silent_generator_is_cancelled_and_keeps_its_text(chats, name, job, cause):
+    async def main():
+        cleaned = asyncio.Event()
+
+        async def answer(turn):
+            try:
+                yield "one"
+                await asyncio.Future()
+            finally:
+                cleaned.set()
+
+        task = asyncio.create_task(chats.write(job, answer))
+        while len(await chats.load(name)) < 2:
+            assert not task.done()
+        if cause == "stop":
+            assert (await chats.stop(name), await task) == (True, "stopped")
+        elif cause == "shutdown":
+            assert await streamkeeper.shutdown(0) == 1
+        else:
+            task.cancel()
+        await cleaned.wait()
+        await asyncio.wait([task])
+
+    asyncio.run(main())
+    assert contents(chats, name) == ["Hi", "one"]
+
+
+@pytest.mark.parametrize("result", [None, "text", iter(["text"])])
+def test_a_result_that_is_no_stream_fails_the_answer(chats, job, errors, result):
+    assert asyncio.run(chats.write(job, lambda turn: result)) == "failed"
+    assert [error.code for error in errors] == ["not_event_stream"]
+
+
+def test_a_format_that_raises_does_not_block_the_chat(answers, name, job):
+    class Faulty(PlainText):
+        def draft(self, id, base):
+            draft = super().draft(id, base)
+            draft.push = lambda event: event["missing"]
+            return draft
+
+    chats = Chats(answers, format=Faulty())
+    assert (asyncio.run(chats.write(job, hello)), contents(chats, name)) == ("failed", ["Hi"])
+
+
+@pytest.mark.parametrize("levels", [150, 300])
+def test_an_event_that_nests_too_deeply_does_not_block_the_chat(chats, name, job, levels):
+    async def answer(turn):
+        yield json.loads("[" * levels + "]" * levels)
+
+    assert asyncio.run(chats.write(job, answer))
+    assert asyncio.run(chats.remove(name, "q"))
+
+
+def test_a_first_question_that_the_server_refuses_is_not_listed():
+    with streamkeeper.TestServer("--max-body", "64KiB") as server:
+        chats = Chats(Answers(server.url, auth=""), format=PlainText())
+        request = post(message={**QUESTION["message"], "content": "x" * 70_000})
+        assert asyncio.run(chats.handle(request, "ada/chat", hello)).status_code == 413
+        assert asyncio.run(chats.list("ada")).chats == []
+
+
+def test_a_turn_is_answered_even_if_its_request_is_cancelled(chats, name):
+    async def main():
+        def admit(turn):
+            request.cancel()
+
+        request = asyncio.create_task(chats.handle(post(), name, hello, admit=admit))
+        await asyncio.wait([request])
+        assert (request.cancelled(), await streamkeeper.shutdown(60)) == (True, 0)
+
+    asyncio.run(main())
+    assert contents(chats, name) == ["Hi", "Hello 😀"]
+
+
+def test_refused_turns_store_nothing(chats, name):
+    def admit(turn):
+        raise HTTPException(429)
+
+    with pytest.raises(HTTPException):
+        asyncio.run(chats.handle(post(), name, hello, admit=admit))
+    with pytest.raises(AnswerError, match="admit must return"):
+        asyncio.run(chats.handle(post(), name, hello, admit=lambda turn: False))
+    for members in ({"body": {"a": float("nan")}}, {"kind": []}, {"tab": "t\n"}):
+        assert asyncio.run(chats.handle(post(**members), name, hello)).status_code == 400
+    assert contents(chats, name) == []
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"answers": "url"},
+        {"format": "text"},
+        {"format": PlainText},
+        {"max_body": 0},
+        {"follow_for": 0},
+        {"queue_timeout": "1"},
+    ],
+)
+def test_a_bad_option_is_named(options):
+    with pytest.raises(AnswerError, match=next(iter(options))):
+        Chats(**options)
+
+
+def test_django_asks_and_follows(server, name):
+    # Django's settings are global, so it gets a process.
+    subprocess.run([sys.executable, "-m", "tests.apps.django_chat", server.url, name], cwd=HERE.parent, check=True)
