@@ -18,8 +18,8 @@ async def script(messages, info):
     calls = [part.tool_call_id for part in parts if part.part_kind == "tool-call"]
     results = [part.tool_call_id for part in parts if part.part_kind in ("tool-return", "retry-prompt")]
     assert calls == results, "a provider refuses calls without a result"
-    yield {0: DeltaThinkingPart("Let me ")}
-    yield {0: DeltaThinkingPart("think.", signature="s")}
+    yield {0: DeltaThinkingPart(content="Let me ")}
+    yield {0: DeltaThinkingPart(content="think.", signature="s")}
     for word in ("one ", "two ", "é😀"):
         yield word
     if parts[-1].content != "next" and len(calls) < 2:

@@ -4,11 +4,9 @@ import dataclasses
 import json
 import os
 import re
-import socket
 from functools import partial
 
 import httpx
-import uvicorn
 from starlette.applications import Starlette
 from starlette.responses import JSONResponse, Response, StreamingResponse
 from starlette.routing import Route
@@ -78,7 +76,3 @@ routes = [
     Route("/{profile}/{user}/{id}", route, methods=["GET", "POST", "PUT"]),
 ]
 app = ResumableMiddleware(Starlette(routes=routes), shutdown_timeout=2)
-listener = socket.create_server(("127.0.0.1", int(os.environ["PORT"])))
-listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-print(f"listening on http://127.0.0.1:{listener.getsockname()[1]}", flush=True)
-uvicorn.Server(uvicorn.Config(app, log_level="warning", ws="none", timeout_keep_alive=600)).run([listener])
