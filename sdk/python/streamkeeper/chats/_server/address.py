@@ -40,4 +40,8 @@ def rows_of(options: Options, owner: Name) -> Stream:
 
 
 def _parts_of(name: Name) -> Sequence[object]:
-    return name.split("/") if isinstance(name, str) else name if isinstance(name, Sequence) else [name]
+    if isinstance(name, str):
+        return name.split("/")
+    if isinstance(name, Sequence):
+        return name
+    return [name]
