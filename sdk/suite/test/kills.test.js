@@ -13,7 +13,8 @@ import { IS_LONG, SEED, newRandom } from "../kit/settings.js"
 import { LANGUAGES, startWorker } from "../setups/index.js"
 
 const KILLS = Number(process.env.STREAMKEEPER_KILLS ?? (IS_LONG ? 200 : 3))
-const [ANSWERS, PAUSE_MS] = IS_LONG ? [50, 2000] : [5, 200]
+const ANSWERS = Number(process.env.STREAMKEEPER_ANSWERS ?? (IS_LONG ? 50 : 5))
+const PAUSE_MS = IS_LONG ? 2000 : 200
 const OPTIONS = { startTimeout: 60, ...(!IS_LONG && { heartbeat: 1, deadAfter: 12 }) }
 
 class Campaign {
