@@ -73,6 +73,7 @@ const accepts = (port) =>
  * @property {(log: string) => unknown} [isReady] a further condition
  * @property {NodeJS.ProcessEnv} [env]
  * @property {string} [cwd]
+ * @property {boolean} [hasChildren] it gets a session of its own, so that a kill reaches them
  * @property {number} [core] the only processor core that the program may use
  */
 
@@ -96,11 +97,11 @@ export class Program {
   }
 
   async start() {
-    const { cwd, isReady = () => true } = this.options
+    const { cwd, hasChildren: detached, isReady = () => true } = this.options
     // The caller's own server and proxy must not be used.
     const inherited = Object.entries(process.env).filter(([name]) => !/^(STREAM|NODE_TEST)|_proxy$/i.test(name))
     const env = { ...Object.fromEntries(inherited), ...this.options.env }
-    const child = spawn(this.command[0], this.command.slice(1), { env, cwd, detached: true, stdio: ["ignore", "pipe", "pipe"] })
+    const child = spawn(this.command[0], this.command.slice(1), { env, cwd, detached, stdio: ["ignore", "pipe", "pipe"] })
     this.pid = child.pid ?? 0
     this.log = ""
     running.add(this)
@@ -121,7 +122,7 @@ export class Program {
 
   /** The memory of the program and its children. */
   residentMiB() {
-    const lines = execFileSync("ps", ["-o", "rss=", "--sid", `${this.pid}`], { encoding: "utf8" }).split("\n")
+    const lines = execFileSync("ps", ["-o", "rss=", `--pid=${this.pid}`, `--sid=${this.pid}`], { encoding: "utf8" }).split("\n")
     return lines.reduce((sum, kib) => sum + Number(kib) / 1024, 0)
   }
 
@@ -133,7 +134,7 @@ export class Program {
   /** Sends SIGKILL to the program and its children. */
   kill() {
     try {
-      if (this.isRunning && this.pid) process.kill(-this.pid, "SIGKILL")
+      if (this.isRunning && this.pid) process.kill(this.options.hasChildren ? -this.pid : this.pid, "SIGKILL")
     } catch (error) {
       if (/** @type {NodeJS.ErrnoException} */ (error).code !== "ESRCH") throw error
     }

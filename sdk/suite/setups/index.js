@@ -50,5 +50,5 @@ export async function startWorker(name, server, options, more) {
     launch.program,
     ...launch.args.replace("PORT", env.PORT).replace("DRAIN_SECONDS", env.DRAIN_SECONDS).split(" "),
   ]
-  return new Program(command, { port, env, isReady, cwd: launch.cwd }).start()
+  return new Program(command, { port, env, isReady, cwd: launch.cwd, hasChildren: true }).start()
 }
