@@ -22,8 +22,8 @@ function positionOf(request) {
 
 /** Whether a response can be kept. @param {Response} response */
 function isAnswer({ status, body, headers }) {
-  const type = headers.get("content-type")
-  return Boolean(body && (status === 200 ? kindOf(type) : status === 201 && isEventStream(type)))
+  const kind = kindOf(headers.get("content-type"))
+  return Boolean(body && kind && (status === 200 || (status === 201 && kind !== "text")))
 }
 
 /** Returns a refusal for the client, and throws for a success that cannot be kept. @param {Response} response */

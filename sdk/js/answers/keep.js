@@ -136,11 +136,11 @@ class Question {
     const stream = this.#marker ? { ...this.#stream, retryMs: this.#settings.retryMs } : this.#stream
     if (this.#previous?.page.isClosed) await this.#previous.life.retrying(stream.retryMs).delete()
     this.#previous = undefined
-    const life = await replace(stream, this.#shape, async (old) => {
-      expectAnswer(old)
-      const stored = old.isClosed ? undefined : await open(stream, this.#settings)
-      if (stored && stored.note?.writer !== this.#note.writer) await halt(stored, "replaced")
+    const life = await replace(stream, this.#shape, (old) => this.#endPrevious(old)).catch((error) => {
+      if (!this.#marker || error.code !== "replaced") throw error
+      this.#recording.end("replaced")
     })
+    if (!life) return false
     const [hasBegun, isStopped] = await Promise.all([this.#begin(life), this.#marker?.remove()])
     if (!hasBegun) this.#recording.abortModel("replaced")
     // The previous answer may have saved after this question.
@@ -151,6 +151,15 @@ class Question {
     })
     if (isStopped) this.#recording.end("stopped")
     return hasBegun
+  }
+
+  /** Ends the answer that has the name, unless it belongs to a newer question. @param {import("../client/lives.js").Life} old */
+  async #endPrevious(old) {
+    expectAnswer(old)
+    const stored = old.isClosed ? undefined : await open(old.stream, this.#settings)
+    if (stored?.note?.writer === this.#note.writer) return
+    if (await this.#marker?.yieldsTo(stored?.life ?? old)) throw new AnswerError("replaced", `${old.stream.url} has a newer answer`)
+    if (stored) await halt(stored, "replaced")
   }
 
   /** @param {Answer} answer */

@@ -91,6 +91,12 @@ class Marker {
     return marker && (await outcomeOf(marker)) === "stopped" ? "stopped" : undefined
   }
 
+  /** Whether this answer belongs to a newer question. @param {Life} answer */
+  async yieldsTo({ id }) {
+    if (!id || id === this.#previous.id) return false
+    return (await openMarker(this.#previous.stream))?.note?.writer !== this.#writer
+  }
+
   /** Resolves when the question has an ending, or the marker is removed. */
   watch() {
     const { signal } = this.#removed

@@ -78,7 +78,7 @@ class Presenter {
     if (++this.#count <= this.#seen) return ""
     if (this.#exactKind) return unwrap(block)
     const id = hasId(block) ? "" : `id: ${eventId(this.#id, this.#count)}\n`
-    return this.#isIdFirst ? `${id}${block}\n` : `${block}${id}\n`
+    return this.#isIdFirst || this.format === "ag-ui" ? `${id}${block}\n` : `${block}${id}\n`
   }
 }
 

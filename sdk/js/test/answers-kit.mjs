@@ -45,17 +45,18 @@ export async function ask({ keep }, { name = randomUUID(), type, ...options } = 
 
 /** `intercept(request, response)` returns true if it has responded, or "lose" to drop the server's response. */
 export async function proxy(context, server, intercept = () => false) {
-  const front = { requests: [], intercept }
+  const front = { requests: [], intercept, hiddenHeaders: [] }
   const listener = createServer(async (incoming, outgoing) => {
     const { method, url, headers } = incoming
     const body = await buffer(incoming).catch(() => "")
     const noted = { method, url, headers, body: String(body), isBatch: url.endsWith("/__ds/batch") }
     front.requests.push(noted)
-    const verdict = front.intercept(noted, outgoing)
+    const verdict = await front.intercept(noted, outgoing)
     if (verdict && verdict !== "lose") return
     const broken = () => outgoing.destroy()
     const forwarded = request(server.url + url, { method, headers }, (reply) => {
       if (verdict) return broken()
+      for (const name of front.hiddenHeaders) delete reply.headers[name]
       reply.on("error", broken).pipe(outgoing.writeHead(reply.statusCode, reply.headers))
     })
     forwarded.on("error", broken).end(body)

@@ -111,3 +111,8 @@ test("a server of Node.js passes its request and its response", async (context) 
   await other.stop(answer.name)
   await assert.rejects((await get(answer.name)).text())
 })
+
+test("NDJSON with the status 201 is kept", async () => {
+  const first = await exact.keep("created", new Response("1\n", { status: 201, headers: { "Content-Type": TYPES[1] } }))
+  assert.deepEqual([first.status, await first.text(), await (await other.resume("created")).text()], [201, "1\n", "1\n"])
+})

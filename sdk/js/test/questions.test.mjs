@@ -143,3 +143,26 @@ test("the body of a fetched response survives a garbage collection while the nam
   const [name, provider] = [await answered(), `${server.url}/v1/stream/${await answered()}`]
   assert.deepEqual(await data(worker(front).keep(name, async () => typed((await fetch(provider)).body))), ["old"])
 })
+
+test("an answer that begins on a server without incarnations saves after its upgrade", async (context) => {
+  const front = await proxy(context, server)
+  front.hiddenHeaders = ["stream-incarnation", "stream-batch-name"]
+  const writer = worker(front)
+  const answer = await ask(writer)
+  await answer.save(["question"])
+  front.hiddenHeaders = []
+  await answer.save(["question", "answer"])
+  await answer.finish()
+  assert.deepEqual([await one.load(answer.name), writer.errors], [["question", "answer"], []])
+})
+
+test("a question that is overtaken while it takes the name leaves the newer answer", async (context) => {
+  const name = await answered()
+  let newer
+  const front = await proxy(context, server, async ({ method }) => {
+    if (method === "DELETE") await (newer ??= data(other.keep(name, () => typed("data: newer\n\n"))))
+  })
+  const slow = worker(front)
+  assert.match(await (await slow.keep(name, () => typed("data: slow\n\n"))).text(), /streamkeeper replaced/)
+  assert.deepEqual([await data(one.resume(name)), slow.errors], [["newer"], []])
+})
