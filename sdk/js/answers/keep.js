@@ -120,8 +120,16 @@ class Question {
       const outcome = await outcomeOf(stored)
       const hasKey = this.#note.key && stored.note?.key === this.#note.key
       if (outcome && !(hasKey && ["done", "stopped"].includes(outcome))) return undefined
+      if (!this.#marker && !(await this.#isSettled(stored))) return "repeated"
     }
     return respondTyped(stored, this.#settings, seen)
+  }
+
+  /** Whether an answer can be joined: `#claim` of another request may be about to delete it. @param {Stored} stored */
+  async #isSettled({ life }) {
+    if (this.#isSame(await openMarker(this.#stream))) return false
+    const current = await find(this.#stream)
+    return Boolean(current && (current.id ?? life.id) === life.id)
   }
 
   /** @param {import("../client/lives.js").Life} life */
@@ -158,7 +166,8 @@ class Question {
     expectAnswer(old)
     const stored = old.isClosed ? undefined : await open(old.stream, this.#settings)
     if (stored?.note?.writer === this.#note.writer) return
-    if (await this.#marker?.yieldsTo(stored?.life ?? old)) throw new AnswerError("replaced", `${old.stream.url} has a newer answer`)
+    if (await this.#marker?.yieldsTo(stored?.life ?? old))
+      throw new AnswerError("replaced", `${old.stream.url} has a newer answer`)
     if (stored) await halt(stored, "replaced")
   }
 

@@ -166,3 +166,14 @@ test("a question that is overtaken while it takes the name leaves the newer answ
   assert.match(await (await slow.keep(name, () => typed("data: slow\n\n"))).text(), /streamkeeper replaced/)
   assert.deepEqual([await data(one.resume(name)), slow.errors], [["newer"], []])
 })
+
+test("a question does not join the stream that its twin has for a moment while the first one takes the name", async () => {
+  const name = await answered()
+  const first = await waiting(name, { key: "k" })
+  const [url, headers] = [`${server.url}/v1/stream/${name}`, { "Content-Type": "text/event-stream" }]
+  await fetch(url, { method: "DELETE" })
+  await fetch(url, { method: "PUT", headers, body: ': streamkeeper note {"writer":"twin","key":"k"}\n\n' })
+  const repeated = other.keep(name, never, { key: "k" })
+  first.respond(typed("data: 1\n\n"))
+  assert.deepEqual([await data(first.response), await data(repeated)], [["1"], ["1"]])
+})
