@@ -155,7 +155,8 @@ class Answers:
 
     async def status(self, name: Name) -> Status | None:
         """Returns `running`, `done` or the code of the last event; `None` if there is no answer."""
-        answer = await _stored.open_newest(self._stream(name))
+        stream = self._stream(name)
+        answer = await _stored.open_marker(stream) or await _stored.Stored.open(stream)
         return await answer.reason() or "running" if answer else None
 
     async def delete(self, name: Name) -> None:

@@ -45,8 +45,7 @@ class Question:
 
     async def repeats(self, answer: Stored) -> bool:
         """Whether this question asks for an answer that exists."""
-        # The application's own ids may be the same in each answer, so only added ones count.
-        if self.last_event_id and self.last_event_id.partition(":")[0] == answer.life.incarnation:
+        if answer.has_added(self.last_event_id):
             return True
         if self.key and self.key == answer.note.get("key"):
             return await answer.reason() not in ("failed", "interrupted")
@@ -66,7 +65,7 @@ class Claim(Recorder):
 
     async def take(self, content_type: str) -> None:
         """Begins the answer in place of the previous one."""
-        await self.begin(await self._replace())
+        await self._replace()
         self.track(is_job=True)
         try:
             await self.declare(content_type)
@@ -74,19 +73,21 @@ class Claim(Recorder):
             self._end("interrupted")
             raise
 
-    async def ask(self) -> bool:
-        """Begins the answer, or announces it if the name has one. False if the question joins an answer instead."""
+    async def ask(self) -> Stored | None:
+        """Begins the answer, or announces it if the name has one. Returns the answer that it joins instead."""
         for _ in range(_MAX_ROUNDS):
-            found = await self._create()
+            found = await self._create(self.stream)
             if isinstance(found, Life):
                 if not await self._begin_unless_pending(found):
                     continue
             elif found and await self._question.repeats(found):
-                return False
+                if not await self._is_settled(found):
+                    continue
+                return found
             elif not await self._announce(found.life if found else None):
                 continue
             self.track()
-            return True
+            return None
         raise self._contested()
 
     async def accept(self, content_type: str) -> None:
@@ -141,9 +142,9 @@ class Claim(Recorder):
             if marker and not self._takeover:
                 await marker.delete()
 
-    async def _create(self) -> Life | Stored | None:
+    async def _create(self, stream: Stream) -> Life | Stored | None:
         """Creates the answer's stream, or returns the one that is in the way."""
-        stream, options, question = self.stream, self.stream.options, self._question
+        options, question = stream.options, self._question
         has_note = question.key or question.join or self._hook_seconds
         body = note_block(writer=self.id, key=question.key, hook=self._hook_seconds) if has_note else b""
         if life := await stream.create(CONTENT_TYPE, options.ttl, body):
@@ -155,12 +156,16 @@ class Claim(Recorder):
         now = await stream.find(options.start_timeout)
         return replace(found.life, route=now.route) if now and found.first.data == body else found
 
-    async def _replace(self) -> Life:
+    async def _replace(self) -> bool:
+        """Begins the answer in place of the one that has the name. False if that belongs to a later question."""
         for _ in range(_MAX_ROUNDS):
-            found = await self._create()
+            found = await self._create(self.stream.patient() if self._marker else self.stream)
             if isinstance(found, Life):
-                return found
+                await self.begin(replace(found, stream=self.stream))
+                return True
             if found:
+                if self._marker and await self._marker.yields_to(found.life):
+                    return False
                 await found.end("replaced")
                 await found.life.delete()
         raise self._contested()
@@ -184,6 +189,14 @@ class Claim(Recorder):
         await open_newest(self.stream)
         return False
 
+    async def _is_settled(self, answer: Stored) -> bool:
+        """Whether an answer can be joined: `_begin_unless_pending` of another request may be about to delete it."""
+        if answer.has_added(self._question.last_event_id):
+            return True
+        if (pending := await open_marker(self.stream)) and await self._question.repeats(pending):
+            await open_newest(self.stream)
+        return await answer.life.exists(self.stream.options.start_timeout)
+
     async def _announce(self, previous: Life | None) -> bool:
         """Sets the marker. False if the question has to look at the name again."""
         question = self._question
@@ -193,8 +206,7 @@ class Claim(Recorder):
         except AnswerError as error:
             if not is_marker_refused(error):
                 raise
-            await self.begin(await self._replace())
-            return True
+            return await self._replace()
         if other:
             await (open_newest(self.stream) if await question.repeats(other) else other.life.delete())
             return False
@@ -218,7 +230,8 @@ class Claim(Recorder):
                 if await marker.look() == "replaced":
                     return "replaced"
                 marker.unwatch()
-                await self.begin(await self._replace())
+                if not await self._replace():
+                    return "replaced"
                 ending = await marker.look()
             finally:
                 await marker.delete()

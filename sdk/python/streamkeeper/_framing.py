@@ -30,7 +30,7 @@ END_REQUEST = b": streamkeeper ending "
 
 _EXACT = b": streamkeeper exact "
 _WRAPPED = b"event: streamkeeper\ndata: "
-_LINE_TYPES = ("application/x-ndjson", "application/ndjson", "application/jsonl", "application/x-jsonlines")
+_LINE_TYPES = [f"application/{prefix}{name}" for prefix in ("", "x-") for name in ("ndjson", "jsonl", "jsonlines")]
 _BOUNDARIES = {"events": re.compile(rb"(?:\r\n|\r(?!\n)|\n){2}"), "lines": re.compile(rb"\n")}
 
 
@@ -44,11 +44,12 @@ def kind_of(content_type: str) -> Kind | None:
 
 def is_cut(rest: bytes) -> bool:
     """Whether a body of events that ends with these bytes ends inside its data."""
-    line = re.split(rb"[\r\n]", rest)[-1]
-    if not line.startswith(b"data:") or line[5:].strip() == b"[DONE]":
+    lines = rest.split(b"\n")
+    data = b"\n".join(line[5:] for line in lines if line.startswith(b"data:"))
+    if not lines[-1] or not b"data:".startswith(lines[-1][:5]) or data.strip() == b"[DONE]":
         return False
     try:
-        return not isinstance(json.loads(line[5:]), (dict, list))
+        return not isinstance(json.loads(data), (dict, list))
     except (ValueError, RecursionError):
         return True
 
@@ -154,6 +155,9 @@ class Rendering:
         self._count += 1
         if (b"\nid" in block or block.startswith(b"id")) and event_id(block) is not None:
             return block
+        if self.format == "ag-ui":
+            # The client of TanStack AI gives an id to the data after it, and would get one event twice when it joins.
+            return b"%b%d\n%b" % (self._id, self._count, block)
         return b"%b%b%d\n\n" % (block[:-1], self._id, self._count)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import math
 from contextlib import suppress
+from dataclasses import replace
 from typing import Callable
 
 from ._client.stream import Life, Stream
@@ -26,7 +27,7 @@ class Marker:
     def __init__(self, answer: Stream, previous: Life | None, writer: str, key: str | None) -> None:
         self.previous = previous
         self.ending: Ending | None = None
-        self._answer = answer
+        self._answer = answer.patient()
         self._stream = marker_of(answer)
         self._writer = writer
         self._note = note_block(writer=writer, key=key)
@@ -48,17 +49,23 @@ class Marker:
 
     async def look(self) -> Ending | None:
         """The ending that the question has got so far."""
-        found = await Stored.open(self._stream)
+        found = await Stored.open(marker_of(self._answer))
         if found and found.first.closed:
             self.ending = "stopped"
         elif not self._is_mine(found) and self._is_watched:
             # A later question counts only when it is accepted.
-            now = await self._answer.find(self._stream.options.start_timeout)
+            now = await self._answer.find(self._answer.options.start_timeout)
             if now and now.incarnation != (self.previous and self.previous.incarnation):
                 self.ending = "replaced"
             elif not found:
                 await self.create()
         return self.ending
+
+    async def yields_to(self, answer: Life) -> bool:
+        """Whether this answer belongs to a later question."""
+        if self.previous and answer.incarnation == self.previous.incarnation:
+            return False
+        return not self._is_mine(await Stored.open(marker_of(self._answer)))
 
     def unwatch(self) -> None:
         """From now on the name may change by this question itself, so `look` finds only stops."""
@@ -85,5 +92,5 @@ class Marker:
     def _is_mine(self, found: Stored | None) -> bool:
         if not found or found.note.get("writer") != self._writer:
             return False
-        self._life = found.life
+        self._life = replace(found.life, stream=self._stream)
         return True

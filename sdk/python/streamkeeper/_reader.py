@@ -25,11 +25,20 @@ LIVE_HEADERS = {"cache-control": "no-cache, no-transform", "x-accel-buffering": 
 async def open_reader(
     stream: Stream, last_event_id: str | None, starting_after: str | None, skip_finished: bool = False
 ) -> Reader | None:
+    """A reader of the newest answer. A client that has a part of the present one does not wait for the next."""
+    stored = await Stored.open(stream) if last_event_id else None
+    if not (stored and stored.has_added(last_event_id)):
+        stored = await open_newest(stream)
+    return await reader_of(stored, last_event_id, starting_after, skip_finished)
+
+
+async def reader_of(
+    stored: Stored | None, last_event_id: str | None, starting_after: str | None = None, skip_finished: bool = False
+) -> Reader | None:
     """A reader after the given event, or at the start if no stored event matches. `None` if there is nothing."""
-    stored = await open_newest(stream)
-    if stored and stream.options.exact:
+    if stored and stored.life.stream.options.exact:
         stored = await _typed(stored)
-    if stored is None or (skip_finished and await stored.reason() == "done"):
+    if stored is None:
         return None
 
     def is_last_seen(piece: bytes) -> bool:
@@ -42,7 +51,7 @@ async def open_reader(
         reader = Reader(stored.life, stored.first)
         if reader.rendering.kind == "events" and await reader.skip_through(is_last_seen):
             return None if reader.is_at_end else reader
-    return Reader(stored.life, stored.first)
+    return None if skip_finished and await stored.reason() == "done" else Reader(stored.life, stored.first)
 
 
 async def _typed(stored: Stored) -> Stored | None:

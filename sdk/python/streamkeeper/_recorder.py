@@ -101,8 +101,7 @@ class Recorder:
 
     async def close_body(self) -> None:
         """Ends the answer at the end of a response's body, which may be a model's response that was cut."""
-        holds_events = not self.exact_type or kind_of(self.exact_type) == "events"
-        if not self._ending and holds_events and is_cut(bytes(self._splitter.rest)):
+        if not self._ending and not self.exact_type and is_cut(bytes(self._splitter.rest)):
             message = f"{self.stream.url}: the response ends inside an event. End each event with a blank line"
             self.error = AnswerError("not_event_stream", message)
         await self.close("failed" if self.error else None)

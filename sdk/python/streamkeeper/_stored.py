@@ -39,6 +39,10 @@ class Stored:
             raise AnswerError("not_event_stream", f"{stream.url} is not an answer: its type is {page.content_type}")
         return page and cls(stream, page)
 
+    def has_added(self, event_id: str | None) -> bool:
+        """Whether this answer has given an event this id. The application's own ids may be the same in each answer."""
+        return event_id is not None and event_id.partition(":")[0] == self.life.incarnation
+
     async def end(self, ending: Ending) -> bool:
         """Closes the answer with its last event. Returns whether it was still running."""
         if self.first.closed:
@@ -111,9 +115,12 @@ async def why_gone(life: Life) -> Ending:
 
 async def text_of(life: Life) -> str:
     """All that the application has written to this answer."""
-    rendering, pieces = Rendering("plain", None, True, False), []
+    splitter, rendering, pieces = Splitter(), Rendering("plain", None, True, False), []
     async for page in life.stream.pages(life.offset):
-        pieces += rendering.feed(page.data)
+        for block in splitter.feed(page.data):
+            shown = rendering.feed(block)
+            if not rendering.ending:
+                pieces += shown
         if page.up_to_date:
             break
     else:

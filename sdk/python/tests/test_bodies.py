@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from kit import SEED, until
+from kit import SEED, fetch, until
 from site_kit import events, silent_after
 
 BODIES = {
@@ -71,3 +71,17 @@ def test_harmless_responses_are_kept_and_resumed_with_a_charset(site, status, en
     first, again = site.ask(response).end(), site.resume().end()
     assert (first.status, first.raw) == (status, again.raw)
     assert again.response.headers["content-type"] == "text/event-stream; charset=utf-8"
+
+
+@pytest.mark.parametrize(("body", "exact"), [(b'data: {\ndata: "a":1}', False), (b"data: END", True)])
+def test_json_in_several_lines_and_an_exact_body_need_no_line_end(site, body, exact):
+    assert (body in site.ask(events([body]), exact=exact).end().raw, site.errors) == (True, [])
+
+
+def test_the_text_for_a_hook_lacks_a_last_event_that_another_client_has_stored(site):
+    texts = []
+    site.ask(events(silent_after("data: 1\n\n")), on_end=lambda end: texts.append(end.sync_text())).has(b"data: 1")
+    headers = {"content-type": "text/event-stream", "stream-closed": "true"}
+    fetch(site.answers.url(site.name), "POST", headers, b": streamkeeper stopped\ndata: {}\n\ndata: [DONE]\n\n")
+    until(lambda: texts, "the hook")
+    assert texts == ["data: 1\n\n"]

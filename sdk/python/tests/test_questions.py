@@ -136,3 +136,57 @@ def test_a_chat_with_ids_and_models_can_be_deleted_and_a_late_save_is_reported(s
     answer.save(["late"])
     assert (answers.sync_status([7, id]), fetch(answers.url([7, id, "history"]))[0]) == (None, 404)
     assert "not saved" in str(site.errors)
+
+
+def test_skip_finished_gives_a_client_the_rest_of_its_answer(site):
+    first, _ = re.findall(r"id: (.*)", site.ask(events([OLD, "data: rest\n\n"])).end().raw.decode())
+    assert site.resume("?skip_finished=true", {"Last-Event-ID": first}).end().raw.startswith(b"data: rest\n")
+
+
+def test_a_pending_question_does_not_take_the_clients_of_the_previous_answer(site):
+    first, _ = re.findall(r"id: (.*)", site.ask(events([OLD, "data: rest\n\n"]), key="old").end().raw.decode())
+    seen, bodies = {"Last-Event-ID": first}, []
+
+    def reconnect():
+        tabs = [site.resume(headers=seen), site.ask(events([]), seen), site.ask(events([]), key="old")]
+        return [re.findall(r"data: (.*)", tab.end().raw.decode()) for tab in tabs]
+
+    async def pending(run):
+        bodies.extend(await asyncio.wait_for(asyncio.to_thread(reconnect), 40))
+        return events([NEW])
+
+    site.ask(pending).end()
+    assert bodies == [["rest"], ["rest"], ["old", "rest"]]
+
+
+def test_the_status_of_a_pending_question_is_running(site):
+    async def pending(run):
+        return events([f"data: {await asyncio.wait_for(site.answers.status(site.name), 30)}\n\n"])
+
+    for _ in range(2):
+        assert b"data: running" in site.ask(pending).end().raw
+
+
+def test_a_pending_question_waits_for_the_server_as_long_as_a_running_answer(server):
+    outage = []
+
+    async def pending(run):
+        outage.extend([503] * 3)
+        return events([NEW])
+
+    with Gateway(server.url, lambda _: outage.pop() if outage else None) as gateway, Site(gateway.url) as site:
+        site.configure(start_timeout=0)
+        site.ask(events([OLD])).end()
+        assert (b"data: new" in site.ask(pending).end().raw, site.errors) == (True, [])
+
+
+def test_a_question_that_is_overtaken_while_it_takes_the_name_leaves_the_newer_answer(server, site):
+    def overtake(request):
+        if request.method == "DELETE" and ".next" not in request.path and b"old" in site.stored:
+            site.ask(events([NEW])).end()
+
+    site.ask(events([OLD])).end()
+    with Gateway(server.url, overtake) as gateway, Site(gateway.url) as slow:
+        slow.name = site.name
+        assert b"streamkeeper replaced" in slow.ask(events(["data: slow\n\n"])).end().raw
+    assert (b"data: new" in site.stored, slow.errors) == (True, [])

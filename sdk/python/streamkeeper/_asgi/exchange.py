@@ -18,7 +18,7 @@ from .._errors import AnswerError
 from .._events import Ending
 from .._framing import kind_of
 from .._interrupt import Interrupt
-from .._reader import LIVE_HEADERS, Reader, open_reader
+from .._reader import LIVE_HEADERS, Reader, reader_of
 from .._tasks import spawn
 from .inbox import Inbox, Message, Receive, Scope, Send
 from .sources import Sources
@@ -120,12 +120,12 @@ class Exchange:
         await self._inbox.hide(self._end_relay)
         claim = Claim(question, self._abort)
         try:
-            is_new = await claim.ask()
-            reader = None if is_new else await open_reader(question.stream, question.last_event_id, None)
+            joined = await claim.ask()
+            reader = await reader_of(joined, question.last_event_id)
         except BaseException:
             self._inbox.reveal()
             raise
-        if not is_new:
+        if joined:
             await self._join(reader)
         self._claim = claim
         # After the answer, its client still needs the last event, and background tasks may save it.

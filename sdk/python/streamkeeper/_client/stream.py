@@ -6,7 +6,7 @@ import asyncio
 import http.client
 import time
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import AsyncIterator, Collection, Mapping, NamedTuple
 from urllib.parse import unquote, urlencode
 
@@ -48,6 +48,10 @@ class Stream:
     def below(self, path: str) -> Stream:
         """The stream whose name continues this one's."""
         return Stream(self.options, f"{self.url}/{path}")
+
+    def patient(self) -> Stream:
+        """The same stream for an answer whose model runs: all its requests wait for `retry_timeout`."""
+        return Stream(replace(self.options, start_timeout=self.options.retry_timeout), self.url)
 
     async def request(
         self,

@@ -6,7 +6,7 @@ import threading
 from typing import AsyncGenerator, Callable, Iterable, Iterator, Union
 
 from .._errors import AnswerError
-from .._reader import Reader, open_reader
+from .._reader import Reader, reader_of
 from .._tasks import spawn
 from .._writer import as_bytes
 from .loop import background, call
@@ -28,9 +28,9 @@ class Keeper(SyncRun):
         self._is_responding = threading.Event()
         pieces = () if callable(source) else source
         try:
-            if not call(claim.ask()):
+            if joined := call(claim.ask()):
                 _close(pieces)
-                return call(open_reader(question.stream, question.last_event_id, None))
+                return call(reader_of(joined, question.last_event_id))
             self._serve_hook()
             pieces = self._ask_model(source)
             call(claim.accept(content_type))
