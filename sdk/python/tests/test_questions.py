@@ -106,7 +106,8 @@ def test_repeated_questions_call_the_model_once(site, options, has_previous):
     with ThreadPoolExecutor(6) as pool:
         tabs = list(pool.map(lambda _: site.ask(model, **options).has(b"new"), range(6)))
     site.stop()
-    assert (len(calls), len({bytes(tab.end().raw) for tab in tabs}), site.errors) == (1, 1, [])
+    bodies = {bytes(tab.end().raw).replace(b": heartbeat\n", b"") for tab in tabs}
+    assert (len(calls), len(bodies), site.errors) == (1, 1, [])
 
 
 def test_a_key_joins_a_finished_answer_but_not_a_failed_one(site):
