@@ -5,7 +5,7 @@
 const { endingOf } = require("../../answers/blocks.js")
 const { Splitter } = require("../../answers/events.js")
 const { CONTENT_TYPE, end } = require("../../answers/stored.js")
-const { hasStatus } = require("../../client/error.js")
+const { AnswerError } = require("../../client/error.js")
 const { GONE, create, find } = require("../../client/lives.js")
 const { request } = require("../../client/request.js")
 const { isTurn } = require("../records.js")
@@ -92,14 +92,19 @@ async function inspectRun(chat, turn) {
  * @param {RunText} [text] none if the run is deleted
  */
 async function appendEnd(chat, tail, turn, text) {
-  let record = decideEnd(chat.format, turn, text?.events ?? [], text?.how ?? "lost")
-  const stored = await append(tail, record).catch((error) => {
-    if (!hasStatus(error, 413)) throw error
-    // Without an end, the chat would be busy for ever.
+  let record, stored
+  try {
+    record = decideEnd(chat.format, turn, text?.events ?? [], text?.how ?? "lost")
+    stored = await append(tail, record)
+  } catch (error) {
+    const status = error instanceof AnswerError ? error.status : 400
+    if (status !== 400 && status !== 413) throw error
+    // The server or the format cannot take these events. Without an end, the chat would be busy for ever.
     chat.answers.onError(error)
-    record = { ...decideEnd(chat.format, turn, [], "failed"), error: "The answer is too large to be stored." }
-    return append(tail, record)
-  })
+    const reason = status === 413 ? "The answer is too large to be stored." : "The answer cannot be stored."
+    record = { ...decideEnd(chat.format, turn, [], "failed"), error: reason }
+    stored = await append(tail, record)
+  }
   if (stored) setTimeout(expire, EXPIRY_MS, chat, turn.run).unref?.()
   return { how: record.how, isAppended: stored !== undefined }
 }

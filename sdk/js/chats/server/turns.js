@@ -7,8 +7,9 @@ const { find, uniqueId } = require("../../client/lives.js")
 const { ChatError } = require("../error.js")
 const { apply, isTurn, promptOf, replay, runOf } = require("../records.js")
 const { decideStop, decideTurn } = require("../rules.js")
-const { writeRow } = require("./list.js")
+const { deleteRow, writeRow } = require("./list.js")
 const { append, createLog, readLast, untilDecided } = require("./log.js")
+const { invalidOption } = require("./options.js")
 const { closeRun, createRun, deleteRun, readSettled, settle } = require("./runs.js")
 
 /** @typedef {import("./options.js").Address} Address */
@@ -50,7 +51,10 @@ async function claim(chat, request, wait, admit) {
     apply(messages, turn)
     const prompt = promptOf(messages, turn)
     const refusal = await admit?.({ kind: turn.kind, messages: structuredClone(prompt), body: request.body })
-    if (refusal) return { refusal }
+    // Frameworks replace the class `Response`, so `instanceof` would refuse some responses.
+    if (refusal && typeof refusal.status === "number" && refusal.headers) return { refusal }
+    if (refusal !== undefined && refusal !== null)
+      throw invalidOption("`admit` returns a Response to refuse a turn, or nothing to accept it")
     admit = undefined
     if (!log) return void (await createLog(chat.log))
 
@@ -68,7 +72,10 @@ async function claim(chat, request, wait, admit) {
     return outcome
   } catch (error) {
     // After other errors the turn may be stored. Then its empty run is ended as interrupted.
-    if (life && (error instanceof ChatError || hasStatus(error, 413))) await deleteRun(chat, run)
+    if (life && (error instanceof ChatError || hasStatus(error, 413))) {
+      await deleteRun(chat, run)
+      if ((await readLast(chat.log))?.records.length === 0) await deleteRow(chat)
+    }
     throw error
   }
 }

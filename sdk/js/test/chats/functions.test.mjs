@@ -9,7 +9,7 @@ import { connectChat } from "../../chats/client.js"
 import { createChats, plainText, shutdown } from "../../chats/index.js"
 import { Program, eventually } from "../kit.mjs"
 
-const server = await Program.server().start()
+const server = await Program.server("--max-body", "1MiB").start()
 after(() => Program.endAll())
 const url = `${new URL(server.url).origin}/v1/stream`
 const never = () => new Promise(() => {})
@@ -81,16 +81,55 @@ test("a shutdown counts a run once, and `waitUntil` gets its end", async (t) => 
 
 test("`load` ends a run that has been silent for a long time, without a follower", async (t) => {
   const { handle, load } = createChats({ url, format: plainText })
-  const body = { kind: "ask", tab: "t", message: { id: "q", role: "user", content: "Hi" } }
   const headers = { "Content-Type": "text/event-stream" }
   const enqueue = ({ run }) => fetch(`${url}/old/runs/${run}`, { method: "POST", headers, body: 'data: "a"\n\n' })
   // Express and Fastify have parsed the body.
-  await handle("old", { method: "POST", headers: { "content-type": "application/json" }, body }, { enqueue })
+  await handle("old", question("q"), { enqueue })
   const ending = async () => (await (await fetch(`${url}/old/history`)).json()).at(-1).how
   assert.deepEqual([(await load("old"))[1].content, await ending()], ["a", undefined])
   const now = Date.now
   t.mock.method(Date, "now", () => now() + 200_000)
   assert.deepEqual([(await load("old"))[1].content, await ending()], ["a", "interrupted"])
+})
+
+function question(id, text = "Hi") {
+  const message = { id, role: "user", content: text, parts: [{ type: "text", text }] }
+  return { method: "POST", headers: { "content-type": "application/json" }, body: { kind: "ask", tab: "t", message } }
+}
+
+const throwing = { ...plainText, draft: (...given) => ({ ...plainText.draft(...given), push: () => assert.fail("mine") }) }
+
+for (const [title, options, event] of [
+  ["the server", {}, { type: "data-deep", data: JSON.parse("[".repeat(150) + "]".repeat(150)) }],
+  ["the format", { format: throwing }, "a"],
+]) {
+  test(`an answer that ${title} cannot take fails, and the chat goes on`, async () => {
+    const [name, jobs, errors] = [`ada/${count++}`, [], []]
+    const { handle, write, load } = createChats({ url, onError: (error) => errors.push(error), ...options })
+    const enqueue = (job) => jobs.push(job)
+    await handle(name, question("q"), { enqueue })
+    assert.equal(await write(jobs[0], () => ReadableStream.from([event])), "failed")
+    assert.deepEqual([(await load(name)).length, errors.length], [1, 1])
+    assert.equal((await handle(name, question("next"), { enqueue })).status, 202)
+  })
+}
+
+test("`admit` returns a response or nothing", async () => {
+  const { handle, load } = createChats({ url })
+  const ask = (result) => handle("admitted", question("q"), { enqueue() {}, admit: async () => result })
+  for (const result of [false, true, 0, "no", { status: 429 }]) await assert.rejects(ask(result), { code: "invalid_option" })
+  assert.deepEqual([(await ask(new Response("", { status: 429 }))).status, await load("admitted")], [429, []])
+  assert.equal((await ask(null)).status, 202)
+})
+
+test("a question that the server refuses neither adds a chat to the list nor removes one", async () => {
+  const { handle, list, stop } = createChats({ url, onError() {} })
+  const ask = async (id, text) => (await handle("bob/a", question(id, text), { enqueue() {} })).status
+  const titles = async () => (await list("bob")).chats.map(({ title }) => title)
+  const large = "x".repeat(1_050_000)
+  assert.deepEqual([await ask("1", large), await titles()], [413, []])
+  assert.deepEqual([await ask("2"), await stop("bob/a")], [202, true])
+  assert.deepEqual([await ask("3", large), await titles()], [413, ["Hi"]])
 })
 
 test("a wrong URL reaches `onError`, and the page gets no detail", async (t) => {
