@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict"
 import { build } from "esbuild"
-import { chromium } from "playwright-core"
 import { has } from "./world.mjs"
 
-export function launch() {
+export async function launch() {
+  // It loads slowly, and a file of long tests may not need it.
+  const { chromium } = await import("playwright-core")
   const args = ["--disable-gpu", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
   return chromium.launch({ executablePath: process.env.STREAMKEEPER_CHROMIUM ?? "/usr/bin/chromium", args })
 }

@@ -14,7 +14,7 @@ const WORKER = process.env.STREAMKEEPER_CHAT_WORKER ? JSON.parse(process.env.STR
 
 /** Only tests that expect a dead writer use short times: on a busy machine they would end healthy runs. */
 const PROFILES = {
-  chat: {},
+  chat: { startTimeout: 60 },
   text: { text: true },
   small: { maxBody: 1000, followFor: 0.2, startTimeout: 0.1 },
   beating: { heartbeat: 0.3 },
