@@ -96,9 +96,9 @@ streamkeeper::settings! {
         pub allowed_origins: AllowedOrigins = AllowedOrigins::Any,
         /// Whether `GET` at the mount point lists the streams. Default: yes.
         pub listing: bool = true,
-        /// Whether `POST __ds/batch` appends to many streams. Turn it off if a layer in front of
-        /// the service protects streams by their paths. Default: yes.
-        pub batch: bool = true,
+        /// Whether `POST __ds/batch` appends to many streams. A layer in front of the service
+        /// that protects streams by their paths does not see the names in a batch. Default: no.
+        pub batch: bool = false,
         /// Other paths below which the server has the same streams. `Stream-Forked-From` may name a
         /// stream below any of them. Default: none.
         pub base_paths: Vec<String> = Vec::new(),

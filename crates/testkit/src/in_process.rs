@@ -34,6 +34,7 @@ pub struct Setup {
 impl Default for Setup {
     fn default() -> Self {
         let options = HttpConfig::default()
+            .batch(true)
             .long_poll_timeout(Duration::from_secs(40))
             .sse_lifetime(Duration::from_secs(60));
         let policy = StandardPolicy::transient();

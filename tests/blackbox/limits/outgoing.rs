@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
+use http_body_util::BodyExt;
 use streamkeeper::SystemConfig;
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::stream::MOUNT;
@@ -100,4 +102,20 @@ async fn stalled_readers_leave_room_for_other_reads() {
         stalled.push(response);
     }
     assert!(streams.outgoing_bytes() <= 4 << 20);
+}
+
+#[tokio::test]
+async fn a_body_that_is_no_longer_polled_keeps_only_the_memory_of_one_piece() {
+    let server = Setup::default().start().await;
+    let stream = Stream::create(server.address, "text/plain").await;
+    for _ in 0..16 {
+        stream.append("x".repeat(500_000)).await;
+    }
+    let streams = StreamService::new(server.keeper.clone(), HttpConfig::default()).at(MOUNT);
+    let request = http::Request::get(&stream.path).header("host", "localhost");
+    let Ok(response) = streams.serve(request.body(String::new()).unwrap()).await;
+    let mut body = response.into_body();
+    while body.frame().now_or_never().flatten().is_some() {}
+    let holds_a_piece = async || (1..2 << 20).contains(&streams.outgoing_bytes());
+    eventually("the reservation shrinks", holds_a_piece).await;
 }

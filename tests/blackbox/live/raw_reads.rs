@@ -242,6 +242,17 @@ async fn a_resumed_read_gets_comments_only_if_it_begins_between_events() {
 }
 
 #[tokio::test]
+async fn a_read_from_the_start_of_a_trimmed_stream_gets_comments() {
+    let server = Shared::with(PATIENT);
+    let stream = Stream::create(server.address(), EVENTS).await;
+    stream.append("data: 1\n\n").await;
+    let trim = Request::new("PATCH", &stream.path).header("Stream-Earliest-Offset", "now");
+    stream.send(&trim).await.expect(200);
+    let request = stream.get(&format!("offset={}&live=raw&keep-alive=1", stream.tail().await));
+    Reader::begin(&stream, &request).await.until(": keep-alive\n").await;
+}
+
+#[tokio::test]
 async fn http_1_0_is_refused_while_the_end_could_not_be_seen() {
     let server = Shared::with(PATIENT);
     let stream = Stream::create(server.address(), "text/plain").await;

@@ -57,7 +57,9 @@ impl Stream {
     /// append with [`AppendError::OffsetMismatch`]. Needs a server with live appends, and a
     /// transport with [`send_live`](crate::Transport::send_live).
     ///
-    /// Data that a trim or retention has removed meanwhile is recognized by its length alone.
+    /// Data that a trim or retention has removed meanwhile counts as stored if the data after it
+    /// matches, or if it has the length of all that was sent. Otherwise the error has the code
+    /// `offset_trimmed`.
     ///
     /// The live append is [bound](Self::bind) to the stream that has the name when it begins.
     ///
@@ -262,9 +264,12 @@ impl LiveAppend {
 
     /// Reads which part of the unconfirmed data the stream has.
     async fn find_stored(&mut self) -> Result<(), AppendError> {
+        // Set while only its length suggests that trimmed data was ours.
+        let mut unproven = None;
         loop {
             let page = match self.stream.read(self.stored.next_offset.clone()).await {
-                Err(ReadError::Gone { earliest, .. }) => {
+                Err(ReadError::Gone { earliest, context, .. }) => {
+                    unproven.get_or_insert((context, self.stored.clone()));
                     self.confirm_trimmed(earliest)?;
                     continue;
                 }
@@ -275,6 +280,19 @@ impl LiveAppend {
             } else {
                 page.data
             };
+            if let Some((context, proven)) = unproven.take()
+                && data.is_empty()
+                && !self.unconfirmed.is_empty()
+            {
+                self.stored = proven;
+                return Err(AppendError::Request(RequestError::Server {
+                    context,
+                    status: StatusCode::GONE,
+                    code: Some("offset_trimmed".to_owned()),
+                    detail: "the connection was lost, and a trim has removed the data that shows how much is stored".to_owned(),
+                    outcome_unknown: true,
+                }));
+            }
             if !self.unconfirmed.confirm(&data) {
                 let context = self.stream.call(Method::POST).context();
                 let next_offset = Some(page.next_offset);

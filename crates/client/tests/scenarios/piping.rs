@@ -160,10 +160,23 @@ async fn a_live_append_names_a_replacement_during_a_lost_connection() {
 }
 
 #[tokio::test]
+async fn a_live_append_fails_if_nothing_shows_whose_data_was_trimmed() {
+    let bench = Bench::start().await;
+    let stream = bench.direct.stream("a");
+    let meanwhile = async {
+        stream.append("x\n").await.unwrap();
+        stream.trim("now").await.unwrap();
+    };
+    let failed = with_lost_request(&bench, "text/plain", meanwhile).await.unwrap_err();
+    assert!(failed.error.outcome_unknown(), "{failed}");
+    assert_eq!(bench.content("a").await, "");
+}
+
+#[tokio::test]
 async fn a_live_append_continues_after_a_trim_unless_the_data_is_not_its_own() {
     for (content_type, trimmed, kept, expected) in [
         ("text/plain", "1\n", Some("2\n"), Some("2\n3\n")),
-        ("text/plain", "1\n2\n", None, Some("3\n")),
+        ("text/plain", "1\n2\n3\n", None, Some("")),
         ("application/json", "1", Some("2"), Some("[2,3]")),
         ("text/plain", "1\n", Some("x\n"), None),
         ("text/plain", "more than was sent", None, None),

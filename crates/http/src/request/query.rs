@@ -187,7 +187,8 @@ impl Query {
 
 /// Whether a parameter seems meant to spare messages, in any case and with at most one typing slip.
 fn restricts(name: &str) -> bool {
-    const WORDS: [&str; 6] = ["where", "filter", "fold", "offset", "limit", "dry-run"];
+    const WORDS: [&str; 9] =
+        ["where", "filter", "fold", "offset", "limit", "keep", "dry", "dry-run", "preview"];
     let name = name.split(['[', '.']).next().unwrap_or(name).trim().to_ascii_lowercase();
     name.len() < 10 && WORDS.iter().any(|word| strsim::osa_distance(word, &name) <= 1)
 }

@@ -108,8 +108,14 @@ async fn ending_before(api: &Api, name: &StreamName, position: u64) -> Option<En
     let mut ending = Ending([b'\n'; 3]);
     let mut at = position.saturating_sub(ending.0.len() as u64);
     while at < position {
-        let page =
-            api.keeper.read(name, ReadFrom::At(Offset::new(at)), position - at).await.ok()?;
+        let page = match api.keeper.read(name, ReadFrom::At(Offset::new(at)), position - at).await {
+            // A trimmed stream begins like a new one.
+            Err(ReadError::Trimmed(trimmed)) if trimmed.earliest.position() > at => {
+                at = trimmed.earliest.position();
+                continue;
+            }
+            page => page.ok()?,
+        };
         page.raw().iter().for_each(|data| ending.push(data));
         at = Some(page.next_offset.position()).filter(|next| (at + 1..=position).contains(next))?;
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use streamkeeper::{Page, PageReader, SharedChunk};
 use streamkeeper_storage::FilePart;
+use tokio::task::JoinSet;
 
 use super::kept::FileCopy;
 use crate::fairness::budget::{MemoryPermit, Pacer, SMALL_BYTES, Work};
@@ -71,6 +72,20 @@ pub(super) async fn read(
     let most = if renderer.selects() { SMALL_BYTES } else { PIECE_BYTES };
     let chunks = reader.next(most).await?.unwrap_or_default();
     Ok(renderer.piece(page, reader, chunks).await)
+}
+
+async fn read_within_budget(
+    renderer: &Renderer,
+    page: &Page,
+    reader: &mut PageReader,
+) -> Result<Vec<PagePiece>, Problem> {
+    let api = &renderer.api;
+    let permit = api.budget.reserve(memory_for(api, reader)).await?;
+    // Give other tasks a turn even if the data is in memory, because a fast client could otherwise
+    // read all of it without a pause. Do it after the wait for memory, which ends for many
+    // responses at once.
+    api.budget.yield_now().await;
+    Ok(in_memory(read(renderer, page, reader).await?, Some(permit)))
 }
 
 impl PagePieces {
@@ -166,15 +181,20 @@ impl PagePieces {
         Ok(Some(share))
     }
 
+    /// Reads in a task, because a stalled connection may stop polling its body. The reservation for
+    /// the largest possible message would then never shrink.
     async fn read_next(&mut self) -> Result<(), Problem> {
-        let (Some(reader), api) = (&mut self.rest, &self.renderer.api) else { return Ok(()) };
-        let permit = api.budget.reserve(memory_for(api, reader)).await?;
-        // Give other tasks a turn even if the data is in memory, because a fast client could
-        // otherwise read all of it without a pause. Do it after the wait for memory, which ends for
-        // many responses at once.
-        api.budget.yield_now().await;
-        let chunks = read(&self.renderer, &self.page, reader).await?;
-        self.push(in_memory(chunks, Some(permit)));
+        let Some(mut reader) = self.rest.take() else { return Ok(()) };
+        let (renderer, page) = (self.renderer.clone(), self.page.clone());
+        // The set aborts the task when it is dropped, and passes on a panic.
+        let mut task = JoinSet::new();
+        task.spawn(
+            async move { (read_within_budget(&renderer, &page, &mut reader).await, reader) },
+        );
+        for (pieces, reader) in task.join_all().await {
+            self.rest = Some(reader);
+            self.push(pieces?);
+        }
         Ok(())
     }
 
