@@ -224,10 +224,10 @@ def create_key(file, *flags):
     return re.search(r"sk_\S+", subprocess.run(command, check=True, capture_output=True, text=True).stdout)[0]
 
 
-def fetch(url, method="GET", headers=None, content=None):
+def fetch(url, method="GET", headers=None, content=None, seconds=60):
     """One whole response: its status, headers and body."""
     parts = urlsplit(url)
-    with contextlib.closing(http.client.HTTPConnection(parts.netloc, timeout=60)) as connection:
+    with contextlib.closing(http.client.HTTPConnection(parts.netloc, timeout=seconds)) as connection:
         connection.request(method, url.split(parts.netloc)[1], content, headers or {})
         response = connection.getresponse()
         return response.status, response.headers, response.read()

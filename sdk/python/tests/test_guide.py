@@ -48,7 +48,9 @@ def uvicorn(folder, app, **environment):
         with subprocess.Popen(command, cwd=folder, env=environment, pass_fds=[listener.fileno()]) as process:
             try:
                 worker = SimpleNamespace(url=f"http://127.0.0.1:{listener.getsockname()[1]}")
-                assert fetch(f"{worker.url}/openapi.json")[0] == 200
+                # Imports take long on a busy machine. Without this copy of the socket, a crash fails at once.
+                listener.close()
+                assert fetch(f"{worker.url}/openapi.json", seconds=300)[0] == 200
                 yield worker
             finally:
                 process.kill()
