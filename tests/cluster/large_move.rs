@@ -78,7 +78,8 @@ async fn many_streams_move_to_three_nodes_and_back() {
     let nodes = world.three().await;
     eprintln!("{:.1?}: three nodes serve them", begun.elapsed());
     run("backup NATS back");
-    run("log export back -o back.jsonl");
+    // The export of a backup records a restore, except in the format of 0.1.1.
+    run("log export back --for 0.1.1 -o back.jsonl");
     let [there, back] = ["there.jsonl", "back.jsonl"].map(|file| dir.path().join(file));
     assert!(std::fs::read(there).unwrap() == std::fs::read(back).unwrap(), "the exports differ");
 

@@ -56,8 +56,10 @@ pub(super) fn stage(
         history.restore = Some(restore.number());
         history.write(&**env, dir).map_err(ImportError::Write)?;
     }
-    let format = if restore.is_some() { Format::Known(RESTORED) } else { Format::Missing };
-    format.mark(&**env, dir).map_err(ImportError::Write)?;
+    Format::Missing.mark(&**env, dir).map_err(ImportError::Write)?;
+    if restore.is_some() {
+        Format::Known(RESTORED).mark(&**env, dir).map_err(ImportError::Write)?;
+    }
     env.sync_dir(dir).map_err(ImportError::Write)?;
     drop(lock);
     verify(env, dir, report.streams)?;

@@ -218,7 +218,8 @@ impl Streamkeeper {
         let mut bytes = FIRST_READ_BYTES;
         while at.position < until {
             let Some((from, chunks)) = self.numbered(name, part, at, until, bytes).await? else {
-                return Ok(None);
+                // The kept messages may begin exactly there.
+                return self.number_from_next(name, part, until).await;
             };
             at = after(from, &chunks);
             bytes = LARGEST_READ_BYTES.min(2 * bytes);
@@ -293,17 +294,19 @@ impl Streamkeeper {
         if first.position == from.position {
             return Ok(Some((from, chunks)));
         }
-        Ok(Some((self.number_from_next(name, part, first.position).await?, chunks)))
+        let number = self.number_from_next(name, part, first.position).await?;
+        let unknown = || StorageError::Unavailable("the storage does not number messages".into());
+        Ok(Some((Numbered::new(first.position, number.ok_or_else(unknown)?), chunks)))
     }
 
     /// Numbers a boundary from the next one that the storage knows. It may know none among the
-    /// messages that only forks keep.
+    /// messages that only forks keep. `None` if the messages there were dropped.
     async fn number_from_next(
         &self,
         name: Option<&StreamName>,
         part: Contribution,
         position: u64,
-    ) -> Result<Numbered, ReadError> {
+    ) -> Result<Option<u64>, ReadError> {
         // `at` has the number of messages between `position` and `chunks`.
         let (mut at, mut chunks) = (Numbered::new(position, 0), Vec::new());
         loop {
@@ -312,21 +315,16 @@ impl Streamkeeper {
             if let Some(known) = known.filter(|known| known.position >= at.position) {
                 let begins = chunks.iter().flat_map(Chunk::messages).map(|(begin, _)| begin);
                 let between = begins.take_while(|begin| *begin < known.position).count() as u64;
-                let number = known.messages.checked_sub(at.messages + between);
-                return Ok(Numbered::new(position, number.ok_or_else(not_numbered)?));
+                return Ok(known.messages.checked_sub(at.messages + between));
             }
             let (id, from, max_bytes) = (part.id, end.position, LARGEST_READ_BYTES);
             let range = Range { name: name.cloned(), id, from, until: u64::MAX, max_bytes };
             (at, chunks) = (end, self.system.runtime.storage.read(range).await?);
             if chunks.first().is_none_or(|first| first.position != from) {
-                return Err(not_numbered().into());
+                return Ok(None);
             }
         }
     }
-}
-
-fn not_numbered() -> StorageError {
-    StorageError::Unavailable("the storage does not number messages".into())
 }
 
 /// The boundary after messages that begin at `from`.
