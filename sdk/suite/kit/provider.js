@@ -59,6 +59,7 @@ export class Model {
 
   /** Breaks the connection, so that the application's client throws. */
   fail() {
-    this.#response?.destroy()
+    // An invalid chunk, because `fetch` of Node.js 20 takes a mere close after `Connection: close` for the end.
+    this.#response?.socket?.end("?\r\n")
   }
 }
