@@ -123,9 +123,10 @@ async fn an_application_with_its_own_server_stores_no_body_that_was_reset() {
         let (_response, mut body) =
             begin(&client, &call, "/", b"12", &mut Sequence::new(0).random()).await;
         sleep(Duration::from_secs(1)).await;
-        match is_reset {
-            true => body.send_reset(h2::Reason::NO_ERROR),
-            false => body.send_data("3".into(), true).unwrap(),
+        if is_reset {
+            body.send_reset(h2::Reason::NO_ERROR)
+        } else {
+            body.send_data("3".into(), true).unwrap()
         }
         sleep(Duration::from_secs(1)).await;
         let stream = keeper.metadata("a").await.unwrap();

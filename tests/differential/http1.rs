@@ -25,9 +25,10 @@ struct Encoded {
 impl Encoded {
     fn new(call: &Call, folder: &str, random: &mut SmallRng) -> Self {
         let data = call.messages.concat();
-        let bytes = request(call, folder).head(&match call.has_length {
-            true => format!("Content-Length: {}\r\n", data.len()),
-            false => "Transfer-Encoding: chunked\r\n".to_owned(),
+        let bytes = request(call, folder).head(&if call.has_length {
+            format!("Content-Length: {}\r\n", data.len())
+        } else {
+            "Transfer-Encoding: chunked\r\n".to_owned()
         });
         let mut encoded = Self { head: bytes.len(), bytes, body: Vec::new() };
         let Self { bytes, body, .. } = &mut encoded;

@@ -33,9 +33,10 @@ async fn sequences_on_one_connection_equal_single_requests() {
     let failure = async |seed| {
         let sequence = Sequence::new(seed);
         let site = &sites[usize::from(sequence.has_tls)];
-        let run = match sequence.is_http2 {
-            true => http2::run(site, &sequence).boxed_local(),
-            false => http1::run(site, &sequence).boxed_local(),
+        let run = if sequence.is_http2 {
+            http2::run(site, &sequence).boxed_local()
+        } else {
+            http1::run(site, &sequence).boxed_local()
         };
         let has_failed = AssertUnwindSafe(run).catch_unwind().await.is_err();
         has_failed.then(|| eprintln!("in {sequence:?}")).map(|()| seed)

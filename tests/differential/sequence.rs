@@ -116,9 +116,10 @@ impl Sequence {
         use Ending::*;
         let random = &mut SmallRng::seed_from_u64(seed);
         let (has_tls, is_http2) = (random.random_bool(0.3), random.random_bool(0.3));
-        let endings: &[_] = match is_http2 {
-            true => &[Complete, HalfClose, Abort, Reset(0), Reset(0), Reset(2), Reset(8)],
-            false => &[Complete, HalfClose, HalfClose, Abort, EarlyAbort],
+        let endings: &[_] = if is_http2 {
+            &[Complete, HalfClose, Abort, Reset(0), Reset(0), Reset(2), Reset(8)]
+        } else {
+            &[Complete, HalfClose, HalfClose, Abort, EarlyAbort]
         };
         let ending = *endings.choose(random).unwrap();
         let mut calls = Vec::new();

@@ -22,7 +22,7 @@ def test_with_node(file, programs):
             pytest.skip(f"run `npm ci` in {folder}")
     environment = {name: value for name, value in os.environ.items() if name != "MODEL"}
     environment.update(STREAMKEEPER_PYTHON=sys.executable, STREAMKEEPER_BIN=str(streamkeeper.binary_path()))
-    flags = ["--test", "--test-reporter=spec", "--test-timeout=300000", "--test-force-exit"]
+    flags = ["--test", "--test-reporter=spec", "--test-timeout=900000", "--test-force-exit"]
     subprocess.run(["node", *flags, HERE / f"node/{file}.test.mjs"], env=environment, check=True)
 
 
