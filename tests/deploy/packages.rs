@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use streamkeeper_conformance::python;
 use streamkeeper_conformance::rig::{self, Tool};
 
 use super::{root, run};
@@ -17,21 +18,25 @@ fn archive(folder: &Path, version: &str, machine: &str) {
     run("tar", &["-C", work.path().to_str().unwrap(), "-czf", &archive, &name]).unwrap();
 }
 
-fn build(folder: &Path) -> Result<String, String> {
-    run(root().join("deploy/packages"), &[folder.to_str().unwrap()])
+/// Assigns a `PATH` whose Python has hatchling, so that building a wheel needs no network.
+fn path_with_python() -> Option<String> {
+    let python = python::install().map_err(|error| rig::skip(&error.to_string())).ok()?;
+    Some(format!("PATH={}:{}", python.parent().unwrap().display(), std::env::var("PATH").unwrap()))
+}
+
+fn build(path: &str, folder: &Path) -> Result<String, String> {
+    run("env", &[path, "deploy/packages", folder.to_str().unwrap()])
 }
 
 #[test]
 fn packages_have_the_version_of_their_archive_and_the_licence() {
-    if !rig::require(Tool::Program("python3")) {
-        return;
-    }
+    let Some(path) = path_with_python() else { return };
     for (version, python) in
         [("1.2.3", "1.2.3"), ("1.2.3-rc.1", "1.2.3rc1"), ("1.2.3-beta.10", "1.2.3b10")]
     {
         let folder = tempfile::tempdir().unwrap();
         archive(folder.path(), version, "x86_64");
-        build(folder.path()).unwrap();
+        build(&path, folder.path()).unwrap();
         let file = |name: String| folder.path().join(name).display().to_string();
         for package in ["streamkeeper", "streamkeeper-linux-x64"] {
             let package = file(format!("{package}-{version}.tgz"));
@@ -47,18 +52,16 @@ fn packages_have_the_version_of_their_archive_and_the_licence() {
 
 #[test]
 fn an_unknown_kind_of_version_and_mixed_versions_are_refused() {
-    if !rig::require(Tool::Program("python3")) {
-        return;
-    }
+    let Some(path) = path_with_python() else { return };
     let folder = tempfile::tempdir().unwrap();
     archive(folder.path(), "1.2.3-nightly", "x86_64");
-    assert!(build(folder.path()).unwrap_err().contains("1.2.3-nightly: expected a version"));
+    assert!(build(&path, folder.path()).unwrap_err().contains("1.2.3-nightly: expected a version"));
     assert_eq!(folder.path().read_dir().unwrap().count(), 1, "no package is built");
 
     let folder = tempfile::tempdir().unwrap();
     archive(folder.path(), "1.2.3-rc.1", "aarch64");
     archive(folder.path(), "1.2.3", "x86_64");
-    assert!(build(folder.path()).unwrap_err().contains("keep those of one version"));
+    assert!(build(&path, folder.path()).unwrap_err().contains("keep those of one version"));
 }
 
 #[test]
