@@ -46,7 +46,10 @@ fn packages_have_the_version_of_their_archive_and_the_licence() {
         }
         let wheel = file(format!("streamkeeper-{python}-py3-none-any.whl"));
         let files = run("python3", &["-m", "zipfile", "--list", &wheel]).unwrap();
-        assert!(files.contains(&format!("streamkeeper-{python}.dist-info/LICENSE")), "{files}");
+        assert!(
+            files.contains(&format!("streamkeeper-{python}.dist-info/licenses/LICENSE")),
+            "{files}"
+        );
     }
 }
 
