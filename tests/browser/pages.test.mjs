@@ -21,8 +21,11 @@ const text = (page) => page.locator("#messages pre.text").textContent()
 const status = (page) => page.locator("#status").getAttribute("data-kind")
 const live = (page) => until(page, "status", () => status(page), "live")
 
+/** As in a terminal, a return before a line feed leaves no trace. */
+const shown = (bytes) => bytes.toString().replaceAll("\r\n", "\n")
+
 async function showsAll(page, stream) {
-  await until(page, "the text", () => text(page), (await stream.read()).toString())
+  await until(page, "the text", () => text(page), shown(await stream.read()))
 }
 
 test("the home page says what this is and leads to streams", async () => {
@@ -140,7 +143,7 @@ test("the hex view fits on a phone", async () => {
   await everyLook(page, "stream-hex")
 })
 
-test("text is the same byte for byte: split characters, a reload, a second tab, a pause", async () => {
+test("text stays whole: split characters, a reload, a second tab, a pause", async () => {
   const stream = new Stream(server, "poem")
   await stream.create("text/plain; charset=utf-8")
   const page = await open(stream.page)
@@ -155,7 +158,7 @@ test("text is the same byte for byte: split characters, a reload, a second tab, 
   const second = await open(stream.page, { context: page.context() })
   await showsAll(page, stream)
   await showsAll(second, stream)
-  assert.equal(await text(page), bytes.toString())
+  assert.equal(await text(page), shown(bytes))
   await everyLook(page, "stream-text")
 })
 
