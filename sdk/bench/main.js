@@ -1,7 +1,7 @@
 // The command line of the benchmark.
 
-import { execFileSync } from "node:child_process"
-import { writeFileSync } from "node:fs"
+import { execFileSync, spawnSync } from "node:child_process"
+import { readdirSync, writeFileSync } from "node:fs"
 import { cpus } from "node:os"
 import { parseArgs } from "node:util"
 import { Program } from "../suite/kit/programs.js"
@@ -101,7 +101,9 @@ async function main() {
   const options = readOptions()
   if (options.help) return console.log(USAGE)
   if (parseInt(process.versions.node) < 22) throw new Error("the benchmark needs Node.js 22 or newer")
-  execFileSync("taskset", ["-acp", `${SHARED_CORE}`, `${process.pid}`])
+  execFileSync("taskset", ["-cp", `${SHARED_CORE}`, `${process.pid}`])
+  // The other threads may end meanwhile, which is no error.
+  for (const thread of readdirSync("/proc/self/task")) spawnSync("taskset", ["-cp", `${SHARED_CORE}`, thread])
   const all = options.scenarios.flatMap((name) => comparisons(name, options))
   const load = (/** @type {Comparison} */ { ours }) => `${ours.load} ${ours.language} ${ours.count}`
   const results = []
