@@ -98,7 +98,8 @@ mod tests {
         // Only a server knows the names and origins under which it is reached.
         let http = http_options(&config, false);
         let http = http.allowed_hosts(AllowedHosts::Any).allowed_origins(AllowedOrigins::Any);
-        assert_eq!(http, HttpConfig::default());
+        // A program may protect its streams by their paths, so it has to turn batches on itself.
+        assert_eq!(http, HttpConfig::default().batch(true));
     }
 
     #[test]
