@@ -1,5 +1,6 @@
 //! Answers of language models, stored as the npm and Python packages store them.
 
+mod blocks;
 mod ending;
 mod error;
 mod reader;
@@ -64,8 +65,9 @@ impl Answers {
     /// answer with this name is stopped and replaced.
     ///
     /// `model` yields the text of server-sent events, cut anywhere. It is dropped when the answer
-    /// is stopped or replaced. An error, a panic or an event of more than 8 MiB is logged, and ends
-    /// the answer as `failed`. If this future is dropped, the answer may end as `interrupted`.
+    /// is stopped or replaced. An error, a panic, an event of more than 8 MiB or a body that ends
+    /// with half an event is logged, and ends the answer as `failed`. If this future is dropped,
+    /// the answer may end as `interrupted`.
     pub async fn keep<T: Into<Bytes>, E: Display>(
         &self,
         name: impl IntoStreamName,

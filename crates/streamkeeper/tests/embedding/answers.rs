@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::channel::mpsc::{UnboundedSender, unbounded};
+use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
 use streamkeeper::storage::StorageError;
@@ -25,6 +26,12 @@ async fn received(events: AnswerEvents) -> String {
 
 async fn resumed(answers: &Answers) -> String {
     received(answers.resume("a").await.unwrap().unwrap()).await
+}
+
+/// Keeps a body that arrives in pieces of `size` bytes. Returns the text of its first client.
+async fn kept(answers: &Answers, body: &str, size: usize) -> String {
+    let pieces = body.as_bytes().chunks(size).map(|piece| Ok::<_, &str>(piece.to_vec()));
+    received(answers.keep("a", stream::iter(Vec::from_iter(pieces))).await.unwrap()).await
 }
 
 /// Begins an answer with one event. Returns its model and its first client.
@@ -60,7 +67,7 @@ async fn an_answer_survives_crashes_an_outage_and_a_long_silence() {
     sleep(30 * SECOND).await;
     storage.refuse_all(None);
     sleep(300 * SECOND).await;
-    model.unbounded_send(Ok("st")).unwrap();
+    model.unbounded_send(Ok("st\n")).unwrap();
     drop(model);
     let expected = "data: 1\n\ndata: 2\n\ndata: 2\n\ndata: 2\n\ndata: last\n\n";
     assert_eq!(client.await.unwrap(), expected);
@@ -101,6 +108,46 @@ async fn an_error_a_panic_or_a_huge_event_fails_the_answer_after_its_whole_event
         assert_ends(&text, "failed");
         assert!(!text.contains("secret") && resumed(&answers).await == text);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_that_is_cut_or_ends_with_other_text_fails() {
+    let answers = Answers::new(keeper(&Scripted::new()).await);
+    for rest in ["da", "data: hal", "data: {\"a", "data: 12", "{\"error\":\"secret\"}\n"] {
+        assert_ends(&kept(&answers, &format!("data: 1\n\n{rest}"), 99).await, "failed");
+    }
+    let refusal = kept(&answers, r#"{"error":"secret"}"#, 99).await;
+    assert!(refusal.starts_with(": streamkeeper failed\n"), "{refusal}");
+    for whole in ["data: [DONE]", "event: e\ndata: {}", "data: a\r\n", ": bye"] {
+        assert_eq!(kept(&answers, whole, 99).await, format!("{}\n\n", whole.trim_end()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocks_are_those_of_the_packages_however_the_body_is_cut() {
+    let answers = Answers::new(keeper(&Scripted::new()).await);
+    // The end of the body would complete the block of that case.
+    let is_complete = |case: &Value| case["name"] != "an incomplete block waits";
+    for case in cases("splitting.json").into_iter().filter(is_complete) {
+        let blocks = case["blocks"].as_array().unwrap();
+        let expected: String = blocks.iter().filter_map(Value::as_str).collect();
+        for size in [1, 2, 5, 99] {
+            let text = kept(&answers, case["text"].as_str().unwrap(), size).await;
+            assert_eq!(text, expected, "{} in pieces of {size}", case["name"]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn questions_that_race_on_a_slow_storage_are_all_kept() {
+    let storage = Scripted::new();
+    let answers = Answers::new(keeper(&storage).await);
+    storage.script(|_| Fault::After(SECOND));
+    let ask = |_| answers.keep("a", stream::iter([Ok::<_, &str>("data: 1\n\n")]));
+    for result in join_all((0..6).map(ask)).await {
+        assert_eq!(result.err(), None);
+    }
+    assert_eq!(resumed(&answers).await, "data: 1\n\n");
 }
 
 #[tokio::test(start_paused = true)]

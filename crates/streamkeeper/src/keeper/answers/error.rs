@@ -10,6 +10,8 @@ use crate::{AppendError, CreateError, DeleteError, InvalidName, ReadError};
 pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between two attempts.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// Races for a name that a call may lose, however long they take.
+const MAX_LOST_RACES: u32 = 10;
 
 pub(super) type Result<T, E = AnswerError> = std::result::Result<T, E>;
 
@@ -53,15 +55,16 @@ impl AnswerError {
     }
 }
 
-/// Repeats a call for at most `time`, while its error is retryable.
+/// Repeats a call for `time`, while its error is retryable.
 pub(super) async fn retry<T, F: Future<Output = Result<T>>>(
     time: Duration,
     call: impl Fn() -> F,
 ) -> Result<T> {
-    let began = Instant::now();
+    let (began, mut lost_races) = (Instant::now(), 0);
     loop {
         match call().await {
             Err(error) if error.is_retryable() && began.elapsed() < time => {}
+            Err(AnswerError::Replaced) if lost_races < MAX_LOST_RACES => lost_races += 1,
             result => return result,
         }
         sleep(RETRY_PAUSE).await;

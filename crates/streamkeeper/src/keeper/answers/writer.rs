@@ -11,6 +11,7 @@ use futures::{Stream, StreamExt};
 use streamkeeper_protocol::{MessageSplitter, ProducerId};
 use tokio::time::{sleep, timeout};
 
+use super::blocks::{blocks, last_blocks};
 use super::ending::Ending;
 use super::error::{RETRY_PAUSE, RETRY_TIMEOUT, retry};
 use super::stored::{StoredAnswer, event_stream};
@@ -92,14 +93,13 @@ async fn collect(
     splitter: &mut MessageSplitter,
     text: &mut String,
 ) -> Result<bool, String> {
-    let with_lf = |it: &[u8]| String::from_utf8_lossy(it).replace("\r\n", "\n").replace('\r', "\n");
     while text.is_empty() {
         let Some(ready) = pieces.next().await else {
-            text.extend(splitter.finish().map(|rest| with_lf(rest.payload()) + "\n\n"));
+            text.extend(splitter.finish().map(|rest| last_blocks(rest.payload())).transpose()?);
             return Ok(true);
         };
         for piece in ready {
-            text.extend(splitter.push(piece?).map(|events| with_lf(events.payload())));
+            text.extend(splitter.push(piece?).map(|events| blocks(events.payload())));
             splitter.check().map_err(|error| error.to_string())?;
         }
     }
