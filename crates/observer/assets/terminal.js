@@ -2,10 +2,10 @@
 
 import { Line } from "./line.js"
 
-/** A return, a backspace, a control sequence with its parameters and final byte, a command such as a title, or a short sequence. */
-const SEQUENCE = /[\r\x08]|\x1b(?:\[([0-?]*)[ -/]*([@-~])|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[ -/]+[0-~]|[0-Z\\^-~])/g
+/** A control character, a control sequence with its parameters and final byte, a command such as a title, or a short sequence. */
+const SEQUENCE = /[\r\x07\x08\x0e\x0f]|\x1b(?:\[([0-?]*)[ -/]*([@-~])|[\]P_][^\x07\x1b\n]*(?:\x07|\x1b\\)|[ -/]+[0-~]|[0-Z\\^-~])/g
 /** The beginning of a sequence at the end of a piece. */
-const UNFINISHED = /\x1b(?:\[[0-?]{0,64}|\][^\x07\x1b\n]{0,2048}\x1b?|[ -/])?$/
+const UNFINISHED = /\x1b(?:\[[0-?]{0,64}|[\]P_][^\x07\x1b\n]{0,2048}\x1b?|[ -/])?$/
 
 /** The codes that set and reset a style. */
 const STYLES = [
@@ -80,6 +80,7 @@ export class Terminal {
     if (command === "m") this.#select(parameters.replaceAll(":2::", ":2:").split(/[;:]/).map(Number))
     else if (command === "\r" || command === "G") line.column = number - 1
     else if (command === "\b" || command === "D") line.column -= number || 1
+    else if (command === "C") line.column += number || 1
     else if (command === "K") line.erase(number === 0 ? line.column : 0)
   }
 
