@@ -1,9 +1,10 @@
 // The page of a stream for answers of language models, other event streams, and logs with colours.
 
 import assert from "node:assert/strict"
-import { after, test } from "node:test"
-import { Program, Stream, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
+import { after, afterEach, test } from "node:test"
+import { Program, Stream, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
 
+afterEach(closePages)
 after(async () => {
   await endBrowser()
   await Program.endAll()
@@ -138,6 +139,8 @@ test("a page waits for its build, overwrites progress lines, and ends without th
     ["a long state", "a long state"],
     ["\r\x1b[Kshort |\b/", "short /"],
     ["\x1b[2K\x1b[1G🙂\rx\n", "x \n"],
+    ["a\x1b[3Cb\x07\x1b[m\x0f\x1bP+q", "a   b"],
+    ["544e\x1b\\c\n", "a   bc\n"],
     [`${"step\r".repeat(5000)}done\n`, "done\n"],
   ]) {
     await stream.append(piece)

@@ -1,8 +1,9 @@
 // What the browser tests share: servers that can be killed, a browser that reports what is wrong, screenshots.
 
-import { mkdirSync, readFileSync } from "node:fs"
+import { existsSync, mkdirSync, readFileSync } from "node:fs"
 import { createRequire } from "node:module"
 import { dirname, join } from "node:path"
+import { setTimeout as sleep } from "node:timers/promises"
 import { fileURLToPath } from "node:url"
 import assert from "node:assert/strict"
 import { chromium } from "playwright-core"
@@ -12,6 +13,7 @@ const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.mi
 
 /** Set to a folder to keep the screenshots. */
 const images = process.env.STREAMKEEPER_SCREENSHOTS
+const isLong = Boolean(process.env.STREAMKEEPER_LONG)
 
 export { Program } from "../../sdk/js/test/kit.mjs"
 
@@ -57,16 +59,24 @@ export class Stream {
 /** A browser looks for servers of its makers when it starts; here it finds none. */
 const ONLY_THIS_MACHINE = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1"
 
+/** The shell has no windows, which saves about half of the processor time. */
+const INSTALLED = ["/usr/bin/chromium-headless-shell", "/usr/bin/chromium"].find(existsSync)
+
 let running
 /** One browser for the file. */
 export async function browser() {
-  const executablePath = process.env.STREAMKEEPER_CHROMIUM ?? "/usr/bin/chromium"
+  const executablePath = process.env.STREAMKEEPER_CHROMIUM ?? INSTALLED
   running ??= chromium.launch({ executablePath, args: ["--disable-gpu", ONLY_THIS_MACHINE] })
   return running
 }
 
 export async function endBrowser() {
   await (await running)?.close()
+}
+
+/** Closes all pages, which would keep refreshing during later tests. */
+export async function closePages() {
+  for (const context of (await running)?.contexts() ?? []) await context.close()
 }
 
 /** A page that remembers everything that is wrong. `expected` matches what a test provokes. */
@@ -99,25 +109,28 @@ export async function open(url, { expected = /^$/, context, ...options } = {}) {
 /** Fails with everything that the page has complained about, or that axe finds. */
 export async function sound(page) {
   assert.deepEqual(page.wrong, [])
-  await page.evaluate(axe)
-  const found = await page.evaluate(() => window.axe.run(document, { resultTypes: ["violations"] }))
-  const serious = found.violations.filter(({ impact }) => ["serious", "critical"].includes(impact))
+  if (await page.evaluate(() => !window.axe)) await page.evaluate(axe)
+  // Later rows of a table have the markup of the first ones.
+  const scope = { exclude: isLong ? [] : ["tbody tr:nth-child(n+16)"] }
+  const violations = async (scope) => (await window.axe.run(scope, { resultTypes: ["violations"] })).violations
+  const found = await page.evaluate(violations, scope)
+  const serious = found.filter(({ impact }) => ["serious", "critical"].includes(impact))
   const text = serious.map(({ id, nodes }) => `${id}: ${nodes.map((node) => node.html).join("\n  ")}`)
   assert.deepEqual(text, [], await page.title())
 }
 
-/** The widths of a laptop and of a phone. */
+/** A laptop and a phone. Long tests and screenshots try each in both schemes. */
 const SIZES = [
-  { width: 1280, height: 800 },
-  { width: 390, height: 844 },
+  { width: 1280, height: 800, scheme: "light" },
+  { width: 390, height: 844, scheme: "dark" },
 ]
 
 /** Light and dark, on a laptop and on a phone: sound in each, and kept as pictures if that is asked for. */
 export async function everyLook(page, name) {
   const before = page.viewportSize()
-  for (const size of SIZES) {
+  for (const { scheme, ...size } of SIZES) {
     await page.setViewportSize(size)
-    for (const colorScheme of ["light", "dark"]) {
+    for (const colorScheme of images || isLong ? ["light", "dark"] : [scheme]) {
       await page.emulateMedia({ colorScheme, reducedMotion: "reduce" })
       await sound(page)
       if (!images) continue
@@ -144,7 +157,7 @@ export async function until(page, what, ask, expected) {
       const log = page.wrong.join("\n")
       assert.fail(`${what}: expected ${String(expected).slice(-300)}, got ${String(last).slice(-300)}\n${log}`)
     }
-    await page.waitForTimeout(20)
+    await sleep(50)
   }
 }
 

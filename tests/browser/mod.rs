@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use streamkeeper_conformance::rig::{self, Tool};
-use streamkeeper_conformance::{binary, node, package_dir};
+use streamkeeper_conformance::{binary, package_dir};
 
 #[test]
 fn pages_for_the_clients_of_streams() {
@@ -39,6 +39,9 @@ fn many_streams_on_one_connection() {
 
 #[test]
 fn demo_of_token_streaming() {
+    if !rig::require(Tool::Npm("conformance")) {
+        return;
+    }
     run("demo.test.mjs", |command| {
         // Without these keys the built-in script answers.
         command.env_remove("ANTHROPIC_API_KEY").env_remove("OPENAI_API_KEY");
@@ -47,7 +50,6 @@ fn demo_of_token_streaming() {
             command.env("STREAMKEEPER_LLM_CHAT", binary::program("llm_chat").expect("it is built"));
         }
         // Node.js finds the official client in this package.
-        node::install().expect("the official client is installed");
         let script =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/llm_chat/official_client.mjs");
         let file = package_dir().join("node_modules/.llm-chat-client.mjs");
@@ -79,6 +81,9 @@ fn run(file: &str, prepare: impl FnOnce(&mut Command)) {
 fn chromium() -> Option<PathBuf> {
     let named = env::var_os("STREAMKEEPER_CHROMIUM").map(PathBuf::from);
     let path = env::var_os("PATH").unwrap_or_default();
-    let installed = env::split_paths(&path).map(|folder| folder.join("chromium"));
+    // The shell has no windows, which saves about half of the processor time.
+    let installed = ["chromium-headless-shell", "chromium"]
+        .into_iter()
+        .flat_map(|name| env::split_paths(&path).map(move |folder| folder.join(name)));
     named.into_iter().chain(installed).find(|path| path.exists())
 }

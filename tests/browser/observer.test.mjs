@@ -1,9 +1,10 @@
 // The observer: each of its pages, what operators change, and that it keeps up with what happens.
 
 import assert from "node:assert/strict"
-import { after, test } from "node:test"
-import { Program, Stream, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
+import { after, afterEach, test } from "node:test"
+import { Program, Stream, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
 
+afterEach(closePages)
 after(async () => {
   await endBrowser()
   await Program.endAll()

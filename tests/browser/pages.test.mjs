@@ -4,9 +4,10 @@ import assert from "node:assert/strict"
 import { mkdtempSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { after, test } from "node:test"
-import { Program, Stream, browser, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
+import { after, afterEach, test } from "node:test"
+import { Program, Stream, browser, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
 
+afterEach(closePages)
 after(async () => {
   await endBrowser()
   await Program.endAll()

@@ -2,9 +2,10 @@
 // STREAMKEEPER_BROWSER_STREAMS: how many streams there are; 1,000 by default, 100,000 for a campaign.
 
 import assert from "node:assert/strict"
-import { after, test } from "node:test"
-import { Program, Stream, endBrowser, open, sound, until } from "./kit.mjs"
+import { after, afterEach, test } from "node:test"
+import { Program, Stream, closePages, endBrowser, open, sound, until } from "./kit.mjs"
 
+afterEach(closePages)
 after(async () => {
   await endBrowser()
   await Program.endAll()
