@@ -16,6 +16,15 @@ const KEY = Symbol.for("streamkeeper.running.1")
 /** @type {Set<{ interrupt?: () => unknown, hookMs: number, ended: Promise<void> }>} */
 const running = (Object(globalThis)[KEY] ??= new Set())
 
+/** @type {Set<() => void>} */
+const closers = (Object(globalThis)[Symbol.for("streamkeeper.closers.1")] ??= new Set())
+
+/** Registers a response that stays open until the answers have ended. Returns the function to call at its end. @param {() => void} close */
+function afterDrain(close) {
+  closers.add(close)
+  return () => void closers.delete(close)
+}
+
 /**
  * Registers an answer, and returns the function to call at its end.
  *
@@ -44,7 +53,8 @@ async function drain(ms) {
   for (const { interrupt } of rest) interrupt?.()
   await Promise.all(rest.map(({ hookMs, ended }) => within(hookMs + ENDING_MS, ended)))
   if (rest.length) await sleep(FLUSH_MS)
+  for (const close of closers) close()
   return { interrupted: rest.filter(({ interrupt }) => interrupt).length }
 }
 
-module.exports = { drain, track }
+module.exports = { afterDrain, drain, track }

@@ -135,6 +135,20 @@ def test_a_turn_is_answered_even_if_its_request_is_cancelled(chats, name):
     assert contents(chats, name) == ["Hi", "Hello 😀"]
 
 
+def test_a_first_question_wakes_the_tabs_of_its_chat(chats, name, monkeypatch):
+    monkeypatch.setattr("streamkeeper.chats._server.new_chats._POLLS_PER_SECOND", 1e-4)
+
+    async def main():
+        frames = (await chats.handle(Request({**SCOPE, "method": "GET"}), name, hello)).body_iterator
+        await frames.__anext__()
+        await chats.handle(post(), name, enqueue=lambda job: None)
+        async for frame in frames:
+            if frame.startswith(b"data:"):
+                return frame
+
+    assert b'"ask q"' in asyncio.run(main())
+
+
 def test_refused_turns_store_nothing(chats, name):
     def admit(turn):
         raise HTTPException(429)

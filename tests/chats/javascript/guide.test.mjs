@@ -6,14 +6,14 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { test } from "node:test"
 import { launch } from "../kit/browser.mjs"
-import { Program, withVariables } from "../kit/world.mjs"
+import { Program, terminate, withVariables } from "../kit/world.mjs"
 
 const CLONE = join(import.meta.dirname, "../../..")
 
 function build(cwd) {
   const guide = readFileSync(join(CLONE, "docs/chats-typescript.md"), "utf8")
   const env = { ...process.env, CLONE, NEXT_TELEMETRY_DISABLED: "1" }
-  for (const [, file, language, code] of guide.matchAll(/(?:`(app\/[^`]+)`:\n\n)?```(\w+)\n([^]*?)```/g)) {
+  for (const [, file, language, code] of guide.matchAll(/(?:`([^`]+\.tsx?)`:\n\n)?```(\w+)\n([^]*?)```/g)) {
     if (file) writeFileSync(join(cwd, file), code)
     if (language === "sh") execFileSync("sh", ["-ec", code.replace("npx next start", "")], { cwd, env, encoding: "utf8" })
   }
@@ -51,6 +51,8 @@ async function followGuide(t) {
   await click(b, "Approve")
   await bothShow("at the same moment.")
   await bothShow("live, done")
+  await terminate(app)
+  await bothShow("reconnecting")
 }
 
 if (process.env.STREAMKEEPER_LONG === "1") test("the guide works in a production build of Next.js", followGuide)

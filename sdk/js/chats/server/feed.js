@@ -6,10 +6,11 @@ const { isMissing } = require("../../answers/stored.js")
 const { AnswerError } = require("../../client/error.js")
 const { follow } = require("../../client/follow.js")
 const { Outlet } = require("../../client/outlet.js")
-const { sleep } = require("../../client/time.js")
+const { afterDrain } = require("../../client/running.js")
 const { omit } = require("../json.js")
 const { EMPTY, isTurn, replay } = require("../records.js")
-const { readLog, recordsOf } = require("./log.js")
+const { readLog } = require("./log.js")
+const { untilNextPoll } = require("./new-chats.js")
 const { appendEnd, closeRun, inspectRun, isOverdue, readRun } = require("./runs.js")
 
 /** @typedef {import("./options.js").Address} Address */
@@ -18,11 +19,11 @@ const { appendEnd, closeRun, inspectRun, isOverdue, readRun } = require("./runs.
 /** @typedef {import("../records.js").Turn} Turn */
 /** @typedef {import("../requests.js").Position} Position */
 
-/** A GET creates nothing, so it polls for a chat that does not exist. */
-const MISSING_POLL_MS = 1000
+/** Time of one long-poll for the next turn. */
+const IDLE_MS = 25_000
 
-/** Time for the writer of a closed run to append its end, before each follower tries. */
-const SETTLE_MS = 250
+/** Time for the writer of a closed run to append its end, before each follower tries. Less would add load to a busy worker. */
+const SETTLE_MS = 1000
 
 const HEADERS = {
   "Content-Type": "text/event-stream; charset=utf-8",
@@ -61,11 +62,17 @@ class Feed {
     }
     const timer = setTimeout(end, this.#chat.followMs)
     outlet.signal.addEventListener("abort", end)
+    // After a clean end the tab would use its connection again, and a server that waits for that would never exit.
+    const leave = afterDrain(() => {
+      void outlet.fail(new DOMException("The worker shuts down.", "AbortError"))
+      end()
+    })
     this.#serve(first, (frame) => outlet.write(`data: ${JSON.stringify(frame)}\n\n`))
       // The tab connects again, and that request reports a server that is still away.
       .catch((error) => (error instanceof AnswerError && error.code === "unavailable") || onError(error))
       .finally(() => {
         clearTimeout(timer)
+        leave()
         outlet.close()
       })
     return new Response(outlet.body, { headers: HEADERS })
@@ -89,8 +96,8 @@ class Feed {
       let frame
       if (tail && isTurn(last)) frame = await this.#followRun(tail, last, send)
       else if (!this.#position.isLive) return
-      else if (tail) frame = await this.#followLog(tail)
-      else frame = await sleep(MISSING_POLL_MS, this.#newWait().signal).then(() => this.#readAfter("-1"))
+      else if (tail) frame = await this.#followLog(tail, IDLE_MS)
+      else frame = await untilNextPoll(this.#chat.log, this.#newWait()).then(() => this.#readAfter("-1"))
       if (!frame) return
       if (frame.records.length) await send(frame)
     }
@@ -101,9 +108,9 @@ class Feed {
     return this.#frame(log, [{ ...log?.last, from: 0, messages: replay(log?.records ?? []).messages }], log?.last)
   }
 
-  /** @param {string} offset */
-  async #readAfter(offset) {
-    const log = await readLog(this.#chat.log, offset)
+  /** @param {string} offset @param {import("./log.js").Wait} [wait] */
+  async #readAfter(offset, wait) {
+    const log = await readLog(this.#chat.log, offset, wait)
     return log || offset === "-1" ? this.#frame(log, log?.records ?? []) : this.#snapshot()
   }
 
@@ -119,19 +126,15 @@ class Feed {
     return frame
   }
 
-  /** The frame of the next records, if they come in time. @param {Tail} tail @param {number} [ms] */
-  async #followLog({ life, offset }, ms) {
-    const wait = this.#newWait()
-    const timer = ms && setTimeout(() => wait.abort(), ms)
-    /** @type {LogRecord[]} */
-    let records = []
-    const exists = await this.#follow({ life, offset }, wait.signal, (text, next) => {
-      records = records.concat(recordsOf(life.stream, text))
-      offset = next
-      if (records.length) wait.abort()
-    }).finally(() => clearTimeout(timer))
-    if (!exists) return this.#snapshot()
-    return records.length ? this.#frame({ life, offset }, records) : undefined
+  /** The frame of the records that come in this time, unless the response ends first. @param {Tail} tail @param {number} waitMs */
+  async #followLog({ offset }, waitMs) {
+    const { signal } = this.#newWait()
+    try {
+      return await this.#readAfter(offset, { waitMs, signal })
+    } catch (error) {
+      if (signal.aborted) return undefined
+      throw error
+    }
   }
 
   /** Sends the events of a run. Returns the frame of its end, if that comes in time. @param {Tail} tail @param {Turn} turn @param {(frame: object) => any} send */
@@ -150,35 +153,25 @@ class Feed {
       this.#followed = turn.run
     }
     const frame = await this.#followLog(tail, SETTLE_MS)
-    if (frame) return frame
+    if (frame?.records.length) return frame
     await appendEnd(this.#chat, tail, turn, exists ? run?.text : undefined)
     return this.#readAfter(tail.offset)
   }
 
-  /** @param {NonNullable<Awaited<ReturnType<typeof readRun>>>} run @param {Turn} turn @param {() => any} flush */
-  #untilClosed(run, turn, flush) {
+  /** Returns false if the run is deleted. @param {NonNullable<Awaited<ReturnType<typeof readRun>>>} run @param {Turn} turn @param {() => any} flush */
+  async #untilClosed(run, turn, flush) {
     const onText = (/** @type {string} */ text) => {
       run.isEmpty &&= !text
       run.text.push(text)
       return flush()
     }
-    return this.#follow(run, this.#newWait().signal, onText, async (ms, offset) => {
+    /** @param {number} ms @param {string} offset */
+    const onSilence = async (ms, offset) => {
       if (run.isEmpty ? isOverdue(turn) : ms >= this.#chat.answers.deadAfterMs) await closeRun(run.life, "interrupted", offset)
-    })
-  }
-
-  /**
-   * Follows a stream until it is closed, or until the signal. Returns false if it is deleted.
-   *
-   * @param {Tail} tail
-   * @param {AbortSignal} signal
-   * @param {(text: string, offset: string) => any} onText
-   * @param {(ms: number, offset: string) => Promise<void>} [onSilence]
-   */
-  async #follow({ life, offset }, signal, onText, onSilence) {
-    const waitMs = onSilence ? this.#chat.answers.heartbeatMs : this.#chat.followMs
+    }
+    const options = { signal: this.#newWait().signal, waitMs: this.#chat.answers.heartbeatMs, onText, onSilence }
     try {
-      await follow(life, { text: "", offset, isClosed: false, isUpToDate: true }, { signal, waitMs, onText, onSilence })
+      await follow(run.life, { text: "", offset: run.offset, isClosed: false, isUpToDate: true }, options)
       return true
     } catch (error) {
       if (isMissing(error)) return false

@@ -4,7 +4,7 @@
 
 const { isMissing } = require("../../answers/stored.js")
 const { AnswerError } = require("../../client/error.js")
-const { GONE, Life } = require("../../client/lives.js")
+const { GONE, Life, create } = require("../../client/lives.js")
 const { readPage, storedPages } = require("../../client/pages.js")
 const { request } = require("../../client/request.js")
 const { toJson } = require("../../client/text.js")
@@ -14,6 +14,7 @@ const { EMPTY } = require("../records.js")
 /** @typedef {import("../records.js").LogRecord} LogRecord */
 /** @typedef {{ life: Life, offset: string }} Tail The end of a log at some time. */
 /** @typedef {Tail & { records: LogRecord[], last: LogRecord }} Log */
+/** @typedef {{ waitMs: number, signal: AbortSignal }} Wait Makes the first read a long-poll. */
 
 const JSON_TYPE = { "Content-Type": "application/json" }
 
@@ -36,10 +37,10 @@ const eraseBefore = ({ life, offset }, query) =>
 /** Erases the deleted streams of a name. JetStream cannot, and answers 501. @param {Stream} stream */
 const eraseDeleted = (stream) => request(stream, { ...erasure("deleted"), accept: [501], isGenuine })
 
-/** All pages after an offset, unless the stream or that offset is gone. @param {Stream} stream */
-async function readAll(stream, offset = "-1") {
+/** All pages after an offset, unless the stream or that offset is gone. @param {Stream} stream @param {string} [offset] @param {Wait} [wait] */
+async function readAll(stream, offset = "-1", wait) {
   try {
-    let page = await readPage(stream, offset)
+    let page = await readPage(stream, offset, wait && { ...wait, isKnown: true })
     const life = new Life(stream, page.headers)
     const texts = []
     for await (page of storedPages(stream, page)) texts.push(page.text)
@@ -62,9 +63,9 @@ function recordsOf({ url }, text) {
   throw new AnswerError("refused", `${url} is not the history of a chat. It was left as it is`)
 }
 
-/** @param {Stream} stream @returns {Promise<Log | undefined>} */
-async function readLog(stream, offset = "-1") {
-  const stored = await readAll(stream, offset)
+/** @param {Stream} stream @param {string} [offset] @param {Wait} [wait] @returns {Promise<Log | undefined>} */
+async function readLog(stream, offset = "-1", wait) {
+  const stored = await readAll(stream, offset, wait)
   if (!stored) return undefined
   const records = stored.texts.flatMap((text) => recordsOf(stream, text))
   return { life: stored.life, offset: stored.offset, records, last: records.at(-1) ?? EMPTY }
@@ -73,8 +74,11 @@ async function readLog(stream, offset = "-1") {
 /** Reads only the last record. @param {Stream} stream */
 const readLast = (stream) => readLog(stream, "now-1")
 
-/** @param {Stream} stream */
-const createLog = (stream) => request(stream, { method: "PUT", headers: JSON_TYPE })
+/** Returns the end of the new log, or nothing if another request has created it. @param {Stream} stream */
+async function createLog(stream) {
+  const life = await create(stream, { contentType: JSON_TYPE["Content-Type"] })
+  return life && { life, offset: life.offset }
+}
 
 /** Returns the new end, or nothing if the log no longer ends at `tail`. @param {Tail} tail @param {LogRecord} record @returns {Promise<Tail | undefined>} */
 async function append({ life, offset }, record) {
@@ -102,4 +106,4 @@ async function untilDecided({ url }, step) {
   throw new AnswerError("unavailable", `${url} was changed by other requests ${ROUNDS} times in a row`)
 }
 
-module.exports = { JSON_TYPE, append, createLog, eraseBefore, eraseDeleted, readAll, readLast, readLog, recordsOf, untilDecided }
+module.exports = { JSON_TYPE, append, createLog, eraseBefore, eraseDeleted, readAll, readLast, readLog, untilDecided }

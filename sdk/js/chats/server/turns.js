@@ -9,6 +9,7 @@ const { apply, isTurn, promptOf, replay, runOf } = require("../records.js")
 const { decideStop, decideTurn } = require("../rules.js")
 const { deleteRow, writeRow } = require("./list.js")
 const { append, createLog, readLast, untilDecided } = require("./log.js")
+const { announce } = require("./new-chats.js")
 const { invalidOption } = require("./options.js")
 const { closeRun, createRun, deleteRun, readSettled, settle } = require("./runs.js")
 
@@ -56,13 +57,14 @@ async function claim(chat, request, wait, admit) {
     if (refusal !== undefined && refusal !== null)
       throw invalidOption("`admit` returns a Response to refuse a turn, or nothing to accept it")
     admit = undefined
-    if (!log) return void (await createLog(chat.log))
 
     const chores = [deleteRun(chat, runOf(last)), turn.kind !== "continue" && writeRow(chat, messages, turn.at)]
-    ;[life] = await Promise.all([life ?? createRun(chat, run), ...chores])
+    const [before, created] = await Promise.all([log ?? createLog(chat.log), life ?? createRun(chat, run), ...chores])
+    life = created
     // The writer's time begins now, however long `admit` has taken.
     turn.at = Date.now()
-    const tail = life && (await append(log, turn))
+    const tail = before && life && (await append(before, turn))
+    if (tail && !log) announce(chat.log)
     return life && tail && won({ turn, tail, life, messages: prompt })
   }
 

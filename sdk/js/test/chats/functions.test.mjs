@@ -79,6 +79,35 @@ test("a shutdown counts a run once, and `waitUntil` gets its end", async (t) => 
   assert.deepEqual([await Promise.all(promises), calls[0].signal.aborted], [["interrupted"], true])
 })
 
+/** The reader of a GET, after its first frame. */
+async function follow(handle, name) {
+  const reader = (await handle(name, new Request(url), never)).body.pipeThrough(new TextDecoderStream()).getReader()
+  await reader.read()
+  return reader
+}
+
+test("a shutdown breaks the connections of idle tabs", async () => {
+  const tab = await follow(createChats({ url, heartbeat: 100, deadAfter: 400 }).handle, "idle")
+  await Promise.all([shutdown(), assert.rejects(tab.read(), { name: "AbortError" })])
+})
+
+test("tabs of new chats share a rate of polls, and a first question wakes its own", async (t) => {
+  const [pauses, { setTimeout }] = [[], globalThis]
+  // No poll ever comes.
+  t.mock.method(globalThis, "setTimeout", (call, ms, ...rest) => {
+    const isPoll = new Error().stack.includes("untilNextPoll")
+    if (isPoll) pauses.push(ms)
+    return setTimeout(isPoll ? () => {} : call, ms, ...rest)
+  })
+  const { handle } = createChats({ url, heartbeat: 100, deadAfter: 400 })
+  const tabs = []
+  while (tabs.length < 110) tabs.push(await follow(handle, `new/${tabs.length}`))
+  await handle("new/0", question("q"), { enqueue() {} })
+  assert.match((await tabs[0].read()).value, /"ask q"/)
+  assert.deepEqual([pauses[0], pauses[109] >= 1100], [1000, true])
+  await Promise.all(tabs.map((tab) => tab.cancel()))
+})
+
 test("`load` ends a run that has been silent for a long time, without a follower", async (t) => {
   const { handle, load } = createChats({ url, format: plainText })
   const headers = { "Content-Type": "text/event-stream" }

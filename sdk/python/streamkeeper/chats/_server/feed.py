@@ -6,7 +6,6 @@ import asyncio
 import math
 import signal
 import time
-from dataclasses import replace
 from typing import AsyncIterator
 
 from ..._client.follow import Follower
@@ -20,13 +19,14 @@ from .._json import Members, omit
 from .._records import EMPTY, Record, is_turn, replay
 from .._requests import Position
 from .address import Address
-from .log import Log, read_log, records_of
+from .log import Log, read_log
+from .new_chats import until_next_poll
 from .runs import StoredRun, append_end, close_run, inspect_run, is_overdue, read_run
 
-_MISSING_POLL_SECONDS = 1.0
-"""A GET creates nothing, so it polls for a chat that does not exist."""
-_SETTLE_SECONDS = 0.25
-"""Time for the writer of a closed run to append its end, before each follower tries."""
+_IDLE_SECONDS = 25.0
+"""Time of one long-poll for the next turn."""
+_SETTLE_SECONDS = 1.0
+"""Time for the writer of a closed run to append its end, before each follower tries. Less adds load to a busy one."""
 
 
 class Feed:
@@ -89,8 +89,8 @@ class Feed:
         if not self._position.is_live:
             return None
         if self._tail:
-            return await self._follow_log(self._tail)
-        await asyncio.sleep(_MISSING_POLL_SECONDS)
+            return await self._read_after(self._tail.offset, _IDLE_SECONDS)
+        await until_next_poll(self._chat.log)
         return await self._read_after(START)
 
     async def _snapshot(self) -> Members:
@@ -98,8 +98,8 @@ class Feed:
         messages, last, _ = replay(log.records if log else [])
         return {**self._advance(log), "records": [{**_shown(last), "from": 0, "messages": messages}]}
 
-    async def _read_after(self, offset: str) -> Members:
-        log = await read_log(self._chat.log, offset)
+    async def _read_after(self, offset: str, wait: float = 0) -> Members:
+        log = await read_log(self._chat.log, offset, wait)
         return await self._frame(log) if log or offset == START else await self._snapshot()
 
     def _advance(self, log: Log | None) -> Members:
@@ -115,19 +115,6 @@ class Feed:
             last["events"] = run.events
         return {**self._advance(log), "records": records}
 
-    async def _follow_log(self, tail: Life) -> Members | None:
-        """The frame of the next records."""
-
-        async def on_data(data: bytes) -> None:
-            if records := records_of(tail.stream, data):
-                raise _Arrival(records)
-
-        follower = Follower(tail, Page(b"", tail.offset), on_data)
-        try:
-            return await self._snapshot() if await follower.run(math.inf) == "gone" else None
-        except _Arrival as arrival:
-            return await self._frame(Log(replace(tail, offset=follower.page.offset), arrival.args[0]))
-
     async def _follow_run(self, tail: Life, turn: Record, deliver: Deliver) -> Members | None:
         """Sends the events of a run. Returns the frame of its end, unless the response ends first."""
         chat = self._chat
@@ -137,9 +124,10 @@ class Feed:
                 return None
             self._followed = turn["run"]
             run = run if outcome == "closed" else None
-        page = await chat.log.read(tail.offset, chat.options.start_timeout, wait=_SETTLE_SECONDS)
-        if page and page.offset == tail.offset:
-            await append_end(chat, tail, turn, run)
+        frame = await self._read_after(tail.offset, _SETTLE_SECONDS)
+        if frame["records"]:
+            return frame
+        await append_end(chat, tail, turn, run)
         return await self._read_after(tail.offset)
 
     async def _send_events(self, run: StoredRun, turn: Record, deliver: Deliver) -> str:
@@ -160,10 +148,6 @@ class Feed:
                 return outcome
             if not was_empty or (run.is_empty and is_overdue(turn)):
                 await close_run(run.life, "interrupted", follower.page.offset)
-
-
-class _Arrival(Exception):
-    """Ends the wait for a log. The argument is its new records."""
 
 
 def _shown(record: Record) -> Record:

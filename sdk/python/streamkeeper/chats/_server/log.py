@@ -46,10 +46,15 @@ async def find(stream: Stream) -> Life | None:
     return await stream.find(stream.options.start_timeout)
 
 
-async def read_all(stream: Stream, offset: str = START) -> list[Page]:
-    """All pages after an offset; none if the stream or that offset is gone."""
-    pages = [page async for page in stream.pages(offset)]
-    return pages if pages and pages[-1].up_to_date else []
+async def read_all(stream: Stream, offset: str = START, wait: float = 0) -> list[Page]:
+    """All pages after an offset; none if the stream or that offset is gone. Waits `wait` seconds for the first."""
+    pages = []
+    while page := await stream.read(offset, stream.options.start_timeout, wait=wait):
+        pages.append(page)
+        if page.up_to_date:
+            return pages
+        offset, wait = page.offset, 0
+    return []
 
 
 def tail_of(stream: Stream, pages: list[Page]) -> Life:
@@ -66,11 +71,16 @@ def records_of(stream: Stream, data: bytes) -> list[Record]:
     raise AnswerError("refused", f"{stream.url} is not the history of a chat. It was left as it is")
 
 
-async def read_log(stream: Stream, offset: str = START) -> Log | None:
+async def read_log(stream: Stream, offset: str = START, wait: float = 0) -> Log | None:
     """The records after an offset, unless it is gone."""
-    pages = await read_all(stream, offset)
+    pages = await read_all(stream, offset, wait)
     records = [record for page in pages for record in records_of(stream, page.data)]
     return Log(tail_of(stream, pages), records) if pages else None
+
+
+async def tail_or_new(stream: Stream, log: Log | None) -> Life | None:
+    """The end of a log, which is created if it was missing. `None` if another request has created it."""
+    return log.tail if log else await stream.create(JSON_TYPE["content-type"])
 
 
 async def append(tail: Life, record: Record) -> Life | None:

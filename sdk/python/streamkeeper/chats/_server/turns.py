@@ -15,7 +15,8 @@ from .._requests import Request
 from .._rules import decide_stop, decide_turn
 from .._types import Message
 from .address import Address
-from .log import JSON_TYPE, LAST, append, find, read_log, request, until_decided
+from .log import LAST, append, find, read_log, tail_or_new, until_decided
+from .new_chats import announce
 from .rows import delete_row, write_row
 from .runs import close_run, create_run, delete_run, now, read_settled, settle
 
@@ -55,15 +56,15 @@ async def claim(
         if not is_admitted:
             await admit(turn, prompt_of(messages, turn))
             is_admitted = True
-        if not log:
-            await request(chat.log, "PUT", headers=JSON_TYPE)
-            return None
 
         row = [] if asked.kind == "continue" else [write_row(chat, messages, turn["at"])]
-        run, *_ = await asyncio.gather(create_run(chat, id), delete_run(chat, run_of(last)), *row)
+        chores = asyncio.gather(delete_run(chat, run_of(last)), *row)
+        before, run, _ = await asyncio.gather(tail_or_new(chat.log, log), create_run(chat, id), chores)
         # The writer's time begins now, however long `admit` has taken.
         turn["at"] = now()
-        if run and (tail := await append(log.tail, turn)):
+        if before and run and (tail := await append(before, turn)):
+            if not log:
+                announce(chat.log)
             return Claimed(turn, tail, run, prompt_of(messages, turn))
         return None
 
