@@ -1,12 +1,10 @@
 // Chats while workers, queues, providers, connections and the server fail.
 
 import assert from "node:assert/strict"
-import { after, test } from "node:test"
+import { test } from "node:test"
+import { world } from "./kit/shared.mjs"
 import { openTab } from "./kit/tabs.mjs"
-import { Program, World, ask, becomes, eventually, has, lines, sees, terminate } from "./kit/world.mjs"
-
-const world = await new World().start()
-after(() => Program.endAll())
+import { ask, becomes, eventually, has, lines, sees, terminate } from "./kit/world.mjs"
 
 const written = (chat, line) => becomes(async () => lines(await chat.load()).at(-1), line)
 const isAppend =

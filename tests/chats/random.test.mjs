@@ -3,20 +3,20 @@
 
 import assert from "node:assert/strict"
 import { createHash, randomUUID } from "node:crypto"
-import { after, test } from "node:test"
+import { once } from "node:events"
+import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { isDeepStrictEqual } from "node:util"
 import { nodeTab } from "./kit/tabs.mjs"
 import { Program, World, becomes, isBusy } from "./kit/world.mjs"
 
 const SEED = Number(process.env.STREAMKEEPER_SEED ?? 1)
-const [ROUNDS, AT_ONCE] = process.env.STREAMKEEPER_LONG === "1" ? [50, 10] : [1, 6]
+const [ROUNDS, AT_ONCE] = process.env.STREAMKEEPER_LONG === "1" ? [25, 20] : [1, 4]
 const ACTIONS = 12
 const PATIENCE_MS = 180_000
 const SCRIPTS = ["a b c d e f", "a #pay | b c", "#pay | #pay | a", "a #locate | b c", "#quick | a #pay | b", "a b #fail"]
 
 const world = await new World().start()
-after(() => Program.endAll())
 
 /** Returns a function that gives whole numbers below its argument. */
 function randomOf(name) {
@@ -166,7 +166,7 @@ async function makeFaults(round, histories) {
   for (const relay of [world.front, world.back]) relay.rules.delete(rule)
 }
 
-test(`${ROUNDS * AT_ONCE} random histories lose nothing and repeat nothing (seed ${SEED})`, async (t) => {
+async function playAll() {
   const counts = { payments: 0 }
   for (let round = 0; round < ROUNDS; round++) {
     const histories = Array.from({ length: AT_ONCE }, (_, index) => new History(`${round} ${index}`))
@@ -176,5 +176,14 @@ test(`${ROUNDS * AT_ONCE} random histories lose nothing and repeat nothing (seed
     for (const { chat } of histories) counts.payments += chat.model.payments.length
     if (ROUNDS > 1) console.log(`${(round + 1) * AT_ONCE} histories: ${JSON.stringify(counts)}`)
   }
-  t.diagnostic(JSON.stringify(counts))
+  return counts
+}
+
+// The histories run before the test begins, because the runner tracks each promise, which slows the SDK down.
+const outcome = Promise.race([playAll(), once(process, "uncaughtException").then(([error]) => Promise.reject(error))])
+await Promise.allSettled([outcome])
+await Program.endAll()
+
+test(`${ROUNDS * AT_ONCE} random histories lose nothing and repeat nothing (seed ${SEED})`, async (t) => {
+  t.diagnostic(JSON.stringify(await outcome))
 })

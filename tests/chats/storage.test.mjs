@@ -3,14 +3,12 @@
 import assert from "node:assert/strict"
 import { spawnSync } from "node:child_process"
 import { readFileSync } from "node:fs"
-import { after, test } from "node:test"
+import { test } from "node:test"
 import { createAnswers } from "streamkeeper/answers"
 import { connectChat, plainText } from "streamkeeper/chats/client"
+import { world } from "./kit/shared.mjs"
 import { openTab } from "./kit/tabs.mjs"
-import { Program, World, ask, becomes, eventually, has, lines, put, question, sees } from "./kit/world.mjs"
-
-const world = await new World().start("--page-size", "16KiB", "--max-body", "1MiB")
-after(() => Program.endAll())
+import { ask, becomes, eventually, has, lines, put, question, sees } from "./kit/world.mjs"
 
 const list = (user, page = {}) => world.call("list", [["users", user], page])
 const titles = async (user) => (await list(user)).chats.map(({ title }) => title)

@@ -3,11 +3,13 @@
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { launch, serveTabs } from "./kit/browser.mjs"
-import { Program, World, becomes, eventually, has, lines, sees } from "./kit/world.mjs"
+import { world } from "./kit/shared.mjs"
+import { becomes, eventually, has, lines, sees } from "./kit/world.mjs"
 
-const [world, browser] = await Promise.all([new World().start(), launch()])
-const open = await serveTabs(world, browser)
-after(() => Promise.all([browser.close(), Program.endAll()]))
+// The first tab starts the browser: the runner would not wait for a file that awaits it here.
+let browser, opener
+const open = async (...given) => (await (opener ??= launch().then((it) => serveTabs(world, (browser = it)))))(...given)
+after(() => browser?.close())
 
 async function twoTabs(t, options) {
   const chat = world.chat()

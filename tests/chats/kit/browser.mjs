@@ -1,14 +1,21 @@
 // Tabs in Chromium, with the actions of controls.mjs.
 
 import assert from "node:assert/strict"
+import { existsSync } from "node:fs"
 import { build } from "esbuild"
 import { has } from "./world.mjs"
+
+/** The same engine without the windows of a browser, which cost more than the pages. */
+const SHELL = "/usr/bin/chromium-headless-shell"
 
 export async function launch() {
   // It loads slowly, and a file of long tests may not need it.
   const { chromium } = await import("playwright-core")
-  const args = ["--disable-gpu", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
-  return chromium.launch({ executablePath: process.env.STREAMKEEPER_CHROMIUM ?? "/usr/bin/chromium", args })
+  const args = ["--disable-gpu", "--process-per-site", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+  return chromium.launch({
+    executablePath: process.env.STREAMKEEPER_CHROMIUM ?? (existsSync(SHELL) ? SHELL : "/usr/bin/chromium"),
+    args,
+  })
 }
 
 /** Serves the page, and returns the function that opens a tab. All tabs share the connections of one profile. */
@@ -22,11 +29,12 @@ export async function serveTabs(world, browser) {
   world.front.files["/page.js"] = { type: "text/javascript", text: script.text }
   const context = await browser.newContext()
   context.setDefaultTimeout(120_000)
-  // A new page costs a process, so pages are used again.
+  // Loading a page costs more than most tests, so pages are used again.
   const spare = []
 
   return async (t, chat, { manual, ...where } = {}) => {
-    const page = spare.pop() ?? (await context.newPage())
+    const used = spare.pop()
+    const page = used ?? (await context.newPage())
     const errors = []
     page.removeAllListeners("pageerror").on("pageerror", (error) => errors.push(error))
     const tab = {}
@@ -35,14 +43,13 @@ export async function serveTabs(world, browser) {
       spare.push(page)
       assert.deepEqual(errors, [])
     })
-    tab.reload = async () => {
-      await page.goto(`${world.front.url}/?${encodeURIComponent(JSON.stringify({ url: chat.url(where), manual }))}`)
-      const names = await page.waitForFunction(() => globalThis.actions && Object.keys(globalThis.actions))
-      for (const name of await names.jsonValue())
+    async function show() {
+      for (const name of await page.evaluate((settings) => globalThis.show(settings), { url: chat.url(where), manual }))
         tab[name] = (...args) => page.evaluate(([name, args]) => globalThis.actions[name](...args), [name, args])
       await has(tab, "connection", "live")
     }
-    await tab.reload()
+    tab.reload = () => page.goto(world.front.url).then(show)
+    await (used ? show() : tab.reload())
     return tab
   }
 }

@@ -2,24 +2,10 @@
 
 import { useChat } from "@ai-sdk/react"
 import { StrictMode, useMemo } from "react"
+import { flushSync } from "react-dom"
 import { createRoot } from "react-dom/client"
 import { chatTransport, useFollow } from "streamkeeper/chats/react"
 import { controls } from "./controls.mjs"
-
-const { url, ...settings } = JSON.parse(decodeURIComponent(location.search.slice(1)))
-let chat
-const { options, actions } = controls(
-  () => chat,
-  () => chat,
-  settings,
-)
-
-function Chat() {
-  const transport = useMemo(() => chatTransport(url), [])
-  chat = useFollow(transport, useChat({ transport, ...options }))
-  globalThis.actions = { ...actions, mount, setVisibility }
-  return <p>{chat.status}</p>
-}
 
 /** Headless tabs are always visible. */
 function setVisibility(value) {
@@ -28,5 +14,22 @@ function setVisibility(value) {
 }
 
 const root = createRoot(document.querySelector("main"))
-const mount = (isShown) => root.render(<StrictMode>{isShown && <Chat />}</StrictMode>)
-mount(true)
+
+/** Shows a chat, and returns the names of its actions. */
+globalThis.show = ({ url, ...settings }) => {
+  let chat
+  const current = () => chat
+  const { options, actions } = controls(current, current, settings)
+
+  function Chat() {
+    const transport = useMemo(() => chatTransport(url), [])
+    chat = useFollow(transport, useChat({ transport, ...options }))
+    return <p>{chat.status}</p>
+  }
+
+  const mount = (isShown) => flushSync(() => root.render(<StrictMode>{isShown && <Chat />}</StrictMode>))
+  setVisibility("visible")
+  mount(true)
+  globalThis.actions = { ...actions, mount, setVisibility }
+  return Object.keys(globalThis.actions)
+}

@@ -2,7 +2,6 @@
 
 import { once } from "node:events"
 import { createServer, request as send } from "node:http"
-import { buffer } from "node:stream/consumers"
 
 export async function listen(handler) {
   const server = createServer({ keepAliveTimeout: 0 }, handler).listen(0, "127.0.0.1").unref()
@@ -35,8 +34,8 @@ export class Relay {
   async #pass(targetOf, request, response) {
     const { method, url, headers } = request
     const file = this.files[url.split("?")[0]]
-    if (file) return response.writeHead(200, { "Content-Type": file.type }).end(file.text)
-    const body = await buffer(request)
+    if (file) return response.writeHead(200, { "Content-Type": file.type, "Cache-Control": "max-age=3600" }).end(file.text)
+    const body = method === "GET" ? "" : Buffer.concat(await request.toArray())
     const entry = { method, url, body: String(body), bytes: 0, cut: () => response.destroy() }
     if (this.seen.push(entry) > 5000) this.seen.splice(0, 1000)
     this.open.add(entry)
@@ -45,7 +44,7 @@ export class Relay {
     if (faults.includes("drop")) return entry.cut()
     const upstream = send(targetOf(url) + url, { method, headers: { ...headers, "accept-encoding": "identity" } }, (reply) => {
       if (faults.includes("lose") || response.destroyed) return (entry.cut(), reply.destroy())
-      response.writeHead(reply.statusCode, reply.headers).flushHeaders()
+      response.writeHead(reply.statusCode, reply.headers)
       reply.on("data", (piece) => entry.isMuted || ((entry.bytes += piece.length), response.write(piece)))
       reply.on("end", () => entry.isMuted || response.end()).on("error", entry.cut)
     })

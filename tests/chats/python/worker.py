@@ -15,7 +15,10 @@ from streamkeeper import AnswerError, Answers, ResumableMiddleware
 from streamkeeper.chats import AiSdk, ChatError, Chats, PlainText
 
 MODEL_URL = os.environ["MODEL_URL"]
-client = httpx.AsyncClient(timeout=None, trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
+# The model has no TLS, and loading the certificates would slow down each start.
+client = httpx.AsyncClient(
+    timeout=None, trust_env=False, verify=False, limits=httpx.Limits(max_keepalive_connections=0)
+)
 
 
 def profile(text=False, queue=False, **given):
