@@ -66,23 +66,36 @@ export async function longChat(deployment) {
   return figures
 }
 
+/** The results of `count` calls, of which 50 run at a time. @template T @param {number} count @param {(n: number) => Promise<T>} call */
+async function inGroups(count, call) {
+  /** @type {T[]} */
+  const results = []
+  for (let from = 0; from < count; from += 50)
+    results.push(...(await Promise.all(Array.from({ length: Math.min(50, count - from) }, (_, n) => call(from + n)))))
+  return results
+}
+
 /** The load of `count` tabs, each of which follows a chat of its own. @param {Deployment} deployment */
 export async function idleTabs(deployment) {
   const { worker, stores, count } = deployment
   if (!worker) throw new Error("tabs need a worker")
-  const tabs = []
-  while (tabs.length < count) {
-    const tab = await open(`${await seed(deployment, 1)}/1`, { agent: false })
+  // All chats exist before the first tab opens, because its response lasts only for `followFor`.
+  const urls = await inGroups(count, () => seed(deployment, 1))
+  const opening = startClock([worker])
+  const tabs = await inGroups(count, async (n) => {
+    const tab = await open(`${urls[n]}/1`, { agent: false })
     await once(tab, "data")
-    tabs.push(tab)
-  }
-  await sleep(1000)
+    return tab
+  })
+  await sleep(500)
+  const connectMs = opening() / 1000 / count
   const clocks = [startClock([worker]), startClock(stores)]
   await sleep(IDLE_MS)
   const [busyPercent, storeBusyPercent] = clocks.map((micros) => micros() / IDLE_MS / 10)
   const figures = {
     busyPercent,
     storeBusyPercent,
+    connectMs,
     memoryMiB: worker.residentMiB(),
     incomplete: tabs.filter((tab) => tab.closed).length,
   }

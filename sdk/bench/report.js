@@ -16,6 +16,7 @@ const COLUMNS = {
   memoryMiB: "memory, MiB",
   p99Ms: "delay p99, ms",
   firstMs: "first token, ms",
+  connectMs: "connection, ms",
   openMs: "open, ms",
   turnMs: "turn, ms",
   stopMs: "stop, ms",
