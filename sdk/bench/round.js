@@ -13,18 +13,21 @@ import { quantile, startClock } from "./usage.js"
 const GAP_MS = 6.9
 const MAX_RAMP_MS = 2070
 const SETTLE_MS = 300
+/** A burst of new chats takes longer to start, and the clocks must not count that as the cost of tokens. */
+const CHATS_SETTLE_MS = 1200
 let rounds = 0
 
 /** @param {Deployment} deployment @param {{ seconds: number, ramp?: number }} times @returns {Promise<Figures>} */
 export async function round(deployment, { seconds, ramp }) {
   const { count, load, url, stores, worker } = deployment
   const rampMs = ramp ? ramp * 1000 : Math.min(count * GAP_MS, MAX_RAMP_MS)
+  const startMs = rampMs + (deployment.store === "chats" ? CHATS_SETTLE_MS : SETTLE_MS)
   const prefix = `r${rounds++}`
   const names = Array.from({ length: count }, (_, n) => `${prefix}-${n}`)
   const isFed = load === "resume" || load === "alone"
   if (isFed) await create(url, names)
   const begin = now()
-  const end = begin + (rampMs + SETTLE_MS) * 1000 + seconds * 1e6
+  const end = begin + startMs * 1000 + seconds * 1e6
   const answers = names.map((name, n) => {
     const start = begin + (n * rampMs * 1000) / count
     return { name, start, tokens: Math.ceil(((end - start) / 1e6) * RATE) + 3 }
@@ -42,7 +45,7 @@ export async function round(deployment, { seconds, ramp }) {
     }).catch((error) => console.error(`${answer.name}: ${error.message}`))
   })
 
-  await sleep(rampMs + SETTLE_MS)
+  await sleep(startMs)
   const workers = worker ? [worker] : []
   const [workerClock, storeClock, from] = [startClock(workers), startClock(stores), now()]
   delays.length = 0

@@ -60,6 +60,11 @@ test("the list has titles, newest first and in pages, and reads no chat", async 
   await assert.rejects(list("lister", { limit: 0 }), { code: "invalid_option" })
 })
 
+test("the first chats of an owner are all listed, also if they begin together", async () => {
+  await Promise.all(["a", "b", "c"].map((id) => world.chat("hurried").turn("q", id)))
+  assert.deepEqual((await titles("hurried")).sort(), ["a", "b", "c"])
+})
+
 test("a deletion aborts the model, empties the tabs and leaves no stream", async (t) => {
   const chat = world.chat("deleter")
   await put(chat.stream, "data: kept\n\n", { "Content-Type": "text/event-stream" })

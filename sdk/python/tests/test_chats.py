@@ -8,6 +8,7 @@ import sys
 import pytest
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
+from starlette.responses import StreamingResponse
 
 import streamkeeper
 from kit import HERE
@@ -147,6 +148,33 @@ def test_a_first_question_wakes_the_tabs_of_its_chat(chats, name, monkeypatch):
                 return frame
 
     assert b'"ask q"' in asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_wrapped", [False, True])
+def test_a_tab_gets_json_for_any_event_and_may_leave(chats, name, errors, is_wrapped):
+    async def source():
+        yield 'data: "a"\n\ndata: b "\n\ndata: NaN\n\n'
+        await asyncio.Future()
+
+    async def send(message):
+        if message.get("body", b"").startswith(b"data:"):
+            events.extend(json.loads(message["body"][5:]).get("events", []))
+        if len(events) == 3:
+            raise ConnectionError
+
+    async def main():
+        await chats.handle(post(), name, lambda turn: StreamingResponse(source(), media_type="text/event-stream"))
+        response = await chats.handle(Request({**SCOPE, "method": "GET"}), name, hello)
+        if is_wrapped:
+            response.body_iterator = (piece.replace(b'"a"', b'"A"') async for piece in response.body_iterator)
+        with pytest.raises(ConnectionError):
+            await response.stream_response(send)
+        await chats.stop(name)
+        await streamkeeper.shutdown(60)
+
+    events = []
+    asyncio.run(main())
+    assert (events, errors) == (["A" if is_wrapped else "a", 'b "', "NaN"], [])
 
 
 def test_refused_turns_store_nothing(chats, name):

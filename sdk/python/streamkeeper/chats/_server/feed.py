@@ -6,13 +6,13 @@ import asyncio
 import math
 import signal
 import time
-from typing import AsyncIterator
+from typing import Awaitable, Callable
 
 from ..._client.follow import Follower
 from ..._client.stream import START, Life, Page
 from ..._errors import AnswerError
 from ..._events import CONTENT_TYPE, HEARTBEAT
-from ..._reader import Deliver, pull
+from ..._reader import Deliver
 from ..._tasks import spawn
 from ..._writer import as_event
 from .._json import Members, omit
@@ -20,8 +20,8 @@ from .._records import EMPTY, Record, is_turn, replay
 from .._requests import Position
 from .address import Address
 from .log import Log, read_log
-from .new_chats import until_next_poll
-from .runs import StoredRun, append_end, close_run, inspect_run, is_overdue, read_run
+from .new_chats import first_turn
+from .runs import StoredRun, append_end, close_run, inspect_run, is_overdue, json_of, read_run
 
 _IDLE_SECONDS = 25.0
 """Time of one long-poll for the next turn."""
@@ -42,7 +42,7 @@ class Feed:
         self._followed: str | None = None
         """The run whose events this response has sent up to the end."""
 
-    async def open(self, seconds: float) -> AsyncIterator[bytes]:
+    async def open(self, seconds: float) -> Callable[[Deliver], Awaitable[None]]:
         """Reads the first frame at once, so that a failure has a status. The body ends after `seconds`."""
         heartbeat = self._chat.options.heartbeat
         # A list, so that an idle tab does not hold its history.
@@ -60,11 +60,13 @@ class Feed:
             finally:
                 frames.cancel()
 
-        return pull(run)
+        return run
 
     def _report(self, error: Exception) -> None:
         # The tab connects again, and that request reports a server that is still away.
-        if not (isinstance(error, AnswerError) and error.code == "unavailable"):
+        is_away = isinstance(error, AnswerError) and error.code == "unavailable"
+        # An ASGI server may raise `OSError` for a tab that has left.
+        if not is_away and not isinstance(error, OSError):
             self._chat.options.report(error)
 
     async def _start(self) -> Members:
@@ -85,13 +87,16 @@ class Feed:
 
     async def _next(self, deliver: Deliver) -> Members | None:
         if self._tail and is_turn(self._last):
-            return await self._follow_run(self._tail, self._last, deliver)
+            return await self._follow_run(self._tail, self._last, await inspect_run(self._chat, self._last), deliver)
         if not self._position.is_live:
             return None
         if self._tail:
             return await self._read_after(self._tail.offset, _IDLE_SECONDS)
-        await until_next_poll(self._chat.log)
-        return await self._read_after(START)
+        if not (news := await first_turn(self._chat.log)):
+            return await self._read_after(START)
+        log, run = news
+        await deliver(as_event(await self._frame(log), CONTENT_TYPE))
+        return await self._follow_run(log.tail, log.last, StoredRun(run, [Page(b"", run.offset)]), deliver)
 
     async def _snapshot(self) -> Members:
         log = await read_log(self._chat.log)
@@ -115,10 +120,9 @@ class Feed:
             last["events"] = run.events
         return {**self._advance(log), "records": records}
 
-    async def _follow_run(self, tail: Life, turn: Record, deliver: Deliver) -> Members | None:
+    async def _follow_run(self, tail: Life, turn: Record, run: StoredRun | None, deliver: Deliver) -> Members | None:
         """Sends the events of a run. Returns the frame of its end, unless the response ends first."""
-        chat = self._chat
-        if run := await inspect_run(chat, turn):
+        if run:
             outcome = await self._send_events(run, turn, deliver)
             if outcome not in ("closed", "gone"):
                 return None
@@ -127,15 +131,15 @@ class Feed:
         frame = await self._read_after(tail.offset, _SETTLE_SECONDS)
         if frame["records"]:
             return frame
-        await append_end(chat, tail, turn, run)
+        await append_end(self._chat, tail, turn, run)
         return await self._read_after(tail.offset)
 
     async def _send_events(self, run: StoredRun, turn: Record, deliver: Deliver) -> str:
         async def on_data(data: bytes) -> None:
             run.push(data)
-            if events := run.events[self._sent :]:
-                self._sent += len(events)
-                await deliver(as_event({"events": events}, CONTENT_TYPE))
+            if texts := run.texts[self._sent :]:
+                self._sent += len(texts)
+                await deliver(b'data: {"events":[%b]}\n\n' % ",".join(map(json_of, texts)).encode())
 
         await on_data(b"")
         if run.is_closed or not self._position.is_live:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import functools
 import importlib
-from typing import Any, AsyncIterator
+from typing import Any, Awaitable, Callable
 
+from ..._asgi.inbox import Send
 from ..._errors import AnswerError
 from ..._options import Options
-from ..._reader import LIVE_HEADERS
+from ..._reader import LIVE_HEADERS, Deliver, pull
 from ..._responses import packages_of, scope_of
 from .._errors import ChatError, invalid
 from .._json import parse, serialize
@@ -64,16 +67,46 @@ class Http:
             return self._responses.HttpResponse(serialize(value), status=status, headers=headers)
         return self._responses.Response(serialize(value), status, headers)
 
-    def events(self, body: AsyncIterator[bytes]) -> Any:
-        """A response of server-sent events."""
+    def events(self, run: Callable[[Deliver], Awaitable[None]]) -> Any:
+        """A response of the server-sent events that a function delivers."""
         headers = {"content-type": "text/event-stream; charset=utf-8", "cache-control": "no-store, no-transform"}
-        kind = self._responses.StreamingHttpResponse if self._is_django else self._responses.StreamingResponse
-        return kind(body, headers={**LIVE_HEADERS, **headers})
+        headers = {**LIVE_HEADERS, **headers}
+        if self._is_django:
+            return self._responses.StreamingHttpResponse(pull(run), headers=headers)
+        return _direct_response()(run, headers)
 
     def problem(self, error: ChatError | AnswerError, options: Options) -> Any:
         """The response for an error. Faults of the application are raised again."""
         refusal = error if isinstance(error, ChatError) else _refusal_of(error, options)
         return self.json(refusal.status, {"status": refusal.status, "code": refusal.code, "detail": str(refusal)})
+
+
+@functools.lru_cache(maxsize=None)
+def _direct_response() -> Any:
+    """A `StreamingResponse` that sends each piece at once. An iterator costs a switch of tasks for each token."""
+    base: Any = importlib.import_module("starlette.responses").StreamingResponse
+
+    class DirectResponse(base):  # type: ignore[misc]
+        def __init__(self, run: Callable[[Deliver], Awaitable[None]], headers: dict[str, str]) -> None:
+            self._run, self._pieces = run, pull(run)
+            super().__init__(self._pieces, headers=headers)
+
+        async def stream_response(self, send: Send) -> None:
+            if self.body_iterator is not self._pieces:
+                # The application has wrapped the body.
+                await super().stream_response(send)
+                return
+            sending = asyncio.Lock()
+
+            async def deliver(data: bytes) -> None:
+                async with sending:
+                    await send({"type": "http.response.body", "body": data, "more_body": True})
+
+            await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
+            await self._run(deliver)
+            await send({"type": "http.response.body", "body": b"", "more_body": False})
+
+    return DirectResponse
 
 
 def _refusal_of(error: AnswerError, options: Options) -> ChatError:

@@ -4,27 +4,31 @@ from __future__ import annotations
 
 import asyncio
 
-from ..._client.stream import Stream
+from ..._client.stream import Life, Stream
+from .log import Log
 
 _POLL_SECONDS = 1.0
 _POLLS_PER_SECOND = 100
 """The limit for all tabs together."""
 
-_waiting: dict[asyncio.Future[None], str] = {}
+_waiting: dict[asyncio.Future[tuple[Log, Life]], Stream] = {}
 
 
-async def until_next_poll(log: Stream) -> None:
-    """Returns when the log is worth another read."""
-    woken = asyncio.get_running_loop().create_future()
-    _waiting[woken] = log.url
+async def first_turn(stream: Stream) -> tuple[Log, Life] | None:
+    """The new log and its empty run, or `None` when it is time to poll."""
+    news: asyncio.Future[tuple[Log, Life]] = asyncio.get_running_loop().create_future()
+    _waiting[news] = stream
     try:
-        await asyncio.wait([woken], timeout=max(_POLL_SECONDS, len(_waiting) / _POLLS_PER_SECOND))
+        await asyncio.wait([news], timeout=max(_POLL_SECONDS, len(_waiting) / _POLLS_PER_SECOND))
+        return news.result() if news.done() else None
     finally:
-        del _waiting[woken]
+        del _waiting[news]
 
 
-def announce(log: Stream) -> None:
-    """Reports the first turn of a log."""
-    for woken, url in _waiting.copy().items():
-        if url == log.url and woken.get_loop() is asyncio.get_running_loop() and not woken.done():
-            woken.set_result(None)
+def announce(log: Log, run: Life) -> None:
+    """Gives the first turn of a log to the tabs that have the same credential."""
+    own, loop = log.tail.stream, asyncio.get_running_loop()
+    for news, stream in _waiting.copy().items():
+        is_same = stream.url == own.url and stream.options.identity == own.options.identity
+        if is_same and news.get_loop() is loop and not news.done():
+            news.set_result((log, run))

@@ -14,15 +14,16 @@ from .log import JSON_TYPE, erase_before, find, read_all, request
 
 async def write_row(chat: Address, messages: list[Message], at: int) -> None:
     """Enters a chat. Creates the list if it is missing."""
-    value = {"title": title_of(chat.format, messages), "at": at}
-    if not await _change(chat, "upsert", MISSING, value=value):
-        await request(chat.rows, "PUT", headers={**JSON_TYPE, "stream-fold": "key"})
-        await _change(chat, "upsert", (), value=value)
+    body = _change(chat, "upsert", value={"title": title_of(chat.format, messages), "at": at})
+    if (await request(chat.rows, "POST", headers=JSON_TYPE, body=body, accept=MISSING)).is_success:
+        return
+    if (await request(chat.rows, "PUT", headers={**JSON_TYPE, "stream-fold": "key"}, body=body)).status != 201:
+        await request(chat.rows, "POST", headers=JSON_TYPE, body=body)
 
 
 async def delete_row(chat: Address) -> None:
     """Takes a chat out of the list."""
-    await _change(chat, "delete", MISSING)
+    await request(chat.rows, "POST", headers=JSON_TYPE, body=_change(chat, "delete"), accept=MISSING)
 
 
 async def erase_titles(chat: Address, messages: list[Message]) -> None:
@@ -44,9 +45,8 @@ def _cursor(row: ChatRow) -> str:
     return f"{row.at:015} {row.id}"
 
 
-async def _change(chat: Address, operation: str, accept: tuple[int, ...], **members: object) -> bool:
-    body = serialize({"type": "chat", "key": chat.id, **members, "headers": {"operation": operation}})
-    return (await request(chat.rows, "POST", headers=JSON_TYPE, body=body, accept=accept)).is_success
+def _change(chat: Address, operation: str, **members: object) -> bytes:
+    return serialize({"type": "chat", "key": chat.id, **members, "headers": {"operation": operation}})
 
 
 async def _read(stream: Stream) -> dict[str, ChatRow]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import json
 import time
 from datetime import datetime, timezone
 from typing import Any, Literal
@@ -33,11 +34,17 @@ class StoredRun:
         self.life = life
         self.is_closed = pages[-1].closed
         self.is_empty = True
-        self.events: list[Any] = []
+        self.texts: list[str] = []
+        """The data of each event."""
         self.how: Ending = "done"
         self._splitter = Splitter()
         for page in pages:
             self.push(page.data)
+
+    @property
+    def events(self) -> list[Any]:
+        """The events so far."""
+        return [_event_of(text) for text in self.texts]
 
     def push(self, data: bytes) -> None:
         """Adds the next bytes of the stream."""
@@ -46,9 +53,14 @@ class StoredRun:
             if self.how != "done":
                 return
             if block.startswith(b"data: ") and block != b"data: [DONE]\n\n":
-                self.events.append(_event_of(block[6:-2].decode(errors="replace")))
+                self.texts.append(block[6:-2].decode(errors="replace"))
             elif code := ending_of(block):
                 self.how = _ENDINGS.get(code, "failed")
+
+
+def json_of(text: str) -> str:
+    """The event of a text as JSON. Nearly always that is the text itself."""
+    return json.dumps(text) if _event_of(text) is text else text
 
 
 def _event_of(text: str) -> Any:

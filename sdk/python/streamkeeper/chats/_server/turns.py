@@ -15,7 +15,7 @@ from .._requests import Request
 from .._rules import decide_stop, decide_turn
 from .._types import Message
 from .address import Address
-from .log import LAST, append, find, read_log, tail_or_new, until_decided
+from .log import LAST, Log, append, find, read_log, tail_or_new, until_decided
 from .new_chats import announce
 from .rows import delete_row, write_row
 from .runs import close_run, create_run, delete_run, now, read_settled, settle
@@ -64,7 +64,7 @@ async def claim(
         turn["at"] = now()
         if before and run and (tail := await append(before, turn)):
             if not log:
-                announce(chat.log)
+                announce(Log(tail, [turn]), run)
             return Claimed(turn, tail, run, prompt_of(messages, turn))
         return None
 
