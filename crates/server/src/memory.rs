@@ -1,15 +1,15 @@
 //! The memory budget of the process, and the limits and caches that fit into it.
 
 mod guard;
-
-use std::fs;
-use std::path::Path;
+mod system;
 
 use streamkeeper::{REQUEST_OVERHEAD, Streamkeeper};
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_storage::Storage;
 
 pub(crate) use self::guard::MemoryGuard;
+pub use self::system::available;
+pub(crate) use self::system::resident;
 use crate::config::ServerConfig;
 
 /// Divisor: requests, responses and caches together may hold a third of the memory. The rest is for
@@ -25,9 +25,6 @@ const STREAMS_PART: u64 = 8;
 
 /// Memory of an active stream, in bytes.
 const STREAM_BYTES: u64 = 4 << 10;
-
-/// Cgroups of version 1 report a number above this one if there is no limit.
-const NO_LIMIT: u64 = 1 << 62;
 
 /// The configuration with its limits lowered to fit the memory: that of `--memory`, or else the
 /// available memory.
@@ -129,54 +126,6 @@ impl Caches {
     }
 }
 
-/// Available memory: that of the machine, or the limit of a cgroup (a container, a systemd unit) if
-/// that is lower. `None` if it is unknown.
-#[doc(hidden)]
-pub fn available() -> Option<u64> {
-    let machine = fs::read_to_string("/proc/meminfo").ok();
-    let machine = machine.and_then(|text| kibibytes(&text, "MemTotal:"));
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let allowed = limits_of_groups(Path::new("/sys/fs/cgroup"), &groups);
-    machine.into_iter().chain(allowed).min()
-}
-
-/// Resident memory of the process.
-pub(crate) fn resident() -> Option<u64> {
-    of_process("VmRSS:")
-}
-
-fn of_process(key: &str) -> Option<u64> {
-    kibibytes(&fs::read_to_string("/proc/self/status").ok()?, key)
-}
-
-/// The value of a line such as `MemTotal:  16384 kB`, in bytes.
-fn kibibytes(text: &str, key: &str) -> Option<u64> {
-    let value = text.lines().find_map(|line| line.strip_prefix(key))?;
-    value.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
-}
-
-/// The limits of the cgroups that a process is in, and of those above them, in both versions of
-/// cgroups.
-fn limits_of_groups(root: &Path, groups: &str) -> Vec<u64> {
-    let mut limits = Vec::new();
-    for group in groups.lines() {
-        // `0::/PATH`, or `4:memory:/PATH` in the first version.
-        let mut parts = group.splitn(3, ':').skip(1);
-        let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else { continue };
-        let (root, file) = match controllers {
-            "" => (root.to_path_buf(), "memory.max"),
-            "memory" => (root.join("memory"), "memory.limit_in_bytes"),
-            _ => continue,
-        };
-        let dir = root.join(path.trim_start_matches('/'));
-        let above = dir.ancestors().take_while(|dir| dir.starts_with(&root));
-        let limit =
-            |dir: &Path| fs::read_to_string(dir.join(file)).ok()?.trim().parse::<u64>().ok();
-        limits.extend(above.filter_map(limit).filter(|limit| *limit < NO_LIMIT));
-    }
-    limits
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -220,31 +169,5 @@ mod tests {
         assert_eq!(caches.beside(200), Caches { tail: 0, read: 0, derived: 0, ..caches });
         let large = Caches { tail: 300, read: 100, derived: 0, ..caches };
         assert_eq!(large.beside(0), Caches { tail: 37, read: 12, ..large });
-    }
-
-    #[test]
-    fn the_least_limit_of_all_cgroups_counts() {
-        let root = tempfile::tempdir().expect("a directory");
-        let write = |path: &str, text: &str| {
-            let path = root.path().join(path);
-            fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
-            fs::write(path, text).expect("a file");
-        };
-        write("memory.max", "max\n");
-        write("system.slice/memory.max", "4096\n");
-        write("system.slice/a.service/memory.max", "max\n");
-        write("memory/memory.limit_in_bytes", "9223372036854771712\n");
-        write("memory/docker/a/memory.limit_in_bytes", "512\n");
-        let limits = |groups: &str| limits_of_groups(root.path(), groups);
-        assert_eq!(limits("0::/system.slice/a.service\n"), [4096]);
-        assert_eq!(limits("5:cpu:/\n4:memory:/docker/a\n"), [512]);
-        assert!(limits("0::/../..\nnonsense\n\n").is_empty());
-    }
-
-    #[test]
-    fn the_memory_of_the_process_is_known() {
-        assert!(resident().is_none_or(|bytes| bytes > MIB));
-        assert_eq!(kibibytes("MemFree: 1 kB\nMemTotal:   16 kB\n", "MemTotal:"), Some(16 << 10));
-        assert_eq!(kibibytes("MemTotal: many", "MemTotal:"), None);
     }
 }

@@ -52,6 +52,27 @@ async fn live_appends_are_refused_before_the_memory_is_exceeded() {
 }
 
 #[tokio::test]
+async fn a_stalled_reader_holds_little_memory_of_the_kernel() {
+    let (_dir, server) = start(&["--memory", "128MiB"]);
+    let stream = Stream::create(address_of(&server), "text/plain").await;
+    stream.append("x".repeat(8 << 20)).await;
+    let mut reader = Connection::open(stream.address).await;
+    reader.write(&stream.get("offset=-1").head("")).await;
+    reader.head().await.unwrap().expect(200);
+    let port = format!(":{:04X}", stream.address.port());
+    let mut before = 0;
+    let unsent = until(PATIENCE, "the queue stops growing", async || {
+        let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+        let rows = sockets.lines().map(|row| row.split_whitespace().collect::<Vec<_>>());
+        let rows = rows.filter(|row| row[1].ends_with(&port));
+        let now = rows.map(|row| u64::from_str_radix(&row[4][..8], 16).unwrap()).max()?;
+        (std::mem::replace(&mut before, now) == now && now >= 16 << 10).then_some(now)
+    });
+    let unsent = unsent.await;
+    assert!(unsent < 512 << 10, "{unsent} bytes");
+}
+
+#[tokio::test]
 async fn the_memory_of_deleted_streams_returns_to_the_system() {
     let (_dir, server) = start(&[]);
     let (address, idle) = (address_of(&server), used(&server));

@@ -48,8 +48,7 @@ impl From<TcpListener> for ListenSocket {
 }
 
 /// Wraps a Unix stream in `TcpStream`, so that all connections have one type without overhead for
-/// TCP. Both are byte streams. The only TCP-specific option in use is `TCP_NODELAY`, which may
-/// fail.
+/// TCP. Both are byte streams. Setting an option of TCP may fail.
 fn as_tcp(stream: UnixStream) -> io::Result<TcpStream> {
     TcpStream::from_std(std::net::TcpStream::from(OwnedFd::from(stream.into_std()?)))
 }

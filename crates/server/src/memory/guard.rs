@@ -13,6 +13,7 @@ use streamkeeper::Unavailable;
 use streamkeeper_http::{HttpConfig, Operation, Problem, StreamService};
 use tokio::time::Instant;
 
+use super::system;
 use crate::config::{ServerConfig, StorageKind};
 
 /// Divisor and maximum of the memory that is kept free for the work that was admitted.
@@ -24,6 +25,10 @@ const ASSURED_BYTES: u64 = 512 << 10;
 
 /// Bodies of at most this size are always admitted.
 const SMALL_BODY_BYTES: u64 = 64 << 10;
+
+/// Divisor: the part of the memory that may wait unsent in one socket.
+#[cfg(target_os = "linux")]
+const UNSENT_PART: u64 = 4096;
 
 /// Time for which a measurement is used.
 const MAX_AGE: Duration = Duration::from_millis(10);
@@ -41,7 +46,7 @@ pub(crate) struct MemoryGuard {
 impl MemoryGuard {
     /// The guard of a server. It never refuses below a limit that the operator has set.
     pub(crate) fn of(config: &ServerConfig) -> Self {
-        let available = super::available();
+        let available = system::available();
         let Some(mut limit) = config.limits.memory.or(available) else { return Self::default() };
         if config.storage.storage == StorageKind::Memory {
             let with_messages = limit.saturating_add(config.storage.memory_limit);
@@ -58,6 +63,16 @@ impl MemoryGuard {
         let connections = connections
             .unwrap_or(live_appends.saturating_add(live_readers).saturating_add(assured));
         Self { limit: Some(limit), connections, live_appends, live_readers }
+    }
+
+    /// Limits the unsent data of a socket. Linux would hold 4 MiB for each stalled reader, and
+    /// count them against a container. Data in flight is not limited, so distant readers stay fast.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn limit_unsent(&self, stream: &tokio::net::TcpStream) {
+        if let Some(bytes) = self.limit.and_then(|limit| u32::try_from(limit / UNSENT_PART).ok()) {
+            // Unix sockets lack the option, and have small buffers.
+            _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes);
+        }
     }
 
     /// Whether a connection beside `open` ones is refused. Connections may use a third of the
@@ -89,7 +104,7 @@ impl MemoryGuard {
     /// Whether less than the `needed` part of the reserve is free. Reports the refusal.
     fn refuses(&self, needed: fn(u64) -> u64) -> bool {
         let Some(limit) = self.limit else { return false };
-        let used = used();
+        let used = used(limit);
         let is_short = used > limit - needed((limit / RESERVE_PART).min(MAX_RESERVE_BYTES));
         if is_short {
             metrics::counter!("streamkeeper_memory_refusals_total").increment(1);
@@ -99,12 +114,12 @@ impl MemoryGuard {
     }
 }
 
-/// The memory of the process that the system cannot reclaim; 0 if it is unknown.
-fn used() -> u64 {
+/// A recent result of [`system::used`].
+fn used(limit: u64) -> u64 {
     static LAST: Mutex<Option<(Instant, u64)>> = Mutex::new(None);
     let mut last = LAST.lock();
     last.take_if(|(time, _)| time.elapsed() > MAX_AGE);
-    last.get_or_insert_with(|| (Instant::now(), super::of_process("RssAnon:").unwrap_or(0))).1
+    last.get_or_insert_with(|| (Instant::now(), system::used(limit))).1
 }
 
 #[cfg(all(test, target_os = "linux"))]
