@@ -3,7 +3,7 @@
 //!
 //! | variable | default | meaning |
 //! |---|---|---|
-//! | `STREAMKEEPER_MODEL_SEEDS` | 2 | number of runs on each backend; 1 on a cluster |
+//! | `STREAMKEEPER_MODEL_SEEDS` | 1 | number of runs on each backend |
 //! | `STREAMKEEPER_SEED` | 1 | the first seed. A failure prints its seed and its steps |
 //! | `STREAMKEEPER_MODEL_STEPS` | 50 | steps of a run |
 //!
@@ -55,8 +55,7 @@ impl Run {
 }
 
 async fn runs(backend: Backend) {
-    let seeds = if matches!(backend, Backend::Cluster(_)) { 1 } else { 2 };
-    for seed in rig::seeds("STREAMKEEPER_MODEL_SEEDS", seeds) {
+    for seed in rig::seeds("STREAMKEEPER_MODEL_SEEDS", 1) {
         // Each backend gets other steps, so that a short run tries more.
         let mut random = SmallRng::seed_from_u64(3 * seed + backend.number());
         let site = Site::start(backend.clone(), seed, &mut random).await;

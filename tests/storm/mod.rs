@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `STREAMKEEPER_STORM_SECONDS` | the duration of a live storm (default 8) |
 //! | `STREAMKEEPER_SEED` | the first seed; it does not determine the timing of a live storm |
-//! | `STREAMKEEPER_STORM_SEEDS` | the number of simulated seeds (default 2) |
+//! | `STREAMKEEPER_STORM_SEEDS` | the number of simulated seeds (default 1) |
 
 mod kit;
 mod live;

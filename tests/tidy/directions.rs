@@ -111,9 +111,6 @@ const NEVER_DEPENDS: &[(&str, &[&str])] = &[
     ("server", &["ractor", "dashmap"]),
 ];
 
-/// The folders of the cargo workspaces.
-const WORKSPACES: [&str; 2] = ["", "crates/bench"];
-
 #[test]
 fn dependencies_point_one_way() {
     let mut wrong = Vec::new();
@@ -141,8 +138,7 @@ fn dependencies_point_one_way() {
 /// The normal dependencies of a crate by `cargo metadata`, without those of its tests and builds.
 fn dependencies(folder: &str) -> BTreeSet<String> {
     static PACKAGES: OnceLock<Vec<Value>> = OnceLock::new();
-    let packages =
-        PACKAGES.get_or_init(|| WORKSPACES.iter().flat_map(|path| packages(path)).collect());
+    let packages = PACKAGES.get_or_init(packages);
     let manifest = format!("/crates/{folder}/Cargo.toml");
     let is_it = |package: &&Value| {
         package["manifest_path"].as_str().is_some_and(|path| path.ends_with(&manifest))
@@ -153,11 +149,11 @@ fn dependencies(folder: &str) -> BTreeSet<String> {
     normal.filter_map(|dependency| dependency["name"].as_str()).map(str::to_owned).collect()
 }
 
-/// The packages of a workspace.
-fn packages(folder: &str) -> Vec<Value> {
+/// The packages of the workspace.
+fn packages() -> Vec<Value> {
     let arguments = ["metadata", "--locked", "--no-deps", "--format-version", "1"];
     let mut cargo = Command::new(env!("CARGO"));
-    let output = cargo.args(arguments).current_dir(root().join(folder)).output();
+    let output = cargo.args(arguments).current_dir(root()).output();
     let output = output.expect("cargo runs");
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     metadata["packages"].as_array().expect("packages").clone()

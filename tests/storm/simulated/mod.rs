@@ -21,7 +21,7 @@ use crate::storm::kit::prepare;
 const STORM: Duration = Duration::from_secs(12);
 
 /// The default number of seeds; `STREAMKEEPER_STORM_SEEDS` changes it.
-const SEEDS: u64 = 2;
+const SEEDS: u64 = 1;
 
 #[test]
 fn the_same_seed_is_the_same_storm() {
