@@ -37,6 +37,9 @@ impl Writer {
         let local = self.compare(survey.manifest(), end, claimed.is_some())?;
         let permits = Permits { restores: false, takes_over: self.progress.borrow().takes_over };
         let start = decide(local, remote, permits).map_err(ArchiverError::refused(&self.bucket))?;
+        // This spares the present writer. Only the check after the claim rules out a deletion.
+        let is_current = (local, remote) == (Local::Complete, Remote::Own);
+        self.expect_kept(&survey, is_current).await?;
 
         let Some(id) = survey.open(&self.bucket, claimed.map(|owner| owner.id)).await? else {
             return Ok(Event::Lost);
@@ -72,6 +75,7 @@ impl Writer {
             {
                 return Ok(Event::Lost);
             }
+            self.expect_kept(&survey, is_current).await?;
             return Ok(Event::Claimed { is_new_term: false });
         }
         let is_loss = start == Start::GiveUp && !self.has_all_records(&survey, local).await?;
@@ -80,6 +84,7 @@ impl Writer {
         if !self.begin_term(&survey, owner, Owner { id, term }, remote).await? {
             return Ok(Event::Lost);
         }
+        self.expect_kept(&survey, is_current).await?;
         if is_loss {
             report_loss(local, end);
         }

@@ -29,13 +29,15 @@ impl Writer {
         // After the listing: the objects of a later writer, and of later segments, are not in it.
         let files = self.named(self.log.filed()).await?;
         needed.keep_log(files.into_iter().map(|(name, _)| name), self.log.end().segment);
-        if !self.is_owner_of(manifests.last().map(|(name, _)| *name)).await? {
-            return Ok(());
-        }
+        let newest = manifests.last().map(|(name, _)| *name);
         for objects in [manifests, others] {
             let garbage =
                 objects.into_iter().filter(|(name, size)| needed.is_garbage(*name, *size));
             let garbage: Vec<Name> = garbage.map(|(name, _)| name).collect();
+            // Checked again after the manifests are gone: a successor relies on those that it finds.
+            if !self.is_owner_of(newest).await? {
+                return Ok(());
+            }
             self.bucket.delete(&garbage).await?;
             for same in garbage.chunk_by(|one, other| one.kind() == other.kind()) {
                 let deleted = "streamkeeper_archive_deleted_objects_total";

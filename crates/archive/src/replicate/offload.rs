@@ -2,6 +2,7 @@
 //!
 //! A segment is replaced only if the last manifest names it, and its object was read and compared.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use streamkeeper_storage_log::FiledFile;
@@ -12,7 +13,9 @@ use super::start::ArchiveRefusal;
 use super::writer::{Writer, blocking, cover};
 use crate::ArchiveError;
 use crate::bucket::{UploadSource, checksum_of};
-use crate::format::{FiledObject, Name, Unreadable};
+use crate::format::{FiledName, FiledObject, Manifest, Name, Unreadable};
+use crate::head::read_manifest;
+use crate::survey::Survey;
 use crate::tier::transfer::{is_intact, write_stub};
 
 /// A stub while it is written. Opening the log removes it.
@@ -85,16 +88,59 @@ impl Writer {
 
     /// Fails if the archive lacks a segment of which the log has only a stub.
     pub(super) async fn expect_offloaded(&self) -> Result<(), ArchiverError> {
-        let mut files = self.log.filed();
-        files.retain(|file| file.file.offloaded().is_some());
+        let files = self.stubs().await?;
         if files.is_empty() {
             return Ok(());
         }
         let stored = self.bucket.filed().await?;
-        let files = self.named(files).await?;
         if files.iter().all(|(name, file)| stored.get(&Name::Filed(*name)) == Some(&file.size)) {
             return Ok(());
         }
         Err(ArchiverError::refused(&self.bucket)(ArchiveRefusal::Elsewhere))
     }
+
+    /// Fails if no manifest names the object of a stub, because its deletion may be on its way.
+    /// `is_current`: the log has all archived data, and its directory has the last claim.
+    pub(super) async fn expect_kept(
+        &self,
+        survey: &Survey,
+        is_current: bool,
+    ) -> Result<(), ArchiverError> {
+        // Nothing is deleted before the first manifest.
+        let Some(newest) = survey.manifest() else { return Ok(()) };
+        let mut stubs: HashSet<FiledName> = self.stubs().await?.iter().map(|it| it.0).collect();
+        remove_named(&mut stubs, newest);
+        // A current log may be ahead of the manifests, if the newest one is lost.
+        stubs.retain(|stub| !is_current || newest.filed.iter().any(|it| replaces(it.name, *stub)));
+        if stubs.is_empty() {
+            return Ok(());
+        }
+        for (number, _) in self.bucket.numbers(Name::Cut(0)).await?.into_iter().rev() {
+            if let Ok(found) = ArchiveError::or_damage(read_manifest(&self.bucket, number).await)? {
+                remove_named(&mut stubs, &found);
+            }
+            if stubs.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(ArchiverError::refused(&self.bucket)(ArchiveRefusal::Expired))
+    }
+
+    async fn stubs(&self) -> Result<Vec<(FiledName, FiledFile)>, ArchiverError> {
+        let mut files = self.log.filed();
+        files.retain(|file| file.file.offloaded().is_some());
+        self.named(files).await
+    }
+}
+
+fn remove_named(names: &mut HashSet<FiledName>, manifest: &Manifest) {
+    for filed in &manifest.filed {
+        names.remove(&filed.name);
+    }
+}
+
+/// Whether a segment is a later form of another one, or the same under another name.
+fn replaces(new: FiledName, old: FiledName) -> bool {
+    let is_wider = (new.first, new.last) != (old.first, old.last);
+    new.first <= old.first && new.last >= old.last && (is_wider || new.generation >= old.generation)
 }

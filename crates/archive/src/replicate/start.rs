@@ -77,6 +77,12 @@ pub enum ArchiveRefusal {
          it, or choose another prefix"
     )]
     NotRestored,
+    /// The log has stubs whose segments the archive has deleted, or may be deleting.
+    #[error(
+        "this directory is a copy from before --archive-history, and the archive no longer keeps \
+         files that have left its disk (--local-bytes). Restore the archive into an empty directory"
+    )]
+    Expired,
 }
 
 /// Decides how a server starts. `docs/object-storage.md` has this as a table.

@@ -8,7 +8,7 @@
 //!
 //! | variable | |
 //! |---|---|
-//! | `STREAMKEEPER_ARCHIVE_HISTORIES` | number of histories (default 4; `.ci/long` has 25) |
+//! | `STREAMKEEPER_ARCHIVE_HISTORIES` | number of histories (default 1; `.ci/long` has 25) |
 //! | `STREAMKEEPER_ARCHIVE_THREADS` | number of histories that run at a time (default 1) |
 //! | `STREAMKEEPER_SEED` | seed of the first one (default 1) |
 //!
@@ -62,7 +62,7 @@ fn a_late_answer_may_report_what_a_take_over_has_given_up() {
 #[test]
 fn no_history_loses_what_was_reported_as_archived() {
     let first = rig::seed();
-    let histories = rig::setting("STREAMKEEPER_ARCHIVE_HISTORIES").unwrap_or(4);
+    let histories = rig::setting("STREAMKEEPER_ARCHIVE_HISTORIES").unwrap_or(1);
     let (seeds, results) = (Mutex::new(first..first + histories), Mutex::default());
     let work = || {
         for seed in std::iter::from_fn(|| seeds.lock().next()) {

@@ -1,11 +1,14 @@
 //! A log whose older segments are only in the archive.
 
 use std::fs;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
 
 use streamkeeper_storage::{Range, Storage, StorageError};
 use streamkeeper_storage_log::{LogOptions, Repair, backup, check, check_format, export, hold};
 
-use super::kit::{Kit, STREAMS, quick, restored, wait_for};
+use super::kit::{Contents, Kit, PERIOD, STREAMS, copy_dir, quick, restored, wait_for};
 use super::*;
 use crate::testing::{Effect, Fault, S3Server};
 
@@ -204,6 +207,64 @@ async fn late_deletions_of_a_replaced_server_do_no_harm() {
     next.restart(store.bucket("a"), tiered()).await.unwrap();
     all_offloaded(&next).await;
     deleted.iter().for_each(|name| store.replace(name, None));
+    assert_eq!(next.contents().await, contents);
+    assert_eq!(restored(&store.bucket("a")).await, contents);
+}
+
+/// A server that has rewritten its segments, and a copy of its directory with the earlier stubs.
+async fn with_old_copy(store: &S3Server) -> (Kit, tempfile::TempDir, Contents) {
+    let mut old = offloaded_log(store, 1000).await;
+    let (contents, copy) = (old.contents().await, tempfile::tempdir().unwrap());
+    copy_dir(old.dir.path(), copy.path()).unwrap();
+    for stream in 1..STREAMS {
+        old.delete(stream).await;
+    }
+    all_offloaded(&old).await;
+    (old, copy, contents)
+}
+
+#[tokio::test]
+async fn an_old_copy_is_refused_if_the_deletion_of_its_history_may_be_on_its_way() {
+    let store = S3Server::start();
+    let (mut old, copy, _) = with_old_copy(&store).await;
+    let filed = store.names().into_iter().filter(|name| name.contains("/filed/"));
+    let objects: Vec<_> = filed.map(|name| (store.object(&name), name)).collect();
+    old.pass_until("the deletion", || !store.contains("1/0 1/0 ")).await;
+    old.stop().await;
+    // The deletions have not arrived yet.
+    for (object, name) in objects {
+        store.replace(&name, object);
+    }
+    let (before, taking_over) = (store.names(), ArchiveOptions { takes_over: true, ..tiered() });
+    let refused = Kit::start_in(copy, store.bucket("a"), taking_over).await;
+    assert!(matches!(refused, Err(ArchiverError::Refused { reason: ArchiveRefusal::Expired, .. })));
+    assert_eq!(store.names(), before);
+}
+
+#[tokio::test]
+async fn an_old_copy_keeps_its_history_if_it_starts_while_manifests_are_deleted() {
+    let store = S3Server::start();
+    let (mut old, copy, contents) = with_old_copy(&store).await;
+    let writer = old.archiver().writer.clone();
+    old.stop().await;
+    old.pass(100 * PERIOD);
+    let manifests = || store.names().into_iter().filter(|name| name.contains("/cuts/"));
+    let objects: Vec<_> = manifests().map(|name| (store.object(&name), name)).collect();
+    let mut collection = pin!(writer.collect_garbage());
+    poll_fn(|context| match manifests().count() {
+        1 => Poll::Ready(()),
+        _ => collection.as_mut().poll(context).map(|_| panic!("no manifest was deleted")),
+    })
+    .await;
+
+    // The deletions of the manifests arrive only after the claim.
+    let deleted = &objects[..objects.len() - 1];
+    deleted.iter().for_each(|(object, name)| store.replace(name, object.clone()));
+    let taking_over = ArchiveOptions { takes_over: true, ..tiered() };
+    let next = Kit::start_in(copy, store.bucket("a"), taking_over).await.unwrap();
+    next.caught_up().await;
+    deleted.iter().for_each(|(_, name)| store.replace(name, None));
+    collection.await.unwrap();
     assert_eq!(next.contents().await, contents);
     assert_eq!(restored(&store.bucket("a")).await, contents);
 }
