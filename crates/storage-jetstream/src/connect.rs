@@ -79,7 +79,8 @@ pub(crate) async fn open(
         shards,
         "connected to JetStream. Whether its servers sync each write is unknown: see `sync_interval` in docs/cluster.md"
     );
-    Ok(Connected { source: Source { link: Arc::new(link), names }, bucket, shards, id, restore })
+    let source = Source { link: Arc::new(link), names, spool: None };
+    Ok(Connected { source, bucket, shards, id, restore })
 }
 
 /// Opens the cluster's bucket, and checks the format. Also returns the number of shards: the one in

@@ -8,6 +8,7 @@ pub(crate) mod numbers;
 pub(crate) mod overwrite;
 pub(crate) mod replacements;
 pub(crate) mod snapshots;
+pub(crate) mod spool;
 pub(crate) mod sweep;
 pub(crate) mod takeover;
 

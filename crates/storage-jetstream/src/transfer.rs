@@ -1,6 +1,7 @@
 //! Moves all streams out of JetStream and into it: a snapshot of a cluster that may be running, and
 //! an import into an empty one.
 
+use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,10 @@ use streamkeeper_protocol::subscription::SubscriptionId;
 use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 
 use crate::connect::{self, Connected, Purpose};
-use crate::format::{FORMAT_KEY, IMPORTING, RESTORE_KEY, SHARDS, shards_value};
+use crate::format::limits::SMALL_BYTES;
+use crate::format::names::parse_subject;
+use crate::format::{FORMAT_KEY, IMPORTING, RESTORE_KEY, SHARDS, label, shards_value};
+use crate::nats::answer::sequence;
 use crate::nats::options::{AcquireError, JetStreamOptions};
 use crate::nats::retry::patiently;
 use crate::storage::JetStreamStorage;
@@ -22,6 +26,7 @@ use crate::streams::Streams;
 use crate::streams::fetch::Source;
 use crate::streams::index::Life;
 use crate::streams::snapshots::hold_back;
+use crate::streams::spool::Spool;
 use crate::streams::takeover::{self, Failure};
 use crate::task::Background;
 
@@ -39,6 +44,8 @@ pub struct JetStreamSnapshot {
     /// The identity of the cluster.
     pub cluster_id: u64,
     streams: Streams,
+    /// For each shard: the number of its streams, and the sequence number of their last message.
+    shards: Vec<(u64, u64)>,
     bucket: kv::Store,
     _answers: Background,
 }
@@ -66,9 +73,46 @@ impl JetStreamSnapshot {
                 lives.extend(later.into_iter().filter(|life| !is_subscription(life)));
             }
         }
+        let mut shards = vec![(0, 0); shards as usize];
+        for life in &lives {
+            let (count, last) = &mut shards[life.shard as usize];
+            (*count, *last) = (*count + 1, life.held().last.max(*last));
+        }
         let streams = Streams::new(source, &options);
         streams.index.insert(lives);
-        Ok(Self { cluster_id: id, streams, bucket, _answers: answers })
+        Ok(Self { cluster_id: id, streams, shards, bucket, _answers: answers })
+    }
+
+    /// Copies the streams of up to 256 KiB to an empty temporary file, which makes it much faster
+    /// to read all of them. This and later reads block on the file.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer, or the file cannot be written. The snapshot works without it.
+    #[doc(hidden)]
+    pub async fn prefetch(&mut self, file: File) -> Result<(), Failure> {
+        let (Streams { source, index, .. }, mut spool) = (&self.streams, Spool::new(file));
+        for (shard, &(count, last)) in (0..).zip(&self.shards) {
+            let (mut next, mut bytes) = (1, 0);
+            // Large streams are fetched again, so a shard that consists of them is given up early.
+            while next <= last && bytes < count * SMALL_BYTES {
+                for message in
+                    patiently(PATIENCE, || source.in_order(shard, next), |_| true).await?
+                {
+                    let headers = message.headers.ok_or("a message has no headers")?;
+                    let text = |name: &str| headers.get(name).map_or("", |value| value.as_str());
+                    let id = parse_subject(text("Nats-Subject")).and_then(|(_, id)| id);
+                    let at = sequence(&headers);
+                    if let Some(life) = id.and_then(|id| index.by_id(id)) {
+                        spool.add(&life, at, text(label::HEADER), &message.payload)?;
+                    }
+                    (next, bytes) = (at + 1, bytes + message.length as u64);
+                }
+            }
+        }
+        spool.flush()?;
+        self.streams.source.spool = Some(Arc::new(spool));
+        Ok(())
     }
 
     /// A value in the bucket of the cluster.

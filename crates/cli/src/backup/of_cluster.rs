@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use streamkeeper_server::config::NatsConfig;
+use streamkeeper_storage::durable;
 use streamkeeper_storage::durable::{Draft, folder_of};
 use streamkeeper_storage_log::History;
 use streamkeeper_storage_log::env::RealEnv;
@@ -19,10 +20,6 @@ pub(super) fn copy(nats: &NatsConfig, target: &Path) -> Result<(), Failure> {
     let failed =
         |error: &dyn std::fmt::Display| Failure::general(format!("{}: {error}", target.display()));
     let draft = Draft::directory(target).map_err(|error| failed(&error))?;
-    // The import needs an empty directory, so the keys wait beside it.
-    let aside = tempfile::tempdir_in(folder_of(draft.path()))?;
-    let keys = aside.path().join("keys");
-    fs::DirBuilder::new().mode(0o700).create(&keys)?;
     let (lines, output) = io::pipe()?;
     let (exported, imported) = std::thread::scope(|scope| {
         let import = scope.spawn(|| {
@@ -33,8 +30,8 @@ pub(super) fn copy(nats: &NatsConfig, target: &Path) -> Result<(), Failure> {
                 &mut |_, _| {},
             )
         });
-        let (mut output, keys) = (BufWriter::new(output), keys.join("webhook-keys.json"));
-        let exported = block_on(cluster::export(nats, "", Some(&keys), &mut output));
+        let (mut output, scratch) = (BufWriter::new(output), folder_of(draft.path()));
+        let exported = block_on(cluster::export(nats, "", None, scratch, &mut output));
         drop(output);
         (exported, import.join())
     });
@@ -43,10 +40,17 @@ pub(super) fn copy(nats: &NatsConfig, target: &Path) -> Result<(), Failure> {
         (Err(failure), _) if !failure.is_quiet() => Err(failure),
         (_, Err(error)) => Err(failed(&error)),
         (exported, Ok(_)) => {
-            let history = History::of_snapshot(exported?.1, &RealEnv);
+            let (_, cluster, keys) = exported?;
+            let history = History::of_snapshot(cluster, &RealEnv);
             history.write(&RealEnv, draft.path()).map_err(|error| failed(&error))?;
-            let moved = fs::rename(keys, draft.path().join("keys"));
-            moved.and_then(|()| draft.finish()).map_err(|error| failed(&error))
+            let written = write_keys(&draft.path().join("keys"), keys);
+            written.and_then(|()| draft.finish()).map_err(|error| failed(&error))
         }
     }
+}
+
+fn write_keys(dir: &Path, keys: Option<Vec<u8>>) -> io::Result<()> {
+    fs::DirBuilder::new().mode(0o700).create(dir)?;
+    let file = dir.join("webhook-keys.json");
+    keys.map_or(Ok(()), |keys| durable::replace(&file, &keys, durable::PRIVATE))
 }

@@ -40,28 +40,40 @@ struct Outline {
 }
 
 /// Writes the streams with a prefix, and the sources of their forks. Writes the webhook keys to
-/// the file `keys`, if the cluster has any. Also returns the identity of the cluster.
+/// the file `keys`, if the cluster has any. Also returns the identity of the cluster and the keys.
+/// A temporary file without a name is created in the directory `scratch`.
 pub(crate) async fn export(
     nats: &NatsConfig,
     prefix: &str,
     keys: Option<&Path>,
+    scratch: &Path,
     output: &mut dyn Write,
-) -> Result<(ExportReport, u64), Failure> {
+) -> Result<(ExportReport, u64, Option<Vec<u8>>), Failure> {
     let taken = streamkeeper_server::cluster::snapshot(nats).await;
-    let (snapshot, stored_keys) = taken.map_err(|error| super::failed(nats, &error))?;
-    if let Some((file, keys)) = keys.zip(stored_keys) {
-        let written = durable::replace(file, &keys, durable::PRIVATE);
+    let (mut snapshot, stored_keys) = taken.map_err(|error| super::failed(nats, &error))?;
+    if let Some((file, keys)) = keys.zip(stored_keys.as_ref()) {
+        let written = durable::replace(file, keys, durable::PRIVATE);
         written.map_err(|error| Failure::general(format!("{}: {error}", file.display())))?;
+    }
+    let prefetch = async { snapshot.prefetch(tempfile::tempfile_in(scratch)?).await };
+    if let Err(error) = prefetch.await {
+        note(format_args!(
+            "copying small streams to a temporary file in {} has failed: {error}. They are read \
+             one by one, which takes longer",
+            scratch.display()
+        ));
     }
     let mut outlines = outlines(&snapshot).await?;
     for name in leave_out_orphans(&mut outlines) {
         note(format_args!(
-            "left out, because it was created or deleted during the export: `{name}`"
+            "left out, because it was created or deleted during the export, or its source is \
+             lost: `{name}`"
         ));
     }
     let ancestors = choose(&mut outlines, prefix);
     let bytes = write(&snapshot, &outlines, output).await?;
-    Ok((ExportReport { streams: outlines.len() as u64, bytes, ancestors }, snapshot.cluster_id))
+    let report = ExportReport { streams: outlines.len() as u64, bytes, ancestors };
+    Ok((report, snapshot.cluster_id, stored_keys.map(Vec::from)))
 }
 
 async fn outlines(storage: &dyn Storage) -> Result<Outlines, Failure> {

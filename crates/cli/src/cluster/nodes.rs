@@ -114,7 +114,8 @@ async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
             findings.report(Severity::Warning, &text);
         }
     }
-    let fewest = shards.iter().map(|replicas| replicas.count).min().unwrap_or(0);
+    // Shards that do not answer are reported above.
+    let fewest = shards.iter().map(|it| it.count).filter(|count| *count > 0).min().unwrap_or(0);
     let (severity, hint) = if fewest < 3 {
         (Severity::Warning, ": the loss of a NATS server loses records or stops writes")
     } else {

@@ -22,8 +22,9 @@ pub(crate) async fn export(
     _: &NatsConfig,
     _: &str,
     _: Option<&Path>,
+    _: &Path,
     _: &mut dyn Write,
-) -> Result<(ExportReport, u64), Failure> {
+) -> Result<(ExportReport, u64, Option<Vec<u8>>), Failure> {
     refuse("a URL of NATS")
 }
 

@@ -152,8 +152,8 @@ impl Export {
                 Err(Failure::usage("--for needs a directory: make one with `streamkeeper backup`"))
             }
             (Some(nats), _) => {
-                let keys = self.webhook_keys.as_deref();
-                let export = cluster::export(&nats, &self.prefix, keys, &mut output);
+                let (keys, scratch) = (self.webhook_keys.as_deref(), std::env::temp_dir());
+                let export = cluster::export(&nats, &self.prefix, keys, &scratch, &mut output);
                 let ExportReport { streams, bytes, ancestors } = terminal::block_on(export)?.0;
                 Ok(Summary { streams, bytes, ancestors })
             }

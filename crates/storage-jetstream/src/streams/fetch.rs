@@ -25,6 +25,7 @@ use crate::nats::direct;
 use crate::nats::limit::Lane;
 use crate::nats::link::NatsLink;
 use crate::streams::index::{Life, LifeState};
+use crate::streams::spool::Spool;
 
 /// Maximum time to retry a read.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -40,6 +41,8 @@ const BATCH_BYTES: u64 = 4 << 20;
 pub(crate) struct Source {
     pub(crate) link: Arc<NatsLink>,
     pub(crate) names: ClusterNames,
+    /// The streams that a snapshot has fetched in advance.
+    pub(crate) spool: Option<Arc<Spool>>,
 }
 
 /// A message of a stream.
@@ -242,6 +245,13 @@ impl Source {
         count: u32,
         max_bytes: u64,
     ) -> Result<Vec<Stored>, StorageError> {
+        if let Some(spooled) = self.spool.as_ref().and_then(|spool| spool.read(life, from)) {
+            // The connection and the answers to nodes need their turns.
+            tokio::task::coop::consume_budget().await;
+            let stored =
+                |(at, label, payload)| Stored { sequence: at, stored_at: at, label, payload };
+            return Ok(spooled.into_iter().map(stored).collect());
+        }
         let subject = self.names.subject(life.shard, life.id);
         let question = match count {
             1 => json!({ "seq": from, "next_by_subj": subject }),
@@ -280,6 +290,20 @@ impl Source {
             }
         }
         Ok(merged)
+    }
+
+    /// Requests the messages of all streams of a shard once, from a sequence number on. Fails if
+    /// there are none.
+    pub(crate) async fn in_order(
+        &self,
+        shard: u32,
+        from: u64,
+    ) -> Result<Vec<Message>, StorageError> {
+        let question = json!({
+            "seq": from, "next_by_subj": ">", "batch": BATCH, "max_bytes": BATCH_BYTES,
+        });
+        let messages = self.ask(Lane::Bulk, shard, &question).await?.messages;
+        if messages.is_empty() { Err(lags(from)) } else { Ok(messages) }
     }
 
     /// Sends one request for messages of a shard.

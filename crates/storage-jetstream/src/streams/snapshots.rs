@@ -31,7 +31,7 @@ pub(crate) struct Snapshots {
 impl Snapshots {
     /// Waits until no snapshot needs the data that is about to be removed. One that begins later
     /// already has the message that frees the data.
-    pub(crate) async fn wait(&self, Source { link, names }: &Source) {
+    pub(crate) async fn wait(&self, Source { link, names, .. }: &Source) {
         while !self.is_silent() {
             // Without a connection, the removal fails, too.
             let Ok(news) = link.client.subscribe(names.snapshot_news()).await else { return };
