@@ -29,6 +29,7 @@ async fn a_lost_shard_is_reported_until_an_operator_gives_it_up() {
         let output = cluster(&world, words);
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(!output.status.success() && said.contains(expected), "{said}");
+        assert!(!said.contains("with 0 replicas"), "{said}");
     }
     let address = node.operators_address().await;
     until(4 * DEADLINE, "the node's report", async || {

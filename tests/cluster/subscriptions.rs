@@ -56,7 +56,7 @@ fn through(subscription: &Subscription, node: &Node) -> Subscription {
 }
 
 /// The body of an ack for all streams of a claim or a wake.
-pub(super) fn ack_of(reported: &Value) -> Value {
+pub(crate) fn ack_of(reported: &Value) -> Value {
     let streams = reported["streams"].as_array().unwrap();
     let ack = |stream: &Value| json!({"stream": stream["path"], "offset": stream["tail_offset"]});
     json!({

@@ -15,8 +15,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// A request for a stream.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
-    method: &'static str,
-    path: String,
+    pub(crate) method: &'static str,
+    pub(crate) path: String,
     headers: Vec<(&'static str, String)>,
     body: Vec<u8>,
 }
@@ -56,7 +56,7 @@ impl Request {
         self.header("Stream-Closed", true)
     }
 
-    fn encode(&self, host: SocketAddr) -> Vec<u8> {
+    pub(crate) fn encode(&self, host: SocketAddr) -> Vec<u8> {
         let mut head = format!("{} {} HTTP/1.1\r\nHost: {host}\r\n", self.method, self.path);
         for (name, value) in &self.headers {
             head += &format!("{name}: {value}\r\n");

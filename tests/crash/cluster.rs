@@ -1,13 +1,16 @@
 //! Cluster faults under the load of the same clients: nodes and NATS servers are killed, paused,
-//! cut off and restarted, and a disk is full.
+//! cut off and restarted, a disk is full, a link is slow, and readers stall.
 //!
 //! After each fault the cluster must recover by itself. Then its data is compared with all
 //! responses that clients got. The clients continue during the fault as long as they get responses.
-//! One of them erases messages.
+//! One of them erases messages, one appends messages of mixed sizes, and one works for a
+//! subscription. Each operation must end in bounded time.
 //!
 //! | variable | |
 //! |---|---|
 //! | `STREAMKEEPER_CLUSTER_FAULTS` | number of faults (default 1) |
+//! | `STREAMKEEPER_CLUSTER_RESTORES` | number of faults with a backup and its restore (default 0) |
+//! | `STREAMKEEPER_CLUSTER_LARGEST` | size of the largest append (default 10 MB; 100 kB without `FAULTS`) |
 //! | `STREAMKEEPER_CLUSTER_SECONDS` | start no more faults after this time |
 //! | `STREAMKEEPER_CLUSTER_KIND` | only this fault, such as `NatsSplit` |
 //! | `STREAMKEEPER_SEED` | seed of all random choices |
@@ -27,13 +30,20 @@ use streamkeeper_testkit::spawn;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::cluster::erasing::blocks_with;
+use crate::crash::backups::Backup;
 use crate::crash::crowd::{Crowd, NOTICE_WITHIN};
 use crate::crash::eraser::{Eraser, SECRET};
 use crate::crash::nodes::{COUNT, Nodes};
+use crate::crash::sizes::Sizes;
+use crate::crash::worker::Worker;
 use crate::crash::world::World;
-use crate::crash::{checker, disk, probe};
+use crate::crash::{checker, disk, probe, stalled};
 
 const READERS: usize = 64;
+/// Number of erasures that are checked after each fault. The last check has all of them.
+const ERASURES: usize = 20;
+/// Maximum time for a fault with all its checks.
+const FAULT_WITHIN: Duration = Duration::from_secs(600);
 
 /// Duration of a pause, and maximum duration of a network cut. Longer than any lease, so that other
 /// nodes have taken over by the end.
@@ -66,10 +76,16 @@ enum Fault {
     DiskFull,
     /// SIGTERM to one node after the other.
     RollingRestart,
+    /// A node reaches NATS at about 100 Mbit/s, or a NATS server is 20 ms away from the others.
+    SlowLink,
+    /// Readers of uncached history stop receiving.
+    StalledReaders,
 }
 
-const FAULTS: [Fault; 11] = [
+const FAULTS: [Fault; 13] = [
     Fault::BothKilled,
+    Fault::SlowLink,
+    Fault::StalledReaders,
     Fault::NodeKilled,
     Fault::NatsKilled,
     Fault::RollingRestart,
@@ -91,11 +107,13 @@ async fn what_was_acknowledged_survives_faults_of_a_cluster() {
     let faults = rig::setting("STREAMKEEPER_CLUSTER_FAULTS");
     // A long run measures the recovery time that users see. In a short one, a busy machine must not
     // look like a dead node.
-    let lease = if faults.is_some() { "2s" } else { "10s" };
-    let faults = faults.unwrap_or(1);
+    let (lease, largest) = if faults.is_some() { ("2s", 10_000_000) } else { ("10s", 100_000) };
+    let largest = rig::setting("STREAMKEEPER_CLUSTER_LARGEST").unwrap_or(largest);
+    let faults: usize = faults.unwrap_or(1);
+    let restores: usize = rig::setting("STREAMKEEPER_CLUSTER_RESTORES").unwrap_or(0);
     let seconds = rig::setting("STREAMKEEPER_CLUSTER_SECONDS").map(Duration::from_secs);
     eprintln!("cluster: {faults} faults, STREAMKEEPER_SEED={seed}");
-    let mut campaign = Campaign::new(seed, lease).await;
+    let mut campaign = Campaign::new(seed, lease, largest).await;
     let kind = std::env::var("STREAMKEEPER_CLUSTER_KIND").ok();
     let is_wanted = |fault: &Fault| kind.as_ref().is_none_or(|kind| *kind == format!("{fault:?}"));
     let kinds: Vec<Fault> = FAULTS.into_iter().filter(is_wanted).collect();
@@ -106,7 +124,11 @@ async fn what_was_acknowledged_survives_faults_of_a_cluster() {
         }
         // Each kind once, then at random.
         let drawn = *kinds.choose(&mut campaign.rng).expect("a fault of this name");
-        campaign.run_fault(kinds.get(number as usize).copied().unwrap_or(drawn)).await;
+        let fault = kinds.get(number).copied().unwrap_or(drawn);
+        let run = campaign.run_fault(fault, campaign.restores * faults < (number + 1) * restores);
+        if timeout(FAULT_WITHIN, run).await.is_err() {
+            campaign.fail(&format!("{fault:?} does not end"));
+        }
     }
     campaign.final_check().await;
     eprintln!("cluster: {}", campaign.figures());
@@ -122,19 +144,25 @@ struct Campaign {
     world: Arc<World>,
     crowd: Crowd,
     eraser: Eraser,
+    sizes: Sizes,
+    worker: Worker,
+    restores: usize,
     /// Time from each fault until all shards answered again.
     healed: Vec<(Fault, Duration)>,
 }
 
 impl Campaign {
-    async fn new(seed: u64, lease: &'static str) -> Self {
+    async fn new(seed: u64, lease: &'static str, largest: usize) -> Self {
         let (nodes, world) = (Nodes::start(lease).await, Arc::new(World::new()));
         probe::create_all(&world, nodes.addresses()[0]).await;
         let (rng, crowd) = (SmallRng::seed_from_u64(seed), Crowd::new(seed, READERS));
-        Self { seed, rng, nodes, world, crowd, eraser: Eraser::default(), healed: Vec::new() }
+        let sizes = Sizes::create(nodes.addresses()[0], largest).await;
+        let worker = Worker::subscribe(nodes.addresses()[0]).await;
+        let (eraser, healed) = (Eraser::default(), Vec::new());
+        Self { seed, rng, nodes, world, crowd, eraser, sizes, worker, restores: 0, healed }
     }
 
-    async fn run_fault(&mut self, fault: Fault) {
+    async fn run_fault(&mut self, fault: Fault, restores: bool) {
         let world = self.world.clone();
         world.ending.store(false, Ordering::SeqCst);
         world.over.store(false, Ordering::SeqCst);
@@ -142,7 +170,8 @@ impl Campaign {
         addresses.rotate_left(self.rng.random_range(0..COUNT));
         let before = self.acknowledged();
         let running = self.crowd.start(&world, &addresses);
-        let erasing = spawn(self.eraser.run(world.clone(), addresses));
+        let erasing = spawn(self.eraser.run(world.clone(), addresses.clone()));
+        let working = spawn(self.worker.clone().run(world.clone(), addresses.clone()));
         let begun = Instant::now();
         while self.acknowledged() == before {
             assert!(begun.elapsed() < NOTICE_WITHIN, "no append is acknowledged");
@@ -152,6 +181,9 @@ impl Campaign {
 
         // From here on, connections may break and outcomes may be unknown.
         world.ending.store(true, Ordering::SeqCst);
+        let appending = spawn(self.sizes.begin_next(addresses[0]));
+        // Every other backup meets the fault.
+        let backup = (restores && self.restores % 2 == 1).then(|| self.start_backup());
         let healed = self.inject(fault).await;
         self.healed.push((fault, healed));
         self.nodes.until_complete().await;
@@ -159,12 +191,40 @@ impl Campaign {
         self.crowd.join(running).await;
         self.eraser = erasing.await.expect("no erased message is read");
         self.nodes.until_healed().await;
-        self.eraser.settle(&self.nodes.addresses()).await;
+        self.worker = working.await.expect("the worker can read at its cursors");
+        appending.await.expect("the append gets a valid response, or none");
+        let address = self.any_node();
+        self.worker.settle(address).await;
+        if restores {
+            self.restore(backup, address).await;
+        }
+        self.sizes.settle(address).await;
+        self.eraser.settle(&self.nodes.addresses(), ERASURES).await;
         sleep(SETTLED).await;
         world.ending.store(false, Ordering::SeqCst);
         self.check(false).await;
         let (number, took) = (self.healed.len(), begun.elapsed());
         eprintln!("{number} {fault:?}: healed in {healed:.1?}, checked after {took:.1?}");
+    }
+
+    fn start_backup(&self) -> Backup {
+        Backup::start(&self.nodes.nats, &self.world, &self.sizes, self.eraser)
+    }
+
+    /// Restores a backup. One that has met the fault may fail, but one of a healed cluster not.
+    async fn restore(&mut self, mut backup: Option<Backup>, address: SocketAddr) {
+        let backup = loop {
+            let may_fail = backup.is_some();
+            let mut backup = backup.take().unwrap_or_else(|| self.start_backup());
+            match backup.wait(async || self.worker.settle(address).await).await {
+                Ok(()) => break backup,
+                Err(reason) if may_fail => eprintln!("the fault has ended a backup: {reason}"),
+                Err(reason) => self.fail(&reason),
+            }
+        };
+        backup.restore_and_check(address, self.worker.clone()).await;
+        self.restores += 1;
+        eprintln!("restore {}: checked", self.restores);
     }
 
     /// Returns the time until all shards answered again.
@@ -222,6 +282,20 @@ impl Campaign {
                 let all = fault == Fault::NatsCutOff;
                 self.nodes.links.cut_server(at, &from(at)[if all { 1 } else { 2 }..], way);
                 self.mend_after_a_while(begun).await
+            }
+            Fault::SlowLink => {
+                let slow = |millis| Way::Slow(Duration::from_millis(millis));
+                if self.rng.random() {
+                    self.nodes.links.cut_node(at, &from(at), slow(4));
+                } else {
+                    self.nodes.links.cut_server(at, &from(at)[1..], slow(20));
+                }
+                self.mend_after_a_while(begun).await
+            }
+            Fault::StalledReaders => {
+                // The other clients stop, so that only the stalled readers can delay a response.
+                self.world.over.store(true, Ordering::SeqCst);
+                stalled::block_no_others(&mut self.nodes, at).await
             }
             Fault::DiskFull => {
                 let urls = self.nodes.nats.urls();
@@ -291,6 +365,8 @@ impl Campaign {
         self.world.over.store(false, Ordering::SeqCst);
         self.check(true).await;
         let address = self.any_node();
+        self.eraser.check_last(&self.nodes.addresses(), usize::MAX).await;
+        self.sizes.check(address).await;
         self.crowd.settle_owners(&self.world, address).await;
         self.check(true).await;
         assert!(self.acknowledged() > 0, "nothing was acknowledged, so nothing was tested");

@@ -4,16 +4,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-use crate::crash::client::{Client, Request, Response};
+use crate::crash::client::Request;
+use crate::crash::progress::{PAUSE, complete, send};
 use crate::crash::world::World;
-
-const PAUSE: Duration = Duration::from_millis(100);
-/// Maximum time for a healed cluster to complete a case.
-const SETTLED_WITHIN: Duration = Duration::from_secs(90);
 
 /// The text that every erased message begins with.
 pub(crate) const SECRET: &str = "erased-secret";
@@ -35,29 +31,19 @@ impl Eraser {
         self
     }
 
-    /// Completes the current case, and checks all earlier ones again.
-    pub(crate) async fn settle(&mut self, addresses: &[SocketAddr]) {
-        let begun = Instant::now();
-        while erase(self.done, 0, addresses).await.is_none() {
-            assert!(begun.elapsed() < SETTLED_WITHIN, "erasure {} is not completed", self.done);
-            sleep(PAUSE).await;
-        }
+    /// Completes the current case, and checks the last `count` cases again.
+    pub(crate) async fn settle(&mut self, addresses: &[SocketAddr], count: usize) {
+        complete("an erasure", async || erase(self.done, 0, addresses).await).await;
         self.done += 1;
-        for case in 0..self.done {
-            while check(case, addresses[case % addresses.len()]).await.is_none() {
-                assert!(begun.elapsed() < 2 * SETTLED_WITHIN, "case {case} cannot be read");
-                sleep(PAUSE).await;
-            }
+        self.check_last(addresses, count).await;
+    }
+
+    pub(crate) async fn check_last(self, addresses: &[SocketAddr], count: usize) {
+        for case in self.done.saturating_sub(count)..self.done {
+            let address = addresses[case % addresses.len()];
+            complete("the read of an erased message", async || check(case, address).await).await;
         }
     }
-}
-
-/// Returns `None` if the cluster cannot answer now.
-async fn send(address: SocketAddr, request: Request) -> Option<Response> {
-    let response = Client::new(address).send(&request).await.ok()?;
-    let is_expected = matches!(response.status, 200 | 201 | 503 | 507);
-    assert!(is_expected, "{request:?}: {}", response.summary());
-    (response.status < 300).then_some(response)
 }
 
 async fn erase(case: usize, turn: usize, addresses: &[SocketAddr]) -> Option<()> {

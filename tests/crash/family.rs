@@ -234,7 +234,9 @@ impl Family {
             return Ok(Stage::Source);
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
-        self.waited += began.elapsed();
+        // During a fault of a cluster, the reads and the release both wait for an owner.
+        let most = if world.is_ending() { Duration::from_secs(1) } else { Duration::MAX };
+        self.waited += began.elapsed().min(most);
         if self.waited > FREE_WITHIN {
             let what = format!("its forks are gone, its name is not free after {:?}", self.waited);
             world.solo(&names.source, context.json, |solo| {

@@ -14,6 +14,7 @@
 //! [`pipes`] does the same with live appends and raw reads.
 //! [`cluster`] does the same with three nodes and three NATS servers.
 
+mod backups;
 mod checker;
 pub(crate) mod client;
 mod closer;
@@ -28,9 +29,13 @@ mod nodes;
 mod owners;
 mod pipes;
 mod probe;
+mod progress;
 mod readers;
 pub(crate) mod server;
+mod sizes;
 mod solo;
+mod stalled;
+mod worker;
 mod world;
 mod writers;
 

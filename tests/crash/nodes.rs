@@ -63,11 +63,16 @@ impl Nodes {
 
     /// Starts a stopped node.
     pub(crate) fn restart(&mut self, at: usize) {
+        self.restart_with(at, "2s");
+    }
+
+    /// The same with another lifetime of SSE responses.
+    pub(crate) fn restart_with(&mut self, at: usize, sse_lifetime: &str) {
         self.starts += 1;
         let mut command = Command::new(binary::path().expect("the server is built"));
         command.args(["--storage", "jetstream", "--nats", &self.urls[at]]);
         command.args(["--node-name", &name(at), "--shards", &SHARDS.to_string()]);
-        command.args(["--cluster-lease", self.lease, "--sse-lifetime", "2s"]);
+        command.args(["--cluster-lease", self.lease, "--sse-lifetime", sse_lifetime]);
         let log = self.dir.path().join(format!("{}-{}.log", name(at), self.starts));
         let started = Server::spawn(&mut command, log);
         self.running[at] = Some(started.unwrap_or_else(|error| panic!("{error}")));
@@ -156,20 +161,27 @@ impl Nodes {
     }
 }
 
+impl Drop for Nodes {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("the logs of the nodes are in {}", self.keep_logs().display());
+        }
+    }
+}
+
 fn name(at: usize) -> String {
     format!("node{at}")
 }
 
 /// One stream name per shard.
 fn canaries() -> Vec<String> {
-    let on = |shard: u32| {
-        let names = (0..).map(|number| format!("canary/{number}"));
-        let is_there = |name: &String| {
-            shard_of(&StreamName::new(name.as_str()).expect("a name"), SHARDS) == shard
-        };
-        { names }.find(is_there).expect("numbers do not end")
-    };
-    (0..SHARDS).map(on).collect()
+    (0..SHARDS).flat_map(|shard| names_on(shard, "canary/").take(1)).collect()
+}
+
+/// Endless names with a prefix that belong to a shard.
+fn names_on(shard: u32, prefix: &str) -> impl Iterator<Item = String> {
+    let names = (0..).map(move |number| format!("{prefix}{number}"));
+    names.filter(move |name| shard_of(&StreamName::new(name).expect("a name"), SHARDS) == shard)
 }
 
 /// Appends to a stream until an append is acknowledged.

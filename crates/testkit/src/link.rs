@@ -13,6 +13,8 @@ use tokio::sync::watch;
 pub enum Way {
     /// Data is forwarded.
     Open,
+    /// Each piece of up to 64 KiB takes this long, in both directions.
+    Slow(Duration),
     /// Nothing arrives, but connections stay open: a network partition.
     Silent,
     /// Connections end, and new ones are closed at once.
@@ -60,7 +62,7 @@ impl Link {
 
 async fn connect(near: TcpStream, to: u16, delay: Duration, mut way: watch::Receiver<Way>) {
     // The connection is accepted but not served, as by a frozen machine.
-    if !way.wait_for(|way| *way != Way::Silent).await.is_ok_and(|way| *way == Way::Open) {
+    if !way.wait_for(|way| *way != Way::Silent).await.is_ok_and(|way| *way != Way::Closed) {
         return;
     }
     let Ok(far) = TcpStream::connect(("127.0.0.1", to)).await else { return };
@@ -82,6 +84,7 @@ async fn carry(
 ) {
     let mut buffer = vec![0; 64 << 10];
     while let Ok(read @ 1..) = from.read(&mut buffer).await {
+        let delay = if let Way::Slow(slow) = *way.borrow() { slow } else { delay };
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
