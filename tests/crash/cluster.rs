@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `STREAMKEEPER_CLUSTER_FAULTS` | number of faults (default 1) |
 //! | `STREAMKEEPER_CLUSTER_RESTORES` | number of faults with a backup and its restore (default 0) |
-//! | `STREAMKEEPER_CLUSTER_LARGEST` | size of the largest append (default 10 MB; 100 kB without `FAULTS`) |
+//! | `STREAMKEEPER_CLUSTER_LARGEST` | largest append (default 10 MB; 100 kB without `FAULTS`) |
 //! | `STREAMKEEPER_CLUSTER_SECONDS` | start no more faults after this time |
 //! | `STREAMKEEPER_CLUSTER_KIND` | only this fault, such as `NatsSplit` |
 //! | `STREAMKEEPER_SEED` | seed of all random choices |

@@ -34,7 +34,7 @@ impl Writer {
             let garbage =
                 objects.into_iter().filter(|(name, size)| needed.is_garbage(*name, *size));
             let garbage: Vec<Name> = garbage.map(|(name, _)| name).collect();
-            // Checked again after the manifests are gone: a successor relies on those that it finds.
+            // Checked again after the manifests are gone: a successor relies on those it finds.
             if !self.is_owner_of(newest).await? {
                 return Ok(());
             }

@@ -1,7 +1,7 @@
 //! A temporary file with the messages of small streams, for a snapshot that reads all of them.
 //!
 //! JetStream needs far more time for a request per stream than for a whole shard in order. Each
-//! message in the file points to the previous one of its stream, so memory has one entry per stream.
+//! message here points to the previous one of its stream, so memory has one entry per stream.
 
 use std::collections::HashMap;
 use std::fs::File;

@@ -215,6 +215,9 @@ async fn late_deletions_of_a_replaced_server_do_no_harm() {
 async fn with_old_copy(store: &S3Server) -> (Kit, tempfile::TempDir, Contents) {
     let mut old = offloaded_log(store, 1000).await;
     let (contents, copy) = (old.contents().await, tempfile::tempdir().unwrap());
+    // No file is renamed during the copy.
+    old.caught_up().await;
+    all_offloaded(&old).await;
     copy_dir(old.dir.path(), copy.path()).unwrap();
     for stream in 1..STREAMS {
         old.delete(stream).await;
