@@ -135,7 +135,7 @@ class Question {
   /** @param {import("../client/lives.js").Life} life */
   #begin(life) {
     this.#start = life.offset
-    return this.#recording.begin(life)
+    return this.#recording.begin(life, { isOwn: !this.#mayRepeat && !this.#marker })
   }
 
   /** Replaces the previous answer. Returns whether the new one runs. */

@@ -2,7 +2,7 @@
 // Turns the stored text of an answer into the text that a client gets.
 "use strict"
 
-const { HEARTBEAT, endingOf, parseDirective, parsed, unwrap } = require("./blocks.js")
+const { HEARTBEAT, OPENER, endingOf, parseDirective, parsed, unwrap } = require("./blocks.js")
 const { detect, lastBlocks, lastChunk } = require("./endings.js")
 const { Splitter, hasId, isEvent, kindOf } = require("./events.js")
 
@@ -21,6 +21,7 @@ class Presenter {
   #seen
   #isIdFirst
   #count = 0
+  #openers = 0
   /** @type {ReturnType<typeof kindOf>} */
   #exactKind
   /** The last event, once it has come. @type {Ending | undefined} */
@@ -59,6 +60,8 @@ class Presenter {
 
   /** @param {string} block */
   #commented(block) {
+    // The first client may get the opener before it is stored.
+    if (block === OPENER && this.#openers++) return ""
     const [word, value = ""] = parseDirective(block)
     if (word === "exact") this.#exactKind = kindOf(value)
     if (word === "ending") this.isEnding = true

@@ -73,7 +73,8 @@ class Recording {
    * is abandoned: another client has taken or ended the stream.
    *
    * @param {Life} life
-   * @param {{ ifMatch?: string }} [condition]
+   * @param {{ ifMatch?: string, isOwn?: boolean }} [condition] with `isOwn`, no other writer competes for the stream. Then the
+   *   check of a running answer with the same credentials counts
    */
   async begin(life, condition) {
     if (this.#state === "ending") {
@@ -86,11 +87,17 @@ class Recording {
     /** @type {Writer} */
     const writer = new Writer(life, { ...format, heartbeatMs, retryMs, flushMs, watches: true, onFailure })
     this.#writer = writer
+    if (condition?.isOwn && writer.openIfProven(OPENER)) {
+      this.life = life
+      this.#state = "running"
+      return true
+    }
     try {
       const [stored] = await Promise.all([open(life.stream, {}, life.offset), writer.open(OPENER, condition)])
       // Servers before 0.1.2 name a life only in a read.
       this.life = life.id ? life : stored?.life
       if (stored && !stored.page.isClosed && writer.isOpen && this.#state === "starting") this.#state = "running"
+      if (this.#state === "running") writer.prove()
       return this.#state === "running"
     } finally {
       if (this.#state === "starting") this.abandon()

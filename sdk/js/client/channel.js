@@ -28,12 +28,15 @@ const { canShare } = require("./transport.js")
 /**
  * @typedef {object} Job
  * @property {Life} life
- * @property {() => Entry | undefined} take is called when the request leaves, so the entry has all that waits by then
+ * @property {(now: number) => Entry | undefined} take is called when the request leaves, so the entry has all that waits by then
  * @property {(outcome: Outcome) => void} settle
  */
 
 /** Longest wait of a token for others. A request costs a worker as much as ten tokens. */
-const PACE_MS = 22
+const PACE_MS = 20
+
+/** Entries that wait for no more. The request is a small part of their cost. */
+const ENOUGH = 128
 
 /** Shared requests in flight. Beyond them entries wait, so requests grow under overload. Urgent ones may double it. */
 const IN_FLIGHT = 4
@@ -68,6 +71,8 @@ class Channel {
   #wasShared = false
   #singleUntil
   #longest = REQUEST_LENGTH
+  /** Whether a writer has appended and read with these credentials, and no append has failed since. */
+  isProven = false
 
   /** @param {string} key @param {Life} life */
   constructor(key, { batch, stream }) {
@@ -94,7 +99,12 @@ class Channel {
     if (isUrgent) this.#waiting.unshift(job)
     else this.#waiting.push(job)
     this.#isUrgent ||= Boolean(isUrgent)
-    if (isUrgent || !this.#timer) this.#schedule()
+    if (isUrgent || !this.#timer || this.#hasEnough) this.#schedule()
+  }
+
+  /** A model server makes its tokens in step, so often all writers wait. */
+  get #hasEnough() {
+    return this.#waiting.length >= Math.min(this.#writers, ENOUGH)
   }
 
   #schedule() {
@@ -107,7 +117,7 @@ class Channel {
 
   /** A token waits only where the last request shows that others will join it. */
   #pause() {
-    if (this.#isUrgent || this.#writers < 2) return 0
+    if (this.#isUrgent || this.#hasEnough) return 0
     const idleMs = performance.now() - this.#sentAt
     return this.#wasShared && idleMs < 2 * PACE_MS ? PACE_MS : PACE_MS - idleMs
   }
@@ -124,7 +134,7 @@ class Channel {
     let length = 0
     while (taken < this.#waiting.length && length < this.#longest) {
       const job = this.#waiting[taken++]
-      const entry = job.take()
+      const entry = job.take(this.#sentAt)
       if (!entry) continue
       const own = ENTRY_LENGTH + (entry.stream?.length ?? 0) + (entry.text?.length ?? 0)
       if (isSingle || own > this.#longest / 8) {
@@ -166,7 +176,7 @@ class Channel {
 
 /** Sends an entry as the request that every server of the protocol knows. Never rejects. @param {Job} job */
 async function sendAlone({ life, take, settle }) {
-  const entry = take()
+  const entry = take(performance.now())
   if (!entry) return
   const init = { method: entry.head ? "HEAD" : "POST", headers: headersOf(entry), body: entry.text, isFrequent: true }
   const reply = await attempt(life.stream, life.bound(init))

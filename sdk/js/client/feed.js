@@ -20,8 +20,12 @@ const feeds = new Map()
 /** A reader with other credentials stays with the server, which ends it if they expire. @param {Life} life */
 const keyOf = ({ id, stream }) => JSON.stringify([id, stream.url, stream.headers])
 
-/** The second half of an offset of Streamkeeper counts bytes. @param {string} offset */
-const position = (offset) => Number(offset.slice(17))
+/** The second half of an offset of Streamkeeper counts bytes. `Number` is slow for 16 digits. @param {string} offset */
+function position(offset) {
+  let bytes = 0
+  for (let at = 17; at < offset.length; at++) bytes = 10 * bytes + offset.charCodeAt(at) - 48
+  return bytes
+}
 
 class Feed {
   #key

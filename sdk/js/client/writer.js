@@ -72,7 +72,7 @@ class Writer {
     this.#options = options
     this.#producer = options.producer ?? uniqueId()
     this.#channel = Channel.join(life)
-    this.#job = { life, take: () => this.#take(), settle: (outcome) => this.#settle(outcome) }
+    this.#job = { life, take: (now) => this.#take(now), settle: (outcome) => this.#settle(outcome) }
     this.feed = new Feed(life, () => this.add(options.heartbeat))
   }
 
@@ -116,7 +116,28 @@ class Writer {
     await this.flush()
     if (this.#opening.error) throw this.#opening.error
     this.#opening = undefined
-    if (!this.isOpen) return
+    if (this.isOpen) this.#start()
+  }
+
+  /** Notes for other writers that these credentials may append and read. */
+  prove() {
+    this.#channel.isProven = true
+  }
+
+  /**
+   * Replaces `open` if the credentials are proven. The message then goes with the next one, or with the first tick.
+   *
+   * @param {string} message
+   */
+  openIfProven(message) {
+    if (!this.#channel.isProven) return false
+    this.#waiting.push(message)
+    this.#waitingLength += message.length
+    this.#start()
+    return true
+  }
+
+  #start() {
     if (this.#life.id) this.feed.open()
     this.#tickLater()
   }
@@ -136,6 +157,7 @@ class Writer {
 
   /** Resolves when all messages are stored, or the writer has failed. */
   async flush() {
+    if (!this.#isBusy) this.#next()
     while (this.#isBusy) await this.#hurry()
     this.#isPrompt = true
   }
@@ -145,7 +167,6 @@ class Writer {
     if (this.#state === "open") {
       for (const message of last) this.add(message)
       this.#state = "closing"
-      if (!this.#isBusy) this.#next()
     }
     await this.flush()
   }
@@ -186,13 +207,14 @@ class Writer {
     else this.#channel.send(this.#job, !this.#backoff && (this.#isPrompt || this.#waitingLength >= BATCH))
   }
 
-  #take() {
+  /** @param {number} now */
+  #take(now) {
     if (this.#state === "ended") return undefined
     if (this.#entry) return this.#entry
     const messages = this.#batch()
     const text = messages.length ? this.#options.join(messages) : undefined
     const isFirst = this.#number === 0
-    this.#sentAt = performance.now()
+    this.#sentAt = now
     this.#isPrompt = false
     return (this.#entry = {
       stream: this.#life.batch?.name,
@@ -234,6 +256,7 @@ class Writer {
 
   /** @param {Failure} error */
   #retry(error) {
+    this.#channel.isProven = false
     if (error.code === "unavailable") {
       this.#backoff ??= new Backoff(this.#opening ? this.#life.stream.retryMs : this.#options.retryMs)
       const pause = this.#backoff.next(error.retryAfter)
@@ -255,6 +278,7 @@ class Writer {
   #tick(period) {
     this.#tickLater()
     if (this.#isBusy) return
+    if (this.#waiting.length) return void this.flush()
     const { heartbeat, heartbeatMs, flushMs = 0, watches } = this.#options
     const now = performance.now()
     if (now - this.#sentAt > heartbeatMs - period) this.add(heartbeat)

@@ -174,7 +174,7 @@ class Claim(Recorder):
         """The name is also free for a moment while the same question replaces the previous answer."""
         question = self._question
         looking = spawn(open_marker(self.stream), None) if question.key or question.join else None
-        producer = await self._open(life)
+        producer = await self._open(life, is_own=not looking)
         try:
             pending = await looking if looking else None
             is_repeated = bool(pending and await question.repeats(pending))

@@ -150,8 +150,11 @@ class Recorder:
         else:
             await asyncio.sleep(0)
 
-    async def _open(self, life: Life) -> Producer:
+    async def _open(self, life: Life, *, is_own: bool = False) -> Producer:
+        """With `is_own`, no other writer competes for the stream, so the first append only checks the credential."""
         producer = Producer(life, self.id, HEARTBEAT)
+        if is_own and producer.open_if_proven(OPENING):
+            return producer
         producer.add(OPENING)
         try:
             await producer.flush()

@@ -59,6 +59,8 @@ class Batcher:
         self._linger = 0.0
         self._refused_until = 0.0
         self._full_bytes = _FULL_BYTES
+        self.is_proven = False
+        """Whether the last append with this credential was stored."""
 
     @property
     def is_usable(self) -> bool:

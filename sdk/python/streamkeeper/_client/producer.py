@@ -49,6 +49,10 @@ class Producer:
         fixed = {"stream": life.route and life.route.name, "incarnation": life.incarnation}
         self._entry = _quote({**fixed, "contentType": life.content_type, "producer": {"id": id, "epoch": 0}})[:-2]
         self._sequence = 0
+        self._first_event = 1
+        """The number of the append that will have the first event."""
+        self._is_awaited = True
+        """Whether the model is asked only after the first append."""
         self._queue: deque[bytes] = deque()
         self._queued_bytes = 0
         self._is_closing = False
@@ -78,6 +82,15 @@ class Producer:
             self._queued_bytes += len(message)
             if not self._is_sending:
                 self._schedule()
+
+    def open_if_proven(self, message: bytes) -> bool:
+        """If the credential is known to work, queues a first message that goes with the next one, or with a tick."""
+        if not (self._batcher and self._batcher.is_proven):
+            return False
+        self._queue.append(message)
+        self._queued_bytes += len(message)
+        self._first_event, self._is_awaited = 0, False
+        return True
 
     def progress(self) -> asyncio.Future[None]:
         """Completes when the next append is stored, or cannot be."""
@@ -131,6 +144,8 @@ class Producer:
         if self.state != "open":
             return
         status, offset = result.get("status"), result.get("offset")
+        if self._batcher:
+            self._batcher.is_proven = status in (200, 204)
         if status in (200, 204) and isinstance(offset, str):
             self._stored(offset, is_new=status == 200 or (not self._body and offset == self.feed.tail))
         else:
@@ -148,7 +163,7 @@ class Producer:
     @property
     def _is_starting(self) -> bool:
         """Whether a user waits for the first event."""
-        return self._sequence < 2
+        return self._sequence <= self._first_event
 
     def _send(self) -> None:
         if self._pause:
@@ -184,7 +199,8 @@ class Producer:
 
     async def _append(self, delay: float) -> None:
         stream = self.life.stream
-        patience = self._options.retry_timeout if self._sequence else self._options.start_timeout
+        is_start = self._is_awaited and not self._sequence
+        patience = self._options.start_timeout if is_start else self._options.retry_timeout
         if delay := min(delay, patience):
             await asyncio.sleep(delay)
         headers = {"producer-id": self._id, "producer-epoch": "0", "producer-seq": str(self._sequence)}
@@ -232,7 +248,10 @@ class Producer:
         now, heartbeat = time.monotonic(), self._options.heartbeat
         silence = now - self._sent_at
         if not self._is_sending:
-            if silence >= heartbeat:
+            if not self._sequence and self._queue and silence >= min(heartbeat, _WATCH_SECONDS / 2):
+                self._first_event = 1
+                self._send()
+            elif silence >= heartbeat:
                 self._beat()
             elif silence >= _WATCH_SECONDS / 2:
                 self._watch.check(self.feed.tail, self._batcher)
