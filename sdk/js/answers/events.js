@@ -4,6 +4,9 @@
 
 const { parseObject } = require("../client/text.js")
 
+/** No data, or the start of JSON. Words such as `END`, `[DONE]` or `[ERROR] no credit` count as whole. */
+const UNFINISHED = /^(?:$|\{|\[(?![\w ]+\])|"[^"]*$)/
+
 /** Cuts text into blocks, wherever its pieces end and whichever line ends it has. */
 class Splitter {
   #block = ""
@@ -15,11 +18,11 @@ class Splitter {
     return this.#block.length + this.#line.length
   }
 
-  /** Whether the text ends inside a `data` line, and its data does not show that it is whole. */
+  /** Whether the text ends inside a `data` line, and its data shows that a part is missing. */
   get isCut() {
     if (!this.#line || !"data:".startsWith(this.#line.slice(0, 5))) return false
     const data = values(this.#block + this.#line, "data").join("\n")
-    return data !== "[DONE]" && !parseObject(data)
+    return UNFINISHED.test(data.trim()) && !parseObject(data)
   }
 
   /** Returns the blocks that this text completes. @param {string} text */

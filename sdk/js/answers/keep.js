@@ -46,6 +46,7 @@ class Question {
     /** @type {Recording} */
     const recording = new Recording(settings, {
       name,
+      interrupt: () => (this.#marker && !recording.life ? (this.#marker.isInterrupted = true) : recording.end("interrupted")),
       onEnd: onEnd && ((cause) => onEnd({ name, ...cause, text, save: this.#save })),
     })
     this.#recording = recording
@@ -157,7 +158,7 @@ class Question {
       this.#earlySave = undefined
       if (early && (!early.tail || early.tail !== (await tailOf(stream)))) await early.write()
     })
-    if (isStopped) this.#recording.end("stopped")
+    if (isStopped || this.#marker?.isInterrupted) this.#recording.end(isStopped ? "stopped" : "interrupted")
     return hasBegun
   }
 
@@ -188,8 +189,8 @@ class Question {
       throw error
     }
     const type = response?.headers.get("content-type") ?? CONTENT_TYPE
-    const exactType = this.#settings.exact || !isEventStream(type) ? type : undefined
-    if (response && exactType) await recording.declare(exactType)
+    const exactType = response && (this.#settings.exact || !isEventStream(type)) ? type : undefined
+    if (exactType) await recording.declare(exactType)
     const reply = this.#respond(response, exactType)
     const ended = response ? recording.record(unlock(response), exactType) : recording.ended
     this.#settings.waitUntil?.(ended)

@@ -4,9 +4,9 @@
 "use strict"
 
 const { hasStatus } = require("../client/error.js")
-const { create, find, replace } = require("../client/lives.js")
+const { GONE, create, find, replace } = require("../client/lives.js")
 const { sleep } = require("../client/time.js")
-const { noteBlock } = require("./blocks.js")
+const { HEARTBEAT, noteBlock } = require("./blocks.js")
 const { CONTENT_TYPE, halt, join, open, outcomeOf } = require("./stored.js")
 
 /** @typedef {import("../client/request.js").Stream} Stream */
@@ -14,6 +14,11 @@ const { CONTENT_TYPE, halt, join, open, outcomeOf } = require("./stored.js")
 
 /** Period of the owner's reads. They also keep the marker from expiring. */
 const WATCH_MS = 400
+
+const LOOKS_PER_HEARTBEAT = 3
+
+/** Time without a heartbeat after which a marker that vanishes is taken for expired. */
+const SILENCE_MS = 3000
 
 /** Longest pause between two looks of a waiting reader. */
 const WAIT_MS = 200
@@ -29,12 +34,23 @@ function ignoreRefusal(error) {
 /** @param {Stream} stream of the answer */
 const openMarker = (stream) => open(markerOf(stream), {}).catch(ignoreRefusal)
 
-/** Whether a question waits. This does not keep the marker of a dead process alive. @param {Stream} stream */
-const hasMarker = (stream) => find(markerOf(stream)).catch(ignoreRefusal).then(Boolean)
+/** Unlike a read, this does not keep the marker of a dead process alive. @param {Stream} stream */
+const findMarker = (stream) => find(markerOf(stream)).catch(ignoreRefusal)
 
-/** Resolves when no question waits. @param {Stream} stream @param {AbortSignal} [signal] */
+/**
+ * Waits while a question waits. Returns whether its heartbeats had ended before its marker did.
+ *
+ * @param {Stream} stream
+ * @param {AbortSignal} [signal]
+ */
 async function untilUnmarked(stream, signal) {
-  for (let pause = 10; !signal?.aborted && (await hasMarker(stream)); pause *= 2) await sleep(Math.min(pause, WAIT_MS), signal)
+  let [offset, heardAt, seenAt] = ["", 0, 0]
+  for (let marker, pause = 10; !signal?.aborted && (marker = await findMarker(stream)); pause *= 2) {
+    seenAt = performance.now()
+    if (marker.offset !== offset) [offset, heardAt] = [marker.offset, seenAt]
+    await sleep(Math.min(pause, WAIT_MS), signal)
+  }
+  return seenAt - heardAt > SILENCE_MS
 }
 
 /** Stops the question that waits, if there is one. @param {Stream} stream */
@@ -51,6 +67,9 @@ class Marker {
   #removed = new AbortController()
   /** It never rejects. @type {Promise<unknown> | undefined} */
   #watching
+  #looks = 0
+  /** Set by a shutdown. Like a stopped question, this one then takes the name to store its ending. */
+  isInterrupted = false
 
   /** @param {Life} previous @param {import("./options.js").Settings} settings @param {import("./blocks.js").Note} note */
   constructor(previous, { deadAfterMs, retryMs }, { writer, key }) {
@@ -79,16 +98,20 @@ class Marker {
     }
   }
 
-  /** The ending of the question, if it has one. @returns {Promise<"stopped" | "replaced" | undefined>} */
-  async look() {
+  /** The ending of the question, if it has one. @returns {Promise<"stopped" | "replaced" | "interrupted" | undefined>} */
+  async look(isBeat = false) {
     const { stream, id } = this.#previous
     const marker = await openMarker(stream)
     if (marker?.note?.writer !== this.#writer) {
       // A newer question counts only when it has taken the name: it may be refused.
       if (((await find(stream))?.id ?? id) !== id) return "replaced"
       if (!marker && !this.#removed.signal.aborted) await create(this.#stream, this.#shape)
+    } else if (marker && isBeat) {
+      const init = { method: "POST", headers: { "Content-Type": CONTENT_TYPE }, body: join([HEARTBEAT]), accept: [409, ...GONE] }
+      await marker.life.write(init).catch(ignoreRefusal)
     }
-    return marker && (await outcomeOf(marker)) === "stopped" ? "stopped" : undefined
+    if (marker && (await outcomeOf(marker)) === "stopped") return "stopped"
+    return this.isInterrupted ? "interrupted" : undefined
   }
 
   /** Whether this answer belongs to a newer question. @param {Life} answer */
@@ -102,7 +125,7 @@ class Marker {
     const { signal } = this.#removed
     const watch = async () => {
       do await sleep(WATCH_MS, signal)
-      while (!signal.aborted && !(await this.look()))
+      while (!signal.aborted && !(await this.look(++this.#looks % LOOKS_PER_HEARTBEAT === 0)))
     }
     const watching = watch()
     this.#watching = watching.catch(() => {})
@@ -121,4 +144,4 @@ class Marker {
   }
 }
 
-module.exports = { Marker, hasMarker, openMarker, stopMarked, untilUnmarked }
+module.exports = { Marker, findMarker, openMarker, stopMarked, untilUnmarked }

@@ -28,18 +28,26 @@ class Presenter {
   ending
   /** Whether the writer was asked to end the answer. */
   isEnding = false
+  /** Whether an exact answer has shown nothing of its type. Its client may expect text. */
+  #isUntyped
 
-  /** @param {{ id?: string, format?: import("./endings.js").Format, exactType?: string, seen?: number, isIdFirst?: boolean }} answer */
-  constructor({ id, format, exactType, seen = 0, isIdFirst }) {
+  /** @param {{ id?: string, format?: import("./endings.js").Format, exact?: boolean, exactType?: string, seen?: number, isIdFirst?: boolean }} answer */
+  constructor({ id, format, exact, exactType, seen = 0, isIdFirst }) {
     this.#id = id
     this.#seen = seen
     this.#isIdFirst = isIdFirst
-    this.#exactKind = exactType ? kindOf(exactType) : undefined
+    this.#exactKind = exactType ? kindOf(exactType) : exact ? "events" : undefined
+    this.#isUntyped = Boolean(exact && !exactType && !format)
     this.format = format
   }
 
   get hasEvents() {
     return (this.#exactKind ?? "events") === "events"
+  }
+
+  /** Whether the client may not understand a last event. */
+  get mayBeText() {
+    return !this.hasEvents || this.#isUntyped
   }
 
   /** @param {string} text */
@@ -63,7 +71,7 @@ class Presenter {
     // The first client may get the opener before it is stored.
     if (block === OPENER && this.#openers++) return ""
     const [word, value = ""] = parseDirective(block)
-    if (word === "exact") this.#exactKind = kindOf(value)
+    if (word === "exact") [this.#exactKind, this.#isUntyped] = [kindOf(value), false]
     if (word === "ending") this.isEnding = true
     if (word === "exact" || word === "ending" || word === "note") return ""
     const ending = endingOf(block)
@@ -77,6 +85,7 @@ class Presenter {
   /** @param {string} block */
   #event(block) {
     if (!this.hasEvents) return this.ending ? "" : unwrap(block)
+    if (!this.ending) this.#isUntyped = false
     this.format ??= detect([this.#exactKind ? parsed(block) : block])
     if (++this.#count <= this.#seen) return ""
     if (this.#exactKind) return unwrap(block)

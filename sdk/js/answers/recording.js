@@ -21,6 +21,7 @@ const { CONTENT_TYPE, end, join, open, outcomeOf, whyGone } = require("./stored.
  * @typedef {object} Options
  * @property {unknown} [name] for messages
  * @property {(cause: Cause) => unknown} [onEnd]
+ * @property {() => unknown} [interrupt] ends the answer at a shutdown
  * @property {(block: string) => string} [map] changes a block before it is stored
  */
 
@@ -60,7 +61,7 @@ class Recording {
     this.#settings = settings
     this.#options = options
     this.#format = settings.format
-    this.#untrack = track(() => this.end("interrupted"), options.onEnd ? settings.endMs : 0)
+    this.#untrack = track(options.interrupt ?? (() => this.end("interrupted")), options.onEnd ? settings.endMs : 0)
   }
 
   /** The acknowledged appends, for the first client. */

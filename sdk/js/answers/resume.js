@@ -10,7 +10,7 @@ const { readPage, storedPages } = require("../client/pages.js")
 const { OPENER, endingOf, parsed, unwrap } = require("./blocks.js")
 const { Splitter, dataOf, idOf, isEvent, isEventStream } = require("./events.js")
 const { eventResponse, positionOf, withoutBodyHeaders } = require("./http.js")
-const { hasMarker, untilUnmarked } = require("./marker.js")
+const { findMarker, untilUnmarked } = require("./marker.js")
 const { Presenter, eventId, keepAliveOf } = require("./presenter.js")
 const { CONTENT_TYPE, end, open, outcomeOf, whyGone } = require("./stored.js")
 
@@ -19,6 +19,7 @@ const { CONTENT_TYPE, end, open, outcomeOf, whyGone } = require("./stored.js")
 /** @typedef {Omit<Stored, "page"> & { page: import("../client/follow.js").Start }} Source */
 /** @typedef {import("../client/request.js").Stream} Stream */
 /** @typedef {import("../client/feed.js").Feed} Feed */
+/** @typedef {Stored | "interrupted" | undefined} Next The result of a question that a reader has waited for. */
 
 const nothing = () => new Response(null, { status: 204, headers: { "Cache-Control": "no-store" } })
 
@@ -34,19 +35,22 @@ async function resume(stream, settings, request, { skipFinished } = {}) {
     const isFinished = stored && skipFinished && (await outcomeOf(stored)) === "done"
     return isFinished && (typeof skipFinished !== "function" || (await skipFinished())) ? undefined : stored
   }
-  /** @param {AbortSignal} [signal] */
+  /** @param {AbortSignal} [signal] @returns {Promise<Next>} */
   async function next(signal) {
     const patient = { ...stream, retryMs: settings.retryMs }
-    await untilUnmarked(patient, signal)
-    return unlessSkipped(await open(patient, settings))
+    const wasSilent = await untilUnmarked(patient, signal)
+    const found = await open(patient, settings)
+    return wasSilent && (!found || found.life.id === stored?.life.id) ? "interrupted" : unlessSkipped(found)
   }
 
   // A HEAD has no explanation, so the read reports what is wrong.
-  const [stored, isMarked] = await Promise.all([open(stream, settings), hasMarker(stream).catch(() => false)])
+  const [stored, isMarked] = await Promise.all([open(stream, settings), findMarker(stream).catch(() => false)])
   const seen = stored && (await countSeen(stored, positionOf(request)))
   if (seen) return respondTyped(stored, settings, seen)
   if (!isMarked) return respondTyped(await unlessSkipped(stored), settings)
-  return settings.exact || stored?.exactType ? respondTyped(await next(), settings) : respondLater(next, settings)
+  if (!settings.exact && !stored?.exactType) return respondLater(next, settings)
+  const found = await next()
+  return found === "interrupted" ? respondEnded(found, settings, stored?.exactType) : respondTyped(found, settings)
 }
 
 /**
@@ -89,7 +93,7 @@ async function respondTyped(stored, settings, seen = 0) {
     if (stored?.page.offset === page.offset) break
   }
   if (!stored || seen === "all") return nothing()
-  return respond({ ...stored, exactType: stored.exactType ?? (settings.exact ? CONTENT_TYPE : undefined) }, settings, { seen })
+  return respond(stored, settings, { seen })
 }
 
 /**
@@ -98,17 +102,20 @@ async function respondTyped(stored, settings, seen = 0) {
  * @param {{ seen?: number, headers?: Headers, status?: number, feed?: Feed }} options `seen` events are skipped
  */
 function respond(source, settings, { seen, headers, status, feed }) {
-  const outlet = outletFor(settings, source.exactType)
+  const outlet = outletFor(settings, source.exactType ?? (settings.exact ? CONTENT_TYPE : undefined))
   serve(source, settings, outlet, { seen, feed })
   return eventResponse(outlet.body, source.format, headers, { type: source.exactType, status })
 }
 
-/** Responds now, with an answer that comes later. @param {(signal: AbortSignal) => Promise<Stored | undefined>} next @param {Settings} settings */
+/** Responds now, with an answer that comes later. @param {(signal: AbortSignal) => Promise<Next>} next @param {Settings} settings */
 function respondLater(next, settings) {
   const outlet = outletFor(settings)
   outlet.write(OPENER)
   next(outlet.signal).then(
-    (stored) => (stored ? serve({ ...stored, exactType: undefined }, settings, outlet, {}) : outlet.close()),
+    (found) => {
+      if (typeof found === "object") serve({ ...found, exactType: undefined }, settings, outlet, {})
+      else finish(outlet, new Presenter(settings), found)
+    },
     (error) => {
       settings.onError(error)
       finish(outlet, new Presenter(settings), "unavailable")
@@ -118,9 +125,9 @@ function respondLater(next, settings) {
 }
 
 /** The response for a question that has ended without a stream. @param {import("../answers").EndReason} reason @param {Settings} settings @param {string} [exactType] */
-function respondEnded(reason, { format }, exactType) {
+function respondEnded(reason, { format, exact }, exactType) {
   const outlet = new Outlet()
-  finish(outlet, new Presenter({ format, exactType }), reason === "done" ? undefined : reason)
+  finish(outlet, new Presenter({ format, exact, exactType }), reason === "done" ? undefined : reason)
   return eventResponse(outlet.body, format, undefined, { type: exactType })
 }
 
@@ -138,7 +145,8 @@ const outletFor = ({ keepAlive, heartbeatMs }, exactType) =>
  */
 async function serve({ life: found, page, format, exactType, note }, settings, outlet, { seen, feed }) {
   const life = found.retrying(settings.retryMs)
-  const presenter = new Presenter({ id: life.id, format, exactType, seen, isIdFirst: settings.isIdFirst })
+  const { exact, isIdFirst } = settings
+  const presenter = new Presenter({ id: life.id, format: exact ? settings.format : format, exact, exactType, seen, isIdFirst })
   const hasEvents = isEventStream(exactType ?? CONTENT_TYPE)
   let isDead = false
 
@@ -176,7 +184,7 @@ async function serve({ life: found, page, format, exactType, note }, settings, o
 /** Text has no last event that its clients know, so a cut one breaks. @param {Outlet} outlet @param {Presenter} presenter @param {import("./endings.js").Ending} [ending] */
 function finish(outlet, presenter, ending) {
   if (ending) outlet.write(presenter.end(ending))
-  if (presenter.hasEvents || !presenter.ending) outlet.close()
+  if (!presenter.mayBeText || !presenter.ending) outlet.close()
   else outlet.fail(new Error(`the answer is incomplete (${presenter.ending})`))
 }
 

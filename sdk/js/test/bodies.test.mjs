@@ -68,7 +68,7 @@ test("a reader that comes before the response gets its type, and heartbeats only
 
 test("half an event fails the answer, and a last event that is whole needs no empty line", async () => {
   const one = worker(server)
-  for (const last of ["[DONE]", '{"a":1}', "text\n"])
+  for (const last of ["[DONE]", "END", "[ERROR] no credit", '{"a":1}', "text\n"])
     assert.deepEqual(await data(one.keep("b", typed(`data: ${last}`))), [last.trim()])
   const cut = await data(one.keep("b", typed('data: 1\n\ndata: {"amount":10')))
   assert.deepEqual(cut, ["1", '{"type":"error","errorText":"The answer failed."}'])
@@ -115,4 +115,14 @@ test("a server of Node.js passes its request and its response", async (context) 
 test("NDJSON with the status 201 is kept", async () => {
   const first = await exact.keep("created", new Response("1\n", { status: 201, headers: { "Content-Type": TYPES[1] } }))
   assert.deepEqual([first.status, await first.text(), await (await other.resume("created")).text()], [201, "1\n", "1\n"])
+})
+
+test("an exact answer that is stopped before it has a type breaks, unless its format shows that it has events", async () => {
+  for (const format of [undefined, "plain"]) {
+    const one = worker(server, { exact: true, format })
+    const first = await one.keep("untyped", () => other.stop("untyped").then(() => new Promise(() => {})))
+    for (const client of [watch(first), watch(await one.resume("untyped"))]) {
+      assert.deepEqual([await client.done, client.isBroken], [`event: abort\ndata: ${abort}\n\n`, !format])
+    }
+  }
 })

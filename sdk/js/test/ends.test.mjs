@@ -103,3 +103,13 @@ test("shutdown waits for running and new answers, and interrupts a function that
   assert.deepEqual(await shutdown({ timeout: 0 }), { interrupted: 2 })
   for (const response of responses) assert.match(await (await response).text(), /streamkeeper interrupted/)
 })
+
+test("a question that waits at a shutdown is interrupted for all readers, and keeps its save", async () => {
+  const { name } = await ask(other, { onEnd: ({ save }) => save(["old"]) })
+  const response = other.keep(name, ({ save }) => save(["new"]).then(() => new Promise(() => {})))
+  await eventually("the save", async () => (await other.load(name)).length)
+  await shutdown({ timeout: 0 })
+  assert.match(await (await response).text(), /streamkeeper interrupted/)
+  assert.deepEqual(await other.load(name), ["new"])
+  assert.match(await (await other.resume(name)).text(), /streamkeeper interrupted/)
+})

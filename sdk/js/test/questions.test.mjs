@@ -177,3 +177,19 @@ test("a question does not join the stream that its twin has for a moment while t
   first.respond(typed("data: 1\n\n"))
   assert.deepEqual([await data(first.response), await data(repeated)], [["1"], ["1"]])
 })
+
+test("a reader that waits for the question of a dead worker gets an error, and the previous answer stays", async (context) => {
+  const [name, front] = [await answered(), await proxy(context, server)]
+  const marker = `${server.url}/v1/stream/${name}/.next`
+  await fetch(marker, { method: "PUT", headers: { "Content-Type": "text/event-stream" } })
+  const reloaded = await worker(front).resume(name)
+  await eventually("a silence of more than 3 s", () => front.requests.length > 25)
+  await fetch(marker, { method: "DELETE" })
+  assert.match(await reloaded.text(), /^: streamkeeper\n: streamkeeper interrupted/)
+  assert.deepEqual(await data(other.resume(name)), ["old"])
+
+  const living = await waiting(name)
+  await eventually("a heartbeat", async () => (await (await fetch(marker)).text()).includes(": heartbeat"))
+  living.respond(refusal())
+  await living.response
+})

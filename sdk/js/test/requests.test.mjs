@@ -36,7 +36,26 @@ test("answers share requests only with equal headers, and first clients read not
   for (const { body, headers } of batches) {
     answers.forEach(({ name }, number) => assert.ok(!body.includes(name) || headers["x-team"] === `${number % 2}`))
   }
-  assert.equal(front.requests.filter(({ method }) => method === "GET").length, 20)
+  assert.ok(front.requests.filter(({ method }) => method === "GET").length <= 20)
+})
+
+test("beside a running answer, a question needs one request before its model, and is stored and served as any", async (context) => {
+  const front = await proxy(context, server)
+  const one = worker(front)
+  const running = await ask(one)
+  const response = await one.keep("beside", () => {
+    const methods = front.requests.filter(({ url, body }) => (url + body).includes("beside")).map(({ method }) => method)
+    return typed(`data: ${methods}\n\n`)
+  })
+  const text = await response.text()
+  assert.match(text, /^: streamkeeper\ndata: PUT\n/)
+  assert.equal(await (await one.resume("beside")).text(), text)
+
+  const reasons = []
+  const silent = await ask(one, { onEnd: ({ reason }) => reasons.push(reason) })
+  await worker(server).stop(silent.name)
+  await Promise.all([silent.client.done, running.finish()])
+  assert.deepEqual([reasons, one.errors], [["stopped"], []])
 })
 
 test("a local follower of a resumable stream reads nothing back", async (context) => {

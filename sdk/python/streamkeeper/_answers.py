@@ -16,8 +16,9 @@ from ._events import CONTENT_TYPE, Format, Reason
 from ._framing import kind_of
 from ._hook import OnEnd
 from ._options import Name, Options
-from ._reader import Reader, open_reader
+from ._reader import Reader
 from ._responses import AsgiRequest, WsgiRequest, position, respond, scope_of, wsgi_position
+from ._resume import open_reader
 from ._sync.loop import call
 from ._sync.writer import SyncWriter
 from ._sync.wsgi import Keeper, Source, iterate, response_body
@@ -31,7 +32,7 @@ _DEFAULT_URL = "http://localhost:4437/v1/stream"
 
 def _checked(content_type: str) -> str:
     if not isinstance(content_type, str) or not content_type.isprintable() or not kind_of(content_type):
-        raise AnswerError("invalid_option", "content_type must be text/event-stream, NDJSON or text/plain")
+        raise AnswerError("invalid_option", "content_type must be text/event-stream, NDJSON or text/plain in UTF-8")
     return content_type
 
 
@@ -156,7 +157,10 @@ class Answers:
     async def status(self, name: Name) -> Status | None:
         """Returns `running`, `done` or the code of the last event; `None` if there is no answer."""
         stream = self._stream(name)
-        answer = await _stored.open_marker(stream) or await _stored.Stored.open(stream)
+        # A read would keep the marker of a dead process from expiring.
+        if await _stored.find_marker(stream):
+            return "running"
+        answer = await _stored.Stored.open(stream)
         return await answer.reason() or "running" if answer else None
 
     async def delete(self, name: Name) -> None:

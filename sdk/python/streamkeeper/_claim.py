@@ -132,7 +132,7 @@ class Claim(Recorder):
     async def _conclude(self, reason: Reason) -> None:
         marker = self._marker
         try:
-            if marker and (self._takeover or marker.ending == "stopped"):
+            if marker and (self._takeover or marker.ending == "stopped" or reason == "interrupted"):
                 reason = await self._take_over(marker) or reason
         except AnswerError as error:
             self.error, reason = error, "failed"

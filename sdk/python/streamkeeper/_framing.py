@@ -31,6 +31,9 @@ END_REQUEST = b": streamkeeper ending "
 _EXACT = b": streamkeeper exact "
 _WRAPPED = b"event: streamkeeper\ndata: "
 _LINE_TYPES = [f"application/{prefix}{name}" for prefix in ("", "x-") for name in ("ndjson", "jsonl", "jsonlines")]
+_UNFINISHED = re.compile(rb'$|\{|\[(?![\w ]+\])|"[^"]*$')
+"""No data, or the start of JSON. Words such as `END`, `[DONE]` or `[ERROR] no credit` count as whole."""
+_OTHER_CHARSET = re.compile(r'charset=(?!"?(utf-?8|us-ascii))', re.IGNORECASE)
 _BOUNDARIES = {"events": re.compile(rb"(?:\r\n|\r(?!\n)|\n){2}"), "lines": re.compile(rb"\n")}
 
 
@@ -39,14 +42,16 @@ def kind_of(content_type: str) -> Kind | None:
     essence = content_type.partition(";")[0].strip().lower()
     if essence == CONTENT_TYPE:
         return "events"
+    if _OTHER_CHARSET.search(content_type):
+        return None
     return "lines" if essence in _LINE_TYPES else "text" if essence == "text/plain" else None
 
 
 def is_cut(rest: bytes) -> bool:
-    """Whether a body of events that ends with these bytes ends inside its data."""
+    """Whether a body of events that ends with these bytes lacks a part of its data, as far as that shows."""
     lines = rest.split(b"\n")
     data = b"\n".join(line[5:] for line in lines if line.startswith(b"data:"))
-    if not lines[-1] or not b"data:".startswith(lines[-1][:5]) or data.strip() == b"[DONE]":
+    if not lines[-1] or not b"data:".startswith(lines[-1][:5]) or not _UNFINISHED.match(data.strip()):
         return False
     try:
         return not isinstance(json.loads(data), (dict, list))
@@ -97,6 +102,10 @@ class Rendering:
         self.ending: Ending | None = None
         self.is_typed = False
         """Whether `content_type` is final."""
+        self.may_be_text = exact and not format
+        """Whether the client may expect another type than events, and so may not understand a last event."""
+        self.is_ending = False
+        """Whether the writer was asked to end the answer."""
         self._is_exact = exact
         self._is_declared = False
         self._keep_alive = keep_alive
@@ -111,9 +120,15 @@ class Rendering:
             return b"" if self._keep_alive is False else HEARTBEAT[:-1]
         return {"events": HEARTBEAT, "lines": b"\n", "text": b""}[self.kind] if self._keep_alive else b""
 
+    @property
+    def exact_type(self) -> str | None:
+        """The content type, if the answer is stored as an exact one."""
+        return self.content_type if self._is_declared else None
+
     def expect(self, content_type: str) -> None:
         """Prepares for an exact answer of this type."""
         self.content_type, self.kind, self._is_exact = content_type, kind_of(content_type) or "text", True
+        self.may_be_text = self.kind != "events"
 
     def feed(self, data: bytes) -> list[bytes]:
         """Returns the pieces for the client, each with at most one event."""
@@ -127,7 +142,9 @@ class Rendering:
                 self.expect(block[len(_EXACT) :].partition(b"\n")[0].decode("latin-1"))
                 self.is_typed = self._is_declared = True
                 pieces.clear()
-            elif not self._is_exact and not block.startswith((NOTE, END_REQUEST)):
+            elif block.startswith(END_REQUEST):
+                self.is_ending = True
+            elif not self._is_exact and not block.startswith(NOTE):
                 # Some clients take a blank line after a comment for an event without data.
                 pieces.append(block[:-1])
         return pieces
@@ -146,6 +163,8 @@ class Rendering:
             block = block.partition(b"\n")[2] if self._is_exact else block
         if self.ending and self.kind != "events":
             return b""
+        if not self.ending and self.kind == "events":
+            self.may_be_text = False
         if self._is_declared:
             block = unwrap(block)
         if not self.format and self.kind == "events":

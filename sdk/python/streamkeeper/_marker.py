@@ -13,11 +13,12 @@ from typing import Callable
 
 from ._client.stream import Life, Stream
 from ._errors import AnswerError
-from ._events import CONTENT_TYPE, Ending
+from ._events import CONTENT_TYPE, HEARTBEAT, Ending
 from ._stored import Stored, marker_of, note_block
 from ._tasks import spawn
 
 _LOOK_SECONDS = 0.4
+_LOOKS_PER_HEARTBEAT = 3
 _MIN_TTL = 2
 
 
@@ -82,11 +83,14 @@ class Marker:
                 await self._life.delete()
 
     async def _watch(self, on_ending: Callable[[Ending], object]) -> None:
+        looks = 0
         while not self.ending:
             await asyncio.sleep(_LOOK_SECONDS)
+            looks += 1
             # The takeover reports a lasting error.
             with suppress(AnswerError):
-                await self.look()
+                if not await self.look() and self._life and looks % _LOOKS_PER_HEARTBEAT == 0:
+                    await self._life.append(HEARTBEAT, {})
         on_ending(self.ending)
 
     def _is_mine(self, found: Stored | None) -> bool:

@@ -10,61 +10,16 @@ from typing import AsyncGenerator, Awaitable, Callable
 from ._client.follow import Follower
 from ._client.stream import Life, Page, Stream
 from ._errors import AnswerError, IncompleteAnswer
-from ._events import CONTENT_TYPE, Ending, event_id, is_event, last_event, members
+from ._events import CONTENT_TYPE, Ending, is_event, last_event
 from ._framing import Rendering
 from ._recorder import Recorder
-from ._stored import Stored, open_newest, why_gone
+from ._stored import Stored, why_gone
 from ._tasks import Change, spawn
 
 Deliver = Callable[[bytes], Awaitable[None]]
 
 LIVE_HEADERS = {"cache-control": "no-cache, no-transform", "x-accel-buffering": "no"}
 """Response headers that keep proxies from buffering or compressing events."""
-
-
-async def open_reader(
-    stream: Stream, last_event_id: str | None, starting_after: str | None, skip_finished: bool = False
-) -> Reader | None:
-    """A reader of the newest answer. A client that has a part of the present one does not wait for the next."""
-    stored = await Stored.open(stream) if last_event_id else None
-    if not (stored and stored.has_added(last_event_id)):
-        stored = await open_newest(stream)
-    return await reader_of(stored, last_event_id, starting_after, skip_finished)
-
-
-async def reader_of(
-    stored: Stored | None, last_event_id: str | None, starting_after: str | None = None, skip_finished: bool = False
-) -> Reader | None:
-    """A reader after the given event, or at the start if no stored event matches. `None` if there is nothing."""
-    if stored and stored.life.stream.options.exact:
-        stored = await _typed(stored)
-    if stored is None:
-        return None
-
-    def is_last_seen(piece: bytes) -> bool:
-        block = piece.replace(b"\r", b"\n")
-        if last_event_id:
-            return event_id(block) == last_event_id
-        return str((members(block) or {}).get("sequence_number")) == starting_after
-
-    if last_event_id or starting_after:
-        reader = Reader(stored.life, stored.first)
-        if reader.rendering.kind == "events" and await reader.skip_through(is_last_seen):
-            return None if reader.is_at_end else reader
-    return None if skip_finished and await stored.reason() == "done" else Reader(stored.life, stored.first)
-
-
-async def _typed(stored: Stored) -> Stored | None:
-    """Waits until the writer has its response, and so the content type is known."""
-    stream, page = stored.life.stream, stored.first
-    while not page.closed and not Reader(stored.life, page).rendering.is_typed:
-        more = await stream.read(page.offset, stream.options.start_timeout, wait=stream.options.dead_after)
-        if more is None:
-            return None
-        if not more.data:
-            break
-        page = page._replace(data=page.data + more.data, offset=more.offset, closed=more.closed)
-    return Stored(stream, page)
 
 
 class Reader:
@@ -77,6 +32,8 @@ class Reader:
         if exact_type:
             self.rendering.expect(exact_type)
         self._page = first
+        hook = Stored(life.stream, first).note.get("hook")
+        self._hook_seconds = hook if isinstance(hook, (int, float)) else options.end_timeout
         self._pieces = self.rendering.feed(first.data)
         self._idle_since: float | None = None
         self._beat: asyncio.Future[None] | None = None
@@ -88,10 +45,15 @@ class Reader:
             await recorder.close()
         if life := recorder.life:
             return cls(life, Page(b"", life.offset), recorder.exact_type)
-        # The answer has ended before it had a stream.
-        reader = cls(Life(recorder.stream, None, "", CONTENT_TYPE), Page(b"", "", closed=True), recorder.exact_type)
         reason = recorder.reason
-        reader._pieces = [reader.rendering.end("failed" if reason is None or reason == "done" else reason)]
+        ending = "failed" if reason is None or reason == "done" else reason
+        return cls.ended(recorder.stream, ending, recorder.exact_type)
+
+    @staticmethod
+    def ended(stream: Stream, ending: Ending, exact_type: str | None = None) -> Reader:
+        """The reader of an answer that has ended before it had a stream."""
+        reader = Reader(Life(stream, None, "", CONTENT_TYPE), Page(b"", "", closed=True), exact_type)
+        reader._pieces = [reader.rendering.end(ending)]
         return reader
 
     @property
@@ -149,7 +111,7 @@ class Reader:
                 await send(self.rendering.end(ending))
         finally:
             keeper.cancel()
-        if self.rendering.ending and self.rendering.kind != "events":
+        if self.rendering.ending and self.rendering.may_be_text:
             raise IncompleteAnswer(self.rendering.ending)
 
     def body(self) -> AsyncGenerator[bytes, None]:
@@ -160,6 +122,9 @@ class Reader:
         """Returns at the end of the stream, or with the reason why there will be none."""
         follower = Follower(self._life, self._page, on_data)
         while (outcome := await follower.run(self._options.dead_after)) == "silent":
+            # A writer that was asked to end cannot send heartbeats during its hook.
+            if self.rendering.is_ending and (outcome := await follower.run(self._hook_seconds)) != "silent":
+                break
             life = replace(self._life, incarnation=follower.incarnation)
             try:
                 await life.close(last_event("interrupted", self.rendering.format), tail=follower.page.offset)

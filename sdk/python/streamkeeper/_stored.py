@@ -18,6 +18,7 @@ _REPLACEMENT_SECONDS = 0.5
 _WRITER_SECONDS = 2.0
 """Time beyond that of its hook in which a writer that lives closes its answer."""
 _MARKER_POLL_SECONDS = 0.2
+_MARKER_SILENCE_SECONDS = 3.0
 
 
 class Stored:
@@ -148,21 +149,32 @@ async def stop(stream: Stream, ending: Ending = "stopped") -> bool:
 
 async def open_marker(stream: Stream) -> Stored | None:
     """Opens the marker of a pending question."""
-    return await Stored.open(marker_of(stream)) if await _has_marker(stream) else None
+    return await Stored.open(marker_of(stream)) if await find_marker(stream) else None
 
 
 async def open_newest(stream: Stream) -> Stored | None:
     """Opens the answer of this name. If a question is pending, waits until it is accepted or refused."""
-    while await _has_marker(stream):  # noqa: ASYNC110
-        await asyncio.sleep(_MARKER_POLL_SECONDS)
+    await until_unmarked(stream)
     return await Stored.open(stream)
 
 
-async def _has_marker(stream: Stream) -> bool:
+async def until_unmarked(stream: Stream) -> bool:
+    """Waits while a question is pending. Returns whether its heartbeats had ended before its marker did."""
+    offset, heard_at, seen_at = "", 0.0, 0.0
+    while marker := await find_marker(stream):
+        seen_at = time.monotonic()
+        if marker.offset != offset:
+            offset, heard_at = marker.offset, seen_at
+        await asyncio.sleep(_MARKER_POLL_SECONDS)
+    return seen_at - heard_at > _MARKER_SILENCE_SECONDS
+
+
+async def find_marker(stream: Stream) -> Life | None:
+    """The marker of a pending question. This does not keep that of a dead process alive."""
     try:
         marker = await marker_of(stream).find(stream.options.start_timeout)
     except AnswerError as error:
         if not is_marker_refused(error):
             raise
-        return False
-    return marker is not None and kind_of(marker.content_type) == "events"
+        return None
+    return marker if marker and kind_of(marker.content_type) == "events" else None

@@ -1,5 +1,6 @@
 """The bytes that clients get: exact events, NDJSON, plain text, and bodies that are not quite events."""
 
+import asyncio
 import random
 
 import pytest
@@ -50,7 +51,7 @@ def test_an_exact_answer_has_heartbeats_on_request_and_continues_after_its_own_i
     assert site.resume(headers={"Last-Event-ID": "a"}).end().raw.startswith(b"data: 2\n\n")
 
 
-@pytest.mark.parametrize("rest", ['data: {"a":', "data: [DONE]", 'data: {"a":1}', "data: text\n"])
+@pytest.mark.parametrize("rest", ['data: {"a":', "data: [DONE]", "data: END", 'data: {"a":1}', "data: text\n"])
 def test_only_a_body_that_ends_inside_its_data_fails(site, rest):
     raw = site.ask(events(["data: 1\n\n", rest])).end().raw
     assert (rest.encode() in raw, b"streamkeeper failed" in raw) == (
@@ -73,7 +74,7 @@ def test_harmless_responses_are_kept_and_resumed_with_a_charset(site, status, en
     assert again.response.headers["content-type"] == "text/event-stream; charset=utf-8"
 
 
-@pytest.mark.parametrize(("body", "exact"), [(b'data: {\ndata: "a":1}', False), (b"data: END", True)])
+@pytest.mark.parametrize(("body", "exact"), [(b'data: {\ndata: "a":1}', False), (b"data: {", True)])
 def test_json_in_several_lines_and_an_exact_body_need_no_line_end(site, body, exact):
     assert (body in site.ask(events([body]), exact=exact).end().raw, site.errors) == (True, [])
 
@@ -85,3 +86,19 @@ def test_the_text_for_a_hook_lacks_a_last_event_that_another_client_has_stored(s
     fetch(site.answers.url(site.name), "POST", headers, b": streamkeeper stopped\ndata: {}\n\ndata: [DONE]\n\n")
     until(lambda: texts, "the hook")
     assert texts == ["data: 1\n\n"]
+
+
+@pytest.mark.parametrize("format", [None, "plain"])
+def test_an_exact_answer_that_is_stopped_before_it_has_a_type_breaks_unless_it_has_a_format(site, format):
+    async def handler(run):
+        await site.answers.stop(site.name)
+        await asyncio.sleep(600)
+
+    site.configure(exact=True, format=format)
+    for tab in (site.ask(handler), site.resume()):
+        tab.thread.join(60)
+        assert (tab.raw.startswith(b"event: abort"), tab.is_cut) == (True, not format)
+
+
+def test_text_of_another_charset_is_refused(site):
+    assert (site.ask(events([b"\xe9"], "text/plain; charset=latin-1")).status, site.resume().end().status) == (500, 204)

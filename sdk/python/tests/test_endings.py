@@ -192,3 +192,25 @@ def test_a_job_that_a_shutdown_interrupts_gets_an_error(answers, name):
         assert asyncio.run(streamkeeper.shutdown(0)) == 1
         answer.sleep(60)
     assert (answers.sync_status(name), streamkeeper.sync_shutdown()) == ("interrupted", 0)
+
+
+def test_a_reader_waits_for_a_hook_that_takes_longer_than_dead_after(site):
+    url, headers = site.answers.url(site.name), {"content-type": "text/event-stream"}
+    fetch(url, "PUT", headers, b': streamkeeper note {"writer":"w","hook":600}\n\n: streamkeeper ending stopped\n\n')
+    site.configure(heartbeat=0.05, dead_after=0.2, end_timeout=0.1)
+    tab = site.resume().has(b": heartbeat\n" * 15)
+    fetch(url, "POST", {**headers, "stream-closed": "true"}, WORD.encode())
+    assert b"data: word" in tab.end().raw
+
+
+def test_a_question_that_waits_at_a_shutdown_is_interrupted_and_keeps_its_save(site):
+    async def pending(run):
+        await run.save(["new"])
+        await asyncio.to_thread(streamkeeper.sync_shutdown, 0)
+        await asyncio.sleep(600)
+
+    site.configure(on_end=lambda end: None, end_timeout=60)
+    site.ask(events(silent_after(WORD)), on_end=lambda end: end.sync_save(["old"])).has(b"word")
+    for tab in (site.ask(pending), site.resume()):
+        assert (b"streamkeeper interrupted" in tab.end().raw, b"word" in tab.raw) == (True, False)
+    assert site.answers.sync_load(site.name) == ["new"]

@@ -11,7 +11,7 @@ from fastapi import HTTPException
 from pydantic import BaseModel
 
 from gateway import Gateway
-from kit import fetch
+from kit import fetch, until
 from site_kit import Site, events, silent_after, wait_for
 
 OLD, NEW = "data: old\n\n", "data: new\n\n"
@@ -44,11 +44,11 @@ def test_a_pending_question_can_be_resumed_stopped_and_replaced(site, then):
         asking = pool.submit(site.ask, slow)
         assert asked.wait(60)
         previous.save(["too late"])
-        reloading = pool.submit(site.resume) if then != "replaced" else None
+        reloading = site.resume() if then != "replaced" else None
         {"answered": ready.set, "stopped": site.stop, "replaced": lambda: site.ask(events([NEW])).end()}[then]()
         assert (b"new" if then == "answered" else then.encode()) in asking.result().end().raw
         if reloading:
-            assert reloading.result().end().raw == asking.result().raw
+            assert reloading.end().raw.endswith(asking.result().raw)
             assert site.answers.sync_load(site.name) == ["question"]
     assert (b"old" in site.stored, b"new\n" in site.stored, site.errors) == (False, then != "stopped", [])
 
@@ -67,7 +67,8 @@ def test_a_pending_question_survives_a_later_one_that_is_refused(site):
         asking = pool.submit(site.ask, slow)
         assert asked.wait(60)
         site.ask(events([], status_code=429)).end()
-        threading.Timer(1, ready.set).start()
+        until(lambda: b": heartbeat" in fetch(f"{site.answers.url(site.name)}/.next")[2], "heartbeat of its marker")
+        ready.set()
         assert b"data: new" in asking.result().end().raw
 
 
@@ -191,3 +192,34 @@ def test_a_question_that_is_overtaken_while_it_takes_the_name_leaves_the_newer_a
         slow.name = site.name
         assert b"streamkeeper replaced" in slow.ask(events(["data: slow\n\n"])).end().raw
     assert (b"data: new" in site.stored, slow.errors) == (True, [])
+
+
+def test_a_reader_that_waits_for_the_question_of_a_dead_worker_gets_heartbeats_and_an_error(server, site):
+    site.ask(events([OLD])).end()
+    marker = f"{site.answers.url(site.name)}/.next"
+    fetch(marker, "PUT", {"content-type": "text/event-stream"})
+    with Gateway(server.url) as gateway:
+        site.stream_url = gateway.url
+        site.configure(heartbeat=0.5)
+        tab = site.resume().has(b": heartbeat")
+        until(lambda: len(gateway.requests) > 20, "silence of more than 3 s")
+        fetch(marker, "DELETE")
+        assert (b"streamkeeper interrupted" in tab.end().raw, b"old" in tab.raw) == (True, False)
+        assert b"old" in site.stored
+
+
+def test_the_status_lets_the_marker_of_a_dead_worker_expire(answers, name):
+    fetch(f"{answers.url(name)}/.next", "PUT", {"content-type": "text/event-stream", "stream-ttl": "1"})
+    until(lambda: answers.sync_status(name) is None, "expiry")
+
+
+def test_beside_a_running_answer_a_question_needs_one_request_before_its_model(server):
+    async def model(run):
+        methods = [request.method for request in gateway.requests if site.name in f"{request.path}{request.body}"]
+        return events([f"data: {methods}\n\n"])
+
+    with Gateway(server.url) as gateway, Site(gateway.url) as site:
+        site.ask(events(silent_after(OLD))).has(b"old")
+        running, site.name = site.name, f"{site.name}beside"
+        assert site.ask(model).end().raw.startswith(b": streamkeeper\ndata: ['PUT']\n")
+        site.answers.sync_stop(running)

@@ -27,8 +27,7 @@ class Campaign {
   running = 0
   /** Chats whose answer all readers have seen. They get the next questions. @type {Chat[]} */
   idle = []
-  /** `timedOut` counts errors although the worker lived. An overloaded machine causes them, and refusals. */
-  counts = { done: 0, interrupted: 0, timedOut: 0, refused: 0, reconnects: 0 }
+  counts = { done: 0, interrupted: 0, reconnects: 0 }
 
   /** @param {string} name @param {Program[]} servers @param {Program[]} writers @param {Program[]} readers */
   constructor(name, servers, writers, readers) {
@@ -44,7 +43,6 @@ class Campaign {
     const tokens = []
     for (let lastId = ""; ; this.counts.reconnects++) {
       const ending = await tab.closed
-      if (tab.rest === "unavailable") return { tokens, ending: tab.rest }
       assert.ok([0, 200, 204].includes(tab.status), `${tab}`)
       tokens.push(...tab.tokens)
       if (ending !== "broken" || this.failures.length) return { tokens, ending }
@@ -62,20 +60,19 @@ class Campaign {
     if (model.calls) await model.say(1)
     await eventually("the answer begins", () => own.tokens.length || own.ending)
     if (!own.tokens.length) {
-      if (own.rest === "unavailable") this.counts.refused++
-      else assert.equal(own.ending, "broken", `${own}\n${writer.log}`)
+      assert.equal(own.ending, "broken", `${own}\n${writer.log}`)
       return sleep(500)
     }
 
     const tabs = [own, chat.resume(this.random.pick(this.readers))]
     const check = Promise.all(tabs.map((tab) => this.follow(chat, tab))).then(([first, second]) => {
       for (const reader of [first, second]) assertHonest(reader, model)
-      if ([first, second].some(({ ending }) => ending === "unavailable")) return this.counts.timedOut++
       assert.deepEqual(second, first, "all readers see the same")
       if (this.random.below(2)) this.idle.push(chat)
       if (first.ending === "done") return this.counts.done++
       assert.equal(first.ending, "interrupted", writer.log)
-      return this.counts[writer.pid !== pid && own.ending === "broken" ? "interrupted" : "timedOut"]++
+      assert.ok(writer.pid !== pid && own.ending === "broken", `the worker of the interrupted answer ${chat.id} lives`)
+      return this.counts.interrupted++
     })
     this.watch(check)
     this.running++
@@ -129,7 +126,7 @@ class Campaign {
       this.isEnding = true
     }
     await this.until("all readers have an ending", () => this.checks.size === 0)
-    assert.ok(this.counts.done > this.counts.timedOut + this.counts.refused, JSON.stringify(this.counts))
+    assert.ok(this.counts.done > 0, JSON.stringify(this.counts))
     return this.counts
   }
 }

@@ -18,7 +18,8 @@ from .._errors import AnswerError
 from .._events import Ending
 from .._framing import kind_of
 from .._interrupt import Interrupt
-from .._reader import LIVE_HEADERS, Reader, reader_of
+from .._reader import LIVE_HEADERS, Reader
+from .._resume import reader_of
 from .._tasks import spawn
 from .inbox import Inbox, Message, Receive, Scope, Send
 from .sources import Sources
@@ -259,7 +260,7 @@ class Exchange:
         await claim.withdraw()
         if status != 200:
             return False
-        message = f"keep needs a response of text/event-stream, NDJSON or text/plain, not {content_type}"
+        message = f"keep needs a response of text/event-stream, NDJSON or text/plain in UTF-8, not {content_type}"
         if is_compressed:
             message = "the response is compressed. Add ResumableMiddleware before compression"
         raise AnswerError("not_event_stream", f"{claim.stream.url}: {message}")

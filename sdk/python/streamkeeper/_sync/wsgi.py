@@ -6,7 +6,8 @@ import threading
 from typing import AsyncGenerator, Callable, Iterable, Iterator, Union
 
 from .._errors import AnswerError
-from .._reader import Reader, reader_of
+from .._reader import Reader
+from .._resume import reader_of
 from .._tasks import spawn
 from .._writer import as_bytes
 from .loop import background, call
