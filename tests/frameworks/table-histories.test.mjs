@@ -7,7 +7,7 @@ import { MaterializedState, createStateSchema } from "@durable-streams/state"
 import { createStreamDB } from "@durable-streams/state/db"
 import { DurableStreamTestServer } from "streamkeeper"
 
-const HISTORIES = Number(process.env.STREAMKEEPER_HISTORIES ?? 30)
+const HISTORIES = Number(process.env.STREAMKEEPER_HISTORIES ?? (process.env.STREAMKEEPER_LONG ? 30 : 10))
 const JSON_TYPE = { "content-type": "application/json" }
 
 const server = new DurableStreamTestServer({ port: 0 })

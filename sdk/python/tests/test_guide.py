@@ -84,7 +84,8 @@ def test_the_complete_chat_works_with_the_key_of_the_guide(folder):
 
 
 def test_the_test_of_the_guide_passes(folder):
-    subprocess.run([sys.executable, "-m", "pytest", "-q", "test_job.py"], cwd=folder, check=True)
+    command = [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "test_job.py"]
+    subprocess.run(command, cwd=folder, check=True)
     assert (folder / "streamkeeper/py.typed").exists()
 
 

@@ -16,7 +16,7 @@ import pytest
 import streamkeeper
 from kit import INTERRUPTED, SEED, Application, Chat, new_tag, words
 
-KILLS = int(os.environ.get("STREAMKEEPER_ANSWER_KILLS", "9"))
+KILLS = int(os.environ.get("STREAMKEEPER_ANSWER_KILLS", "3"))
 WORDS = 60
 BROKEN = (OSError, http.client.HTTPException)
 

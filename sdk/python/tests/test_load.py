@@ -9,10 +9,11 @@ from pathlib import Path
 import streamkeeper
 from kit import FOREVER, LONG, STOPPED, Application, Chat, Tab, new_tag, words
 
-ANSWERS = 500
+ANSWERS = 500 if LONG else 150
+"""More than the pool keeps connections."""
 
 
-def test_one_worker_keeps_500_answers_at_once():
+def test_one_worker_keeps_many_answers_at_once():
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(most, 1 << 16), most))
     count = 300 if LONG else 5

@@ -4,6 +4,9 @@ import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { Program, freePort, newFolder } from "./programs.js"
 
+const NGINX_FILES =
+  "access_log off; client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;"
+
 /** @type {Record<string, (address: string, target: string) => { flags: string, file: string, text: string }>} */
 export const PROXIES = {
   nginx: (address, target) => ({
@@ -11,7 +14,7 @@ export const PROXIES = {
     file: "nginx.conf",
     text: `daemon off; master_process off; pid pid; events {}
       http {
-        access_log off; client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;
+        ${NGINX_FILES}
         server { listen ${address}; location / { proxy_pass ${target}; } }
       }`,
   }),
@@ -38,4 +41,22 @@ export async function startProxy(name, target) {
   // Traefik listens before it knows its routes.
   const isReady = async () => (await fetch(`http://127.0.0.1:${port}/chats/none`, { headers: { "X-User": "ann" } })).ok
   return new Program([name, ...flags.split(" "), file], { port, cwd, env, isReady }).start()
+}
+
+/**
+ * A load balancer that gives each request to the next node, alive or not. A busy Node.js would accept connections too slowly.
+ * @param {Program[]} nodes
+ */
+export async function startBalancer(nodes) {
+  const [port, cwd] = [await freePort(), newFolder()]
+  const text = `daemon off; master_process off; pid pid; error_log stderr crit;
+    events { worker_connections 8192; multi_accept on; }
+    http {
+      ${NGINX_FILES}
+      upstream nodes { ${nodes.map(({ port }) => `server 127.0.0.1:${port} max_fails=0;`).join(" ")} keepalive 512; }
+      proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header Host $http_host; proxy_next_upstream off;
+      server { listen 127.0.0.1:${port} backlog=4096; location / { proxy_pass http://nodes; } }
+    }`
+  writeFileSync(join(cwd, "nginx.conf"), text)
+  return new Program("nginx -p . -e stderr -c nginx.conf".split(" "), { port, cwd }).start()
 }

@@ -237,6 +237,20 @@ export const EXCLUSIVE = {
   },
 }
 
+/** Further behaviours of single set-ups. @type {Record<string, Behaviours>} */
+export const SPECIFIC = {
+  next: {
+    async "a server component shows the newest history"({ begin, first }) {
+      for (let round = 0; round < 2; round++) {
+        const { model, allShow } = await begin({ chat: new Chat("ann", "page") })
+        model.finish()
+        await allShow("done")
+        assert.match(await (await fetch(first.url)).text(), new RegExp(model.question))
+      }
+    },
+  },
+}
+
 /** @param {import("../kit/client.js").Host} worker @param {string} code */
 async function assertRefused(worker, code) {
   const model = new Model()

@@ -1,13 +1,12 @@
 // Random kills of servers, writing workers and reading workers, in both languages at once.
 
 import assert from "node:assert/strict"
-import { connect, createServer } from "node:net"
-import { pipeline } from "node:stream"
 import { afterEach, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Chat, assertHonest } from "../kit/client.js"
-import { Program, eventually, listen } from "../kit/programs.js"
+import { Program, eventually } from "../kit/programs.js"
 import { Model } from "../kit/provider.js"
+import { startBalancer } from "../kit/proxies.js"
 import { isOk, startCluster, startServer } from "../kit/servers.js"
 import { IS_LONG, SEED, newRandom } from "../kit/settings.js"
 import { LANGUAGES, startWorker } from "../setups/index.js"
@@ -131,16 +130,6 @@ class Campaign {
   }
 }
 
-/** A load balancer that gives each connection to the next node, alive or not. @param {Program[]} nodes */
-async function balance(nodes) {
-  let next = 0
-  const server = createServer({ noDelay: true }, (client) => {
-    const node = connect({ host: "127.0.0.1", port: nodes[next++ % nodes.length].port, noDelay: true })
-    pipeline(client, node, client, () => node.destroy())
-  })
-  return { url: `http://127.0.0.1:${await listen(server.unref())}` }
-}
-
 const STORES = {
   "one server": async () => [await startServer()],
   "three nodes": async () => (await startCluster(1)).nodes,
@@ -151,7 +140,7 @@ afterEach(Program.killAll)
 for (const [name, start] of Object.entries(STORES)) {
   test(`after ${KILLS} kills on ${name}, each answer is exact or an exact beginning with an error, seed ${SEED}`, async (t) => {
     const servers = await start()
-    const entry = servers.length > 1 ? await balance(servers) : servers[0]
+    const entry = servers.length > 1 ? await startBalancer(servers) : servers[0]
     const workers = () => Promise.all(LANGUAGES.map((setup) => startWorker(setup, entry, OPTIONS)))
     const [writers, readers] = await Promise.all([workers(), workers()])
     const counts = await new Campaign(name, servers, writers, readers).run().catch((error) => {

@@ -4,7 +4,7 @@ import { after, before, describe, test } from "node:test"
 import { Program } from "../kit/programs.js"
 import { IS_LONG } from "../kit/settings.js"
 import { SELECTED, prepare } from "../setups/index.js"
-import { CONCURRENT, EXCLUSIVE } from "./behaviours.js"
+import { CONCURRENT, EXCLUSIVE, SPECIFIC } from "./behaviours.js"
 import { startSite } from "./site.js"
 
 // An installation blocks this process, so none may run during a test.
@@ -31,7 +31,7 @@ describe("set-ups", { concurrency: IS_LONG ? 4 : 2 }, () => {
         }
       }
       describe("side by side", { concurrency: 5 }, () => define(CONCURRENT))
-      define(EXCLUSIVE)
+      define({ ...SPECIFIC[setup], ...EXCLUSIVE })
     })
   }
 })

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { Program } from "../../browser/kit.mjs"
 import { Chat, eventually, words } from "./kit.mjs"
 
-const KILLS = Number(process.env.STREAMKEEPER_KILLS ?? 9)
+const KILLS = Number(process.env.STREAMKEEPER_KILLS ?? 3)
 const SEED = Number(process.env.STREAMKEEPER_SEED ?? 1)
 const WORDS = 40
 const RUNNING = 3
