@@ -53,5 +53,5 @@ export const JAVASCRIPT = {
     ),
     limits: { hasNoDeadline: true, exitsWithLastClient: true },
   },
-  "oldest-node": project("oldest-node", [EXPRESS, `node-linux-${process.arch}@18.0.0`], "node express.js"),
+  "oldest-node": project("oldest-node", [EXPRESS, `node-linux-${process.arch}@18.0.0`], "node -r ./patient-model.cjs express.js"),
 }
