@@ -1,6 +1,7 @@
 """A faulty network between the package and its server."""
 
 import asyncio
+import gc
 import random
 import re
 import shutil
@@ -120,3 +121,17 @@ def test_a_reader_gets_heartbeats_in_an_outage_and_an_error_after_a_restore(tmp_
             answer.sleep(60)
         assert (answer.stopped, b": streamkeeper failed" in fetch(answers.url("chat"))[2]) == (False, True)
         assert b": streamkeeper failed" in b"".join(body)
+
+
+def test_a_call_can_be_cancelled_at_each_step_of_its_connection_and_leaves_no_socket(answers, name):
+    async def cancel_after(turns):
+        call = asyncio.create_task(answers.load(name))
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        was_running = call.cancel()
+        await asyncio.wait([call])
+        assert call.cancelled() == was_running
+
+    for turns in range(25):
+        asyncio.run(cancel_after(turns))
+    gc.collect()

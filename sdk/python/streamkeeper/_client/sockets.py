@@ -8,6 +8,8 @@ from typing import Any, cast
 
 import httpcore
 
+from .._tasks import spawn
+
 _BUFFER_BYTES = 1 << 16
 """Unread input from which on the server has to wait."""
 
@@ -24,12 +26,20 @@ class Sockets(httpcore.AsyncNetworkBackend):
         """Connects to the first address of the host that answers."""
         self._socket = socket = Socket()
         loop = asyncio.get_running_loop()
-        # uvloop lacks this option.
-        race: dict[str, Any] = {"happy_eyeballs_delay": 0.25} if isinstance(loop, asyncio.BaseEventLoop) else {}
+        # uvloop lacks this option. An IPv4 address needs no race, whose cancellation can leave a socket open.
+        may_race = isinstance(loop, asyncio.BaseEventLoop) and not host.replace(".", "").isdecimal()
+        race: dict[str, Any] = {"happy_eyeballs_delay": 0.25} if may_race else {}
+        connecting = spawn(loop.create_connection(lambda: socket, host, port, **race), None)
         try:
-            await asyncio.wait_for(loop.create_connection(lambda: socket, host, port, **race), timeout)
-        except (OSError, asyncio.TimeoutError) as error:
+            # Before Python 3.12, `wait_for` drops a cancellation that comes together with the result.
+            await asyncio.wait([connecting], timeout=timeout)
+            if not connecting.done():
+                raise TimeoutError
+            connecting.result()
+        except OSError as error:
             raise httpcore.ConnectError(str(error) or "timed out") from error
+        finally:
+            connecting.cancel()
         return socket
 
     @property
