@@ -71,7 +71,10 @@ class Presenter {
     // The first client may get the opener before it is stored.
     if (block === OPENER && this.#openers++) return ""
     const [word, value = ""] = parseDirective(block)
-    if (word === "exact") [this.#exactKind, this.#isUntyped] = [kindOf(value), false]
+    if (word === "exact") {
+      this.#exactKind = kindOf(value)
+      this.#isUntyped = false
+    }
     if (word === "ending") this.isEnding = true
     if (word === "exact" || word === "ending" || word === "note") return ""
     const ending = endingOf(block)
