@@ -53,5 +53,10 @@ export const JAVASCRIPT = {
     ),
     limits: { hasNoDeadline: true, exitsWithLastClient: true },
   },
-  "oldest-node": project("oldest-node", [EXPRESS, `node-linux-${process.arch}@18.0.0`], "node -r ./patient-model.cjs express.js"),
+  // Without a limit, this version keeps more garbage than the test of a stalled client allows.
+  "oldest-node": project(
+    "oldest-node",
+    [EXPRESS, `node-linux-${process.arch}@18.0.0`],
+    "node --max-old-space-size=96 -r ./patient-model.cjs express.js",
+  ),
 }
