@@ -133,13 +133,14 @@ impl Condition {
     /// Parses the first condition of a list. Returns the text after its comma, if there is one.
     fn parse(list: &str) -> Result<(Self, Option<&str>), InvalidFilter> {
         let invalid = || InvalidFilter::NotACondition(list.to_owned());
-        let (mut path, mut after) = (Vec::<Box<str>>::new(), list);
+        let (mut path, mut written, mut after) = (Vec::<Box<str>>::new(), Vec::new(), list);
         while let Some(rest) = if path.is_empty() { Some(list) } else { after.strip_prefix('.') } {
             let plain = rest.find(['.', '=', '!', '<', '>', '^', ',', '|', '"']);
             let end = string_length(rest.as_bytes()).or(plain.filter(|end| *end > 0));
             let name;
             (name, after) = rest.split_at(end.ok_or_else(invalid)?);
             spelling::check_name(name)?;
+            written.push(name);
             path.push(value::unquote(name).ok_or_else(|| InvalidFilter::InvalidText(rest.into()))?);
         }
         let found = OPERATORS.into_iter().find(|(text, _)| after.starts_with(text));
@@ -149,7 +150,7 @@ impl Condition {
         }
         let (left, values) = list.split_at(list.len() - after.len() + text.len());
         if operator == Operator::NotEqual {
-            spelling::check_negated(left)?;
+            spelling::check_negated(&written)?;
         }
         let (values, rest) = value::parse_all(left, values)?;
         if values.len() > 1 && operator.has_order() {

@@ -19,15 +19,13 @@ pub(super) fn check_name(name: &str) -> Result<(), InvalidFilter> {
     if opens_group || has_sign || name.starts_with("NOT ") { Err(Misspelt(PATH)) } else { Ok(()) }
 }
 
-/// Checks the path before `!=`. Members may have names such as `k[0]`. But if an index is meant,
-/// the condition holds for every message, and an erasure would destroy them all.
-pub(super) fn check_negated(path: &str) -> Result<(), InvalidFilter> {
-    let is_index = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
-    let has_index = path
-        .split('"')
-        .step_by(2)
-        .any(|plain| plain.split('[').skip(1).any(is_index) || plain.contains('*'));
-    if has_index || path.starts_with("$.") { Err(Misspelt(PATH)) } else { Ok(()) }
+/// Checks the names before `!=`, as they are written. Members may have names such as `k[0]`. But if
+/// an index is meant, the condition holds for every message, and an erasure would destroy them all.
+pub(super) fn check_negated(names: &[&str]) -> Result<(), InvalidFilter> {
+    let is_index = |text: &str| text.starts_with(|c: char| c.is_ascii_digit() || c == '*');
+    let mut plain = names.iter().filter(|name| !name.starts_with('"'));
+    let has_index = plain.any(|name| name.ends_with('*') || name.split('[').skip(1).any(is_index));
+    if has_index || matches!(names, ["$", _, ..]) { Err(Misspelt(PATH)) } else { Ok(()) }
 }
 
 /// Checks a value without quotes. `left` is the path and the operator before the values.
@@ -118,7 +116,7 @@ mod tests {
             "url=/a?b=1&c=2|/a?b=2,type=text/html;charset=utf-8",
             "$ref=a,$=1,a.$.id=1,size (kB)>1,filter[name]=a",
             "k[0]=1,a.k[*]>1,$.id=1,(ms)<1,name*=a",
-            r#""k[0]"!=1,"$".id!=1"#,
+            r#""k[0]"!=1,"$".id!=1,"a\"*"!=1,w*h!=1"#,
             "note=a||b,n>1",
             r#""$".id=1,"tags[0]"="<3",say="a=1 AND b=2""#,
             r#"say=" == 'a' , ",n>1"#,
