@@ -30,9 +30,10 @@ impl Pinning {
         let there = available_parallelism().map_or(1, usize::from);
         let are_there =
             |text| core_list(text).is_some_and(|cores| cores.iter().all(|c| *c < there));
-        match !options.no_pin && are_there(server) && are_there(load) && has_taskset() {
-            true => Self::Cores { server: server.clone(), load: load.clone() },
-            false => Self::None,
+        if !options.no_pin && are_there(server) && are_there(load) && has_taskset() {
+            Self::Cores { server: server.clone(), load: load.clone() }
+        } else {
+            Self::None
         }
     }
 
@@ -43,10 +44,7 @@ impl Pinning {
             .args(["-a", "-c", "-p", load, &std::process::id().to_string()])
             .stdout(Stdio::null())
             .status()?;
-        match status.success() {
-            true => Ok(()),
-            false => Err(io::Error::other(format!("taskset: {status}"))),
-        }
+        if status.success() { Ok(()) } else { Err(io::Error::other(format!("taskset: {status}"))) }
     }
 
     /// Returns the command that runs a server on its cores. `taskset` replaces itself by the

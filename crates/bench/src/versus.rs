@@ -28,9 +28,10 @@ pub(crate) fn run(options: &Versus) -> io::Result<()> {
         let build = |name: &str, binary| target::build(name, binary, storage, &servers.server_args);
         let targets: [Target; 2] = [build("old", &options.old), build("new", &options.new)];
         for scenario in scenarios(&options.compare) {
-            let comparison = match options.together {
-                true => compare_together(scenario, &targets, rounds, &settings, &pinning),
-                false => compare(scenario, &targets, rounds, &settings, &pinning),
+            let comparison = if options.together {
+                compare_together(scenario, &targets, rounds, &settings, &pinning)
+            } else {
+                compare(scenario, &targets, rounds, &settings, &pinning)
             };
             versus::print(storage, &comparison);
             comparisons.push(comparison);
@@ -44,9 +45,10 @@ pub(crate) fn run(options: &Versus) -> io::Result<()> {
 }
 
 fn scenarios(options: &Compare) -> Vec<&'static Scenario> {
-    match options.scenarios.is_empty() {
-        true => ALL.iter().filter(|scenario| SCENARIOS.contains(&scenario.name)).collect(),
-        false => options.scenarios(),
+    if options.scenarios.is_empty() {
+        ALL.iter().filter(|scenario| SCENARIOS.contains(&scenario.name)).collect()
+    } else {
+        options.scenarios()
     }
 }
 

@@ -59,9 +59,10 @@ pub(super) fn start(options: &cli::Cluster) -> io::Result<Vec<Cluster>> {
         ours("streamkeeper-redirect", &nats, &["--cluster-redirect"], options)?,
     ];
     let ursula = options.peers_dir.join("ursula/bin/ursula");
-    match ursula.is_file() {
-        true => clusters.push(self::ursula(&ursula, options)?),
-        false => eprintln!("ursula is left out: no {}", ursula.display()),
+    if ursula.is_file() {
+        clusters.push(self::ursula(&ursula, options)?)
+    } else {
+        eprintln!("ursula is left out: no {}", ursula.display())
     }
     Ok(clusters)
 }

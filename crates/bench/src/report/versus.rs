@@ -87,10 +87,7 @@ fn judge(ratio: &Summary, less_is_better: bool) -> Judgement {
     if low < 1.0 && high > 1.0 {
         return Judgement::Noise;
     }
-    match (ratio.median > 1.0) == less_is_better {
-        true => Judgement::Worse,
-        false => Judgement::Better,
-    }
+    if (ratio.median > 1.0) == less_is_better { Judgement::Worse } else { Judgement::Better }
 }
 
 impl Judgement {

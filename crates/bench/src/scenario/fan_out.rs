@@ -161,9 +161,10 @@ impl Topic {
         for _ in memchr_iter(MARK, piece) {
             let Some(sent) = self.sent.lock().get(*next).copied() else { continue };
             *next += 1;
-            match self.paced {
-                true => self.meter.count_due(sent),
-                false => drop(self.meter.count(sent)),
+            if self.paced {
+                self.meter.count_due(sent);
+            } else {
+                self.meter.count(sent);
             }
             if self.missing.fetch_sub(1, Ordering::Relaxed) == 1 {
                 self.complete.notify_one();

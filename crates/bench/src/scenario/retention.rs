@@ -71,9 +71,10 @@ async fn see_that_it_is_known(address: SocketAddr) -> io::Result<()> {
         }
         _ => false,
     };
-    match known {
-        true => Ok(()),
-        false => Err(io::Error::new(io::ErrorKind::Unsupported, "no retention by age")),
+    if known {
+        Ok(())
+    } else {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "no retention by age"))
     }
 }
 

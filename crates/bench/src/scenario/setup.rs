@@ -127,9 +127,10 @@ pub(crate) async fn fill(
     bytes: u64,
 ) -> io::Result<Large> {
     let mut connection = Connection::open(address).await?;
-    let body = match content_type == JSON {
-        true => json_array(LARGE_BYTES / (MESSAGE.len() + 1)),
-        false => vec![b'x'; LARGE_BYTES],
+    let body = if content_type == JSON {
+        json_array(LARGE_BYTES / (MESSAGE.len() + 1))
+    } else {
+        vec![b'x'; LARGE_BYTES]
     };
     // Servers may send arbitrary separators between JSON messages.
     let counted = body.iter().filter(|byte| !b"[],".contains(byte)).count() as u64;
