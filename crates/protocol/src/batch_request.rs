@@ -123,17 +123,17 @@ impl BatchEntry {
     }
 
     /// The headers of the single request.
-    pub fn headers(&self) -> impl Iterator<Item = (&'static str, String)> {
+    pub fn headers(&self) -> impl Iterator<Item = (&'static str, &(dyn fmt::Display + Sync))> {
         let producer = self.producer.as_ref();
         present([
-            ("content-type", self.content_type.clone()),
-            (PRODUCER_ID, producer.map(|producer| producer.id.clone())),
-            (PRODUCER_EPOCH, producer.map(|producer| producer.epoch.to_string())),
-            (PRODUCER_SEQ, producer.map(|producer| producer.seq.to_string())),
-            (STREAM_INCARNATION, self.incarnation.clone()),
-            ("if-match", self.if_match.clone()),
-            (STREAM_SEQ, self.seq.clone()),
-            (STREAM_CLOSED, self.close.then(|| "true".to_owned())),
+            ("content-type", self.content_type.as_ref().map(|text| text as _)),
+            (PRODUCER_ID, producer.map(|producer| &producer.id as _)),
+            (PRODUCER_EPOCH, producer.map(|producer| &producer.epoch as _)),
+            (PRODUCER_SEQ, producer.map(|producer| &producer.seq as _)),
+            (STREAM_INCARNATION, self.incarnation.as_ref().map(|text| text as _)),
+            ("if-match", self.if_match.as_ref().map(|text| text as _)),
+            (STREAM_SEQ, self.seq.as_ref().map(|text| text as _)),
+            (STREAM_CLOSED, self.close.then_some(&true as _)),
         ])
     }
 

@@ -4,12 +4,15 @@
 //! and the handler of appends need not know batches.
 
 use std::collections::BTreeMap;
+use std::fmt::{Display, Write};
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::response::Response;
-use bytes::Bytes;
-use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
+use bytes::{Bytes, BytesMut};
+use http::header::{
+    ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, TRANSFER_ENCODING,
+};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, uri};
 use streamkeeper::server::ServerExt;
@@ -30,6 +33,10 @@ use crate::{Api, Problem, header, response};
 
 /// Memory of a header in a map without its value, in bytes.
 const HEADER_BYTES: usize = 128;
+
+/// Usual number of an entry's own headers, and the bytes of their values and its URL.
+const OWN_HEADERS: usize = 6;
+const OWN_BYTES: usize = 192;
 
 /// Brings the entries of a batch to the servers that have their streams. A request has it as an
 /// extension, in an `Arc`. Without one, all entries are run here.
@@ -66,8 +73,10 @@ pub(super) async fn handle(
         batch.request.headers.remove(name);
     }
     let (mut results, mut streams) = (Vec::new(), BTreeMap::new());
+    let headers = std::mem::take(&mut batch.request.headers);
+    let mut texts = BytesMut::with_capacity(entries.len() * OWN_BYTES);
     for (index, entry) in entries.into_iter().enumerate() {
-        match single(api, &batch, &entry) {
+        match single(api, &batch, &headers, &entry, &mut texts) {
             Ok((name, target)) => {
                 let new = |name: &StreamName| StreamEntries::new(api.clone(), name.clone());
                 let stream = streams.entry(name).or_insert_with_key(new);
@@ -83,6 +92,7 @@ pub(super) async fn handle(
             Err(problem) => results.push((index, problem.into_result(&api.keeper))),
         }
     }
+    batch.request.headers = headers;
     let streams = streams.into_values().collect();
     results.extend(match router {
         Some(router) => router.run(&batch.request, streams).await,
@@ -120,23 +130,40 @@ fn refusal(error: InvalidBatch) -> Problem {
 }
 
 /// Creates the single request of an entry, with the sender, query and headers of the batch.
+/// All entries share the buffer `texts`, because allocations are a large part of their cost.
 fn single(
     api: &Api,
     batch: &Target,
+    headers: &HeaderMap,
     entry: &BatchEntry,
+    texts: &mut BytesMut,
 ) -> Result<(StreamName, Box<Target>), Problem> {
     let (mut request, uri) = (batch.request.clone(), &batch.request.uri);
     let (mark, query) = uri.query().map_or(("", ""), |query| ("?", query));
-    let path = [&uri.path()[..batch.mount], "/", &escape_path(&entry.stream), mark, query].concat();
-    let uri = uri::Builder::from(uri.clone()).path_and_query(path).build();
+    let mut text = |value: &dyn Display| {
+        // The buffer grows, so writing cannot fail.
+        _ = write!(texts, "{value}");
+        texts.split().freeze()
+    };
+    let (mount, stream) = (&uri.path()[..batch.mount], escape_path(&entry.stream));
+    let path = text(&format_args!("{mount}/{stream}{mark}{query}"));
+    let path = uri::PathAndQuery::from_maybe_shared(path).map_err(http::Error::from);
+    let uri = path.and_then(|path| uri::Builder::from(request.uri).path_and_query(path).build());
     request.uri = uri.map_err(|error| Problem::invalid("invalid_stream_name", error))?;
     request.method = if entry.head { Method::HEAD } else { Method::POST };
-    request.headers.insert(CONTENT_LENGTH, entry.data_len().into());
-    for (name, value) in entry.headers() {
+    request.headers.reserve(headers.len() + OWN_HEADERS);
+    for (name, value) in headers {
+        request.headers.append(name, value.clone());
+    }
+    let length = entry.data_len();
+    for (name, value) in entry.headers().chain([("content-length", &length as _)]) {
         let invalid = |_| Problem::invalid("invalid_entry", format!("control character in {name}"));
+        let mut value = HeaderValue::from_maybe_shared(text(value)).map_err(invalid)?;
         // HTTP would drop surrounding spaces on the way to another node.
-        let value = HeaderValue::from_str(value.trim_matches([' ', '\t'])).map_err(invalid)?;
-        request.headers.insert(name, value);
+        if value.as_bytes().trim_ascii().len() < value.len() {
+            value = HeaderValue::from_bytes(value.as_bytes().trim_ascii()).map_err(invalid)?;
+        }
+        request.headers.insert(HeaderName::from_static(name), value);
     }
     let (target, destination) = route(api, request, batch.mount, batch.authorization.clone());
     let Destination::Stream(name) = destination? else { return Err(InvalidName::Reserved.into()) };

@@ -9,9 +9,9 @@ use axum::body::to_bytes;
 use axum::response::Response;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt, poll};
-use http::StatusCode;
 use http::request::Parts;
-use streamkeeper::{Permit, ReadError, StreamName, Unavailable};
+use http::{HeaderMap, StatusCode};
+use streamkeeper::{Metadata, Permit, ReadError, StreamName, Unavailable};
 use streamkeeper_protocol::batch_request::{BatchEntry, EntryResult};
 use tokio::task::unconstrained;
 use tokio::time::timeout;
@@ -22,7 +22,7 @@ use crate::request::body::ReadBody;
 use crate::request::target::{Destination, Target};
 use crate::write::binding::{self, Binding};
 use crate::write::post;
-use crate::{Api, Problem, header, response};
+use crate::{Api, Problem, header};
 
 /// Results with the positions of their entries in the batch.
 pub type EntryResults = Vec<(usize, EntryResult)>;
@@ -117,12 +117,15 @@ impl StreamEntries {
         let mut entries = entries.into_iter().peekable();
         while let Some(mut entry) = entries.next() {
             // The clone is dropped when the append is in the mailbox of the stream.
-            let (index, unsent) = (entry.index, Arc::new(()));
-            entry.permit.hold(unsent.clone());
+            let (index, unsent) = (entry.index, entries.peek().map(|_| Arc::new(())));
+            match unsent.clone() {
+                Some(unsent) => entry.permit.hold(unsent),
+                None => entry.permit.hold(()),
+            }
             let mut answer = answer(&api, &name, entry).boxed();
             let (answer, is_sent) = match poll!(&mut answer) {
                 Poll::Ready(answer) => (ready(answer).boxed(), false),
-                Poll::Pending => (answer, Arc::strong_count(&unsent) == 1),
+                Poll::Pending => (answer, unsent.is_some_and(|it| Arc::strong_count(&it) == 1)),
             };
             begun.push((index, answer));
             // The next append shares the commit of this one.
@@ -131,10 +134,7 @@ impl StreamEntries {
             }
             // One after the other, so that they also reach a restarted task in their order.
             for (index, answer) in begun.drain(..) {
-                let result = match answer.await {
-                    Ok(response) => Self::result_of(response).await,
-                    Err(problem) => problem.into_result(&api.keeper),
-                };
+                let result = answer.await.unwrap_or_else(|error| error.into_result(&api.keeper));
                 if result.is_retryable() {
                     results.extend(entries.by_ref().map(|later| (later.index, result.clone())));
                 }
@@ -147,29 +147,35 @@ impl StreamEntries {
 }
 
 /// Answers the single request of an entry.
-async fn answer(api: &Api, name: &StreamName, entry: Entry) -> Result<Response, Problem> {
+async fn answer(api: &Api, name: &StreamName, entry: Entry) -> Result<EntryResult, Problem> {
     let Entry { given, target, permit, .. } = entry;
     let stream = Destination::Stream(name.clone());
     if !authorize::allows(&target, &stream) {
         Box::pin(authorize::check(api, &target, &stream)).await?;
     }
-    // This starts the task of the stream, for which an append would wait longer.
-    let state = timeout(StreamEntries::PATIENCE, api.keeper.metadata(name)).await;
-    let state = state.map_err(|_| Unavailable::Restarting)?;
-    target.authorization.check_valid(api)?;
-    if !given.head {
-        let body = ReadBody { bytes: given.into_data().into(), permit };
-        return post::handle(api, target, name.clone(), body).await;
+    if given.head || !api.keeper.has_task(name) {
+        // This starts the task of the stream, for which an append would wait longer.
+        let state = Box::pin(timeout(StreamEntries::PATIENCE, api.keeper.metadata(name))).await;
+        let state = state.map_err(|_| Unavailable::Restarting)?;
+        if given.head {
+            target.authorization.check_valid(api)?;
+            return head(&given, state);
+        }
     }
+    target.authorization.check_valid(api)?;
+    let body = ReadBody { bytes: given.into_data().into(), permit };
+    post::append(api, target, name.clone(), body, post::result).await
+}
+
+fn head(given: &BatchEntry, state: Result<Metadata, ReadError>) -> Result<EntryResult, Problem> {
     let (expected, state) = (Binding::id(given.incarnation.as_deref().map(str::as_bytes))?, state?);
     if expected.is_some_and(|expected| expected != state.id) {
         return Err(binding::replaced());
     }
-    let mut response = response::empty(StatusCode::OK);
-    let headers = response.headers_mut();
+    let mut headers = HeaderMap::new();
     headers.insert(header::STREAM_NEXT_OFFSET, header::offset(state.next_offset));
     headers.extend(state.closed.then_some((header::STREAM_CLOSED, header::TRUE)));
     headers
         .extend(expected.is_none().then(|| (header::STREAM_INCARNATION, header::value(state.id))));
-    Ok(response)
+    Ok(EntryResult::of(StatusCode::OK.as_u16(), header::texts(&headers), &[]))
 }

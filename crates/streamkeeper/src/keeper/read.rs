@@ -175,6 +175,12 @@ impl Streamkeeper {
         Ok(Metadata::of(&live))
     }
 
+    /// Whether the task of a stream is running.
+    #[doc(hidden)]
+    pub fn has_task(&self, name: &StreamName) -> bool {
+        self.system.directory.running(name).is_some()
+    }
+
     /// Records an access, which renews the stream's TTL.
     fn touch(&self, name: &StreamName, handle: &Handle, live: &Live) {
         if live.may_expire() && !handle.touch(live, self.system.runtime.clock.now()) {
