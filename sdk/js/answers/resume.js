@@ -40,14 +40,16 @@ async function resume(stream, settings, request, { skipFinished } = {}) {
     const patient = { ...stream, retryMs: settings.retryMs }
     const wasSilent = await untilUnmarked(patient, signal)
     const found = await open(patient, settings)
-    return wasSilent && (!found || found.life.id === stored?.life.id) ? "interrupted" : unlessSkipped(found)
+    // Incarnations sort by time. A marker outlives its question if its deletion fails.
+    const isPrevious = found?.life.id === stored?.life.id && (found?.life.id ?? "") <= (marker?.id ?? "")
+    return wasSilent && (!found || isPrevious) ? "interrupted" : unlessSkipped(found)
   }
 
   // A HEAD has no explanation, so the read reports what is wrong.
-  const [stored, isMarked] = await Promise.all([open(stream, settings), findMarker(stream).catch(() => false)])
+  const [stored, marker] = await Promise.all([open(stream, settings), findMarker(stream).catch(() => undefined)])
   const seen = stored && (await countSeen(stored, positionOf(request)))
   if (seen) return respondTyped(stored, settings, seen)
-  if (!isMarked) return respondTyped(await unlessSkipped(stored), settings)
+  if (!marker) return respondTyped(await unlessSkipped(stored), settings)
   if (!settings.exact && !stored?.exactType) return respondLater(next, settings)
   const found = await next()
   return found === "interrupted" ? respondEnded(found, settings, stored?.exactType) : respondTyped(found, settings)

@@ -208,6 +208,19 @@ def test_a_reader_that_waits_for_the_question_of_a_dead_worker_gets_heartbeats_a
         assert b"old" in site.stored
 
 
+def test_a_marker_whose_deletion_has_failed_does_not_hide_the_answer_of_its_question(server, site):
+    marker = f"{site.answers.url(site.name)}/.next"
+    fetch(marker, "PUT", {"content-type": "text/event-stream"})
+    site.ask(events(["data: new\n\n"])).end()
+    with Gateway(server.url) as gateway:
+        site.stream_url = gateway.url
+        site.configure()
+        tab = site.resume()
+        until(lambda: len(gateway.requests) > 20, "silence of more than 3 s")
+        fetch(marker, "DELETE")
+        assert b"data: new" in tab.end().raw
+
+
 def test_the_status_lets_the_marker_of_a_dead_worker_expire(answers, name):
     fetch(f"{answers.url(name)}/.next", "PUT", {"content-type": "text/event-stream", "stream-ttl": "1"})
     until(lambda: answers.sync_status(name) is None, "expiry")
