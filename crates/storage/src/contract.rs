@@ -1,4 +1,4 @@
-//! The guarantees of [`Storage`] as tests, which each backend runs in its own test module.
+//! The guarantees of `Storage` as tests, which each backend runs in its own test module.
 //!
 //! ```text
 //! streamkeeper_storage::storage_contract!(async { MyStorage::new() });
