@@ -196,24 +196,17 @@ impl Streamkeeper {
         &self,
         name: &StreamName,
     ) -> Result<(Result<Arc<Handle>, Unavailable>, Live), ReadError> {
-        let (handle, view) = match self.system.directory.open(name, Open::Existing).await {
-            Ok(handle) => {
-                let view = handle.view();
-                (Ok(handle), view)
-            }
+        let directory = &self.system.directory;
+        let (view, handle) = match directory.open(name, Open::Existing).await {
+            Ok(handle) => (handle.view(), Ok(handle)),
             Err(CallError::Unavailable(why))
                 if matches!(why, Unavailable::Quarantined { .. })
-                    || self.system.directory.delayed(name).is_some() =>
+                    || directory.delayed(name).is_some() =>
             {
-                let state = self.system.runtime.storage.load_without_producers(name).await?;
-                let mut state =
-                    state.filter(|state| !state.is_expired(self.system.runtime.clock.now()));
-                let restored = state.as_mut().zip(self.system.runtime.storage.last_restore());
-                restored.into_iter().for_each(|(state, restore)| state.note_restore(restore));
-                let life = state
-                    .as_ref()
-                    .map(|state| Incarnation::of(state, TailCache::none(), Arc::default()));
-                (Err(why), View::of(state.as_ref(), life.as_ref()))
+                let stored = self.stored_view(name).await?;
+                // Storage can be ahead of an actor that has started meanwhile. The reader's next
+                // offset would then be past the actor's tail, and it would get messages twice.
+                directory.running(name).map_or((stored, Err(why)), |it| (it.view(), Ok(it)))
             }
             Err(CallError::NotFound) => return Err(ReadError::NotFound),
             Err(CallError::Unavailable(why)) => return Err(why.into()),
@@ -221,6 +214,17 @@ impl Streamkeeper {
         let live = self.unexpired(handle.as_deref().ok(), &view)?;
         let live = live.clone();
         Ok((handle, live))
+    }
+
+    /// Loads the view of a stream that has no actor.
+    async fn stored_view(&self, name: &StreamName) -> Result<Arc<View>, StorageError> {
+        let runtime = &self.system.runtime;
+        let state = runtime.storage.load_without_producers(name).await?;
+        let mut state = state.filter(|state| !state.is_expired(runtime.clock.now()));
+        let restored = state.as_mut().zip(runtime.storage.last_restore());
+        restored.into_iter().for_each(|(state, restore)| state.note_restore(restore));
+        let life = state.as_ref().map(|it| Incarnation::of(it, TailCache::none(), Arc::default()));
+        Ok(View::of(state.as_ref(), life.as_ref()))
     }
 
     /// Returns the stream of a view, unless it has expired or this handle is bound to another one.

@@ -1,8 +1,9 @@
 //! A stream that crashes too often is quarantined: writes are refused, reads continue.
 
+use std::pin::pin;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{StreamExt, poll};
 use streamkeeper::{
     AppendError, CreateError, CreateRequest, DeleteError, Expiry, ReadError, ReadFrom, StreamName,
     Streamkeeper, SupervisionEvent, SystemConfig, Timestamp, Unavailable,
@@ -56,6 +57,32 @@ async fn writes_are_refused_with_the_reason_and_reads_continue() {
     assert_eq!(texts(&page), ["a", "b"]);
     let error = keeper.read_live(&s, ReadFrom::Now, ALL, Duration::from_secs(1)).await;
     assert!(matches!(error, Err(ReadError::Unavailable(_))), "nothing can come: {error:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_that_outlasts_it_is_not_ahead_of_the_next_read() {
+    let storage = Scripted::new();
+    let keeper = keeper(&storage).await;
+    let s = name("s");
+    keeper.create(&s, stream()).await.unwrap();
+    quarantine(&storage, &keeper, &s).await;
+    let slow = storage.hold_loads().await;
+    let mut read = pin!(keeper.read(&s, ReadFrom::Start, ALL));
+    assert!(poll!(&mut read).is_pending());
+    drop(slow);
+
+    assert_eq!(keeper.lift_quarantine(&s).await, Ok(true));
+    storage.script(|_| Fault::Hold);
+    let mut append = pin!(keeper.append(&s, message("a")));
+    assert!(poll!(&mut append).is_pending());
+    storage.until_held(&s, 1).await;
+    // The message is in storage, but the task of the stream has not run since.
+    storage.complete(&s);
+
+    let first = read.await.unwrap();
+    let second = keeper.read_live(&s, first.next_offset, ALL, Duration::from_secs(1)).await;
+    assert_eq!([texts(&first), texts(&second.unwrap())].concat(), ["a"]);
+    append.await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
