@@ -205,7 +205,11 @@ impl Writer {
             }
             None => (None, None),
         };
-        let journal = journal.unwrap_or_else(|| ArchivedJournal::new(self.log.first()));
+        let mut journal = journal.unwrap_or_else(|| ArchivedJournal::new(self.log.first()));
+        // No deletion names the journal after the newest state, but a copy begins earlier.
+        if manifest.is_none() && survey.has_data {
+            journal.first_own = self.log.end().segment;
+        }
         let is_empty = self.log.end().segment == 0 && !self.log.has_unsealed_records();
         self.go_on(term, survey, survey.next_step + 1, manifest.as_ref(), journal);
         let Some(manifest) = manifest.or_else(|| is_empty.then(Manifest::default)) else {

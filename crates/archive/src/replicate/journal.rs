@@ -23,6 +23,8 @@ pub(super) struct ArchivedJournal {
     pub(super) steps: u64,
     /// Number of bytes since the last manifest.
     pub(super) bytes: u64,
+    /// An earlier writer may have sent the segments before this one, and be deleting their objects.
+    pub(super) first_own: u64,
     /// The segments that this writer has sent from their first byte on.
     segments: BTreeMap<u64, ArchivedSegment>,
 }
@@ -38,6 +40,17 @@ impl ArchivedJournal {
     /// An archive that has the journal up to a position.
     pub(super) fn new(end: JournalPosition) -> Self {
         Self { end, ..Self::default() }
+    }
+
+    /// Like [`next_step`], but a segment that is not [own](Self::first_own) gets no objects. They
+    /// would have the names that they had before, while the name of a step is always new.
+    pub(super) fn plan(&self, durable: &[JournalRange], max: u64) -> (Vec<JournalRange>, bool) {
+        match durable {
+            [first, ..] if first.segment < self.first_own => {
+                (next_step(&[*first], max.min(STEP_BYTES / INLINE_PART)).0, false)
+            }
+            _ => next_step(durable, max),
+        }
     }
 
     /// Adds the parts of a stored step.
@@ -85,7 +98,7 @@ impl ArchivedJournal {
 }
 
 /// The ranges that the next step adds, and whether their bytes are in objects of their own.
-pub(super) fn next_step(durable: &[JournalRange], max_bytes: u64) -> (Vec<JournalRange>, bool) {
+fn next_step(durable: &[JournalRange], max_bytes: u64) -> (Vec<JournalRange>, bool) {
     let mut room = max_bytes;
     let mut parts = Vec::new();
     for range in durable {

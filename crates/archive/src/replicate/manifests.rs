@@ -172,13 +172,14 @@ impl Writer {
         Ok(object)
     }
 
-    /// Reads the private keys of webhooks, if the archive gets any. Returns their hash and their
+    /// Reads the private keys of webhooks, if the archive gets any. Returns their name and their
     /// object.
     pub(super) async fn keys(&self) -> Result<Option<(u128, Bytes)>, ArchiverError> {
         if !self.options.keys {
             return Ok(None);
         }
         let dir = self.dir.0.clone();
-        blocking(dir.join("keys"), move || read_keys(&dir).map(Keys::object)).await
+        let keys = blocking(dir.join("keys"), move || read_keys(&dir).map(Keys::object)).await?;
+        Ok(keys.map(|(hash, object)| (self.name_of_keys(hash), object)))
     }
 }

@@ -1,4 +1,4 @@
-//! The names that filed segments have in the archive.
+//! The names that filed segments and keys have in the archive.
 //!
 //! A deletion by an earlier writer can arrive at any time. It may name any segment that this log
 //! shares with that writer, except those of the newest manifest. So the others get new names: the
@@ -34,6 +34,12 @@ impl Writer {
         let names = Arc::new(with_own_names(files).await?.into_iter().map(choose).collect());
         self.progress.send_modify(|progress| progress.names = names);
         Ok(())
+    }
+
+    /// The name for keys with a hash. Its lower half is new, unless the newest manifest has them.
+    pub(super) fn name_of_keys(&self, hash: u128) -> u128 {
+        let newest = self.progress.borrow().manifest.keys;
+        newest.filter(|name| name >> 64 == hash >> 64).unwrap_or(hash ^ u128::from(self.nonce))
     }
 
     /// Adds the names that files have in the archive.

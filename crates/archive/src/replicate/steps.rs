@@ -10,7 +10,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::error::ArchiverError;
-use super::journal;
 use super::machine::{ArchivePhase, Event, Machine};
 use super::writer::{MAX_SILENCE, Writer, blocking};
 use crate::bucket::Creation;
@@ -145,7 +144,8 @@ impl Writer {
             if durable.is_empty() {
                 return self.look(number).await;
             }
-            let (ranges, has_objects) = journal::next_step(&durable, self.options.step_bytes);
+            let (ranges, has_objects) =
+                self.progress.borrow().journal.plan(&durable, self.options.step_bytes);
             let is_complete =
                 ranges.last().map(JournalRange::end) == durable.last().map(JournalRange::end);
             let Some(parts) = self.read(ranges, has_objects).await? else {

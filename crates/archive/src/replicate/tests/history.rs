@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::kit::{Kit, PERIOD, STREAMS, quick, restored, restored_at, wait_for};
+use super::kit::{Kit, PERIOD, STREAMS, copy_dir, quick, restored, restored_at, wait_for};
 use super::*;
 use crate::testing::{Effect, Fault, S3Server};
 use crate::{ArchiveError, Restore};
@@ -145,4 +145,40 @@ async fn new_keys_of_webhooks_are_sent_without_an_append() {
     let bucket = store.bucket("a");
     let has_keys = async || Restore::find(&bucket, None).await.unwrap().cut.keys.is_some();
     wait_for("the keys", has_keys).await;
+}
+
+#[tokio::test]
+async fn late_deletions_miss_the_journal_and_the_keys_of_a_successor() {
+    let store = S3Server::start();
+    let mut origin = Kit::start(store.bucket("origin"), quiet()).await.unwrap();
+    origin.append(5).await;
+    origin.stop().await;
+    let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let state = Restore::find(&store.bucket("origin"), None).await.unwrap();
+    state.write(&store.bucket("origin"), first.path(), &mut |_, _| {}).await.unwrap();
+    fs::create_dir_all(first.path().join("keys")).unwrap();
+    fs::write(first.path().join("keys/current"), "a key").unwrap();
+    copy_dir(first.path(), second.path()).unwrap();
+
+    let mut old = Kit::start_in(first, store.bucket("a"), quiet()).await.unwrap();
+    old.append(5).await;
+    old.stop().await;
+    let earlier = store.names();
+    store.take_requests();
+    let taking_over = ArchiveOptions { takes_over: true, ..quiet() };
+    let mut next = Kit::start_in(second, store.bucket("a"), taking_over).await.unwrap();
+    let contents = next.contents().await;
+    next.stop().await;
+    // The newest state needs the journal only if the manifest is written before the log files it.
+    let mut written = store.take_requests();
+    written.retain(|request| request.starts_with("PUT "));
+    for kind in ["a/journal/", "a/keys/"] {
+        let deleted: Vec<_> = earlier.iter().filter(|name| name.starts_with(kind)).collect();
+        assert!(!deleted.is_empty(), "{kind}");
+        for name in deleted {
+            assert!(!written.iter().any(|request| request.contains(name)), "{name} is used again");
+            store.replace(name, None);
+        }
+    }
+    assert_eq!(restored(&store.bucket("a")).await, contents);
 }

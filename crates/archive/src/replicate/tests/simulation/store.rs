@@ -35,7 +35,7 @@ pub(super) struct Link {
     /// The number of gates that requests still pass, and the mode after them.
     plan: Arc<watch::Sender<(u32, Mode)>>,
     random: Arc<Mutex<SmallRng>>,
-    /// The filed segments that were deleted through this link.
+    /// The objects that were deleted through this link.
     deleted: Arc<Mutex<Vec<Path>>>,
     /// Whether the next manifest is the first one of a process, and the bucket right after that
     /// manifest.
@@ -59,7 +59,7 @@ impl Link {
         self.plan.send_replace((gates, mode));
     }
 
-    /// Lets a delayed attempt of each earlier deletion of a filed segment arrive.
+    /// Lets a delayed attempt of each earlier deletion arrive.
     pub(super) async fn repeat_deletions(&self) {
         let deleted = self.deleted.lock().clone();
         for path in deleted {
@@ -137,7 +137,9 @@ impl ObjectStore for Link {
             let link = link.clone();
             async move {
                 link.request(link.objects.delete(&path)).await?;
-                if path.as_ref().contains("/filed/") {
+
+                // Numbers begin again if a history loses the only manifest.
+                if !["/cuts/", "/steps/"].iter().any(|numbered| path.as_ref().contains(numbered)) {
                     link.deleted.lock().push(path.clone());
                 }
                 Ok(path)
