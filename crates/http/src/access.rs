@@ -74,7 +74,8 @@ pub trait Authorizer: Send + Sync + 'static {
     }
 
     /// Accepts or rejects an entry of a batch after the first, for a limit on the rate of requests.
-    /// Called before the entry is authorized. Must not block. Default: accepts every entry.
+    /// Called with the head of the batch, before the entry is authorized. Must not block. Default:
+    /// accepts every entry.
     fn admit_entry(&self, caller: &Caller, request: &Parts) -> Result<(), Denied> {
         let _ = (caller, request);
         Ok(())

@@ -4,6 +4,7 @@ mod authorize;
 mod batch;
 mod dispatch;
 mod entries;
+mod entry_heads;
 mod locate;
 mod mount;
 mod response_future;

@@ -143,6 +143,13 @@ impl BatchEntry {
         decoded.or(self.text.as_ref().map(String::len)).unwrap_or(0)
     }
 
+    /// The length of the data and of all texts, in bytes.
+    pub fn size(&self) -> usize {
+        let options = [&self.content_type, &self.incarnation, &self.if_match, &self.seq];
+        let texts = options.into_iter().flatten().chain(self.producer.as_ref().map(|it| &it.id));
+        self.data_len() + self.stream.len() + texts.map(String::len).sum::<usize>()
+    }
+
     /// The body of the single request.
     pub fn into_data(self) -> Vec<u8> {
         self.base64.map(|data| data.0).or(self.text.map(String::into_bytes)).unwrap_or_default()

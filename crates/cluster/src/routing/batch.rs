@@ -71,8 +71,7 @@ impl ToOwners {
     }
 
     async fn forward(&self, head: &Parts, owner: Owner, all: Vec<StreamEntries>) -> EntryResults {
-        let entries = all.iter().flat_map(StreamEntries::requests).map(|(entry, _)| entry.clone());
-        let entries: Vec<_> = entries.collect();
+        let entries: Vec<_> = all.iter().flat_map(StreamEntries::entries).cloned().collect();
         let (count, mut head) = (entries.len(), head.clone());
         head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let body = serde_json::to_vec(&BatchRequest { entries }).unwrap_or_default();
@@ -95,12 +94,15 @@ impl ToOwners {
     async fn forward_singly(&self, owner: &Owner, stream: StreamEntries) -> EntryResults {
         // Version 1 would ignore the incarnation.
         let is_old = self.cluster.node.state(|all, now| all.roster.older_than(2, now).is_some());
-        if is_old && stream.requests().any(|(entry, _)| entry.incarnation.is_some()) {
+        if is_old && stream.entries().any(|entry| entry.incarnation.is_some()) {
             return stream.fail(Problem::node_too_old(&owner.node, "Stream-Incarnation"));
         }
         let (mut results, mut last) = (Vec::new(), EntryResult::default());
-        for (entry, head) in stream.requests().collect::<Vec<_>>() {
-            let response = self.relay(owner, head, entry.clone().into_data()).await;
+        for entry in stream.entries().collect::<Vec<_>>() {
+            let response = match stream.single_head(entry) {
+                Ok(head) => self.relay(owner, &head, entry.clone().into_data()).await,
+                Err(problem) => problem.into_response(),
+            };
             last = stream.single_result(entry, response).await;
             if last.is_retryable() {
                 break;

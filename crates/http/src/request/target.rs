@@ -19,7 +19,7 @@ pub(crate) enum Destination {
 }
 
 /// A request and the position of the stream name in its path.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Target {
     /// The request. Its URI is the client's URL of the stream.
     pub(crate) request: Parts,

@@ -1,42 +1,26 @@
 //! `POST __ds/batch`, an extension: one request appends to many streams.
-//!
-//! Each entry becomes the head of the single request that it stands for. So authorizers, quotas
-//! and the handler of appends need not know batches.
 
-use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::response::Response;
-use bytes::{Bytes, BytesMut};
-use http::header::{
-    ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, TRANSFER_ENCODING,
-};
+use bytes::Bytes;
+use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::request::Parts;
-use http::{HeaderValue, Method, StatusCode, uri};
-use streamkeeper::server::ServerExt;
-use streamkeeper::{Permit, REQUEST_OVERHEAD, StreamName};
-use streamkeeper_protocol::InvalidName;
+use http::{HeaderValue, Method, StatusCode};
 use streamkeeper_protocol::batch_request::{
-    BatchEntry, BatchRequest, BatchResponse, InvalidBatch, escape_path,
+    BatchRequest, BatchResponse, InvalidBatch, escape_path,
 };
 
-use super::entries::{Entry, EntryResults, StreamEntries};
-use super::route::route;
+use super::entries::{EntryResults, StreamEntries};
+use super::entry_heads::EntryHeads;
 use crate::fairness::budget::{SMALL_BYTES, attach_permit};
 use crate::request::body::ReadBody;
 use crate::request::strict_headers;
-use crate::request::target::{Destination, Target};
+use crate::request::target::Target;
 use crate::write::post;
 use crate::{Api, Problem, header, response};
-
-/// Memory of a header in a map without its value, in bytes.
-const HEADER_BYTES: usize = 128;
-
-/// Usual number of an entry's own headers, and the bytes of their values and its URL.
-const OWN_HEADERS: usize = 6;
-const OWN_BYTES: usize = 192;
 
 /// Brings the entries of a batch to the servers that have their streams. A request has it as an
 /// extension, in an `Arc`. Without one, all entries are run here.
@@ -72,32 +56,27 @@ pub(super) async fn handle(
     for name in [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING, TRANSFER_ENCODING] {
         batch.request.headers.remove(name);
     }
-    let (mut results, mut streams) = (Vec::new(), BTreeMap::new());
-    let headers = std::mem::take(&mut batch.request.headers);
-    let mut texts = BytesMut::with_capacity(entries.len() * OWN_BYTES);
+    let count = entries.len();
+    let heads = EntryHeads::new(api.clone(), batch, count);
+    let (mut streams, mut positions) = (Vec::with_capacity(count), HashMap::with_capacity(count));
+    let mut misnamed = Vec::new();
     for (index, entry) in entries.into_iter().enumerate() {
-        match single(api, &batch, &headers, &entry, &mut texts) {
-            Ok((name, target)) => {
-                let new = |name: &StreamName| StreamEntries::new(api.clone(), name.clone());
-                let stream = streams.entry(name).or_insert_with_key(new);
-                stream.add(index, || {
-                    // The batch itself was counted as one request.
-                    if index > 0 {
-                        batch.authorization.admit_entry(&target.request)?;
-                    }
-                    let permit = permit(api, &target.request, entry.data_len())?;
-                    Ok(Entry { index, given: entry, target, permit })
+        match heads.batch.name(&entry.stream) {
+            Ok(name) => {
+                let position = positions.entry(name).or_insert_with_key(|name| {
+                    streams.push(StreamEntries::new(heads.clone(), name.clone()));
+                    streams.len() - 1
                 });
+                streams[*position].add(index, entry);
             }
-            Err(problem) => results.push((index, problem.into_result(&api.keeper))),
+            Err(problem) => misnamed.push((index, problem.into_result(&api.keeper))),
         }
     }
-    batch.request.headers = headers;
-    let streams = streams.into_values().collect();
-    results.extend(match router {
-        Some(router) => router.run(&batch.request, streams).await,
+    let mut results = match router {
+        Some(router) => router.run(&heads.batch.request, streams).await,
         None => StreamEntries::run_all(streams).await,
-    });
+    };
+    results.extend(misnamed);
     Ok(respond(api, results))
 }
 
@@ -127,56 +106,6 @@ fn refusal(error: InvalidBatch) -> Problem {
     };
     metrics::counter!("streamkeeper_batches_refused_total", "code" => code).increment(1);
     Problem::new(status, code, format!("{error}; nothing was done"))
-}
-
-/// Creates the single request of an entry, with the sender, query and headers of the batch.
-/// All entries share the buffer `texts`, because allocations are a large part of their cost.
-fn single(
-    api: &Api,
-    batch: &Target,
-    headers: &HeaderMap,
-    entry: &BatchEntry,
-    texts: &mut BytesMut,
-) -> Result<(StreamName, Box<Target>), Problem> {
-    let (mut request, uri) = (batch.request.clone(), &batch.request.uri);
-    let (mark, query) = uri.query().map_or(("", ""), |query| ("?", query));
-    let mut text = |value: &dyn Display| {
-        // The buffer grows, so writing cannot fail.
-        _ = write!(texts, "{value}");
-        texts.split().freeze()
-    };
-    let (mount, stream) = (&uri.path()[..batch.mount], escape_path(&entry.stream));
-    let path = text(&format_args!("{mount}/{stream}{mark}{query}"));
-    let path = uri::PathAndQuery::from_maybe_shared(path).map_err(http::Error::from);
-    let uri = path.and_then(|path| uri::Builder::from(request.uri).path_and_query(path).build());
-    request.uri = uri.map_err(|error| Problem::invalid("invalid_stream_name", error))?;
-    request.method = if entry.head { Method::HEAD } else { Method::POST };
-    request.headers.reserve(headers.len() + OWN_HEADERS);
-    for (name, value) in headers {
-        request.headers.append(name, value.clone());
-    }
-    let length = entry.data_len();
-    for (name, value) in entry.headers().chain([("content-length", &length as _)]) {
-        let invalid = |_| Problem::invalid("invalid_entry", format!("control character in {name}"));
-        let mut value = HeaderValue::from_maybe_shared(text(value)).map_err(invalid)?;
-        // HTTP would drop surrounding spaces on the way to another node.
-        if value.as_bytes().trim_ascii().len() < value.len() {
-            value = HeaderValue::from_bytes(value.as_bytes().trim_ascii()).map_err(invalid)?;
-        }
-        request.headers.insert(HeaderName::from_static(name), value);
-    }
-    let (target, destination) = route(api, request, batch.mount, batch.authorization.clone());
-    let Destination::Stream(name) = destination? else { return Err(InvalidName::Reserved.into()) };
-    Ok((name, target))
-}
-
-/// Takes a permit for the memory of an entry.
-fn permit(api: &Api, request: &Parts, bytes: usize) -> Result<Permit, Problem> {
-    let headers: usize = request.headers.values().map(|value| HEADER_BYTES + value.len()).sum();
-    let url = request.uri.path_and_query().map_or(0, |url| url.as_str().len());
-    // The largest body must fit, as it does in a single request.
-    let most = api.keeper.config().pending_bytes.saturating_sub(REQUEST_OVERHEAD);
-    Ok(api.keeper.permit(most.min(bytes + headers + url))?)
 }
 
 fn respond(api: &Api, mut results: EntryResults) -> Response {

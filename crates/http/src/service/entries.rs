@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::body::to_bytes;
 use axum::response::Response;
+use futures::future::join;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt, poll};
 use http::request::Parts;
@@ -17,29 +18,28 @@ use tokio::task::unconstrained;
 use tokio::time::timeout;
 
 use super::authorize;
+use super::entry_heads::EntryHeads;
 use crate::fairness::budget::SMALL_BYTES;
 use crate::request::body::ReadBody;
-use crate::request::target::{Destination, Target};
+use crate::request::target::Destination;
 use crate::write::binding::{self, Binding};
 use crate::write::post;
-use crate::{Api, Problem, header};
+use crate::{Problem, header};
 
 /// Results with the positions of their entries in the batch.
 pub type EntryResults = Vec<(usize, EntryResult)>;
 
 /// An entry that is within the limits.
-pub(super) struct Entry {
-    pub(super) index: usize,
-    pub(super) given: BatchEntry,
-    /// The single request that the entry stands for.
-    pub(super) target: Box<Target>,
-    pub(super) permit: Permit,
+struct Entry {
+    index: usize,
+    given: BatchEntry,
+    permit: Permit,
 }
 
 /// The entries of a batch for one stream. After a retryable failure, the entries that have not
 /// begun get the same result, so that a retry keeps their order.
 pub struct StreamEntries {
-    api: Arc<Api>,
+    heads: Arc<EntryHeads>,
     name: StreamName,
     entries: Vec<Entry>,
     /// The first entry that was beyond a limit, and all after it.
@@ -51,12 +51,20 @@ impl StreamEntries {
     /// afterwards, and commits have no limit, so a slow disk cannot fail all retries.
     pub const PATIENCE: Duration = Duration::from_secs(1);
 
-    pub(super) fn new(api: Arc<Api>, name: StreamName) -> Self {
-        Self { api, name, entries: Vec::with_capacity(1), refused: Vec::new() }
+    pub(super) fn new(heads: Arc<EntryHeads>, name: StreamName) -> Self {
+        Self { heads, name, entries: Vec::with_capacity(1), refused: Vec::new() }
     }
 
-    pub(super) fn add(&mut self, index: usize, admit: impl FnOnce() -> Result<Entry, Problem>) {
-        let admit = || admit().map_err(|problem| Box::new(problem.into_result(&self.api.keeper)));
+    pub(super) fn add(&mut self, index: usize, given: BatchEntry) {
+        let EntryHeads { api, batch, .. } = &*self.heads;
+        let admit = || {
+            // The batch itself was counted as one request.
+            if index > 0 {
+                batch.authorization.admit_entry(&batch.request)?;
+            }
+            self.heads.permit(&given).map(|permit| Entry { index, given, permit })
+        };
+        let admit = || admit().map_err(|problem| Box::new(problem.into_result(&api.keeper)));
         match self.refused.last().map_or_else(admit, |(_, result)| Err(result.clone().into())) {
             Ok(entry) => self.entries.push(entry),
             Err(result) => self.refused.push((index, *result)),
@@ -68,19 +76,24 @@ impl StreamEntries {
         &self.name
     }
 
-    /// The entries, each with the head of its single request.
-    pub fn requests(&self) -> impl Iterator<Item = (&BatchEntry, &Parts)> {
-        self.entries.iter().map(|entry| (&entry.given, &entry.target.request))
+    /// The entries that are within the limits.
+    pub fn entries(&self) -> impl Iterator<Item = &BatchEntry> {
+        self.entries.iter().map(|entry| &entry.given)
     }
 
-    /// Takes one result for each of the [`requests`](Self::requests).
+    /// Creates the head of the single request of an entry.
+    pub fn single_head(&self, entry: &BatchEntry) -> Result<Parts, Problem> {
+        self.heads.of(entry).map(|(_, target)| target.request)
+    }
+
+    /// Takes one result for each of the [`entries`](Self::entries).
     pub fn finish(self, results: impl Iterator<Item = EntryResult>) -> EntryResults {
         self.entries.iter().map(|entry| entry.index).zip(results).chain(self.refused).collect()
     }
 
     /// Fails all entries.
     pub fn fail(self, problem: Problem) -> EntryResults {
-        let result = problem.into_result(&self.api.keeper);
+        let result = problem.into_result(&self.heads.api.keeper);
         self.finish(std::iter::repeat(result))
     }
 
@@ -102,39 +115,45 @@ impl StreamEntries {
             (410, _) if entry.head => ReadError::Gone.into(),
             _ => return result,
         };
-        problem.into_result(&self.api.keeper)
+        problem.into_result(&self.heads.api.keeper)
     }
 
     /// Runs the entries of many streams on this server, concurrently.
-    pub async fn run_all(all: Vec<Self>) -> EntryResults {
+    pub async fn run_all(mut all: Vec<Self>) -> EntryResults {
+        let ordered = all.extract_if(.., |it| it.entries.len() != 1 || !it.refused.is_empty());
+        let ordered: FuturesUnordered<_> = ordered.map(Self::run).collect();
+        // Most streams have one entry, which needs neither an order nor a list of results.
+        let (mut results, lone) = (Vec::with_capacity(all.len()), FuturesUnordered::new());
+        for Self { heads, entries, .. } in &mut all {
+            entries.drain(..).for_each(|entry| lone.push(answer(heads, entry, ())));
+        }
+        let lone = lone.map(|result| results.push(result)).collect::<()>();
         // Otherwise tokio would poll all remaining streams again after every 128 results.
-        unconstrained(FuturesUnordered::from_iter(all.into_iter().map(Self::run)).concat()).await
+        let ((), ordered) = unconstrained(join(lone, ordered.concat())).await;
+        results.extend(ordered);
+        results
     }
 
     async fn run(self) -> EntryResults {
-        let Self { api, name, entries, refused } = self;
+        let Self { heads, entries, refused, .. } = self;
         let (mut results, mut begun) = (EntryResults::with_capacity(entries.len()), Vec::new());
         let mut entries = entries.into_iter().peekable();
-        while let Some(mut entry) = entries.next() {
+        while let Some(entry) = entries.next() {
             // The clone is dropped when the append is in the mailbox of the stream.
-            let (index, unsent) = (entry.index, entries.peek().map(|_| Arc::new(())));
-            match unsent.clone() {
-                Some(unsent) => entry.permit.hold(unsent),
-                None => entry.permit.hold(()),
-            }
-            let mut answer = answer(&api, &name, entry).boxed();
+            let unsent = Arc::new(());
+            let mut answer = answer(&heads, entry, unsent.clone()).boxed();
             let (answer, is_sent) = match poll!(&mut answer) {
                 Poll::Ready(answer) => (ready(answer).boxed(), false),
-                Poll::Pending => (answer, unsent.is_some_and(|it| Arc::strong_count(&it) == 1)),
+                Poll::Pending => (answer, Arc::strong_count(&unsent) == 1),
             };
-            begun.push((index, answer));
+            begun.push(answer);
             // The next append shares the commit of this one.
             if is_sent && entries.peek().is_some_and(|next| !next.given.head) {
                 continue;
             }
             // One after the other, so that they also reach a restarted task in their order.
-            for (index, answer) in begun.drain(..) {
-                let result = answer.await.unwrap_or_else(|error| error.into_result(&api.keeper));
+            for answer in begun.drain(..) {
+                let (index, result) = answer.await;
                 if result.is_retryable() {
                     results.extend(entries.by_ref().map(|later| (later.index, result.clone())));
                 }
@@ -146,25 +165,34 @@ impl StreamEntries {
     }
 }
 
-/// Answers the single request of an entry.
-async fn answer(api: &Api, name: &StreamName, entry: Entry) -> Result<EntryResult, Problem> {
-    let Entry { given, target, permit, .. } = entry;
-    let stream = Destination::Stream(name.clone());
-    if !authorize::allows(&target, &stream) {
-        Box::pin(authorize::check(api, &target, &stream)).await?;
-    }
-    if given.head || !api.keeper.has_task(name) {
-        // This starts the task of the stream, for which an append would wait longer.
-        let state = Box::pin(timeout(StreamEntries::PATIENCE, api.keeper.metadata(name))).await;
-        let state = state.map_err(|_| Unavailable::Restarting)?;
-        if given.head {
-            target.authorization.check_valid(api)?;
-            return head(&given, state);
+/// Answers the single request of an entry. `unsent` is dropped when the stream has the append.
+fn answer(
+    heads: &EntryHeads,
+    entry: Entry,
+    unsent: impl Send + Sync + 'static,
+) -> impl Future<Output = (usize, EntryResult)> {
+    let (api, Entry { index, given, mut permit }) = (&*heads.api, entry);
+    permit.hold(unsent);
+    let result = async move {
+        let (name, target) = heads.of(&given)?;
+        let stream = Destination::Stream(name.clone());
+        if !authorize::allows(&target, &stream) {
+            Box::pin(authorize::check(api, &target, &stream)).await?;
         }
-    }
-    target.authorization.check_valid(api)?;
-    let body = ReadBody { bytes: given.into_data().into(), permit };
-    post::append(api, target, name.clone(), body, post::result).await
+        if given.head || !api.keeper.has_task(&name) {
+            // This starts the task of the stream, for which an append would wait longer.
+            let state = Box::pin(timeout(StreamEntries::PATIENCE, api.keeper.metadata(&name)));
+            let state = state.await.map_err(|_| Unavailable::Restarting)?;
+            if given.head {
+                target.authorization.check_valid(api)?;
+                return head(&given, state);
+            }
+        }
+        target.authorization.check_valid(api)?;
+        let body = ReadBody { bytes: given.into_data().into(), permit };
+        post::append(api, target, name, body, |target| heads.reuse(target), post::result).await
+    };
+    result.map(move |result| (index, result.unwrap_or_else(|it| it.into_result(&api.keeper))))
 }
 
 fn head(given: &BatchEntry, state: Result<Metadata, ReadError>) -> Result<EntryResult, Problem> {

@@ -17,16 +17,19 @@ pub(super) fn route(
     mount: usize,
     authorization: Authorization,
 ) -> (Box<Target>, Result<Destination, Problem>) {
-    let prefix = api.names.as_ref().map_or(Some(String::new()), |names| names(&request));
-    let has_streams = prefix.is_some();
-    let prefix = prefix.unwrap_or_default() + authorization.name_prefix();
-    let operation = Operation::of(&request.method, &request.uri, &request.headers);
+    let (operation, prefix) = (Operation::Unknown, String::new());
     let mut target = Box::new(Target { request, operation, mount, prefix, authorization });
-    if !has_streams {
-        return (target, Err(Problem::nothing_here()));
-    }
-    let destination = destination(&mut target, &api.options);
+    let destination = classify(api, &mut target);
     (target, destination)
+}
+
+/// Sets the operation and the prefix of a target from its request, and finds its resource.
+pub(super) fn classify(api: &Api, target: &mut Target) -> Result<Destination, Problem> {
+    let request = &target.request;
+    target.operation = Operation::of(&request.method, &request.uri, &request.headers);
+    let prefix = api.names.as_ref().map_or(Some(String::new()), |names| names(request));
+    target.prefix = prefix.ok_or_else(Problem::nothing_here)? + target.authorization.name_prefix();
+    destination(target, &api.options)
 }
 
 fn destination(target: &mut Target, options: &HttpConfig) -> Result<Destination, Problem> {
