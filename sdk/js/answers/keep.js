@@ -25,7 +25,6 @@ class Question {
   #options
   #recording
   #note
-  #shape
   /** @type {Stored | undefined} */
   #previous
   /** @type {Marker | undefined} */
@@ -51,8 +50,12 @@ class Question {
     })
     this.#recording = recording
     this.#note = { writer: recording.producer, key, hook: onEnd && settings.endMs / 1000 }
-    const body = onEnd || this.#mayRepeat ? join([noteBlock(this.#note)]) : undefined
-    this.#shape = { contentType: CONTENT_TYPE, ttl: settings.ttl, body }
+  }
+
+  /** If a marker expires, only the note distinguishes this question's stream from that of a newer one. */
+  get #shape() {
+    const hasNote = this.#note.hook || this.#mayRepeat || this.#marker
+    return { contentType: CONTENT_TYPE, ttl: this.#settings.ttl, body: hasNote ? join([noteBlock(this.#note)]) : undefined }
   }
 
   get #mayRepeat() {

@@ -142,6 +142,18 @@ test("a question does not join its own stream when the response to its creation 
   assert.deepEqual(await data(worker(front).keep("own", () => typed("data: 1\n\n"), { key: "k", onEnd() {} })), ["1"])
 })
 
+test("a question knows its own stream after a lost response and the expiry of its marker", async (context) => {
+  await data(worker(server).keep("expired", typed("data: old\n\n")))
+  let isLost = false
+  const front = await proxy(context, server, async ({ method, url }) => {
+    if (isLost || method !== "PUT" || !front.requests.some((earlier) => earlier.method === "DELETE")) return undefined
+    isLost = (await fetch(`${server.url}${url}/.next`, { method: "DELETE" })).ok
+    return "lose"
+  })
+  assert.deepEqual(await data(worker(front).keep("expired", () => typed("data: new\n\n"))), ["new"])
+  assert.ok(isLost)
+})
+
 test("a 301 is an error that names the redirect, and a 308 is followed", async (context) => {
   const moved = (status) =>
     proxy(context, server, ({ url }, response) => response.writeHead(status, { Location: server.url + url }).end())

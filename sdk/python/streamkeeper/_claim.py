@@ -145,7 +145,8 @@ class Claim(Recorder):
     async def _create(self, stream: Stream) -> Life | Stored | None:
         """Creates the answer's stream, or returns the one that is in the way."""
         options, question = stream.options, self._question
-        has_note = question.key or question.join or self._hook_seconds
+        # If a marker expires, only the note distinguishes this question's stream from that of a later one.
+        has_note = question.key or question.join or self._hook_seconds or self._marker
         body = note_block(writer=self.id, key=question.key, hook=self._hook_seconds) if has_note else b""
         if life := await stream.create(CONTENT_TYPE, options.ttl, body):
             return life

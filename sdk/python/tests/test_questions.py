@@ -221,6 +221,23 @@ def test_a_marker_whose_deletion_has_failed_does_not_hide_the_answer_of_its_ques
         assert b"data: new" in tab.end().raw
 
 
+def test_a_question_knows_its_own_stream_after_a_lost_response_and_the_expiry_of_its_marker(server, site):
+    site.ask(events([OLD])).end()
+
+    def fault(request):
+        if request.method == "PUT" and not lost and any(earlier.method == "DELETE" for earlier in gateway.requests):
+            lost.append(fetch(marker, "DELETE"))
+            return "lost"
+        return None
+
+    marker, lost = f"{site.answers.url(site.name)}/.next", []
+    with Gateway(server.url, fault) as gateway:
+        site.stream_url = gateway.url
+        site.configure()
+        assert b"data: new" in site.ask(events([NEW])).end().raw
+        assert lost
+
+
 def test_the_status_lets_the_marker_of_a_dead_worker_expire(answers, name):
     fetch(f"{answers.url(name)}/.next", "PUT", {"content-type": "text/event-stream", "stream-ttl": "1"})
     until(lambda: answers.sync_status(name) is None, "expiry")
