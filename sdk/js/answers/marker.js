@@ -37,6 +37,17 @@ const openMarker = (stream) => open(markerOf(stream), {}).catch(ignoreRefusal)
 /** Unlike a read, this does not keep the marker of a dead process alive. @param {Stream} stream */
 const findMarker = (stream) => find(markerOf(stream)).catch(ignoreRefusal)
 
+/** The type of a marker names its writer, so that a HEAD shows it. @param {string | undefined} writer */
+const markerType = (writer) => `${CONTENT_TYPE}; writer=${writer}`
+
+/**
+ * Whether the question of a marker has this answer. A marker stays if its deletion fails, or its creation arrives twice.
+ *
+ * @param {Life} marker
+ * @param {import("./stored.js").Stored} [answer]
+ */
+const isAnswered = (marker, answer) => marker.contentType === markerType(answer?.note?.writer)
+
 /**
  * Waits while a question waits. Returns whether its heartbeats had ended before its marker did.
  *
@@ -76,7 +87,11 @@ class Marker {
     this.#previous = previous.retrying(retryMs)
     this.#stream = markerOf(previous.stream)
     this.#writer = writer
-    this.#shape = { contentType: CONTENT_TYPE, ttl: Math.ceil(deadAfterMs / 1000), body: join([noteBlock({ writer, key })]) }
+    this.#shape = {
+      contentType: markerType(writer),
+      ttl: Math.ceil(deadAfterMs / 1000),
+      body: join([noteBlock({ writer, key })]),
+    }
   }
 
   /**
@@ -144,4 +159,4 @@ class Marker {
   }
 }
 
-module.exports = { Marker, findMarker, openMarker, stopMarked, untilUnmarked }
+module.exports = { Marker, findMarker, isAnswered, openMarker, stopMarked, untilUnmarked }

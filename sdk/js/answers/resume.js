@@ -10,7 +10,7 @@ const { readPage, storedPages } = require("../client/pages.js")
 const { OPENER, endingOf, parsed, unwrap } = require("./blocks.js")
 const { Splitter, dataOf, idOf, isEvent, isEventStream } = require("./events.js")
 const { eventResponse, positionOf, withoutBodyHeaders } = require("./http.js")
-const { findMarker, untilUnmarked } = require("./marker.js")
+const { findMarker, isAnswered, untilUnmarked } = require("./marker.js")
 const { Presenter, eventId, keepAliveOf } = require("./presenter.js")
 const { CONTENT_TYPE, end, open, outcomeOf, whyGone } = require("./stored.js")
 
@@ -40,16 +40,14 @@ async function resume(stream, settings, request, { skipFinished } = {}) {
     const patient = { ...stream, retryMs: settings.retryMs }
     const wasSilent = await untilUnmarked(patient, signal)
     const found = await open(patient, settings)
-    // Incarnations sort by time. A marker outlives its question if its deletion fails.
-    const isPrevious = found?.life.id === stored?.life.id && (found?.life.id ?? "") <= (marker?.id ?? "")
-    return wasSilent && (!found || isPrevious) ? "interrupted" : unlessSkipped(found)
+    return wasSilent && (!found || found.life.id === stored?.life.id) ? "interrupted" : unlessSkipped(found)
   }
 
   // A HEAD has no explanation, so the read reports what is wrong.
   const [stored, marker] = await Promise.all([open(stream, settings), findMarker(stream).catch(() => undefined)])
   const seen = stored && (await countSeen(stored, positionOf(request)))
   if (seen) return respondTyped(stored, settings, seen)
-  if (!marker) return respondTyped(await unlessSkipped(stored), settings)
+  if (!marker || isAnswered(marker, stored)) return respondTyped(await unlessSkipped(stored), settings)
   if (!settings.exact && !stored?.exactType) return respondLater(next, settings)
   const found = await next()
   return found === "interrupted" ? respondEnded(found, settings, stored?.exactType) : respondTyped(found, settings)

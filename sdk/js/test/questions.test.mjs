@@ -194,20 +194,12 @@ test("a reader that waits for the question of a dead worker gets an error, and t
   await living.response
 })
 
-test("a marker whose deletion has failed does not hide the answer of its question", async (context) => {
+test("a marker that outlives its question does not hide the answer", async (context) => {
   const [name, front] = ["left-marker", await proxy(context, server)]
-  const marker = `${server.url}/v1/stream/${name}/.next`
-  const headers = { "Content-Type": "text/event-stream" }
-  await fetch(marker, { method: "PUT", headers })
-  const createdAt = Date.now()
-  await eventually("the next millisecond", () => Date.now() > createdAt + 1)
-  await fetch(`${server.url}/v1/stream/${name}`, {
-    method: "PUT",
-    headers: { ...headers, "Stream-Closed": "true" },
-    body: "data: new\n\n",
-  })
-  const reloaded = await worker(front).resume(name)
-  await eventually("a silence of more than 3 s", () => front.requests.length > 25)
-  await fetch(marker, { method: "DELETE" })
-  assert.deepEqual(await data(reloaded), ["new"])
+  for (const word of ["old", "new"]) await data(worker(front).keep(name, () => typed(`data: ${word}\n\n`)))
+  // A first attempt of the marker's creation arrives late.
+  const { url, headers, body } = front.requests.find(({ method, url }) => method === "PUT" && url.endsWith("/.next"))
+  const late = { method: "PUT", headers: { "Content-Type": headers["content-type"], "Stream-TTL": "6" }, body }
+  assert.equal((await fetch(server.url + url, late)).status, 201)
+  assert.deepEqual(await data(worker(front).resume(name)), ["new"])
 })

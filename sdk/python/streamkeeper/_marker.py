@@ -13,8 +13,8 @@ from typing import Callable
 
 from ._client.stream import Life, Stream
 from ._errors import AnswerError
-from ._events import CONTENT_TYPE, HEARTBEAT, Ending
-from ._stored import Stored, marker_of, note_block
+from ._events import HEARTBEAT, Ending
+from ._stored import Stored, marker_of, marker_type, note_block
 from ._tasks import spawn
 
 _LOOK_SECONDS = 0.4
@@ -39,7 +39,7 @@ class Marker:
     async def create(self) -> Stored | None:
         """Creates the marker, or returns that of another question."""
         ttl = max(math.ceil(self._stream.options.dead_after), _MIN_TTL)
-        self._life = await self._stream.create(CONTENT_TYPE, ttl, self._note)
+        self._life = await self._stream.create(marker_type(self._writer), ttl, self._note)
         found = None if self._life else await Stored.open(self._stream)
         return None if self._is_mine(found) else found
 

@@ -19,16 +19,14 @@ async def open_reader(
     """A reader of the newest answer. A client that has a part of the present one does not wait for the next."""
     marker = await find_marker(stream)
     stored = await Stored.open(stream)
-    if not marker or (stored and stored.has_added(last_event_id)):
+    if not marker or (stored and (stored.has_added(last_event_id) or stored.answers(marker))):
         return await reader_of(stored, last_event_id, starting_after, skip_finished)
     exact_type = Reader(stored.life, stored.first).rendering.exact_type if stored else None
-    # Incarnations sort by time. A marker outlives its question if its deletion fails.
-    previous = stored if stored and (stored.life.incarnation or "") <= (marker.incarnation or "") else None
 
     async def open_next() -> Reader | None:
         was_silent = await until_unmarked(stream.patient())
         found = await Stored.open(stream.patient())
-        if was_silent and (not found or (previous and found.life.incarnation == previous.life.incarnation)):
+        if was_silent and (not found or (stored and found.life.incarnation == stored.life.incarnation)):
             return Reader.ended(stream, "interrupted", exact_type)
         return await reader_of(found, last_event_id, starting_after, skip_finished)
 

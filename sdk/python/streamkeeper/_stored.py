@@ -10,7 +10,7 @@ from typing import Any, AsyncIterator
 
 from ._client.stream import START, Life, Page, Stream
 from ._errors import AnswerError
-from ._events import Ending, Reason, Splitter, encode, ending_of, last_event
+from ._events import CONTENT_TYPE, Ending, Reason, Splitter, encode, ending_of, last_event
 from ._framing import END_REQUEST, NOTE, Rendering, kind_of
 
 _REPLACEMENT_SECONDS = 0.5
@@ -43,6 +43,10 @@ class Stored:
     def has_added(self, event_id: str | None) -> bool:
         """Whether this answer has given an event this id. The application's own ids may be the same in each answer."""
         return event_id is not None and event_id.partition(":")[0] == self.life.incarnation
+
+    def answers(self, marker: Life) -> bool:
+        """Whether a marker is of this answer's question. It stays if its deletion fails, or its PUT arrives twice."""
+        return marker.content_type == marker_type(self.note.get("writer"))
 
     async def end(self, ending: Ending) -> bool:
         """Closes the answer with its last event. Returns whether it was still running."""
@@ -132,6 +136,11 @@ async def text_of(life: Life) -> str:
 def marker_of(stream: Stream) -> Stream:
     """The stream that stands for a question which may still be refused, while the previous answer has the name."""
     return stream.below(".next")
+
+
+def marker_type(writer: str | None) -> str:
+    """The type of a marker names its writer, so that a HEAD shows it."""
+    return f"{CONTENT_TYPE}; writer={writer}"
 
 
 def is_marker_refused(error: AnswerError) -> bool:

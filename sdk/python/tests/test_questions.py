@@ -208,17 +208,17 @@ def test_a_reader_that_waits_for_the_question_of_a_dead_worker_gets_heartbeats_a
         assert b"old" in site.stored
 
 
-def test_a_marker_whose_deletion_has_failed_does_not_hide_the_answer_of_its_question(server, site):
+def test_a_marker_that_outlives_its_question_does_not_hide_the_answer(server, site):
     marker = f"{site.answers.url(site.name)}/.next"
-    fetch(marker, "PUT", {"content-type": "text/event-stream"})
-    site.ask(events(["data: new\n\n"])).end()
     with Gateway(server.url) as gateway:
         site.stream_url = gateway.url
         site.configure()
-        tab = site.resume()
-        until(lambda: len(gateway.requests) > 20, "silence of more than 3 s")
-        fetch(marker, "DELETE")
-        assert b"data: new" in tab.end().raw
+        for text in (OLD, NEW):
+            site.ask(events([text])).end()
+        # A first attempt of the marker's creation arrives late.
+        late = next(sent for sent in gateway.requests if sent.method == "PUT" and sent.path.endswith("/.next"))
+        fetch(marker, "PUT", {"content-type": late.headers["content-type"], "stream-ttl": "6"})
+        assert b"data: new" in site.resume().end().raw
 
 
 def test_a_question_knows_its_own_stream_after_a_lost_response_and_the_expiry_of_its_marker(server, site):
