@@ -11,7 +11,9 @@ import { Chat, eventually, example } from "./kit.mjs"
 
 const root = join(import.meta.dirname, "../../..")
 const guide = readFileSync(join(root, "docs/guides/answers-typescript.md"), "utf8")
-const files = [...guide.matchAll(/^`(\w+\.jsx?)` .*\n\n```jsx?\n([^]*?)^```$/gm)].map(([, name, text]) => [name, text])
+const sources = join(root, "examples/answers-aisdk")
+const [, chatJs] = /^`chat\.js` .*\n\n```js\n([^]*?)^```$/m.exec(guide)
+const [copyCommand] = /^cp .*$/m.exec(guide)
 const packages = [.../^npm install \S+ (.*)$/m.exec(guide)[1].matchAll(/(\S+)@(\S+)/g)].map(([, name, version]) => [name, version])
 
 const folder = mkdtempSync(join(tmpdir(), "streamkeeper-guide-"))
@@ -26,20 +28,21 @@ for (const [name] of packages) {
   mkdirSync(dirname(link), { recursive: true })
   symlinkSync(join(example, "../node_modules", name), link)
 }
-for (const [name, text] of files) writeFileSync(join(folder, name), text)
+writeFileSync(join(folder, "chat.js"), chatJs)
+execFileSync("bash", ["-c", copyCommand], { cwd: folder, env: { ...process.env, CLONE: root } })
 
 const server = await Program.server().start()
 process.env.STREAM_URL = `${server.url}/v1/stream`
 const start = (pace) => new Program(() => ["env", ["PORT=0", `PACE=${pace}`, process.execPath, join(folder, "server.js")]]).start()
 
 cpSync(join(import.meta.dirname, "tools.js"), join(folder, "tools.js"))
-writeFileSync(join(folder, "tool-chat.js"), files[0][1].replace(/"ai"|"\.\/model\.js"/g, '"./tools.js"'))
+writeFileSync(join(folder, "tool-chat.js"), chatJs.replace(/"ai"|"\.\/model\.js"/g, '"./tools.js"'))
 const { calls, openTab } = await import(join(folder, "tools.js"))
 const routes = await import(join(folder, "tool-chat.js"))
 
-test("the guide has its four files and the tested packages, and its routes take 26 lines", () => {
-  assert.deepEqual(files.map(([name]) => name), ["chat.js", "model.js", "page.jsx", "server.js"])
-  assert.ok(files[0][1].trimEnd().split("\n").length <= 26)
+test("the guide has the routes of the example and the tested packages, and its routes take 26 lines", () => {
+  assert.equal(chatJs, readFileSync(join(sources, "chat.js"), "utf8"))
+  assert.ok(chatJs.trimEnd().split("\n").length <= 26)
   for (const [name, version] of packages) {
     const installed = JSON.parse(readFileSync(join(example, "../node_modules", name, "package.json"), "utf8"))
     assert.ok(`${installed.version}.`.startsWith(`${version}.`), `${name} is ${installed.version}`)
