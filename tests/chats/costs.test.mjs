@@ -117,6 +117,32 @@ test("a tab opens a long chat with its newest messages, and loads earlier ones",
   assert.equal(tab.transport.getState().hasEarlier, false)
 })
 
+test("an open tab with `newest` receives little of a removal or an import", async (t) => {
+  const chat = world.chat()
+  await seed(chat, 2000, "x".repeat(300))
+  const tab = nodeTab(chat.url(), { newest: 20 })
+  t.after(tab.close)
+  async function showsLast(count) {
+    const stored = (await chat.load()).slice(-count)
+    await becomes(() => tab.state().messages, stored)
+  }
+  await showsLast(20)
+  await tab.transport.loadEarlier()
+  // The earlier messages that the tab has loaded remain.
+  await chat.call("remove", "q1990")
+  await showsLast(39)
+  await chat.call("remove", "q3")
+  await showsLast(20)
+  const imported = Array.from({ length: 500 }, (_, index) => question(`i${index}`, "x".repeat(300)))
+  await chat.call("add", imported)
+  await showsLast(20)
+  await tab.transport.loadEarlier()
+  tab.ask("one")
+  await becomes(async () => (await chat.last()).how, "done")
+  await showsLast(42)
+  assert.ok(bytesOf(world.front, chat) < 100_000, `${bytesOf(world.front, chat)} bytes`)
+})
+
 test("a chat that is larger than --max-body takes turns, and loses a recent message", async () => {
   const chat = world.chat()
   await seed(chat, 200, "x".repeat(6000))

@@ -73,6 +73,29 @@ function shorten(record) {
 }
 
 /**
+ * Omits all but the newest messages, for a tab that loads earlier ones on demand.
+ * @param {LogRecord} record
+ * @param {number} [newest] no limit if it is undefined
+ * @returns {LogRecord & { skips?: true }}
+ */
+function clip(record, newest = Infinity) {
+  const skipped = record.messages.length - newest
+  if (skipped <= 0) return record
+  const messages = record.messages.slice(skipped)
+  return { ...record, from: record.from + skipped, messages, skips: true }
+}
+
+/**
+ * A record as a tab receives it that has all earlier records.
+ * @param {LogRecord} record
+ * @param {{ takesDeltas: boolean, newest?: number }} tab
+ */
+function forTab(record, { takesDeltas, newest = Infinity }) {
+  const short = takesDeltas ? shorten(record) : record
+  return short.messages.length > newest ? clip(record, newest) : short
+}
+
+/**
  * Reverses `shorten`.
  * @param {LogRecord & { kept?: Overlap }} record
  * @param {import("./records.js").Message[]} stored the messages before the record, with `undefined`
@@ -91,4 +114,4 @@ function expand(record, stored) {
   return { ...omit(record, "kept"), from, messages: stored.slice(from, next).concat(changed) }
 }
 
-module.exports = { expand, shorten, withOverlap }
+module.exports = { clip, expand, forTab, withOverlap }

@@ -113,11 +113,12 @@ function parsePosition(query) {
     if (!/^\d{1,9}$/.test(text)) throw invalid(`\`${name}\` must be a whole number`)
     return Number(text)
   }
+  const newest = count("newest")
   return {
     tab: query.get("tab") ?? undefined,
     offset,
     events: count("events"),
-    newest: count("newest"),
+    newest: newest === undefined ? undefined : Math.max(newest, 1),
     before: count("before"),
     isLive: query.get("live") !== "false",
     takesDeltas: query.get("deltas") === "true",

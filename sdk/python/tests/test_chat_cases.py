@@ -1,13 +1,15 @@
 """The cases of sdk/cases/chats, which the npm package passes too."""
 
 import json
+from dataclasses import asdict
 from types import SimpleNamespace
 
 import pytest
 
 from kit import ROOT
 from streamkeeper.chats import AiSdk, ChatError, PlainText
-from streamkeeper.chats._deltas import shorten, with_overlap
+from streamkeeper.chats._deltas import for_tab, with_overlap
+from streamkeeper.chats._order import page_of, sorted_rows, start_of
 from streamkeeper.chats._records import prompt_of, replay
 from streamkeeper.chats._requests import parse_request
 from streamkeeper.chats._rules import (
@@ -47,7 +49,14 @@ RULES = {
     ),
     "checkpoints": lambda _, case: checkpoint_of(replay(case.log), case.record),
     "gaps": lambda _, case: replay(case.log).gap,
-    "deltas": lambda _, case: shorten(with_overlap(case.record, case.known)),
+    "deltas": lambda _, case: for_tab(
+        with_overlap(case.record, case.known),
+        takes_deltas=True,
+        newest=getattr(case, "newest", None),
+    ),
+    "orders": lambda _, case: sorted_rows(case.rows, case.first, case.stride),
+    "starts": lambda _, case: start_of(case.order, case.after),
+    "pages": lambda _, case: asdict(page_of(case.rows, case.limit, case.after)),
     "prompts": lambda format, case: prompt_of(format, case.messages, {"kind": "continue"}),
     "titles": lambda format, case: title_of(format, case.messages),
     "repairs": lambda format, case: format.repair(case.message),

@@ -8,7 +8,7 @@ const { AnswerError } = require("../../client/error.js")
 const { follow } = require("../../client/follow.js")
 const { Outlet } = require("../../client/outlet.js")
 const { afterDrain } = require("../../client/running.js")
-const { shorten } = require("../deltas.js")
+const { clip, forTab } = require("../deltas.js")
 const { omit } = require("../json.js")
 const { EMPTY, isTurn } = require("../records.js")
 const { readHistory } = require("./history.js")
@@ -142,12 +142,9 @@ class Feed {
 
   async #snapshot() {
     const history = await readHistory(this.#chat)
-    const all = history?.messages ?? []
-    const { newest = all.length, before } = this.#position
-    const end = Math.min(before ?? all.length, all.length)
-    const from = Math.max(0, end - Math.max(newest, 1))
-    const messages = all.slice(from, end)
-    const record = { ...history?.last, from, messages, ...(from > 0 && { skips: true }) }
+    const { newest, before } = this.#position
+    const messages = history?.messages.slice(0, before) ?? []
+    const record = clip({ ...history?.last, from: 0, messages }, newest)
     this.#advance(history, history?.last ?? EMPTY)
     return { records: [shown(record)], offset: history?.offset ?? "-1" }
   }
@@ -164,8 +161,8 @@ class Feed {
     const stored = log.records.filter((record) => record !== null)
     if (stored.length < log.records.length || (isStart && stored[0]?.from)) return this.#snapshot()
 
-    const takesDeltas = this.#position.takesDeltas && !isStart
-    const records = stored.map((record) => shown(takesDeltas ? shorten(record) : record))
+    const tab = { ...this.#position, takesDeltas: this.#position.takesDeltas && !isStart }
+    const records = stored.map((record) => shown(forTab(record, tab)))
     this.#advance(log, stored.at(-1))
     const last = records.at(-1)
     if (last?.end && last.tab === this.#position.tab && last.end !== this.#followed) {

@@ -7,10 +7,12 @@ const { spareOf } = require("../../answers/names.js")
 const { hasStatus } = require("../../client/error.js")
 const { find } = require("../../client/lives.js")
 const { toJson } = require("../../client/text.js")
+const { pageOf } = require("../order.js")
 const { titleOf } = require("../rules.js")
 const { eraseBefore, eraseDeleted } = require("./log.js")
 const { invalidOption } = require("./options.js")
-const { changeRows, compact, readTable, tidy } = require("./table.js")
+const { keepSorted, readRowsOfPage } = require("./sorted.js")
+const { changeRows, compact, dropOutdated, measure, readTable } = require("./table.js")
 
 /** @typedef {import("./options.js").Address} Address */
 /** @typedef {import("../records.js").Message} Message */
@@ -35,14 +37,28 @@ const rowOf = ({ id, format }, messages, at) => ({
 const selectionOf = ({ id }) => ({ where: `key=${toJson(id)}` })
 
 /**
+ * Compacts the table after a change, if that is due. A failure only goes to `onError`.
+ * @param {Address} chat
+ * @param {{ isAfterDeletion: boolean }} occasion
+ */
+async function tidy({ list, answers }, occasion) {
+  try {
+    const size = await measure(list)
+    await keepSorted(list, size)
+    await dropOutdated(list, size, occasion)
+  } catch (error) {
+    answers.onError(error)
+  }
+}
+
+/**
  * @param {Address} chat
  * @param {Message[]} messages
  * @param {number} at
  */
 async function writeRow(chat, messages, at) {
   await changeRows(chat.list, [rowOf(chat, messages, at)])
-  const tidied = tidy(chat.list, { isAfterDeletion: false }).catch(chat.answers.onError)
-  const [log] = await Promise.all([find(chat.log), tidied])
+  const [log] = await Promise.all([find(chat.log), tidy(chat, { isAfterDeletion: false })])
   // A deletion of the chat may have overtaken the row.
   if (!log) await deleteRow(chat)
 }
@@ -72,7 +88,7 @@ async function deleteRow(chat) {
     if (!life) throw error
     await eraseBefore({ life, offset: life.offset }, selectionOf(chat))
   }
-  await tidy(chat.list, { isAfterDeletion: true }).catch(chat.answers.onError)
+  await tidy(chat, { isAfterDeletion: true })
 }
 
 /**
@@ -99,22 +115,8 @@ async function eraseTitles(chat, messages) {
 async function readList(list, { limit = PAGE.usual, after }) {
   if (!Number.isInteger(limit) || limit < 1 || limit > PAGE.largest)
     throw invalidOption(`\`limit\` must be a whole number from 1 to ${PAGE.largest}, not ${limit}`)
-  const table = (await readTable(list)).rows
-  const titles = new Map(
-    table.flatMap(({ type, key, value }) => (type === "title" ? [[key, value.title]] : [])),
-  )
-  const rows = table
-    .filter(({ type }) => type === "chat")
-    .map(({ key: id, value: { title, at } }) => ({
-      cursor: `${String(at).padStart(15, "0")} ${id}`,
-      chat: { id, title: titles.get(id) ?? title, at },
-    }))
-    .filter(({ cursor }) => !after || cursor < after)
-    .sort((a, b) => (a.cursor < b.cursor ? 1 : -1))
-  return {
-    chats: rows.slice(0, limit).map(({ chat }) => chat),
-    next: rows.length > limit ? rows[limit - 1].cursor : null,
-  }
+  const rows = (await readRowsOfPage(list, limit, after)) ?? (await readTable(list)).rows
+  return pageOf(rows, limit, after)
 }
 
 module.exports = { deleteRow, eraseTitles, readList, writeRow, writeTitle }

@@ -5,6 +5,7 @@
 const { isEventStream } = require("../../answers/events.js")
 const { hasStatus } = require("../../client/error.js")
 const { find } = require("../../client/lives.js")
+const { withOverlap } = require("../deltas.js")
 const { withAnswers } = require("../pending.js")
 const { draftOf, isTurn, replay, runOf } = require("../records.js")
 const { decideAddition, decidePartialRemoval, decideRemoval } = require("../rules.js")
@@ -165,23 +166,25 @@ function remove(chat, id) {
  * the log has changed.
  *
  * @param {Address} chat
- * @param {import("./log.js").Tail} tail
+ * @param {import("./history.js").History} history
  * @param {import("../records.js").LogRecord} checkpoint
  * @param {string} id
  * @returns {Promise<(() => Promise<unknown>) | undefined>}
  */
-async function appendRemoval(chat, tail, checkpoint, id) {
+async function appendRemoval(chat, history, checkpoint, id) {
+  const known = { from: 0, messages: history.messages }
   try {
     // A cluster cannot erase what is trimmed, so the erasure comes first.
-    const erase = () => eraseBefore(tail).then(() => trim(tail.life, tail.offset))
-    return (await append(tail, checkpoint)) && erase
+    const erase = () => eraseBefore(history).then(() => trim(history.life, history.offset))
+    return (await append(history, withOverlap(checkpoint, known))) && erase
   } catch (error) {
     if (!hasStatus(error, 413)) throw error
   }
   const log = await readLog(chat.log)
-  if (log?.offset !== tail.offset) return undefined
+  if (log?.offset !== history.offset) return undefined
   const { record, count } = decidePartialRemoval(log.records, id)
-  return (await append(tail, record)) && (async () => count && eraseBefore(tail, { count }))
+  const eraseNewest = async () => count && eraseBefore(history, { count })
+  return (await append(history, withOverlap(record, known))) && eraseNewest
 }
 
 module.exports = { add, deleteChat, load, remove, rename, touch }

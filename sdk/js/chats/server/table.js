@@ -11,10 +11,12 @@ const { hasStatus } = require("../../client/error.js")
 const { GONE } = require("../../client/lives.js")
 const { request } = require("../../client/request.js")
 const { byteLength, toJson } = require("../../client/text.js")
+const { sortedRows } = require("../order.js")
 const { JSON_TYPE, readAll, trim, untilDecided } = require("./log.js")
 
 /** @typedef {import("../../client/request.js").Stream} Stream */
-/** @typedef {{ type: string, key: string, value?: any }} Row Without `value` it is a deletion. */
+/** @typedef {import("../order.js").Row} Row */
+/** @typedef {{ bytes: number, count: number, next: number }} Size `next` is a message number. */
 
 /** A table with fewer changes is checked at each deletion. */
 const SMALL = 64
@@ -34,14 +36,15 @@ const bodyOf = (rows) =>
   )
 
 /**
- * The rows that remain after these changes, in the order of their last change.
+ * The rows that remain after these changes, in the order of their last change. The row `order` is
+ * omitted, because each compaction replaces it.
  * @param {(Row | null)[]} changes
  */
 function fold(changes) {
   /** @type {Map<string, Row>} */
   const rows = new Map()
   for (const change of changes) {
-    if (typeof change?.type !== "string") continue
+    if (typeof change?.type !== "string" || change.type === "order") continue
     const id = `${change.type} ${change.key}`
     rows.delete(id)
     if (change.value) rows.set(id, change)
@@ -87,7 +90,10 @@ async function changeRows(table, changes) {
 const isAtLimit = (error) =>
   hasStatus(error, 507) && Object(error).problem === "stream_limit_reached"
 
-/** @param {Stream} table */
+/**
+ * @param {Stream} table
+ * @returns {Promise<Size>}
+ */
 async function measure(table) {
   const { headers } = await request(table, { method: "HEAD", accept: GONE })
   return {
@@ -101,15 +107,16 @@ async function measure(table) {
  * Compacts the table if most of its changes are outdated. The check reads all rows, so a larger
  * table is checked less often.
  * @param {Stream} table
+ * @param {Size} size
  * @param {{ isAfterDeletion: boolean }} occasion
  */
-async function tidy(table, { isAfterDeletion }) {
-  const { count, next } = await measure(table)
+async function dropOutdated(table, { count, next }, { isAfterDeletion }) {
   const stride = Math.max(LEAST_STRIDE, 2 ** Math.floor(Math.log2(count / 8)))
   // One call writes up to two changes.
   const isDue = next % stride < 2 || (isAfterDeletion && count < SMALL)
   if (!count || !isDue) return
-  if (count > 2 * (await readTable(table)).rows.length) await compact(table, [])
+  const [{ rows }, now] = await Promise.all([readTable(table), measure(table)])
+  if (now.count > 2 * rows.length) await compact(table, [])
 }
 
 /**
@@ -119,27 +126,35 @@ async function tidy(table, { isAfterDeletion }) {
  * @param {Row[]} changes
  * @returns {Promise<boolean>}
  */
-const compact = (table, changes) =>
-  untilDecided(table, async () => {
-    const { rows: old, stored, spare } = await readTable(table)
-    if (!stored) return false
-    const rows = fold([...old, ...changes])
-    const headers = { ...JSON_TYPE, "If-Match": stored.offset }
-    const init = { method: "POST", headers, body: bodyOf(rows), accept: GONE }
-    try {
-      if (rows.length && !(await stored.life.write(init)).ok) return undefined
-    } catch (error) {
-      if (!isAtLimit(error)) throw error
-      // The limit is unknown, but the present size fits. Commas and brackets are not stored.
-      const bytes = byteLength(init.body) - rows.length - 1
-      if (bytes > (await measure(table)).bytes) return false
-      await appendRows(spareOf(table), spare ? [...changes, ...rows] : rows)
-      await trim(stored.life, stored.offset)
-      return undefined
-    }
-    await spare?.life.delete()
-    await trim(stored.life, stored.offset)
-    return true
-  })
+const compact = (table, changes) => untilDecided(table, () => tryCompaction(table, changes))
 
-module.exports = { changeRows, compact, readTable, tidy }
+/**
+ * One attempt of `compact`. Resolves to undefined if another one is needed.
+ * @param {Stream} table
+ * @param {Row[]} changes
+ */
+async function tryCompaction(table, changes) {
+  const { rows: old, stored, spare } = await readTable(table)
+  if (!stored) return false
+  // If the table has changed since it was read, the append fails and this size is not used.
+  const size = await measure(table)
+  const rows = fold([...old, ...changes])
+  const sorted = sortedRows(rows, size.next)
+  const headers = { ...JSON_TYPE, "If-Match": stored.offset }
+  const init = { method: "POST", headers, body: bodyOf(sorted), accept: GONE }
+  try {
+    if (rows.length && !(await stored.life.write(init)).ok) return undefined
+  } catch (error) {
+    if (!isAtLimit(error)) throw error
+    // The limit is unknown, but the present size fits. Commas and brackets are not stored.
+    if (byteLength(init.body) - sorted.length - 1 > size.bytes) return false
+    await appendRows(spareOf(table), spare ? [...changes, ...rows] : rows)
+    await trim(stored.life, stored.offset)
+    return undefined
+  }
+  await spare?.life.delete()
+  await trim(stored.life, stored.offset)
+  return true
+}
+
+module.exports = { changeRows, compact, dropOutdated, fold, measure, readTable, tryCompaction }

@@ -4,7 +4,8 @@ import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { describe, test } from "node:test"
 import { ChatError, aiSdk, plainText } from "../../chats/client.js"
-import { shorten, withOverlap } from "../../chats/deltas.js"
+import { forTab, withOverlap } from "../../chats/deltas.js"
+import { pageOf, sortedRows, startOf } from "../../chats/order.js"
 import { promptOf, replay } from "../../chats/records.js"
 import { parseRequest } from "../../chats/requests.js"
 import {
@@ -31,7 +32,11 @@ const RULES = {
     decideAnswers(format, replay(log), parseRequest(format, request)),
   checkpoints: (_, { log, record }) => checkpointOf(replay(log), record),
   gaps: (_, { log }) => replay(log).gap ?? null,
-  deltas: (_, { known, record }) => shorten(withOverlap(record, known)),
+  deltas: (_, { known, record, newest }) =>
+    forTab(withOverlap(record, known), { takesDeltas: true, newest }),
+  orders: (_, { rows, first, stride }) => sortedRows(rows, first, stride),
+  starts: (_, { order, after }) => startOf(order, after),
+  pages: (_, { rows, limit, after }) => pageOf(rows, limit, after),
   prompts: (format, { messages }) => promptOf(format, messages, { kind: "continue" }),
   titles: (format, { messages }) => titleOf(format, messages),
   repairs: (format, { message }) => format.repair(message),

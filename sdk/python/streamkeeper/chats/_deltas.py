@@ -31,7 +31,23 @@ def with_overlap(record: Record, known: Record) -> Record:
     return {**record, "same": {"messages": messages, "parts": parts, "length": _length(record)}}
 
 
-def shorten(record: Record) -> Record:
+def for_tab(record: Record, *, takes_deltas: bool, newest: int | None) -> Record:
+    """A record as a tab receives it that has all earlier records."""
+    short = _shorten(record) if takes_deltas else record
+    is_long = newest is not None and len(short["messages"]) > newest
+    return clip(record, newest) if is_long else short
+
+
+def clip(record: Record, newest: int | None) -> Record:
+    """Omits all but the newest messages, for a tab that loads earlier ones on demand."""
+    skipped = 0 if newest is None else len(record["messages"]) - newest
+    if skipped <= 0:
+        return record
+    messages = record["messages"][skipped:]
+    return {**record, "from": record["from"] + skipped, "messages": messages, "skips": True}
+
+
+def _shorten(record: Record) -> Record:
     """Omits the overlap, for a tab that has received all earlier records."""
     same = record.get("same")
     # A removal by 0.1.3 copies `same` from the previous record, and shortens the chat.

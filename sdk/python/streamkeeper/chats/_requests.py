@@ -124,13 +124,14 @@ def parse_position(query: str) -> Position:
             raise invalid(f"`{name}` must be a whole number")
         return int(given[name]) if name in given else None
 
+    newest = count("newest")
     return Position(
         tab=given.get("tab"),
         offset=offset,
         events=count("events"),
         is_live=given.get("live") != "false",
         takes_deltas=given.get("deltas") == "true",
-        newest=count("newest"),
+        newest=None if newest is None else max(newest, 1),
         before=count("before"),
     )
 

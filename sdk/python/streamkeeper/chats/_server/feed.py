@@ -17,7 +17,7 @@ from ..._client.errors import AnswerError
 from ..._client.follow import Follower
 from ..._client.stream import START, Life, Page
 from ..._client.tasks import spawn
-from .._deltas import shorten
+from .._deltas import clip, for_tab
 from .._json import Members, omit
 from .._records import EMPTY, NO_CHAT, Record, is_turn
 from .._requests import Position
@@ -130,15 +130,10 @@ class Feed:
         history = await read_history(self._chat)
         state = history.state if history else NO_CHAT
         self._advance(history.tail if history else None, state.last)
-        newest = self._position.newest
-        messages = state.messages[: self._position.before]
-        start = 0 if newest is None else max(0, len(messages) - max(newest, 1))
-        skips = {"skips": True} if start else {}
+        whole = {**state.last, "from": 0, "messages": state.messages[: self._position.before]}
         return {
             "offset": history.tail.offset if history else START,
-            "records": [
-                {**_shown(state.last), "from": start, "messages": messages[start:], **skips}
-            ],
+            "records": [_shown(clip(whole, self._position.newest))],
         }
 
     async def _read_after(self, offset: str, wait: float = 0) -> Members:
@@ -159,7 +154,8 @@ class Feed:
         if len(stored) < len(log.records) or (offset == START and stored and stored[0]["from"]):
             return await self._snapshot()
         takes_deltas = self._position.takes_deltas and offset != START
-        records = [_shown(shorten(record) if takes_deltas else record) for record in stored]
+        newest = self._position.newest
+        records = [_shown(for_tab(it, takes_deltas=takes_deltas, newest=newest)) for it in stored]
         self._advance(log.tail, stored[-1] if stored else None)
         last = records[-1] if records else {}
         if last.get("tab") == self._position.tab and last.get("end") not in (None, self._followed):

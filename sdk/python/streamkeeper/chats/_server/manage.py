@@ -9,12 +9,14 @@ from typing import Awaitable, Callable
 from ..._answers.framing import kind_of
 from ..._client.errors import AnswerError
 from ..._client.stream import Life
+from .._deltas import with_overlap
 from .._extensions import with_answers
 from .._records import NO_CHAT, Record, State, draft_of, is_turn, replay, run_of
 from .._rules import decide_addition, decide_partial_removal, decide_removal
 from .._types import Message
 from .address import Address
-from .history import commit
+from .cache import History
+from .history import commit, known_messages
 from .log import (
     LAST,
     all_of,
@@ -116,7 +118,7 @@ async def remove(chat: Address, id: str) -> bool:
             return False
         record = decide_removal(history.state, id)
         was_found = was_found or len(record["messages"]) < len(history.state.messages)
-        if not (erase_records := await _append_removal(chat, history.tail, record, id)):
+        if not (erase_records := await _append_removal(chat, history, record, id)):
             return None
         chat.cache.delete(chat.log.url)
 
@@ -140,11 +142,13 @@ async def remove(chat: Address, id: str) -> bool:
 
 
 async def _append_removal(
-    chat: Address, tail: Life, checkpoint: Record, id: str
+    chat: Address, history: History, checkpoint: Record, id: str
 ) -> Callable[[], Awaitable[None]] | None:
     """Returns the function that erases the replaced records, or `None` if the log has changed."""
+    tail = history.tail
+    known = known_messages(history)
 
-    async def erase_all() -> None:
+    async def erase_earlier() -> None:
         # A cluster cannot erase what is trimmed, so the erasure comes first.
         await erase_before(tail)
         await trim(tail, tail.offset)
@@ -154,7 +158,7 @@ async def _append_removal(
             await erase_before(tail, count)
 
     try:
-        return erase_all if await append(tail, checkpoint) else None
+        return erase_earlier if await append(tail, with_overlap(checkpoint, known)) else None
     except AnswerError as error:
         if error.status != 413:
             raise
@@ -162,7 +166,7 @@ async def _append_removal(
     if not log or log.tail.offset != tail.offset:
         return None
     record, count = decide_partial_removal(log.records, id)
-    return erase_newest if await append(tail, record) else None
+    return erase_newest if await append(tail, with_overlap(record, known)) else None
 
 
 async def _listed_runs(chat: Address) -> list[str]:

@@ -12,11 +12,13 @@ from ..._answers.names import spare_of
 from ..._client.errors import AnswerError
 from ..._client.stream import Stream
 from .._json import serialize
+from .._order import Row, page_of
 from .._rules import title_of
-from .._types import ChatPage, ChatRow, Message
+from .._types import ChatPage, Message
 from .address import Address
 from .log import all_of, erase_before, erase_deleted, find
-from .table import Row, change_rows, compact, read_table, tidy
+from .sorted import keep_sorted, read_rows_of_page
+from .table import change_rows, compact, drop_outdated, measure, read_table
 
 
 async def write_row(chat: Address, messages: list[Message], at: int) -> None:
@@ -68,21 +70,16 @@ async def erase_titles(chat: Address, messages: list[Message]) -> None:
 
 async def read_page(stream: Stream, limit: int, after: str | None) -> ChatPage:
     """The newest rows after a cursor."""
-    table = (await read_table(stream)).rows
-    titles = {row["key"]: row["value"]["title"] for row in table if row["type"] == "title"}
-    chats = [
-        ChatRow(row["key"], titles.get(row["key"], row["value"]["title"]), row["value"]["at"])
-        for row in table
-        if row["type"] == "chat"
-    ]
-    rows = [row for row in chats if not after or _cursor(row) < after]
-    rows.sort(key=_cursor, reverse=True)
-    return ChatPage(rows[:limit], _cursor(rows[limit - 1]) if len(rows) > limit else None)
+    rows = await read_rows_of_page(stream, limit, after)
+    return page_of((await read_table(stream)).rows if rows is None else rows, limit, after)
 
 
 async def _tidy(chat: Address, *, is_after_deletion: bool) -> None:
+    """Compacts the table after a change, if that is due. A failure only goes to `on_error`."""
     try:
-        await tidy(chat.rows, is_after_deletion=is_after_deletion)
+        size = await measure(chat.rows)
+        await keep_sorted(chat.rows, size)
+        await drop_outdated(chat.rows, size, is_after_deletion=is_after_deletion)
     except AnswerError as error:
         chat.options.report(error)
 
@@ -95,7 +92,3 @@ def _row_of(chat: Address, messages: list[Message], at: int) -> Row:
 def _selection_of(chat: Address) -> str:
     """Selects all changes of a chat's row."""
     return f"key={serialize(chat.id).decode()}"
-
-
-def _cursor(row: ChatRow) -> str:
-    return f"{row.at:015} {row.id}"

@@ -17,10 +17,8 @@ from ..._answers.names import spare_of
 from ..._client.connections import Reply
 from ..._client.stream import MISSING, Life, Stream
 from .._json import Members, member, pick, serialize
+from .._order import Row, sorted_rows
 from .log import JSON_TYPE, read_all, request, tail_of, trim, until_decided
-
-Row = Members
-"""`type`, `key` and `value`. Without `value` it is a deletion."""
 
 _SMALL = 64
 """A table with fewer changes is checked at each deletion."""
@@ -36,12 +34,27 @@ class Table(NamedTuple):
     spare: Life | None
 
 
+class Size(NamedTuple):
+    """What a table stores, with its outdated changes. `next` is a message number."""
+
+    bytes: int
+    changes: int
+    next: int
+
+
+async def measure(stream: Stream) -> Size:
+    """A missing table has the size 0."""
+    headers = (await request(stream, "HEAD", accept=MISSING)).headers
+    names = ("stream-bytes", "stream-message-count", "stream-next-message")
+    return Size(*(int(headers.get(name, 0)) for name in names))
+
+
 async def read_table(stream: Stream) -> Table:
     """Reads all rows."""
     spare, stored = await asyncio.gather(read_all(spare_of(stream)), read_all(stream))
     changes = (change for page in spare + stored for change in json.loads(page.data or b"[]"))
     return Table(
-        _fold(changes),
+        fold(changes),
         tail_of(stream, stored) if stored else None,
         tail_of(spare_of(stream), spare) if spare else None,
     )
@@ -54,51 +67,47 @@ async def change_rows(stream: Stream, changes: list[Row]) -> None:
         raise stream.refusal("POST", refusal)
 
 
-async def tidy(stream: Stream, *, is_after_deletion: bool) -> None:
+async def drop_outdated(stream: Stream, size: Size, *, is_after_deletion: bool) -> None:
     """Compacts the table if most of its changes are outdated.
 
     The check reads all rows, so a larger table is checked less often.
     """
-    headers = (await request(stream, "HEAD", accept=MISSING)).headers
-    count = int(headers.get("stream-message-count", 0))
-    stride = max(_LEAST_STRIDE, (1 << count.bit_length()) // 16)
+    stride = max(_LEAST_STRIDE, (1 << size.changes.bit_length()) // 16)
     # One call writes up to two changes.
-    is_due = int(headers.get("stream-next-message", 0)) % stride < 2
-    is_due = is_due or (is_after_deletion and count < _SMALL)
-    if count and is_due and count > 2 * len((await read_table(stream)).rows):
+    is_due = size.next % stride < 2 or (is_after_deletion and size.changes < _SMALL)
+    if not size.changes or not is_due:
+        return
+    table, now = await asyncio.gather(read_table(stream), measure(stream))
+    if now.changes > 2 * len(table.rows):
         await compact(stream, [])
 
 
 async def compact(stream: Stream, changes: list[Row]) -> bool:
     """Replaces all changes by the current rows, with these changes. False if they may not fit."""
-
-    async def attempt() -> bool | None:
-        old, tail, spare = await read_table(stream)
-        if not tail:
-            return False
-        rows = _fold(old + changes)
-        if rows:
-            reply = await _post(stream, rows, tail)
-            if reply.status == 507:
-                return None if await _make_room(tail, rows, changes if spare else []) else False
-            if not reply.is_success:
-                return None
-        if spare:
-            await spare.delete()
-        await trim(tail, tail.offset)
-        return True
-
-    return await until_decided(stream, attempt)
+    return await until_decided(stream, lambda: try_compaction(stream, changes))
 
 
-async def _make_room(tail: Life, rows: list[Row], changes: list[Row]) -> bool:
-    """Moves the rows to the spare stream. The limit is unknown, but the present size fits."""
-    headers = (await request(tail.stream, "HEAD", accept=MISSING)).headers
-    # Commas and brackets are not stored.
-    if len(_body_of(rows)) - len(rows) - 1 > int(headers.get("stream-bytes", 0)):
+async def try_compaction(stream: Stream, changes: list[Row]) -> bool | None:
+    """One attempt of `compact`. Returns `None` if another one is needed."""
+    old, tail, spare = await read_table(stream)
+    if not tail:
         return False
-    if await _append_rows(spare_of(tail.stream), changes + rows):
-        return False
+    # If the table has changed since it was read, the append fails and this size is not used.
+    size = await measure(stream)
+    rows = fold(old + changes)
+    if ordered := sorted_rows(rows, size.next):
+        reply = await _post(stream, ordered, tail)
+        if reply.status == 507:
+            # The limit is unknown, but the present size fits. Commas and brackets are not stored.
+            if len(_body_of(ordered)) - len(ordered) - 1 > size.bytes:
+                return False
+            if await _append_rows(spare_of(stream), changes + rows if spare else rows):
+                return False
+            await trim(tail, tail.offset)
+        if not reply.is_success:
+            return None
+    if spare:
+        await spare.delete()
     await trim(tail, tail.offset)
     return True
 
@@ -137,11 +146,14 @@ def _body_of(rows: list[Row]) -> bytes:
     return serialize([change_of(row) for row in rows])
 
 
-def _fold(changes: Iterable[Any]) -> list[Row]:
-    """The rows that remain after these changes, in the order of their last change."""
+def fold(changes: Iterable[Any]) -> list[Row]:
+    """The rows that remain after these changes, in the order of their last change.
+
+    The row `order` is omitted, because each compaction replaces it.
+    """
     rows: dict[str, Row] = {}
     for change in changes:
-        if not isinstance(member(change, "type"), str):
+        if not isinstance(member(change, "type"), str) or change["type"] == "order":
             continue
         id = f"{change['type']} {change.get('key')}"
         rows.pop(id, None)

@@ -1,0 +1,235 @@
+// @ts-check
+// Keeps a page of a long list cheap. A compaction writes the rows in the order of the list, after a
+// row that locates them. A page then needs only a part of these rows, and the changes since.
+// Writers compact the table again before those changes cost more than a page.
+//
+// The order only shortens reads. A table without it, such as one of 0.1.3, is read whole.
+"use strict"
+
+const { GONE } = require("../../client/lives.js")
+const { isFromServer, request } = require("../../client/request.js")
+const { byteLength, toJson } = require("../../client/text.js")
+const { canShare } = require("../../client/transport.js")
+const { STRIDE, chatsAfter, cursorOf, startOf } = require("../order.js")
+const { fold, measure, tryCompaction } = require("./table.js")
+
+/** @typedef {import("../../client/request.js").Stream} Stream */
+/** @typedef {import("../order.js").Order} Order */
+/** @typedef {import("../order.js").Row} Row */
+/** @typedef {import("./table.js").Size} Size */
+
+/** Chats that may change before the table is sorted again. Each page reads their rows. */
+const MAX_UNSORTED = 48
+
+/** The sizes of the tables that writers keep sorted, in changes. A larger copy costs too much. */
+const SORTED_SIZES = { least: 2 * STRIDE, most: 32_768 }
+
+/** Attempts to sort while other workers write. Each one sends the whole table. */
+const ROUNDS = 4
+
+/** Time for which a process leaves a table unsorted after a failure. */
+const PAUSE_MS = 60_000
+
+/** Bytes of a filter that the server accepts. */
+const MAX_FILTER_BYTES = 1024
+
+/** The page size for a filter that selects few rows of the whole table. */
+const SEARCH_BYTES = 16 << 20
+
+/** The fewest rows that one read asks for. */
+const LEAST_ROWS = 8
+
+/**
+ * The sorts in progress, by the URL of the table.
+ * @type {Map<string, Promise<boolean>>}
+ */
+const sorts = new Map()
+
+/**
+ * The end of each pause, by the URL of the table.
+ * @type {Map<string, number>}
+ */
+const pauses = new Map()
+
+/**
+ * One page of changes, unless a compaction has trimmed them.
+ * @param {Stream} table
+ * @param {string} offset
+ * @param {number} bytes
+ * @param {string} [where]
+ */
+async function readChanges(table, offset, bytes, where) {
+  const query = {
+    offset,
+    "page-size": String(bytes),
+    "message-offsets": "false",
+    ...(where && { where }),
+  }
+  const init = { method: "GET", query, accept: GONE, isGenuine: isFromServer }
+  const { ok, text, headers } = await request(table, init)
+  if (!ok) return undefined
+  /** @type {Row[]} */
+  const changes = JSON.parse(text || "[]")
+  const next = headers.has("stream-up-to-date") ? null : headers.get("stream-next-offset")
+  return { changes, next }
+}
+
+/**
+ * All changes from a message number on that match a filter, unless they are trimmed.
+ * @param {Stream} table
+ * @param {number} start
+ * @param {string} where
+ */
+async function search(table, start, where) {
+  /** @type {Row[]} */
+  let changes = []
+  /** @type {string | null} */
+  let offset = `message:${start}`
+  while (offset) {
+    const page = await readChanges(table, offset, SEARCH_BYTES, where)
+    if (!page) return undefined
+    changes = changes.concat(page.changes)
+    offset = page.next
+  }
+  return changes
+}
+
+/**
+ * The order of a table, and the later changes of its chats. Undefined if the table has no order.
+ * @param {Stream} table
+ * @param {Size} size
+ */
+async function readOrder(table, { count, next }) {
+  const first = next - count
+  const row = (await readChanges(table, `message:${first}`, 1))?.changes[0]
+  if (row?.type !== "order" || row.value?.first !== first) return undefined
+  /** @type {Order} */
+  const order = row.value
+  const unsorted = await search(table, order.end, "type=chat")
+  return unsorted && { order, unsorted }
+}
+
+/**
+ * The rows that one page needs. Undefined if the caller must read the whole table.
+ * @param {Stream} table
+ * @param {number} limit
+ * @param {string | null} [after]
+ */
+async function readRowsOfPage(table, limit, after) {
+  const size = await measure(table)
+  const sorted = size.count > Math.max(STRIDE, 2 * limit) && (await readOrder(table, size))
+  if (!sorted) return undefined
+  const { order, unsorted } = sorted
+  const changed = new Set(unsorted.map(({ key }) => key))
+  const at = /^(\d{15,16}) /.exec(after ?? "")?.[1]
+  const where = at ? `type=chat,value.at<=${Number(at)}` : "type=chat"
+
+  /** @type {Row[]} */
+  const unchanged = []
+  /** @type {string | null} */
+  let offset = `message:${startOf(order, after)}`
+  // One more row shows that there is a next page.
+  while (offset && unchanged.length <= limit) {
+    const wanted = Math.max(LEAST_ROWS, limit + 1 - unchanged.length)
+    const bytes = Math.ceil((wanted * size.bytes) / size.count)
+    const page = await readChanges(table, offset, bytes, where)
+    if (!page) return undefined
+    const rows = chatsAfter(fold(page.changes), after)
+    unchanged.push(...rows.filter(({ key }) => !changed.has(key)))
+    offset = rows.some((row) => cursorOf(row) <= order.oldest) ? null : page.next
+  }
+  const chats = chatsAfter(fold([...unchanged, ...unsorted]), after).slice(0, limit + 1)
+  const titles = await readTitles(table, order, chats.slice(0, limit))
+  return titles && [...chats, ...titles]
+}
+
+/**
+ * The titles that were set for these chats, unless the table is trimmed meanwhile.
+ * @param {Stream} table
+ * @param {Order} order
+ * @param {Row[]} chats
+ */
+async function readTitles(table, order, chats) {
+  /** @type {Row[]} */
+  let changes = []
+  for (const where of titleFilters(chats)) {
+    const found = await search(table, order.first, where)
+    if (!found) return undefined
+    changes = changes.concat(found)
+  }
+  return fold(changes)
+}
+
+/**
+ * As few filters as fit the server's limit.
+ * @param {Row[]} chats
+ */
+function titleFilters(chats) {
+  /** @type {string[]} */
+  const filters = []
+  const fits = (/** @type {string} */ filter) => byteLength(filter) <= MAX_FILTER_BYTES
+  for (const { key } of chats) {
+    const own = `type=title,key=${toJson(key)}`
+    if (!fits(own)) return ["type=title"]
+    const longer = filters.length ? `${filters.at(-1)}|${toJson(key)}` : undefined
+    if (longer && fits(longer)) filters[filters.length - 1] = longer
+    else filters.push(own)
+  }
+  return filters
+}
+
+/**
+ * @param {Stream} table
+ * @param {Size} size
+ */
+async function needsSorting(table, size) {
+  if (size.count < SORTED_SIZES.least || size.count > SORTED_SIZES.most) return false
+  const sorted = await readOrder(table, size)
+  return !sorted || new Set(sorted.unsorted.map(({ key }) => key)).size > MAX_UNSORTED
+}
+
+/**
+ * Sorts a table if too many of its chats have changed. The writers of one process wait for the
+ * same sort, because their next changes would make it fail.
+ * @param {Stream} table
+ * @param {Size} size
+ */
+async function keepSorted(table, size) {
+  const { url } = table
+  if (isPaused(url) || !(await needsSorting(table, size))) return
+  // Only the writer that has begun the sort reports its failure.
+  if (sorts.has(url)) return void (await sorts.get(url)?.catch(() => {}))
+  const sorting = sort(table)
+  if (canShare) sorts.set(url, sorting)
+  let isSorted = false
+  try {
+    isSorted = await sorting
+  } finally {
+    sorts.delete(url)
+    if (!isSorted) pause(url)
+  }
+}
+
+/**
+ * Resolves to whether the table is sorted afterwards.
+ * @param {Stream} table
+ */
+async function sort(table) {
+  for (let round = 0; round < ROUNDS; round++) {
+    if (!(await needsSorting(table, await measure(table)))) return true
+    const isCompacted = await tryCompaction(table, [])
+    if (isCompacted !== undefined) return isCompacted
+  }
+  return false
+}
+
+/** @param {string} url */
+const isPaused = (url) => performance.now() < (pauses.get(url) ?? 0)
+
+/** @param {string} url */
+function pause(url) {
+  for (const other of pauses.keys()) if (!isPaused(other)) pauses.delete(other)
+  pauses.set(url, performance.now() + PAUSE_MS)
+}
+
+module.exports = { keepSorted, readRowsOfPage }
