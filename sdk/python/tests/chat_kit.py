@@ -42,12 +42,12 @@ class ChatClient:
     def ask(self, text, *more_parts, **request):
         return self.ended(self.begin(text, *more_parts, **request))
 
-    def decide(self, end, *approvals):
+    def decide(self, end, *approvals, **more):
         """Answers the open approvals of an end record, in their order."""
         parts = end["messages"][-1]["parts"]
         calls = [part for part in parts if part.get("state") == "approval-requested"]
         answers = [
-            {"toolCallId": call["toolCallId"], "approved": approved}
+            {"toolCallId": call["toolCallId"], "approved": approved, **more}
             for call, approved in zip(calls, approvals, strict=True)
         ]
         turn = self.post(kind="continue", id=end["reply"], seen=end["end"], answers=answers)

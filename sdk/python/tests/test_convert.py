@@ -1,6 +1,7 @@
 """The applications of the guides for the OpenAI SDK and LangGraph, with a local provider."""
 
 import asyncio
+import math
 import runpy
 import shutil
 import subprocess
@@ -8,10 +9,11 @@ import threading
 from types import SimpleNamespace
 
 import pytest
+from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.messages import AIMessage
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.graph import START, MessagesState, StateGraph
-from langgraph.types import Overwrite, interrupt
+from langgraph.types import Command, Overwrite, interrupt
 from openai import AsyncOpenAI
 from pydantic import BaseModel
 
@@ -72,6 +74,10 @@ def results(prompt):
     return [message["content"] for message in prompt if message["role"] == "tool"]
 
 
+def calls(end):
+    return [part for part in end["messages"][1]["parts"] if "toolCallId" in part]
+
+
 def test_text_and_images_reach_the_model(chat, provider):
     assert chat.ask("first", IMAGE)["how"] == "done"
     chat.ask("second")
@@ -82,9 +88,8 @@ def test_text_and_images_reach_the_model(chat, provider):
 
 def test_only_the_approved_call_of_two_runs(chat, provider):
     end = chat.decide(chat.ask("two mails"), True, False)
-    calls = [part for part in end["messages"][1]["parts"] if "toolCallId" in part]
     assert end["how"] == "done"
-    assert [(call["state"], call["input"]) for call in calls] == [
+    assert [(call["state"], call["input"]) for call in calls(end)] == [
         ("output-available", {"to": "ann"}),
         ("output-denied", {"to": "bob"}),
     ]
@@ -144,6 +149,34 @@ def test_arguments_that_are_no_json_fail_only_their_call(chat, provider):
     assert results(provider.prompts[-1]) == ["The arguments are not a JSON object."]
 
 
+def test_an_argument_that_only_python_reads_as_json_fails_only_its_call(chat, provider):
+    end = chat.ask("nan")
+    assert (end["how"], [call["state"] for call in calls(end)]) == ("done", ["output-error"])
+    assert "NaN" not in str(provider.prompts[-1])
+
+
+@pytest.mark.parametrize("quirk", ["one id", "no id"])
+def test_calls_without_ids_of_their_own_are_approved_separately(chat, provider, quirk):
+    assert chat.decide(chat.ask(quirk), False, True)["how"] == "done"
+    assert results(provider.prompts[-1]) == [DECLINED, "Sent to bob"]
+
+
+def test_halves_of_characters_are_joined_or_replaced(chat, provider):
+    end = chat.decide(chat.ask("halves"), True)
+    assert (end["how"], calls(end)[0]["input"]) == ("done", {"to": "ann \ufffd"})
+    expected = ["halves", "Reply to 1.\U0001f600\ufffd", "Sent to ann \ufffd"]
+    assert contents(provider.prompts[-1]) == expected
+    chat.ask("next")
+    assert contents(provider.prompts[-1])[:3] == expected
+
+
+def test_the_reason_of_a_denial_reaches_the_model_at_once_and_later(chat, provider):
+    assert chat.decide(chat.ask("mail"), False, reason="Write to Bob.")["how"] == "done"
+    assert results(provider.prompts[-1]) == [f"{DECLINED} Write to Bob."]
+    chat.ask("next")
+    assert results(provider.prompts[-1]) == [f"{DECLINED} Write to Bob."]
+
+
 @pytest.mark.parametrize("guide", ["openai", "langgraph"] if LONG else ["langgraph"], indirect=True)
 def test_the_page_of_the_example_approves_a_call(guide, chat, folder):
     if not shutil.which("chromium") or not (ROOT / "tests/chats/node_modules").exists():
@@ -193,7 +226,8 @@ class Receipt(BaseModel):
 
 
 @pytest.mark.parametrize(
-    ("result", "seen"), [(Receipt(to="ann"), '{"to": "ann"}'), ("half \ud83d", "half \ufffd")]
+    ("result", "seen"),
+    [(Receipt(to="ann"), '{"to": "ann"}'), ("half \ud83d", "half \ufffd"), ([math.nan], "[null]")],
 )
 def test_the_model_sees_the_result_of_a_tool_as_it_is_stored(provider, result, seen):
     async def send(to):
@@ -209,15 +243,16 @@ def test_a_tool_that_is_not_async_runs_in_a_thread(provider):
     assert results(provider.prompts[-1]) == ["false"]
 
 
-@pytest.mark.parametrize("quirk", ["one index", "no index", "one id", "no id"])
+@pytest.mark.parametrize("quirk", ["one index", "no index"])
 def test_both_calls_run_if_the_provider_does_not_number_them(provider, quirk):
     with_openai(provider, quirk, tools={"sendEmail": lambda to: to})
     assert results(provider.prompts[-1]) == ["ann", "bob"]
 
 
-def test_an_argument_that_only_python_reads_as_json_fails_only_its_call(provider):
-    with_openai(provider, "nan")
-    assert results(provider.prompts[-1]) == ["The arguments are not a JSON object."]
+def test_a_call_without_a_name_fails_only_itself(provider):
+    with_openai(provider, "nameless")
+    assert provider.prompts[-1][1]["tool_calls"][0]["function"]["name"] == "unknown"
+    assert results(provider.prompts[-1]) == ["The call names no tool."]
 
 
 def test_a_call_of_another_tool_waits_for_the_browser(provider):
@@ -247,6 +282,30 @@ def test_a_node_may_overwrite_the_messages():
         lambda state: {"messages": Overwrite([*state["messages"], AIMessage("A")])}
     )
     assert parts[1:] == [{"type": "text", "text": "A", "state": "done"}]
+
+
+@pytest.mark.parametrize("wrap", [dict, lambda update: Command(update=update)])
+def test_messages_that_a_node_makes_itself_are_repaired(wrap):
+    reply = AIMessage("", tool_calls=[{"id": "c", "name": "mean", "args": {"of": [math.inf]}}])
+    result = {"role": "tool", "tool_call_id": "c", "content": "half \ud83d"}
+    parts, _ = with_node(lambda _: wrap({"messages": [reply, result]}), InMemorySaver())
+    assert (parts[1]["input"], parts[1]["output"]) == ({"of": [None]}, "half \ufffd")
+
+
+def test_the_callbacks_of_the_graph_and_of_the_config_still_run():
+    class Recorder(BaseCallbackHandler):
+        def __init__(self):
+            self.names = []
+
+        def on_chain_start(self, *_, name, **__):
+            self.names.append(name)
+
+    bound = Recorder()
+    given = Recorder()
+    builder = StateGraph(MessagesState).add_node("node", lambda _: {"messages": [AIMessage("A")]})
+    graph = builder.add_edge(START, "node").compile().with_config(callbacks=[bound])
+    asyncio.run(fold(langgraph_answer(question("q"), graph, config={"callbacks": [given]})))
+    assert bound.names == given.names == ["LangGraph", "node"]
 
 
 def test_an_approval_inside_a_subgraph_fails_and_leaves_no_checkpoint():

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import math
 import pickle
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -38,6 +39,18 @@ def test_both_writers_store_the_same(answers):
         _, headers, stored = fetch(answers.url(name))
         assert stored == OPENING + b'data: {"delta":"Gr\\u00fc\\u00dfe"}\n\ndata: unfinished\n\n'
         assert headers["stream-closed"] == "true"
+
+
+def test_nan_and_halves_of_characters_do_not_fail_an_answer(answers):
+    name = new_tag()
+    with answers.sync_writer(name) as answer:
+        answer.send({"mean": [math.nan, -math.inf, 0.5], "text": "NaN"})
+        answer.write("data: \ud83d\ude00 \ud83d\n\n")
+        answer.save(["\ud83d\ude00 \ud83d"])
+    text = "\U0001f600 \ufffd"
+    events = f'data: {{"mean":[null,null,0.5],"text":"NaN"}}\n\ndata: {text}\n\n'
+    assert fetch(answers.url(name))[2] == OPENING + events.encode()
+    assert asyncio.run(answers.load(name)) == [text]
 
 
 def test_the_functions_use_the_environment(server, monkeypatch):

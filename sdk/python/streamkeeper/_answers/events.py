@@ -9,10 +9,10 @@ from __future__ import annotations
 import json
 import re
 from typing import Any, Literal
-from uuid import UUID
 
 from .._client.errors import AnswerError
 from .._client.options import Format as Format
+from .values import encode
 
 Ending = Literal["stopped", "replaced", "failed", "interrupted", "lost", "unavailable"]
 Reason = Literal["done", Ending]
@@ -125,20 +125,6 @@ def detect(blocks: list[bytes]) -> Format | None:
     if kind == "RUN_STARTED":
         return "ag-ui"
     return "openai" if kind.startswith("response.") or "choices" in data else "plain"
-
-
-def jsonable(value: Any) -> object:
-    """The JSON value of a Pydantic model or a UUID, for `json.dumps`."""
-    if isinstance(value, UUID):
-        return str(value)
-    if not hasattr(value, "model_dump"):
-        raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
-    return value.model_dump(mode="json", by_alias=True)
-
-
-def encode(data: object) -> bytes:
-    """Compact JSON."""
-    return json.dumps(data, separators=(",", ":"), allow_nan=False, default=jsonable).encode()
 
 
 def ending_of(block: bytes) -> Ending | None:

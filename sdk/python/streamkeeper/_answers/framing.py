@@ -17,13 +17,13 @@ from .events import (
     Splitter,
     check_size,
     detect,
-    encode,
     ending_of,
     event_id,
     is_event,
     last_event,
     plain_ending,
 )
+from .values import encode
 
 Kind = Literal["events", "lines", "text"]
 

@@ -7,17 +7,15 @@ stored once.
 from __future__ import annotations
 
 import json
-import re
 from typing import Any, Awaitable, Callable, Sequence
 
 from .._client.errors import AnswerError
 from .._client.stream import MISSING, START, Life, Page, Stream
-from .events import encode, jsonable
 from .names import history_of
+from .values import encode, jsonable, well_formed
 
 _JSON = {"content-type": "application/json"}
 _MAX_ROUNDS = 20
-_HALF_CHARACTER = re.compile(r"[\ud800-\udfff]")
 
 
 async def load(answer: Stream) -> list[Any]:
@@ -100,7 +98,7 @@ def as_stored(messages: Sequence[object]) -> list[Any]:
         raise AnswerError(
             "invalid_option", f"save takes messages that are JSON values: {error}"
         ) from error
-    return list(json.loads(_HALF_CHARACTER.sub("\ufffd", text)))
+    return list(json.loads(well_formed(text)))
 
 
 async def _read(history: Stream, patience: float) -> tuple[list[Any], Page | None]:

@@ -10,8 +10,9 @@ from typing import Any, AsyncIterator
 
 from .._client.errors import AnswerError
 from .._client.stream import START, Life, Page, Stream
-from .events import Ending, Reason, Splitter, encode, ending_of, event_id, last_event
+from .events import Ending, Reason, Splitter, ending_of, event_id, last_event
 from .framing import END_REQUEST, NOTE, Rendering, kind_of
+from .values import encode
 
 _REPLACEMENT_SECONDS = 0.5
 """Time in which a deleted answer's successor is expected."""

@@ -6,10 +6,11 @@ import asyncio
 from types import TracebackType
 from typing import Sequence
 
-from .events import CONTENT_TYPE, encode
+from .events import CONTENT_TYPE
 from .framing import kind_of
 from .interrupt import Interrupt
 from .keep import KeptAnswer, Question
+from .values import as_bytes, encode
 
 
 class Run:
@@ -81,11 +82,6 @@ async def finish(kept: KeptAnswer, error: BaseException | None) -> None:
         await kept.interrupt()
     if kept.error and error is None:
         raise kept.error
-
-
-def as_bytes(text: str | bytes) -> bytes:
-    """Text as UTF-8."""
-    return text.encode() if isinstance(text, str) else text
 
 
 def as_event(data: object, content_type: str) -> bytes:

@@ -6,6 +6,8 @@ import json
 import math
 from typing import Any, Dict
 
+from .._answers.values import as_bytes
+
 Members = Dict[str, Any]
 
 
@@ -25,11 +27,7 @@ def serialize(value: object) -> bytes:
     """JSON in UTF-8. Surrogate pairs that came in two events are joined, and single halves are
     replaced.
     """
-    text = _encode(value)
-    try:
-        return text.encode()
-    except UnicodeEncodeError:
-        return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace").encode()
+    return as_bytes(_encode(value))
 
 
 def member(value: object, name: str, default: object = None) -> Any:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import secrets
 from contextlib import asynccontextmanager
-from typing import Any, AsyncGenerator, AsyncIterator, Dict, Iterator, TypeVar
+from typing import Any, AsyncGenerator, AsyncIterator, Dict, Iterable, Iterator, TypeVar
 
 T = TypeVar("T")
 
@@ -43,12 +44,22 @@ class Steps:
             yield {"type": "start-step"}
 
 
-def tool_call(id: str, name: str, arguments: object) -> Chunk:
-    """A call of the model. If its arguments are no object, the call fails and the model sees it."""
-    call = {"toolCallId": id, "toolName": name, "input": arguments}
-    if isinstance(arguments, dict):
+def unique_ids(ids: Iterable[str | None]) -> list[str]:
+    """The ids for the calls of one step. The chat would merge calls with equal or missing ids."""
+    unique: list[str] = []
+    for id in ids:
+        unique.append(id if id and id not in unique else f"call_{secrets.token_hex(12)}")
+    return unique
+
+
+def tool_call(id: str, name: str | None, arguments: object) -> Chunk:
+    """A call of the model. A malformed call fails, and the model sees the error."""
+    # Providers refuse a prompt in which a call has no name.
+    call = {"toolCallId": id, "toolName": name or "unknown", "input": arguments}
+    if name and isinstance(arguments, dict):
         return {"type": "tool-input-available", **call}
-    return {"type": "tool-input-error", **call, "errorText": "The arguments are not a JSON object."}
+    error = "The arguments are not a JSON object." if name else "The call names no tool."
+    return {"type": "tool-input-error", **call, "errorText": error}
 
 
 def tool_output(id: str, output: object) -> Chunk:

@@ -17,7 +17,8 @@ from .._client.options import require
 from ..chats import Turn
 from . import _chunks as chunks
 from ._chunks import Chunk, Steps, aclosing
-from ._prompt import Part, calls_of, to_openai
+from ._prompt import Part, calls_of, denial_text, to_openai
+from ._repair import messages_of, repairing_callback
 
 _CHAT = "streamkeeper_chat"
 """The member of a checkpoint's metadata that names its chat."""
@@ -34,7 +35,8 @@ async def langgraph_answer(
     """Runs the graph until it ends, or until a tool waits for the user's approval.
 
     A tool asks with `interrupt({"toolCallId": id})`, which returns whether the user has approved.
-    Only that needs a checkpointer.
+    Only that needs a checkpointer. After a denial, the model sees the denial and the user's reason
+    instead of the tool's result.
 
     Args:
         turn: The argument of `answer`.
@@ -48,6 +50,9 @@ async def langgraph_answer(
     thread = decided[0]["approval"]["id"].partition(":")[0] if decided else secrets.token_hex(16)
     config = _configure(config or {}, thread, turn.name)
     converter = _Converter(decided)
+    # `with_config` adds callbacks. Those in the `config` of a call may replace the graph's own.
+    graph = graph.with_config(callbacks=config.pop("callbacks", None))
+    graph = graph.with_config(callbacks=[repairing_callback(converter.denials)])
     is_waiting = False
     try:
         yield {"type": "start"}
@@ -126,7 +131,9 @@ class _Converter:
     def __init__(self, decided: list[Part]) -> None:
         self.known: set[str] = set()
         """The ids of the messages in the chat. A node may return them again."""
-        self._denied = {call["toolCallId"] for call in decided if not call["approval"]["approved"]}
+        denied = [call for call in decided if not call["approval"]["approved"]]
+        self.denials = {call["toolCallId"]: denial_text(call) for call in denied}
+        """The text for the model of each declined call, until the call has ended."""
         self._decided = {call["toolCallId"] for call in decided}
         self._steps = Steps()
         self._open_calls: set[str] = set()
@@ -138,7 +145,8 @@ class _Converter:
                 yield from self._steps.text(data[0].text)
             return
         self._interrupts.update((each.id, each.value) for each in data.get("__interrupt__", ()))
-        for message in _messages_of(list(data.values())):
+        as_objects = importlib.import_module("langchain_core.messages").convert_to_messages
+        for message in as_objects(messages_of(list(data.values()))):
             if message.id in self.known:
                 continue
             if message.id:
@@ -184,23 +192,12 @@ class _Converter:
     def _tool_message(self, message: Any) -> Chunk:
         id = message.tool_call_id
         self._open_calls.discard(id)
-        if id in self._denied:
+        # Some providers use the id again in a later step.
+        if self.denials.pop(id, None):
             return chunks.tool_denial(id)
         if message.status == "error":
             return chunks.tool_error(id, message.text)
         return chunks.tool_output(id, message.content)
-
-
-def _messages_of(update: Any) -> Iterator[Any]:
-    """A node may return several updates, and its messages may be one value or a list."""
-    if isinstance(update, list):
-        for each in update:
-            yield from _messages_of(each)
-    elif isinstance(update, dict) and (messages := update.get("messages")):
-        convert = importlib.import_module("langchain_core.messages").convert_to_messages
-        # LangGraph's `Overwrite` wraps the new list.
-        messages = getattr(messages, "value", messages)
-        yield from convert(messages if isinstance(messages, list) else [messages])
 
 
 def _file(image: Part) -> Chunk:

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import functools
 import inspect
-import json
-import secrets
 from dataclasses import dataclass
 from typing import Any, AsyncGenerator, Awaitable, Callable, Collection, Mapping
 
 from .._answers.application import in_thread
-from .._answers.events import encode
+from .._answers.values import as_json
 from .._client.errors import AnswerError
 from .._client.options import require
 from .._client.tasks import logger
-from ..chats import AiSdk, Message, Turn
-from ..chats._json import parse, serialize
+from ..chats import AiSdk, Turn
+from ..chats._json import parse
 from . import _chunks as chunks
 from ._chunks import Chunk, Steps, aclosing
 from ._prompt import Part, calls_of, to_openai, tool_name
@@ -82,7 +80,7 @@ class _Answer:
                 return
             steps += 1
             known = len(self._calls())
-            prompt = to_openai([*self._history, *_as_stored(self.draft.messages())])
+            prompt = to_openai([*self._history, *as_json(self.draft.messages())])
             async with aclosing(_step(await self._call_model(prompt))) as output:
                 async for chunk in output:
                     yield chunk
@@ -117,11 +115,6 @@ class _Answer:
             return chunks.tool_error(id, _TOOL_FAILED)
 
 
-def _as_stored(messages: list[Message]) -> list[Message]:
-    """The messages as the log will contain them, without Pydantic models and half characters."""
-    return list(json.loads(serialize(json.loads(encode(messages)))))
-
-
 async def _run_tool(tool: Callable[..., object], arguments: Part) -> object:
     call = functools.partial(tool, **arguments)
     result = call() if inspect.iscoroutinefunction(tool) else await in_thread(call, pool="tools")
@@ -135,11 +128,13 @@ class _Call:
     name: str = ""
     arguments: str = ""
 
-    def as_chunk(self) -> Chunk:
+    def as_chunk(self, id: str) -> Chunk:
         try:
-            return chunks.tool_call(self.id, self.name, parse(self.arguments or "{}"))
-        except ValueError:
-            return chunks.tool_call(self.id, self.name, self.arguments)
+            # The tool receives the arguments that the chat stores and the user approves.
+            arguments = as_json(parse(self.arguments or "{}"))
+        except (ValueError, RecursionError):
+            arguments = self.arguments
+        return chunks.tool_call(id, self.name, arguments)
 
 
 async def _step(stream: Any) -> AsyncGenerator[Chunk, None]:
@@ -164,8 +159,8 @@ async def _step(stream: Any) -> AsyncGenerator[Chunk, None]:
                     _extend(_call_of(fragment, calls), fragment)
     if not is_complete:
         raise AnswerError("not_event_stream", "the model's response ended without a finish_reason")
-    _make_ids_unique(calls)
-    for chunk in steps.end([call.as_chunk() for call in calls]):
+    ids = chunks.unique_ids(call.id for call in calls)
+    for chunk in steps.end([call.as_chunk(id) for call, id in zip(calls, ids)]):
         yield chunk
 
 
@@ -178,15 +173,6 @@ def _call_of(fragment: Any, calls: list[_Call]) -> _Call:
         call = _Call(fragment.index)
         calls.append(call)
     return call
-
-
-def _make_ids_unique(calls: list[_Call]) -> None:
-    """The chat would merge the calls of a step whose ids are equal or missing."""
-    taken = {""}
-    for call in calls:
-        if call.id in taken:
-            call.id = f"call_{secrets.token_hex(12)}"
-        taken.add(call.id)
 
 
 def _extend(call: _Call, fragment: Any) -> None:

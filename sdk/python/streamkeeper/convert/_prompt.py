@@ -38,6 +38,12 @@ def tool_name(call: Part) -> str:
     return str(call["toolName"] if call["type"] == "dynamic-tool" else call["type"][len("tool-") :])
 
 
+def denial_text(call: Part) -> str:
+    """The result that the model sees for a declined call."""
+    reason = call.get("approval", {}).get("reason")
+    return f"{_DENIED} {reason}" if reason else _DENIED
+
+
 def _user_content(parts: list[Part]) -> object:
     content = [_user_part(part) for part in parts if part["type"] in ("text", "file")]
     if all(block["type"] == "text" for block in content):
@@ -92,7 +98,7 @@ def _request(call: Part) -> Part:
 
 def _result(call: Part) -> str:
     if call["state"] == "output-denied":
-        return f"{_DENIED} {call.get('approval', {}).get('reason', '')}".strip()
+        return denial_text(call)
     result = call.get("errorText" if call["state"] == "output-error" else "output")
     return result if isinstance(result, str) else _json(result)
 

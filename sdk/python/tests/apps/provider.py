@@ -1,7 +1,7 @@
 """A local provider of Chat Completions. Like OpenAI, it refuses a call that has no result.
 
-The last message selects the reply: `mail`, `two mails`, `broken`, `nan`, `loop`, `cut`, `slow`,
-a key of `QUIRKS`, or any other text.
+The last message selects the reply: `mail`, `two mails`, `broken`, `nan`, `halves`, `nameless`,
+`loop`, `cut`, `slow`, a key of `QUIRKS`, or any other text.
 """
 
 import asyncio
@@ -68,14 +68,19 @@ class Provider:
         mails = ['{"to":"ann"}', '{"to":"bob"}']
         calls = {"mail": mails[:1], "loop": mails[:1], "two mails": mails, "broken": ["to: ann"]}
         calls.update(dict.fromkeys(QUIRKS, mails), nan=['{"to":NaN}'])
+        calls.update(halves=['{"to":"ann \\ud83d"}'], nameless=mails[:1])
+        quirks = {**QUIRKS, "nameless": {"function": {"arguments": ""}}}
         self.open_responses += 1
         try:
             yield event({"role": "assistant", "content": "Reply "})
             yield event({"content": f"to {len(messages)}."})
+            if last == "halves":
+                for half in ("\ud83d", "\ude00", "\ud83d"):
+                    yield event({"content": half})
             if last == "slow":
                 await asyncio.Event().wait()
             for index, arguments in enumerate(calls.get(last, ())):
-                for text in call_events(index, arguments, QUIRKS.get(last, {})):
+                for text in call_events(index, arguments, quirks.get(last, {})):
                     yield text
             if last != "cut":
                 yield event({}, "tool_calls" if last in calls else "stop")

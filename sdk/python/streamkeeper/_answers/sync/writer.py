@@ -15,7 +15,8 @@ from ..events import CONTENT_TYPE
 from ..history import as_stored
 from ..hook import End, OnEnd
 from ..keep import KeptAnswer, Question
-from ..writer import as_bytes, as_event, finish
+from ..values import as_bytes
+from ..writer import as_event, finish
 from .loop import background, call
 
 

@@ -12,7 +12,7 @@ from ..._client.tasks import spawn
 from ..application import start_thread
 from ..reader import Reader
 from ..resume import reader_of
-from ..writer import as_bytes
+from ..values import as_bytes
 from .loop import background, call
 from .writer import Aborted, SyncRun
 

@@ -6,6 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import Callable
 
+from ..._answers.values import as_json
 from ..._client.errors import AnswerError
 from ..._client.stream import Life
 from .._json import Members, member
@@ -60,7 +61,7 @@ class Handlers:
                 raise AnswerError(
                     "invalid_option", f"admit must return {expected}, not {result!r:.50}"
                 )
-            return {**message, "id": asked.id, "role": "user"} if asked.message else None
+            return {**as_json(message), "id": asked.id, "role": "user"} if asked.message else None
 
         return admit
 

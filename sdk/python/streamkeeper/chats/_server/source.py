@@ -7,10 +7,10 @@ import inspect
 import re
 from typing import Any, AsyncIterable, Callable
 
-from ..._answers.events import Splitter, encode
+from ..._answers.events import Splitter
 from ..._answers.framing import is_cut, kind_of
 from ..._answers.recorder import Recorder
-from ..._answers.writer import as_bytes
+from ..._answers.values import as_bytes, encode
 from ..._client.errors import AnswerError
 from .._extensions import events_are_text
 from .._json import parse
