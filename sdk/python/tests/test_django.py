@@ -50,6 +50,13 @@ def test_a_view_of_the_guide_answers_and_its_tabs_hold_no_connection(django, rou
         tab.leave()
 
 
+def test_keep_and_resume_take_a_request_of_the_rest_framework(django, name):
+    url = f"{django.url}/kept-in-rest/{name}"
+    assert Tab(url, {}, django.login).end().data == ["1"]
+    assert Tab(url, None, django.login).end().data == ["1"]
+    until_held(django, 0)
+
+
 @pytest.mark.parametrize("ending", ["done", "failed", "stopped"])
 def test_a_run_closes_its_connection_at_every_ending(django, ending):
     chat = ChatClient(f"{django.url}/scripted")

@@ -8,7 +8,7 @@ import time
 
 import celery
 import django
-from asgiref.sync import sync_to_async
+from asgiref.sync import async_to_sync, sync_to_async
 from django.conf import settings
 from django.core.asgi import get_asgi_application
 from django.core.management import call_command
@@ -46,6 +46,7 @@ sys.path.insert(0, os.environ["GUIDE"])
 import api  # noqa: E402
 import views  # noqa: E402
 from django.contrib import auth  # noqa: E402
+from rest_framework.decorators import api_view  # noqa: E402
 
 opened = []
 connection_created.connect(lambda connection, **_: opened.append(connection), weak=False)
@@ -118,11 +119,24 @@ async def kept(request, id):
     return StreamingHttpResponse(model(), content_type="text/event-stream")
 
 
+@api_view(["GET", "POST"])
+def kept_in_rest(request, id):
+    if request.method == "GET":
+        return async_to_sync(streamkeeper.resume)(request, id)
+
+    async def model():
+        yield "data: 1\n\n"
+
+    async_to_sync(streamkeeper.keep)(request, id)
+    return StreamingHttpResponse(model(), content_type="text/event-stream")
+
+
 urlpatterns = [
     *views.urlpatterns,
     path("rest/<id>", api.chat),
     path("scripted/<id>", scripted),
     path("kept/<id>", kept),
+    path("kept-in-rest/<id>", kept_in_rest),
     *(path(view.__name__, view) for view in (login, state, unblock)),
 ]
 app = streamkeeper.ResumableMiddleware(get_asgi_application())
