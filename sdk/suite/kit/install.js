@@ -1,6 +1,6 @@
 // Installs tools into `target/sdk` when they are first needed.
 
-import { execFileSync } from "node:child_process"
+import { execFileSync, spawnSync } from "node:child_process"
 import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { ROOT } from "./programs.js"
@@ -14,6 +14,23 @@ export function run([program, ...args], cwd, env = {}) {
   execFileSync(program, args, { cwd, env: { ...process.env, ...env }, stdio: ["ignore", 2, 2] })
 }
 
+/** @param {string} program */
+export const isOnPath = (program) =>
+  `${process.env.PATH}`.split(":").some((folder) => existsSync(join(folder, program)))
+
+/**
+ * Calls `update`, unless the file `stamp` shows that it has succeeded for this version.
+ * @param {string} stamp
+ * @param {string} version
+ * @param {() => void} update
+ */
+export function oncePerVersion(stamp, version, update) {
+  if (existsSync(stamp) && readFileSync(stamp, "utf8") === version) return
+  rmSync(stamp, { force: true })
+  update()
+  writeFileSync(stamp, version)
+}
+
 /**
  * A folder that `fill` has prepared. It is made again when `version` changes.
  * @param {string} name
@@ -22,14 +39,43 @@ export function run([program, ...args], cwd, env = {}) {
  */
 function cached(name, version, fill) {
   const folder = join(ROOT, "target/sdk", name)
-  const stamp = join(folder, "installed")
-  if (existsSync(stamp) && readFileSync(stamp, "utf8") === version) return folder
-  rmSync(folder, { recursive: true, force: true })
-  mkdirSync(folder, { recursive: true })
-  fill(folder)
-  writeFileSync(stamp, version)
+  oncePerVersion(join(folder, "installed"), version, () => {
+    rmSync(folder, { recursive: true, force: true })
+    mkdirSync(folder, { recursive: true })
+    fill(folder)
+  })
   return folder
 }
+
+/**
+ * Installs a package of conda-forge, and returns the folder with its programs.
+ * @param {string} name
+ * @param {string} version
+ */
+function installConda(name, version) {
+  const folder = cached(`conda-${name}`, version, (folder) => {
+    if (!isOnPath("micromamba"))
+      throw new Error(`the suite needs ${name} ${version}, or micromamba to install it`)
+    const create = "micromamba create -qy -c conda-forge -p".split(" ")
+    run([...create, join(folder, "env"), `${name}=${version}`])
+  })
+  return join(folder, "env/bin")
+}
+
+/**
+ * The machine's own program, or else that of a package of conda-forge. pyenv puts programs on PATH
+ * that do not run.
+ * @param {string} program
+ * @param {string} name
+ * @param {string} version
+ */
+function findOrInstall(program, name, version) {
+  const runs = spawnSync(program, ["--version"]).status === 0
+  return runs ? program : join(installConda(name, version), program)
+}
+
+export const oldestPython = () => findOrInstall("python3.8", "python", "3.8")
+export const redisBinary = () => findOrInstall("redis-server", "redis-server", "8")
 
 const PIP = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
 const PYTHON_PACKAGE = join(ROOT, "sdk/python")
@@ -70,19 +116,7 @@ export function postgresFolder() {
   const debian = "/usr/lib/postgresql"
   const folders = existsSync(debian) ? readdirSync(debian).map((it) => join(debian, it, "bin")) : []
   const installed = folders.find((folder) => existsSync(join(folder, "initdb")))
-  if (installed) return installed
-  const install = (/** @type {string} */ folder) =>
-    run([
-      "micromamba",
-      "create",
-      "-qy",
-      "-p",
-      join(folder, "env"),
-      "-c",
-      "conda-forge",
-      "postgresql",
-    ])
-  return join(cached("postgresql", "any", install), "env/bin")
+  return installed ?? installConda("postgresql", "17")
 }
 
 export function natsBinary() {

@@ -3,7 +3,7 @@
 import { execFileSync } from "node:child_process"
 import { writeFileSync } from "node:fs"
 import { join, resolve } from "node:path"
-import { natsBinary } from "./install.js"
+import { natsBinary, redisBinary } from "./install.js"
 import { Program, ROOT, eventually, freePort, newFolder } from "./programs.js"
 
 export const BINARY = resolve(
@@ -38,7 +38,9 @@ export async function startServer(flags = [], core) {
  */
 export async function startCluster(replicas, core) {
   const ports = () => Promise.all(Array.from({ length: replicas }, freePort))
-  const [clients, monitors, routes] = [await ports(), await ports(), await ports()]
+  const clients = await ports()
+  const monitors = await ports()
+  const routes = await ports()
   const urls = (/** @type {number[]} */ ports) =>
     ports.map((port) => `nats://127.0.0.1:${port}`).join(",")
   const starting = clients.map((port, n) => {
@@ -98,7 +100,7 @@ export async function startRedis(core) {
     "--appendfsync",
     "always",
   ]
-  return new Program(["redis-server", ...flags], { port, core, cwd: newFolder() }).start()
+  return new Program([redisBinary(), ...flags], { port, core, cwd: newFolder() }).start()
 }
 
 /**
@@ -106,7 +108,8 @@ export async function startRedis(core) {
  */
 export function newCertificate() {
   const folder = newFolder()
-  const [cert, key] = [join(folder, "cert.pem"), join(folder, "key.pem")]
+  const cert = join(folder, "cert.pem")
+  const key = join(folder, "key.pem")
   const request =
     "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
   execFileSync("openssl", [...request.split(" "), "-out", cert, "-keyout", key], { stdio: "pipe" })

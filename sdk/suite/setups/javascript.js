@@ -1,9 +1,10 @@
 // The JavaScript set-ups. All but Hono are projects of their own, with the package as `npm pack`
 // makes it.
 
-import { cpSync, readdirSync, rmSync } from "node:fs"
+import { createHash } from "node:crypto"
+import { cpSync, readFileSync, readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
-import { installNpm, run } from "../kit/install.js"
+import { installNpm, oncePerVersion, run } from "../kit/install.js"
 import { ROOT, newFolder } from "../kit/programs.js"
 
 const APPS = join(ROOT, "sdk/suite/apps/js")
@@ -17,6 +18,15 @@ function pack() {
   return join(folder, readdirSync(folder)[0])
 }
 
+/** A hash of the package and the applications. */
+function sourceVersion() {
+  const entries = readdirSync(APPS, { recursive: true, withFileTypes: true })
+  const apps = entries.filter((it) => it.isFile()).map((it) => join(it.parentPath, it.name))
+  const hash = createHash("sha256")
+  for (const file of [tarball, ...apps.sort()]) hash.update(readFileSync(file))
+  return hash.digest("hex")
+}
+
 /**
  * @param {string} name
  * @param {string[]} packages
@@ -27,14 +37,14 @@ function pack() {
 const project = (name, packages, start, build) => ({
   prepare() {
     const cwd = installNpm(name, packages)
-    rmSync(join(cwd, "node_modules/streamkeeper"), { recursive: true, force: true })
-    run(
-      ["tar", "-xzf", (tarball ||= pack()), "--transform=s,^package,node_modules/streamkeeper,"],
-      cwd,
-    )
-    cpSync(APPS, cwd, { recursive: true })
     const withTools = { ...env, PATH: `${join(cwd, "node_modules/.bin")}:${process.env.PATH}` }
-    if (build) run(build.split(" "), cwd, withTools)
+    tarball ||= pack()
+    oncePerVersion(join(cwd, "built"), `${sourceVersion()} ${build}`, () => {
+      rmSync(join(cwd, "node_modules/streamkeeper"), { recursive: true, force: true })
+      run(["tar", "-xzf", tarball, "--transform=s,^package,node_modules/streamkeeper,"], cwd)
+      cpSync(APPS, cwd, { recursive: true })
+      if (build) run(build.split(" "), cwd, withTools)
+    })
     return { program: "env", args: start, cwd, env: withTools }
   },
 })

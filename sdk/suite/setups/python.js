@@ -1,7 +1,7 @@
 // The Python set-ups.
 
 import { join } from "node:path"
-import { PYTHON_ENV, installPython } from "../kit/install.js"
+import { PYTHON_ENV, installPython, oldestPython, redisBinary } from "../kit/install.js"
 import { ROOT } from "../kit/programs.js"
 
 /** @import { Limits, Setup } from "./setup.js" */
@@ -20,7 +20,7 @@ const OLDEST = ["httpx==0.27.0", "fastapi==0.110.0", "uvicorn==0.29.0", "django=
 
 const light = () => process.env.STREAMKEEPER_PYTHON ?? installPython("light", LIGHT)
 const full = () => installPython("full", [...LIGHT, ...SERVERS, ...FRAMEWORKS])
-const oldest = () => installPython("oldest-python", OLDEST, "python3.8")
+const oldest = () => installPython("oldest-python", OLDEST, oldestPython())
 
 /**
  * @param {() => string} python
@@ -42,7 +42,7 @@ const celery = (pool) => ({
     program: "./celery.sh",
     args: pool,
     cwd,
-    env: { ...PYTHON_ENV, PYTHON: full() },
+    env: { ...PYTHON_ENV, PYTHON: full(), REDIS: redisBinary() },
   }),
   limits: { stopsAtNextToken: true, hasFewThreads: true, hasNoDeadline: true },
 })

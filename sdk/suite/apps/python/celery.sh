@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A broker, a web worker and a Celery worker as one program: celery.sh POOL. SIGTERM goes to Celery.
 export REDIS_SOCKET=$TMPDIR/redis
-redis-server --port 0 --unixsocket "$REDIS_SOCKET" --dir "$TMPDIR" --save '' --loglevel warning &
+"$REDIS" --port 0 --unixsocket "$REDIS_SOCKET" --dir "$TMPDIR" --save '' --loglevel warning &
 broker=$!
 "$PYTHON" -m gunicorn celery_app:app --threads 100 --bind "127.0.0.1:$PORT" --no-control-socket &
 web=$!
