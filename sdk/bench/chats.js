@@ -29,7 +29,10 @@ async function seed({ url, worker }, turns) {
     parts: [{ type: "text", text: "word ".repeat(words) }],
   })
   const records = Array.from({ length: turns }, (_, n) => {
-    const [run, reply, place, tab] = [`run${n}`, `a${n}`, 2 * n + 1, "old"]
+    const run = `run${n}`
+    const reply = `a${n}`
+    const place = 2 * n + 1
+    const tab = "old"
     return [
       {
         from: 2 * n,

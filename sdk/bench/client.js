@@ -63,7 +63,8 @@ export async function read({ worker, load, store, login }, { name, tokens }, onT
     agent: false,
   })
   return new Promise((resolve, reject) => {
-    let [unread, expected] = ["", 0]
+    let unread = ""
+    let expected = 0
     if (store === "chats") ask(url).catch(reject)
     response.on("close", () => resolve(expected === tokens))
     response.setEncoding("utf8").on("data", (text) => {

@@ -52,7 +52,8 @@ function toRedis(url) {
   const socket = connect({ host: "127.0.0.1", port: Number(new URL(url).port), noDelay: true })
   const replies = createInterface(socket)
   const bulk = (/** @type {string} */ ascii) => `$${ascii.length}\r\n${ascii}\r\n`
-  const [command, field] = [`*5\r\n${bulk("XADD")}`, bulk("*") + bulk("event")]
+  const command = `*5\r\n${bulk("XADD")}`
+  const field = bulk("*") + bulk("event")
   return {
     append: (entries) =>
       new Promise((resolve, reject) => {
@@ -106,7 +107,8 @@ export async function feed(url, answers, onStored) {
     const connection = url.startsWith("redis") ? toRedis(url) : toStreamkeeper(url)
     const next = share.map(() => 0)
     while (share.some(({ tokens }, at) => next[at] < tokens)) {
-      const [pause, time] = [sleep(INTERVAL_MS), now()]
+      const pause = sleep(INTERVAL_MS)
+      const time = now()
       /** @type {Entry[]} */
       const waiting = []
       share.forEach(({ name, start, tokens }, at) => {

@@ -91,7 +91,10 @@ function table(results) {
  * @param {Result[]} results
  */
 export function chart(results) {
-  const [LEFT, BAR, TOP, ROW] = [230, 400, 84, 50]
+  const LEFT = 230
+  const BAR = 400
+  const TOP = 84
+  const ROW = 50
   const COLORS = ["#2563eb", "#9aa5b1"]
   const rows = results
     .filter(({ scenario }) => scenario === "answers" || scenario === "server")

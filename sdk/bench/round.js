@@ -44,7 +44,10 @@ export async function round(deployment, { seconds, ramp }) {
     return { name, start, tokens: Math.ceil(((end - start) / 1e6) * RATE) + 3 }
   })
 
-  const [delays, firsts] = /** @type {number[][]} */ ([[], []])
+  /** @type {number[]} */
+  const delays = []
+  /** @type {number[]} */
+  const firsts = []
   const arrived = (/** @type {number} */ due) => delays.push((now() - due) / 1000)
   const feeding = isFed && feed(url, answers, worker ? undefined : arrived)
   const clients = (worker ? answers : []).map(async (answer) => {
@@ -58,10 +61,14 @@ export async function round(deployment, { seconds, ramp }) {
 
   await sleep(startMs)
   const workers = worker ? [worker] : []
-  const [workerClock, storeClock, from] = [startClock(workers), startClock(stores), now()]
+  const workerClock = startClock(workers)
+  const storeClock = startClock(stores)
+  const from = now()
   delays.length = 0
   await sleep(seconds * 1000)
-  const [workerTime, storeTime, elapsed] = [workerClock(), storeClock(), now() - from]
+  const workerTime = workerClock()
+  const storeTime = storeClock()
+  const elapsed = now() - from
   const figures = {
     tokensPerSecond: (delays.length * 1e6) / elapsed,
     busyPercent: (100 * (worker ? workerTime : storeTime)) / elapsed,

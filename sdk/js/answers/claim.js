@@ -43,7 +43,9 @@ const MIN_MARKER_TTL = 2
 /** @type {Partial<Record<import("./decide.js").Final, Outcome["ending"]>>} */
 const ENDINGS = { endStopped: "stopped", endReplaced: "replaced" }
 
-/** Call `ask`. If `isMarked` is then true, call `take` for a response, and `release` in any case. */
+/**
+ * Call `ask`. If `isMarked` is then true, call `take` for a response, and `release` in any case.
+ */
 class Claim {
   #stream
   #patient

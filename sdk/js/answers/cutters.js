@@ -1,5 +1,6 @@
 // @ts-check
-// Cuts the body of an application into the blocks that are stored. A reader never gets half an event or half a line.
+// Cuts the body of an application into the blocks that are stored. A reader never gets half an
+// event or half a line.
 "use strict"
 
 const { AnswerError } = require("../client/error.js")

@@ -1,5 +1,6 @@
 // @ts-check
-// The last events of an answer that does not finish, in the format that the application's client understands.
+// The last events of an answer that does not finish, in the format that the application's client
+// understands.
 "use strict"
 
 const { dataOf } = require("./events.js")

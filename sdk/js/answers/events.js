@@ -1,5 +1,6 @@
 // @ts-check
-// The syntax of server-sent events. A block is the lines between two empty lines, each with its line feed.
+// The syntax of server-sent events. A block is the lines between two empty lines, each with its
+// line feed.
 "use strict"
 
 const { parseObject } = require("../client/text.js")

@@ -1,5 +1,6 @@
 // @ts-check
-// The messages of a chat, in the JSON stream NAME/history. A record keeps the first `from` messages and replaces the others.
+// The messages of a chat, in the JSON stream NAME/history. A record keeps the first `from` messages
+// and replaces the others.
 "use strict"
 
 const { AnswerError } = require("../client/error.js")

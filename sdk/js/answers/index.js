@@ -1,5 +1,6 @@
 // @ts-check
-// Answers of language models that survive reloads and crashes. It uses only web APIs, so it runs wherever `fetch` does.
+// Answers of language models that survive reloads and crashes. It uses only web APIs, so it runs
+// wherever `fetch` does.
 "use strict"
 
 const { AnswerError } = require("../client/error.js")

@@ -1,5 +1,5 @@
 // @ts-check
-// Checks options and names, and has the defaults.
+// Checks the options, and defines their defaults.
 "use strict"
 
 const { AnswerError, guarded, guardedOnError } = require("../client/error.js")

@@ -1,6 +1,6 @@
 // @ts-check
-// The writing half of one answer. However it ends, the steps are the same: abort the model, store what there is, run the
-// hook, close the stream.
+// The writing half of one answer. However it ends, the steps are the same: abort the model, store
+// what there is, run the hook, close the stream.
 "use strict"
 
 const { AnswerError, isAbort } = require("../client/error.js")
@@ -163,7 +163,8 @@ class Recording {
   record({ body }, exactType) {
     try {
       if (!body) throw new AnswerError("not_event_stream", "the response has no body")
-      const [reader, cutter] = [body.getReader(), new Cutter(exactType)]
+      const reader = body.getReader()
+      const cutter = new Cutter(exactType)
       this.#source = { reader, cutter, copied: this.#copy(reader, cutter, Boolean(exactType)) }
       if (this.#state === "ending") return this.#closeSource().then(() => this.ended)
     } catch (error) {
@@ -234,17 +235,15 @@ class Recording {
    * @param {boolean} isExact
    */
   async #copy(reader, cutter, isExact) {
-    const [writer, { map }] = [this.#writer, this.#options]
+    const writer = this.#writer
+    const { map } = this.#options
     const emit = (/** @type {string} */ block) => {
       this.#format ??= detect([isExact ? parsed(block) : block])
       writer?.add(map ? map(block) : block)
     }
     try {
-      for (
-        let piece = await reader.read(), pausedAt = 0;
-        !piece.done;
-        piece = await reader.read()
-      ) {
+      let pausedAt = 0
+      for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
         const isBehind = writer?.isBehind
         if (this.#state === "running") cutter.push(piece.value, emit)
         if (writer?.isFull) await writer.ready()

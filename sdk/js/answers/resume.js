@@ -1,5 +1,6 @@
 // @ts-check
-// Serves a stored answer as a response. The first client is served in the same way as all later ones.
+// Serves a stored answer as a response. The first client is served in the same way as all later
+// ones.
 "use strict"
 
 const { AnswerError, hasStatus } = require("../client/error.js")

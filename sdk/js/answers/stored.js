@@ -30,14 +30,21 @@ const CONTENT_TYPE = "text/event-stream"
 /** Time between the deletion of an answer and the creation of the one that replaces it. */
 const REPLACEMENT_MS = 500
 
-/** Time for a writer to notice that it should end, and to close its stream, besides the time of its hook. */
+/**
+ * Time for a writer to notice that it should end, and to close its stream, besides the time of its
+ * hook.
+ */
 const HANDOVER_MS = 2000
 
-/** The body of an append. @param {string[]} blocks */
+/**
+ * The body of an append.
+ * @param {string[]} blocks
+ */
 const join = (blocks) => `${blocks.join("\n")}\n`
 
 /**
- * Reads the first page of an answer, if it exists. The offset of a life's start finds only that life.
+ * Reads the first page of an answer, if it exists. The offset of a life's start finds only that
+ * life.
  *
  * @param {Stream} stream
  * @param {{ format?: Format }} settings
@@ -56,7 +63,10 @@ async function open(stream, { format }, offset = "-1") {
   }
 }
 
-/** The facts in the blocks up to the first data. @param {string} text */
+/**
+ * The facts in the blocks up to the first data.
+ * @param {string} text
+ */
 function describeStart(text) {
   const end = text.indexOf("\n\n", text.search(/^data: ?[^ "]/m) >>> 0)
   const blocks = new Splitter().push(end < 0 ? text : text.slice(0, end + 2))
@@ -68,11 +78,17 @@ function describeStart(text) {
   }
 }
 
-/** Whether a read has found no stream. Any other 404 comes from a wrong URL. @param {unknown} error */
+/**
+ * Whether a read has found no stream. Any other 404 comes from a wrong URL.
+ * @param {unknown} error
+ */
 const isMissing = (error) =>
   hasStatus(error, 404) ? Object(error).problem === "stream_not_found" : hasStatus(error, ...GONE)
 
-/** A name that is used by mistake must not close or delete other data. @param {Life} life */
+/**
+ * A name that is used by mistake must not close or delete other data.
+ * @param {Life} life
+ */
 function expectAnswer({ stream, contentType }) {
   if (isEventStream(contentType)) return
   throw new AnswerError(
@@ -81,7 +97,10 @@ function expectAnswer({ stream, contentType }) {
   )
 }
 
-/** The ending that is stored or asked for, `done` for a plain close, and nothing while it runs. @param {Stored} stored */
+/**
+ * The ending that is stored or asked for, `done` for a plain close, and nothing while it runs.
+ * @param {Stored} stored
+ */
 async function outcomeOf({ life, page }) {
   const splitter = new Splitter()
   let asked
@@ -96,7 +115,11 @@ async function outcomeOf({ life, page }) {
   return asked
 }
 
-/** The reason why the offsets of a life no longer work. Never rejects. @param {Life} life @returns {Promise<Ending>} */
+/**
+ * The reason why the offsets of a life no longer work. Never rejects.
+ * @param {Life} life
+ * @returns {Promise<Ending>}
+ */
 async function whyGone({ stream, id }) {
   const look = () => find({ ...stream, retryMs: 0 }).catch(() => undefined)
   const current = (await look()) ?? (await sleep(REPLACEMENT_MS).then(look))
@@ -106,7 +129,8 @@ async function whyGone({ stream, id }) {
 }
 
 /**
- * Closes an answer with its last event. Does nothing if it has ended, or if it no longer ends at `tail`.
+ * Closes an answer with its last event. Does nothing if it has ended, or if it no longer ends at
+ * `tail`.
  *
  * @param {Life} life
  * @param {Ending | "done"} ending
@@ -124,7 +148,11 @@ async function end(life, ending, format, tail) {
   Feed.of(life)?.alert()
 }
 
-/** Ends a running answer. A writer with a hook gets the time to run it first. @param {Stored} stored @param {Ending} ending */
+/**
+ * Ends a running answer. A writer with a hook gets the time to run it first.
+ * @param {Stored} stored
+ * @param {Ending} ending
+ */
 async function halt({ life, page, format, note }, ending) {
   if (page.isClosed) return
   if (note?.hook && note.writer) {

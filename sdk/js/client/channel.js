@@ -1,5 +1,6 @@
 // @ts-check
-// Sends the appends of all writers that have the same server and the same credentials in shared requests.
+// Sends the appends of all writers that have the same server and the same credentials in shared
+// requests.
 "use strict"
 
 const { AnswerError } = require("./error.js")

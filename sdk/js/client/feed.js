@@ -1,5 +1,6 @@
 // @ts-check
-// Gives the acknowledged appends of a writer to the readers in its process, so that they need not read them back.
+// Gives the acknowledged appends of a writer to the readers in its process, so that they need not
+// read them back.
 "use strict"
 
 const { byteLength } = require("./text.js")

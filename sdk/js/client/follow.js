@@ -1,6 +1,7 @@
 // @ts-check
-// Follows a stream by the cheapest way: the feed of a writer in this process, one connection of server-sent events, or
-// long-polls. The first two only carry data. Whenever they end, a long-poll finds out why.
+// Follows a stream by the cheapest way: the feed of a writer in this process, one connection of
+// server-sent events, or long-polls. The first two only carry data. Whenever they end, a long-poll
+// finds out why.
 "use strict"
 
 const { Feed } = require("./feed.js")
@@ -167,8 +168,10 @@ class Follower {
    */
   #connect() {
     const { url, headers } = this.#life.stream
-    let [isLocal, looks] = [false, FEED_LOOKS]
-    let [isConnected, hasEvent] = [true, false]
+    let isLocal = false
+    let looks = FEED_LOOKS
+    let isConnected = true
+    let hasEvent = false
     const end = () => isConnected && this.detach()
     const events = new Events((text, offset, isClosed) => {
       if (!isConnected) return

@@ -1,5 +1,6 @@
 // @ts-check
-// Creates and replaces streams. A name is used again, so each write names the life of the stream that it is meant for.
+// Creates and replaces streams. A name is used again, so each write names the life of the stream
+// that it is meant for.
 "use strict"
 
 const { AnswerError } = require("./error.js")

@@ -1,6 +1,6 @@
 // @ts-check
-// One HTTP exchange. On Node.js it calls the dispatcher behind `fetch`, which has the application's proxy and CA, and costs a
-// fraction of `fetch` itself. Redirects are never followed here.
+// One HTTP exchange. On Node.js it calls the dispatcher behind `fetch`, which has the application's
+// proxy and CA, and costs a fraction of `fetch` itself. Redirects are never followed here.
 "use strict"
 
 /** @typedef {Pick<Headers, "get" | "has">} ReplyHeaders Names are in lower case. */

@@ -331,7 +331,8 @@ class Writer {
 
   /** Looks at the stream. If it has changed, the result of a heartbeat shows how. */
   #look() {
-    const [life, number] = [this.#life, this.#number]
+    const life = this.#life
+    const number = this.#number
     this.#lookedAt = Infinity
     this.#channel.send({
       life,

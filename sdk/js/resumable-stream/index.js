@@ -1,5 +1,6 @@
 // @ts-check
-// The functions of the npm package `resumable-stream`, with a Durable Streams server in place of Redis.
+// The functions of the npm package `resumable-stream`, with a Durable Streams server in place of
+// Redis.
 "use strict"
 
 const { guardedOnError } = require("../client/error.js")

@@ -1,8 +1,8 @@
 // @ts-check
 // Stores a stream of text piece by piece while it is read.
 //
-// Each piece is a JSON string in a JSON stream, so readers get the pieces as they were written. An empty string is a sign of
-// life, and an object is the error with which the source has ended.
+// Each piece is a JSON string in a JSON stream, so readers get the pieces as they were written. An
+// empty string is a sign of life, and an object is the error with which the source has ended.
 "use strict"
 
 const { track } = require("../client/running.js")

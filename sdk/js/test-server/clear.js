@@ -1,5 +1,6 @@
 // @ts-check
-// Deletes all streams of the server whose URL is the argument. A program of its own, so that its caller can wait for it.
+// Deletes all streams of the server whose URL is the argument. A program of its own, so that its
+// caller can wait for it.
 "use strict"
 
 /** Number of streams that are deleted at the same time. */

@@ -41,7 +41,8 @@ export const PROXIES = {
  * @param {string} target the URL of an application
  */
 export async function startProxy(name, target) {
-  const [port, cwd] = [await freePort(), newFolder()]
+  const port = await freePort()
+  const cwd = newFolder()
   const { flags, file, text } = PROXIES[name](`127.0.0.1:${port}`, target)
   writeFileSync(join(cwd, file), text)
   const env = { HOME: cwd, XDG_CONFIG_HOME: cwd, XDG_DATA_HOME: cwd }
@@ -57,7 +58,8 @@ export async function startProxy(name, target) {
  * @param {Program[]} nodes
  */
 export async function startBalancer(nodes) {
-  const [port, cwd] = [await freePort(), newFolder()]
+  const port = await freePort()
+  const cwd = newFolder()
   const text = `daemon off; master_process off; pid pid; error_log stderr crit;
     events { worker_connections 8192; multi_accept on; }
     http {

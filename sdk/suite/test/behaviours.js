@@ -87,7 +87,8 @@ export const CONCURRENT = {
   },
 
   async "plain text is kept, and a cut one does not look complete"({ begin, second }) {
-    const [whole, cut] = [await begin({ type: "text/plain" }), await begin({ type: "text/plain" })]
+    const whole = await begin({ type: "text/plain" })
+    const cut = await begin({ type: "text/plain" })
     whole.model.finish()
     await whole.allShow("done")
     for (const { lastId, rest, response } of [whole.own, whole.other]) {
@@ -120,10 +121,8 @@ export const CONCURRENT = {
     const checks = Object.keys(PROXIES).map(async (name) => {
       const proxy = await startProxy(name, first.url)
       programs.push(proxy)
-      const [whole, stopped] = [
-        await begin({ at: second, also: proxy }),
-        await begin({ at: proxy }),
-      ]
+      const whole = await begin({ at: second, also: proxy })
+      const stopped = await begin({ at: proxy })
       await sleep(IS_LONG ? 90_000 : 1500)
       await stopped.chat.stop(proxy)
       await aborts(stopped.model)
@@ -157,10 +156,8 @@ export const CONCURRENT = {
         method: "HEAD",
         headers: { Authorization: `Bearer ${key.secret}` },
       })
-    const [usual, brief] = [
-      await begin(),
-      await begin({ at: await addWorker({ ttl: 8, heartbeat: 1 }) }),
-    ]
+    const usual = await begin()
+    const brief = await begin({ at: await addWorker({ ttl: 8, heartbeat: 1 }) })
     for (const { model } of [usual, brief]) model.finish()
     await brief.allShow("done")
     assert.equal((await head(usual.chat)).headers.get("Stream-TTL"), "86400")
@@ -257,8 +254,9 @@ export const EXCLUSIVE = {
   async "silent answers and their readers do not block new ones"({ begin, limits }) {
     const answers = []
     const count = IS_LONG && !limits.hasFewThreads ? 300 : 5
+    const length = Math.min(count, 25)
     while (answers.length < count)
-      answers.push(...(await Promise.all(Array.from({ length: 5 }, () => begin()))))
+      answers.push(...(await Promise.all(Array.from({ length }, () => begin()))))
     for (const { model } of answers) model.finish()
     for (const { model, own, other } of answers)
       for (const tab of [own, other]) await tab.shows(model, "done")

@@ -21,7 +21,7 @@ const PACKAGES = [
 ]
 const TABS = 50
 const MAX_REQUESTS = 20
-/** gunicorn kills a silent worker after this time. The answers get longer. */
+/** gunicorn kills a silent worker after this time. The shutdown of an answer takes longer. */
 const WORKER_SECONDS = 15
 const headers = { Token: "secret", "Content-Type": "application/json" }
 

@@ -33,8 +33,10 @@ function defineTests(setup) {
   const random = newRandom(setup)
   /** @type {() => Fault | undefined} */
   let choose = () => undefined
-  /** @type {Program[]} */
-  let [writer, reader] = []
+  /** @type {Program} */
+  let writer
+  /** @type {Program} */
+  let reader
 
   before(async () => {
     const proxy = await startFaultyProxy((await startServer()).url, () => choose())

@@ -68,7 +68,9 @@ class Campaign {
    * @param {Program} writer
    */
   async answer(writer) {
-    const [chat, model, pid] = [this.idle.pop() ?? new Chat(), new Model(), writer.pid]
+    const chat = this.idle.pop() ?? new Chat()
+    const model = new Model()
+    const pid = writer.pid
     const own = chat.ask(writer, model, { saveEnd: this.random.below(4) === 0 })
     await eventually("the model is called", () => model.calls || own.ending)
     if (model.calls) await model.say(1)

@@ -161,7 +161,8 @@ class Answers:
             or was interrupted.
             join: Whether it joins any answer that is running.
         """
-        stream, scope = self._stream(name, on_end, exact), scope_of(request)
+        stream = self._stream(name, on_end, exact)
+        scope = scope_of(request)
         return Run(
             await exchange_of(scope).keep(Question(stream, name, key, join, position(scope)[0]))
         )

@@ -156,7 +156,8 @@ def last_event(ending: Ending, format: Format | None) -> bytes:
         data = {"type": "error", "error": {"type": "api_error", "code": ending, "message": message}}
     elif format == "ag-ui":
         # Its client refuses RUN_FINISHED while a message is open.
-        name, data = None, {"type": "RUN_ERROR", "message": message, "code": ending}
+        name = None
+        data = {"type": "RUN_ERROR", "message": message, "code": ending}
     else:
         data = plain_ending(ending)
         name = None if is_ai_sdk else str(data["type"])

@@ -155,11 +155,9 @@ class Rendering:
 
     def expect(self, content_type: str) -> None:
         """Prepares for an exact answer of this type."""
-        self.content_type, self.kind, self._is_exact = (
-            content_type,
-            kind_of(content_type) or "text",
-            True,
-        )
+        self.content_type = content_type
+        self.kind = kind_of(content_type) or "text"
+        self._is_exact = True
         self.may_be_text = self.kind != "events"
 
     def feed(self, data: bytes) -> list[bytes]:

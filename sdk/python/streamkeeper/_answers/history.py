@@ -72,7 +72,8 @@ def apply(messages: list[Any], page: bytes) -> bool:
         for record in json.loads(page):
             # An erased record may be null.
             if record is not None:
-                start, added = record["from"], record["messages"]
+                start = record["from"]
+                added = record["messages"]
                 if (
                     type(start) not in (int, float)
                     or start < 0

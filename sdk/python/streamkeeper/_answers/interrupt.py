@@ -32,7 +32,8 @@ class Interrupt:
     def __exit__(
         self, kind: type[BaseException] | None, error: object, trace: TracebackType | None
     ) -> bool:
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         if not task or not self._has_fired:
             return False
         if sys.version_info >= (3, 11) and task.uncancel() > self._cancelling:

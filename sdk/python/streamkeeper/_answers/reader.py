@@ -111,7 +111,8 @@ class Reader:
             page = await self._life.stream.read(self._page.offset, self._options.start_timeout)
             if page is None:
                 return False
-            self._page, self._pieces = page, self.rendering.feed(page.data)
+            self._pieces = self.rendering.feed(page.data)
+            self._page = page
 
     async def run(self, deliver: Deliver) -> None:
         """Delivers the rest. Incomplete events end with a last event, other types with
@@ -130,7 +131,8 @@ class Reader:
         keeper = spawn(self._keep_alive(deliver), None)
         try:
             await send(b"".join(self._pieces))
-            self._pieces, self._page = [], self._page._replace(data=b"")
+            self._pieces = []
+            self._page = self._page._replace(data=b"")
             try:
                 ending = await self._follow(lambda data: send(b"".join(self.rendering.feed(data))))
             except AnswerError as error:

@@ -102,7 +102,8 @@ def _has_sequence_number(number: str | None) -> Callable[[bytes], bool]:
 
 async def _typed(stored: Stored) -> Stored | None:
     """Waits until the writer has its response, and so the content type is known."""
-    stream, page = stored.life.stream, stored.first
+    stream = stored.life.stream
+    page = stored.first
     while not page.closed and not Reader(stored.life, page).rendering.is_typed:
         more = await stream.read(
             page.offset, stream.options.start_timeout, wait=stream.options.dead_after
@@ -134,7 +135,8 @@ class _WaitingReader(Reader):
             await reader.run(deliver)
 
     async def _wait(self, deliver: Deliver) -> Reader | None:
-        opening, beat = spawn(self._open_next(), None), b"".join(self._pieces)
+        opening = spawn(self._open_next(), None)
+        beat = b"".join(self._pieces)
         try:
             while not opening.done():
                 if beat:

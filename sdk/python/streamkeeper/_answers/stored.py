@@ -59,7 +59,8 @@ class Stored:
         """Closes the answer with its last event. Returns whether it was still running."""
         if self.first.closed:
             return False
-        writer, hook = self.note.get("writer"), self.note.get("hook")
+        writer = self.note.get("writer")
+        hook = self.note.get("hook")
         if isinstance(writer, str) and isinstance(hook, (int, float)):
             # The later epoch ends the writer's appends. It runs its hook, and then closes the
             # stream itself.
@@ -99,7 +100,8 @@ class Stored:
                 yield page
 
     async def _ends_within(self, seconds: float) -> bool:
-        stream, deadline = self.life.stream, time.monotonic() + seconds
+        stream = self.life.stream
+        deadline = time.monotonic() + seconds
         page: Page | None = self.first
         while page and not page.closed and (left := deadline - time.monotonic()) > 0:
             page = await stream.read(
@@ -117,7 +119,9 @@ async def ending_after(life: Life, offset: str) -> Ending | None:
     """The ending that another client has given to an answer, or has asked for. `None` if it still
     runs.
     """
-    splitter, blocks, page = Splitter(), [], None
+    splitter = Splitter()
+    blocks = []
+    page = None
     async for page in life.stream.pages(offset):
         blocks += splitter.feed(page.data)
     for block in blocks:
@@ -147,7 +151,9 @@ async def why_gone(life: Life) -> Ending:
 
 async def text_of(life: Life) -> str:
     """All that the application has written to this answer."""
-    splitter, rendering, pieces = Splitter(), Rendering("plain", None, True, False), []
+    splitter = Splitter()
+    rendering = Rendering("plain", None, True, False)
+    pieces = []
     async for page in life.stream.pages(life.offset):
         for block in splitter.feed(page.data):
             shown = rendering.feed(block)

@@ -90,7 +90,8 @@ class Batcher:
 
     def _depart(self) -> None:
         members: list[Member] = []
-        entries, size = [], 0
+        entries = []
+        size = 0
         while self._waiting and len(members) < _MAX_ENTRIES and size < self._full_bytes:
             member = self._waiting.popleft()
             if entry := member.entry():
@@ -106,7 +107,8 @@ class Batcher:
         # With a credential for each user nothing is shared, so their number limits the rate of
         # requests.
         gap = min(max(_GAP_SECONDS, _GAP_PER_CREDENTIAL * len(_batchers)), _MAX_GAP_SECONDS)
-        self._timer, self._next_at = None, 0 if self._waiting else time.monotonic() + gap
+        self._timer = None
+        self._next_at = 0 if self._waiting else time.monotonic() + gap
         self._linger = _LINGER_SECONDS if len(members) > 1 and not self._waiting else 0
         self._schedule()
 

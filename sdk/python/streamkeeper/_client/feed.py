@@ -43,12 +43,14 @@ class Feed:
         """Sends readers to the server: after a repeated append, the tail may include another
         client's data.
         """
-        self.tail, self.is_live = tail or self.tail, self.is_live and tail is not None
+        self.tail = tail or self.tail
+        self.is_live = self.is_live and tail is not None
         self.change.notify()
 
     def end(self, has_failed: bool) -> None:
         """Reports that the writer adds nothing more."""
-        self.is_live, self.has_failed = False, has_failed
+        self.is_live = False
+        self.has_failed = has_failed
         self.change.notify()
 
 

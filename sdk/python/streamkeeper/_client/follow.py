@@ -58,7 +58,8 @@ class Follower:
                 is_lively = False
                 continue
             # This request has the rules for errors, and finds out why a connection has ended.
-            retries, began = self._stream.retries, time.monotonic()
+            retries = self._stream.retries
+            began = time.monotonic()
             wait = min(options.heartbeat, max(self._heard_at + max_silence - began, 0.1))
             if not await self._read(options.retry_timeout, wait):
                 return "gone"
@@ -103,9 +104,11 @@ class Follower:
 
     async def _listen(self, max_silence: float) -> None:
         """Follows by server-sent events, until the connection ends or is silent."""
-        options, before = self._stream.options, self.page
+        options = self._stream.options
+        before = self.page
         url = f"{self._stream.url}?{urlencode({'offset': before.offset, 'live': 'sse'})}"
-        connection, parser = Connection(options, url), _Parser()
+        connection = Connection(options, url)
+        parser = _Parser()
         greeting = asyncio.get_running_loop().call_later(
             _GREETING_SECONDS, connection.sockets.close
         )
@@ -156,7 +159,8 @@ class _Parser:
             return []
         pages = []
         for event in bytes(self._rest[:end]).split(b"\n\n"):
-            name, data = _EVENT_NAME.search(event), b"\n".join(_DATA_LINE.findall(event))
+            name = _EVENT_NAME.search(event)
+            data = b"\n".join(_DATA_LINE.findall(event))
             if name and name[1] == b"data":
                 self._data += data
             elif name and name[1] == b"control":

@@ -63,7 +63,8 @@ class Producer:
         self._queued_bytes = 0
         self._is_closing = False
         self._is_sending = False
-        self._body, self._closes = b"", False
+        self._body = b""
+        self._closes = False
         self._sent_at = time.monotonic()
         self._progress = Change()
         self._single: asyncio.Task[None] | None = None
@@ -97,7 +98,8 @@ class Producer:
             return False
         self._queue.append(message)
         self._queued_bytes += len(message)
-        self._first_event, self._is_awaited = 0, False
+        self._first_event = 0
+        self._is_awaited = False
         return True
 
     def progress(self) -> asyncio.Future[None]:
@@ -153,7 +155,8 @@ class Producer:
     def settle(self, result: Result) -> None:
         if self.state != "open":
             return
-        status, offset = result.get("status"), result.get("offset")
+        status = result.get("status")
+        offset = result.get("offset")
         if self._batcher:
             self._batcher.is_proven = status in (200, 204)
         if status in (200, 204) and isinstance(offset, str):
@@ -200,7 +203,8 @@ class Producer:
             size += len(queue[0])
             messages.append(queue.popleft())
         self._queued_bytes -= size
-        self._body, self._closes = b"".join(messages), self._is_closing and not queue
+        self._body = b"".join(messages)
+        self._closes = self._is_closing and not queue
         self._sent_at = time.monotonic()
 
     def _take_alone(self) -> None:
@@ -257,7 +261,8 @@ class Producer:
         else:
             self.feed.skip_to(offset)
         self._sequence += 1
-        self._body, self._is_sending = b"", False
+        self._body = b""
+        self._is_sending = False
         self._progress.notify()
         if self._closes:
             self._leave("closed")
@@ -265,7 +270,8 @@ class Producer:
             self._schedule()
 
     def _tick(self) -> None:
-        now, heartbeat = time.monotonic(), self._options.heartbeat
+        now = time.monotonic()
+        heartbeat = self._options.heartbeat
         silence = now - self._sent_at
         if not self._is_sending:
             if not self._sequence and self._queue and silence >= min(heartbeat, _WATCH_SECONDS / 2):
@@ -296,7 +302,8 @@ class Producer:
         self.on_abort()
 
     def _leave(self, state: State) -> None:
-        self.state, self._batcher = state, None
+        self.state = state
+        self._batcher = None
         self._queue.clear()
         self._watch.end()
         for activity in (self._timer, self._pause, self._single):

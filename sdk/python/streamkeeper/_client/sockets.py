@@ -130,7 +130,8 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
         self._wake()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._transport, self._error = None, self._error or exc
+        self._transport = None
+        self._error = self._error or exc
         if self._timer:
             self._timer.cancel()
         self._wake()
@@ -147,7 +148,8 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
             if timeout:
                 self._limit(timeout)
             await self._waiter
-        data, self._input = self._input, b""
+        data = self._input
+        self._input = b""
         if len(data) > _BUFFER_BYTES and self._transport:
             self._transport.resume_reading()
         if not data and self._error:
@@ -197,10 +199,8 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
     def _set_timer(self) -> None:
         if self._timer:
             self._timer.cancel()
-        self._timer, self._timer_at = (
-            self._loop.call_at(self._deadline, self._check),
-            self._deadline,
-        )
+        self._timer = self._loop.call_at(self._deadline, self._check)
+        self._timer_at = self._deadline
 
     def _check(self) -> None:
         self._timer = None

@@ -87,12 +87,14 @@ class Stream:
                 async with pool(self.options, url).appends if is_bulk else AsyncExitStack():
                     reply = await send(self.options, method, url, headers, body, wait)
             except NETWORK_ERRORS as cause:
-                error, wanted_pause = self._silence(method, cause), 0.0
+                error = self._silence(method, cause)
+                wanted_pause = 0.0
             else:
                 is_expected = reply.is_success or reply.status in accept
                 if is_expected and _is_from_server(method, reply):
                     return reply
-                error, wanted_pause = self.refusal(method, reply), reply.retry_after
+                error = self.refusal(method, reply)
+                wanted_pause = reply.retry_after
                 if not is_expected and not _is_temporary(reply.status):
                     raise error
                 if reply.member("code") == "not_found":
@@ -118,10 +120,8 @@ class Stream:
                 "Set STREAM_URL to the final address"
             )
         elif status == 401:
-            code, detail = (
-                "unauthorized",
-                f"{detail}. Set STREAM_AUTH, or the option auth, to a valid key",
-            )
+            code = "unauthorized"
+            detail = f"{detail}. Set STREAM_AUTH, or the option auth, to a valid key"
         elif status == 403:
             code = "forbidden"
         elif reply.member("code") == "invalid_stream_name":

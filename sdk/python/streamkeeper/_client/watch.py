@@ -49,7 +49,8 @@ class Watch:
         """
         if self._is_asking or time.monotonic() < self._rests_until:
             return
-        self._is_asking, self._tail = True, tail
+        self._is_asking = True
+        self._tail = tail
         if batcher and batcher.is_usable and self._failures < _MAX_FAILURES:
             batcher.submit(self)
         else:
@@ -66,7 +67,8 @@ class Watch:
         return self._entry
 
     def settle(self, result: Result) -> None:
-        status, now = result.get("status"), time.monotonic()
+        status = result.get("status")
+        now = time.monotonic()
         self._rests_until = now + min(
             _REST_FACTOR * (now - self._asked_at - _SLOW_SECONDS), _MAX_REST_SECONDS
         )
@@ -88,4 +90,5 @@ class Watch:
         except AnswerError as error:
             if error.code != "unavailable":
                 raise
-        self._is_asking, self._failures = False, 0
+        self._is_asking = False
+        self._failures = 0

@@ -126,7 +126,8 @@ class Exchange:
             raise AnswerError(
                 "invalid_option", "call keep once in a request, before its response begins"
             )
-        self._sources, self._handler = Sources(), asyncio.current_task()
+        self._sources = Sources()
+        self._handler = asyncio.current_task()
         await self._inbox.hide(self._end_relay)
         kept = KeptAnswer(question, self._abort)
         try:
@@ -223,7 +224,8 @@ class Exchange:
             self._running.fire()
 
     def _close_sources(self) -> None:
-        sources, self._sources = self._sources, None
+        sources = self._sources
+        self._sources = None
         if sources and self._kept and not self._is_complete:
             spawn(sources.close(), self._kept.stream.options.report)
 
@@ -280,7 +282,8 @@ class Exchange:
             bytes(name).lower(): bytes(value).decode("latin-1")
             for name, value in start.get("headers", ())
         }
-        content_type, status = headers.get(b"content-type", "missing"), start["status"]
+        content_type = headers.get(b"content-type", "missing")
+        status = start["status"]
         is_compressed = headers.get(b"content-encoding", "").strip().lower() not in (
             "",
             "identity",

@@ -88,7 +88,8 @@ class ResumableMiddleware:
         uvicorn.drain_when_recycled(self._shutdown_timeout)
 
     def _drain_at_sigterm(self) -> None:
-        loop, previous = asyncio.get_running_loop(), signal.getsignal(signal.SIGTERM)
+        loop = asyncio.get_running_loop()
+        previous = signal.getsignal(signal.SIGTERM)
         if not callable(previous) or threading.current_thread() is not threading.main_thread():
             return
 

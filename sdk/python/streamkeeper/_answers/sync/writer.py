@@ -52,7 +52,8 @@ class SyncRun:
         call(self._kept.save(as_stored(messages)))
 
     async def _prepare(self) -> KeptAnswer:
-        question, self._hook = self._question, None
+        question = self._question
+        self._hook = None
         options = question.stream.options
         if options.on_end and not inspect.iscoroutinefunction(options.on_end):
             self._hook = _HookThread(options.on_end)

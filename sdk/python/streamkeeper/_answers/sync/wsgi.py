@@ -28,7 +28,8 @@ class Keeper(SyncRun):
 
     def start(self, source: Source, content_type: str) -> Reader | None:
         """Starts the answer, or joins one. Returns the reader for the client."""
-        question, kept = self._question, call(self._prepare())
+        question = self._question
+        kept = call(self._prepare())
         self._is_responding = threading.Event()
         pieces = () if callable(source) else source
         try:
