@@ -153,6 +153,24 @@ def test_a_reader_gets_heartbeats_in_an_outage_and_an_error_after_a_restore(tmp_
         assert b": streamkeeper failed" in b"".join(body)
 
 
+def test_an_answer_that_a_restore_shortens_during_its_hook_does_not_end_as_done(tmp_path):
+    def restore(end):
+        server.kill()
+        shutil.rmtree(data)
+        shutil.move(tmp_path / "backup", data)
+        server.start()
+
+    with streamkeeper.TestServer() as server:
+        data = server._folder / "data"
+        answers = Answers(server.url, on_end=restore, end_timeout=120)
+        with pytest.raises(AnswerError, match="409"), answers.sync_writer("chat") as answer:
+            server.kill()
+            shutil.copytree(data, tmp_path / "backup")
+            server.start()
+            answer.send("lost")
+        assert answers.sync_status("chat") == "failed"
+
+
 def test_a_call_can_be_cancelled_at_each_step_of_its_connection_and_leaves_no_socket(answers, name):
     async def cancel_after(turns):
         call = asyncio.create_task(answers.load(name))

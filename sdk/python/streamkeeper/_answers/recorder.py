@@ -220,9 +220,9 @@ class Recorder:
         if producer.state == "fenced":
             await producer.life.close(self._last(reason))
         elif producer.state == "failed":
-            # The cause is in `error` already.
+            # A restore during the hook may have removed events. The cause is in `error` already.
             with suppress(AnswerError):
-                await producer.life.close(self._last(reason))
+                await producer.life.close(self._last("failed" if reason == "done" else reason))
 
     def _settle_rest(self, producer: Producer, reason: Reason) -> None:
         if reason == "done":
