@@ -41,6 +41,36 @@ test("an answer continues when another device answers its last call at the same 
   await chat.shows([tab], [script, "[output-available] [output-available] done"])
 })
 
+test("`sendMessage()` means the last message after a question has carried a denial", async (t) => {
+  const chat = world.chat()
+  const tab = await openTab(t, chat)
+  tab.ask("#pay #pay")
+  await chat.shows([tab], ["#pay #pay", "[approval-requested] [approval-requested]"])
+  tab.approve(false)
+  await chat.shows([tab], ["#pay #pay", "[approval-responded] [approval-requested]"])
+  const earlier = ["#pay #pay", "[output-denied] [output-denied]", "#locate | done"]
+  tab.ask(earlier[2], { status: 500 })
+  await chat.shows([tab], earlier)
+  tab.retry()
+  await chat.shows([tab], [...earlier, "[output-available] done"])
+  assert.deepEqual([tab.state().error, tab.state().located], [undefined, 1])
+})
+
+test("a late result that would continue an earlier answer is refused with that cause", async (t) => {
+  const chat = world.chat()
+  const tab = await openTab(t, chat, { manual: true })
+  tab.ask("#locate")
+  await chat.shows([tab], ["#locate", "[input-available]"])
+  const { toolCallId } = tab.state().messages[1].parts.at(-1)
+  tab.ask("more")
+  await chat.shows([tab], ["#locate", "[output-error]", "more", "more"])
+  const messageId = tab.state().messages[1].id
+  await tab.sdk.addToolOutput({ toolCallId, output: "late" })
+  const call = { trigger: "submit-message", messageId, messages: tab.sdk.messages }
+  await assert.rejects(tab.transport.sendMessages(call), /An earlier answer was continued/)
+  assert.equal(chat.model.calls.length, 2)
+})
+
 test("a refused edit keeps its text, and `regenerate` sends it again", async (t) => {
   const chat = world.chat()
   await chat.turn("q", "one")

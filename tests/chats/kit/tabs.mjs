@@ -22,6 +22,7 @@ export function nodeTab(url, { manual, ...settings } = {}) {
   const detach = transport.attach(chat)
   return {
     ...actions,
+    sdk: chat,
     transport,
     takeRefusal,
     status: () => chat.status,
@@ -30,8 +31,8 @@ export function nodeTab(url, { manual, ...settings } = {}) {
 }
 
 /** A connected tab that is closed with the test. */
-export async function openTab(t, chat, where) {
-  const tab = nodeTab(chat.url(where))
+export async function openTab(t, chat, { manual, ...where } = {}) {
+  const tab = nodeTab(chat.url(where), { manual })
   t.after(tab.close)
   await has(tab, "connection", "live")
   return tab

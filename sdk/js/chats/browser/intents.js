@@ -173,6 +173,34 @@ function targetOf({ messages, trigger, messageId }) {
 }
 
 /**
+ * Whether a call names a stored answer that is not the newest message, on the page as in the chat.
+ * @param {Message[]} stored
+ * @param {import("../client").TransportCall} call
+ */
+function namesEarlierAnswer(stored, { messages, messageId }) {
+  const index = stored.findIndex(({ id }) => id === messageId)
+  return (
+    stored[index]?.role === "assistant" && messages.some(({ id }) => id === stored[index + 1]?.id)
+  )
+}
+
+/**
+ * Whether a call names an earlier answer by mistake. The SDK does not notice that a question has
+ * carried an approval or a denial, so its next `sendMessage()` still names the answer of that call.
+ * The page means its last message.
+ *
+ * @param {Shown} shown
+ * @param {import("../client").TransportCall} call
+ */
+function isMisdirected({ messages: stored }, call) {
+  const statesIn = (/** @type {Message[]} */ list) =>
+    partsOf(list.find(({ id }) => id === call.messageId))
+      .filter(isCall)
+      .map(({ state }) => state)
+  return namesEarlierAnswer(stored, call) && isEqual(statesIn(stored), statesIn(call.messages))
+}
+
+/**
  * The request for a call of the transport. Throws if the page has made a change that no request
  * expresses.
  *
@@ -191,6 +219,7 @@ function intentOf({ messages: stored, open }, call, asked) {
   const answers = answersOf(open, call.messages)
 
   if (message.role === "assistant") {
+    if (namesEarlierAnswer(stored, call)) throw notStored("An earlier answer was continued")
     if (count < stored.length - Number(next?.id === id))
       throw notStored("Later messages were removed")
     if (next && !isEqual(outline(next), outline(message))) throw notStored("The answer was changed")
@@ -246,6 +275,7 @@ module.exports = {
   answersOf,
   intentOf,
   intentWithoutList,
+  isMisdirected,
   isSame,
   isSameList,
   openCallChunks,

@@ -10,7 +10,7 @@ const { aiSdk } = require("../formats/ai-sdk.js")
 const { isEqual } = require("../json.js")
 const { draftOf, runOf } = require("../records.js")
 const { bodyOf } = require("./body.js")
-const { intentWithoutList, openCallChunks } = require("./intents.js")
+const { intentWithoutList, isMisdirected, openCallChunks } = require("./intents.js")
 const { Page } = require("./page.js")
 
 /** @typedef {import("../types").PartsMessage} Message */
@@ -102,6 +102,11 @@ class Transport {
     const number = page.beginRequest()
     try {
       if (resumed) return this.#stream(page, () => ({ chunks: resumed.splice(0), isEnd: true }))
+      if (this.#chat && isMisdirected(page.shown, call)) {
+        await abortable(this.#claim({ ...call, messageId: undefined }), call.abortSignal)
+        // The SDK would write the chunks into the earlier answer, so the tab follows this run.
+        throw quietEnd()
+      }
       const run = await abortable(this.#claim(call), call.abortSignal)
       return this.#stream(page, this.#feed(run, number))
     } catch (error) {
