@@ -2,7 +2,8 @@
 // SDK's own transport and with ours. After each operation, both models have received the same
 // prompts and both pages show the same messages, or our page shows an error that stays.
 //
-// STREAMKEEPER_PAGE_SEQUENCES sets the number of sequences.
+// STREAMKEEPER_PAGE_SEQUENCES sets the number of sequences. To repeat some of them, list their
+// numbers in STREAMKEEPER_PAGE_ONLY, separated by commas.
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
@@ -15,6 +16,10 @@ import { IS_LONG, SEED, failuresOf, randomOf } from "./kit/random.mjs"
 import { Program, WORKER, World, becomes, isBusy } from "./kit/world.mjs"
 
 const SEQUENCES = Number(process.env.STREAMKEEPER_PAGE_SEQUENCES ?? (IS_LONG ? 5000 : 30))
+const ONLY = process.env.STREAMKEEPER_PAGE_ONLY?.split(",")
+
+/** Time for our page to reach the expected state. Only a failing sequence waits that long. */
+const PATIENCE_MS = 20_000
 
 /** A question names the tools to call. `pay` and `sign` need an approval. */
 const QUESTIONS = [
@@ -134,7 +139,10 @@ class Page {
 class ReferencePage extends Page {
   connect() {
     const fetch = async (_, init) => {
-      const { messages, setting } = JSON.parse(init.body)
+      const { messages, messageId, setting } = JSON.parse(init.body)
+      // The SDK would write the new answer into that one. answers.test.mjs covers this case.
+      if (messages.slice(0, -1).some(({ id }) => id === messageId))
+        throw new Error("The SDK continues an earlier answer.")
       this.bodies.push({ setting })
       return ai.createUIMessageStreamResponse({ stream: await this.model.answer(messages) })
     }
@@ -181,7 +189,8 @@ const decide = (chat, id, decision) =>
 
 /**
  * `targets` lists what the reference page offers for an operation. Messages are counted without the
- * greeting, which our page drops when the chat changes.
+ * greeting, which our page drops when the chat changes. Answers to calls have more weight, because
+ * they are seldom offered, and a continuation may need several in a row.
  */
 const USUAL = {
   ask: { targets: () => [0], run: ({ chat }, _, text) => chat.sendMessage({ text }) },
@@ -200,16 +209,23 @@ const USUAL = {
   result: {
     targets: (chat) => callsIn(chat, isWaiting),
     run: ({ chat }, toolCallId) => chat.addToolOutput({ toolCallId, output: toolCallId }),
+    weight: 4,
   },
   failure: {
     targets: (chat) => callsIn(chat, isWaiting),
     run: ({ chat }, toolCallId) =>
       chat.addToolOutput({ toolCallId, state: "output-error", errorText: "no signal" }),
+    weight: 2,
   },
-  approve: { targets: approvals, run: ({ chat }, id) => decide(chat, id, { approved: true }) },
+  approve: {
+    targets: approvals,
+    run: ({ chat }, id) => decide(chat, id, { approved: true }),
+    weight: 8,
+  },
   deny: {
     targets: approvals,
     run: ({ chat }, id) => decide(chat, id, { approved: false, reason: "too much" }),
+    weight: 4,
   },
 }
 
@@ -267,7 +283,7 @@ async function askDuringAnswer(page) {
   await becomes(
     () => [chat.error?.code, outline(chat.messages).at(-1)],
     ["busy", ["user", "second"]],
-    5000,
+    PATIENCE_MS,
   )
   await chat.regenerate()
   assert.deepEqual([chat.error, model.prompts.at(-1).at(-1)], [undefined, ["user", "second"]])
@@ -275,30 +291,35 @@ async function askDuringAnswer(page) {
 
 /** The error remains, nothing has reached the model, and the chat takes the next question. */
 async function checkRefusal(page, promptsBefore) {
-  assert.equal(page.model.prompts.length, promptsBefore)
+  assert.equal(page.model.prompts.length, promptsBefore, "a refused request has reached the model")
   assert.doesNotMatch(page.chat.error.message, /another tab/)
   await page.chat.sendMessage({ text: "next" })
-  assert.equal(page.chat.error, undefined)
+  assert.equal(page.chat.error, undefined, "the question after a refusal fails")
 }
 
-const counts = { operations: 0, refusals: 0, failuresOfTheReference: 0 }
+/** The log contains all that the page shows. */
+const checkStored = ({ chat, stored }) =>
+  becomes(async () => outline(await stored.load()), outline(chat.messages), PATIENCE_MS)
+
+const counts = { operations: 0, payments: 0, refusals: 0, failuresOfTheReference: 0 }
 
 async function compare({ name, steps }) {
   const random = randomOf(name)
   const pick = (choices) => choices[random(choices.length)]
   const automatic = pick(AUTOMATIC)
   const rare = pick(Object.entries(RARE))
+  const choices = [...Object.entries(USUAL), rare].flatMap((entry) =>
+    Array(entry === rare ? 2 : (entry[1].weight ?? 1)).fill(entry),
+  )
   const reference = new ReferencePage(automatic)
   const ours = new StoredPage(automatic)
   const greetings = ({ chat }) => Number(chat.messages[0]?.id === GREETING.id)
+  // Whether the page has made a change that no turn has stored yet.
   let mayBeRefused = false
   await Promise.all([reference.connect(), ours.connect()])
   try {
     for (let left = 3 + random(6); left > 0; left--) {
-      const answering = Object.entries(USUAL).slice(-4)
-      const offered = [...Object.entries(USUAL), ...answering, rare, rare].filter(
-        ([, { targets }]) => targets(reference.chat).length,
-      )
+      const offered = choices.filter(([, { targets }]) => targets(reference.chat).length)
       const [kind, operation] = pick(offered)
       const target = pick(operation.targets(reference.chat))
       const text = `${pick(QUESTIONS)} ${left}`
@@ -319,16 +340,13 @@ async function compare({ name, steps }) {
         return await checkRefusal(ours, promptsBefore)
       }
       assert.equal(ours.chat.error?.message, undefined)
-      await becomes(ours.observe, reference.observe(), 5000)
+      await becomes(ours.observe, reference.observe(), PATIENCE_MS)
+      if (ours.model.prompts.length > promptsBefore) mayBeRefused = false
     }
-    // All that the page shows is stored, unless only `setMessages` has changed it.
-    if (!mayBeRefused)
-      await becomes(
-        async () => outline(await ours.stored.load()),
-        outline(ours.chat.messages),
-        5000,
-      )
+    if (!mayBeRefused) await checkStored(ours)
+    assert.deepEqual(ours.observe(), reference.observe(), "the page changes without an operation")
   } finally {
+    counts.payments += ours.model.payments.length
     ours.detach()
   }
 }
@@ -339,7 +357,8 @@ world.workers = [worker, worker]
 
 // The sequences run before the test begins, because the runner tracks each promise, which slows the
 // SDK down.
-const cases = Array.from({ length: SEQUENCES }, (_, index) => ({ name: `${index}`, steps: [] }))
+const names = ONLY ?? Array.from({ length: SEQUENCES }, (_, index) => `${index}`)
+const cases = names.map((name) => ({ name, steps: [] }))
 const failures = await failuresOf(cases, 6, (sequence) =>
   compare(sequence).catch((error) => {
     throw new Error(`${sequence.steps.join(", ")}\n${error.message}`)
@@ -347,8 +366,8 @@ const failures = await failuresOf(cases, 6, (sequence) =>
 )
 await Program.endAll()
 
-test(`${SEQUENCES} sequences of page operations agree with the AI SDK (seed ${SEED})`, (t) => {
+test(`${cases.length} sequences of page operations agree with the AI SDK (seed ${SEED})`, (t) => {
   t.diagnostic(JSON.stringify(counts))
   assert.equal(failures.length, 0, `${failures.length} differ:\n${failures.slice(0, 5).join("\n")}`)
-  assert.ok(counts.operations > SEQUENCES)
+  assert.ok(ONLY || counts.operations > SEQUENCES, "too few operations were compared")
 })

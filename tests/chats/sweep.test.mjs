@@ -10,9 +10,25 @@ import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Relay } from "./kit/proxy.mjs"
 import { IS_LONG, SEED, failuresOf, randomOf } from "./kit/random.mjs"
-import { Program, WORKER, World, ask, becomes, lines, put, question, say } from "./kit/world.mjs"
+import {
+  Program,
+  WORKER,
+  World,
+  ask,
+  becomes,
+  eventually,
+  lines,
+  put,
+  question,
+  say,
+} from "./kit/world.mjs"
 
 const SAMPLE = process.env.STREAMKEEPER_SWEEP_CASES ?? (IS_LONG ? "all" : "50")
+const ONLY = process.env.STREAMKEEPER_SWEEP_ONLY
+
+/** Time for a worker to finish its work. Only a failing case waits that long. */
+const PATIENCE_MS = 20_000
+
 const FULL = { status: 507, code: "quota_exceeded", detail: "injected" }
 
 const isAppend = ({ method }) => method === "POST" || method === "PUT"
@@ -35,8 +51,28 @@ const call = (verb, args) => (chat, worker) =>
     (error) => ({ error }),
   )
 
-/** Stores a first turn without a worker. With `run`, it has no end, and its run contains that. */
-async function seed(chat, { answer = [{ type: "text", text: "old" }], run, closed, before } = {}) {
+/** A tab without a held connection reads once. It fails unless it receives the stored answer. */
+async function openTab(chat, worker) {
+  const response = await fetch(`${chat.url({ worker })}&tab=raw&live=false`)
+  const frames = await response.text()
+  return { status: response.status, error: !frames.includes('"old"') }
+}
+
+const idsOfOthers = (count = 0) => Array.from({ length: count }, (_, index) => `other${index}`)
+
+/**
+ * Stores a first turn without a worker. With `run`, it has no end, and its run contains that text.
+ * The list also receives the rows of some `others`, and some `outdated` rows of the chat.
+ */
+async function seed(chat, options) {
+  const {
+    answer = [{ type: "text", text: "old" }],
+    run,
+    closed,
+    before,
+    others,
+    outdated,
+  } = options
   const ids = { reply: "a", tab: "raw" }
   const at = run === "" ? 0 : Date.now()
   const claim = { run: "r", kind: "ask", key: "ask q", place: 1, at, wait: 600_000, ...ids }
@@ -44,16 +80,19 @@ async function seed(chat, { answer = [{ type: "text", text: "old" }], run, close
   const end = { from: 1, messages: [message], end: "r", how: "done", count: 3, ...ids }
   const first = { from: 0, messages: [question("q", "first")], ...claim }
   const events = (run ? say(run) : []).map((event) => `data: ${JSON.stringify(event)}\n\n`)
-  const row = { type: "chat", key: chat.id, value: { title: "first", at: 1 } }
+  const rows = [...idsOfOthers(others), ...Array(1 + (outdated ?? 0)).fill(chat.id)].map((key) => ({
+    type: "chat",
+    key,
+    value: { title: "first", at: 1 },
+    headers: { operation: "upsert" },
+  }))
   await Promise.all([
     put(`${chat.stream}/history`, [...(before ?? []), first, ...(run === undefined ? [end] : [])]),
     put(`${chat.stream}/runs/r`, events.join(""), {
       "Content-Type": "text/event-stream",
       ...((closed || run === undefined) && { "Stream-Closed": "true" }),
     }),
-    put(`${chat.stream}/../.chats`, [{ ...row, headers: { operation: "upsert" } }], {
-      "Stream-Fold": "key",
-    }),
+    put(`${chat.stream}/../.chats`, rows, { "Stream-Fold": "key" }),
   ])
 }
 
@@ -64,6 +103,7 @@ const OPEN_CALL = {
   ],
 }
 const RESULT = { id: "a", seen: "r", answers: [{ toolCallId: "c", output: "result" }] }
+const ownerOf = (chat) => chat.name.slice(0, -1)
 const second = () => ask("q2", "second")
 
 /**
@@ -81,6 +121,12 @@ const OPERATIONS = {
   },
   "question with a checkpoint": {
     seed: { before: [{ from: 0, messages: [question("large", "x".repeat(40_000))] }] },
+    run: turn(second),
+    adds: "second",
+    keeps: "old",
+  },
+  "question that sorts the list": {
+    seed: { others: 130 },
     run: turn(second),
     adds: "second",
     keeps: "old",
@@ -135,6 +181,25 @@ const OPERATIONS = {
     keeps: "first",
     survivesFull: true,
   },
+  "tab of an unsettled run": {
+    seed: { run: "old", closed: true },
+    run: openTab,
+    keeps: "old",
+    survivesFull: true,
+  },
+  list: {
+    seed: {},
+    run: call("list", (chat) => [ownerOf(chat)]),
+    keeps: "old",
+    survivesFull: true,
+  },
+  "page of a sorted list": {
+    seed: { others: 130 },
+    prepare: (chat) => chat.call("touch"),
+    run: call("list", (chat) => [ownerOf(chat)]),
+    keeps: "old",
+  },
+  touch: { seed: {}, run: call("touch"), keeps: "old" },
   "message of the server": {
     seed: {},
     run: call("add", (chat) => [chat.name, [question("added", "added")]]),
@@ -143,8 +208,14 @@ const OPERATIONS = {
   },
   import: { run: call("add", (chat) => [chat.name, [question("q", "first")]]), adds: "first" },
   renaming: { seed: {}, run: call("rename", (chat) => [chat.name, "first"]), keeps: "old" },
-  erasure: { seed: {}, run: call("erase", (chat) => [chat.name.slice(0, -1)]), drops: "first" },
+  erasure: { seed: {}, run: call("erase", (chat) => [ownerOf(chat)]), drops: "first" },
   deletion: { seed: {}, run: call("delete"), drops: "first", survivesFull: true },
+  "deletion that compacts the list": {
+    seed: { others: 2, outdated: 10 },
+    run: call("delete"),
+    drops: "first",
+    survivesFull: true,
+  },
   removal: {
     seed: {},
     run: call("remove", (chat) => [chat.name, "q"]),
@@ -176,7 +247,7 @@ class Traffic {
     return this.isHit && this.fault.once
   }
 
-  /** A writer continues after the response. The rules also hold if it is not finished yet. */
+  /** The rules also hold if the worker has not finished by then. */
   async quiet(ms) {
     while (performance.now() - this.lastAt < ms) await sleep(ms / 2)
   }
@@ -197,6 +268,10 @@ world.workers = await Promise.all(
 )
 
 let owners = 0
+/** Cases whose request did not occur, because timing decides how a writer groups its events. */
+let misses = 0
+
+const hasReported = (chat, run) => chat.model.ends.some((end) => end.run === run)
 
 async function begin(operation, key, fault) {
   const chat = world.chat(`owner${owners++}`, "chat")
@@ -204,13 +279,25 @@ async function begin(operation, key, fault) {
   await operation.prepare?.(chat)
   const traffic = new Traffic(key, fault)
   traffics.set(chat.name[1], traffic)
-  return { chat, traffic, reply: await operation.run(chat, 0) }
+  const reply = await operation.run(chat, 0)
+  // A writer continues after the response, and the fault may wait for one of its requests.
+  if (reply.run && !chat.model.jobs.length)
+    await eventually("the run ends", () => traffic.isHit || hasReported(chat, reply.run))
+  return { chat, traffic, reply }
 }
 
 const contains = (messages, text) => new RegExp(text).test(JSON.stringify(messages))
-const titlesOf = async (chat) =>
-  (await world.call("list", [chat.name.slice(0, -1)])).chats.map(({ title }) => title)
 const titleOf = (messages) => lines(messages.filter(({ role }) => role === "user"))[0] ?? ""
+
+/** The titles of the chat in its list. Checks that the rows of other chats remain. */
+async function titlesOf(chat, operation) {
+  const list = async (limit) => (await world.call("list", [ownerOf(chat), { limit }])).chats
+  const rows = await list(1000)
+  const others = rows.map(({ id }) => id).filter((id) => id !== chat.id)
+  assert.deepEqual(others.sort(), idsOfOthers(operation.seed?.others).sort(), "a row is lost")
+  if (others.length) assert.deepEqual(await list(3), rows.slice(0, 3), "a short page differs")
+  return rows.filter(({ id }) => id === chat.id).map(({ title }) => title)
+}
 
 /** `onEnd` has received the ending of each run that a worker has ended. */
 async function checkHook(chat) {
@@ -218,12 +305,13 @@ async function checkHook(chat) {
   const ends = records.filter((it) => it?.end && it.end !== "r").map(({ end, how }) => [end, how])
   const endings = () => new Map(chat.model.ends.map(({ run, ending }) => [run, ending]))
   const isReported = ([run, how]) => endings().get(run) === how
-  await becomes(() => [...new Map(ends)].every(isReported), true, 20_000)
+  await eventually("`onEnd` is called", () => [...new Map(ends)].every(isReported), PATIENCE_MS)
 }
 
 async function check({ operation, key, fault }) {
   const { chat, traffic, reply } = await begin(operation, key, fault)
   await traffic.quiet(40)
+  if (!traffic.isHit) misses++
   const isSuccess = !reply.error && !(reply.status >= 400)
   const isRefused = reply.status >= 400 && reply.status !== 503 && !fault.isDeath
   if (fault.isHarmless) assert.ok(isSuccess, "a temporary fault has failed the operation")
@@ -239,9 +327,10 @@ async function check({ operation, key, fault }) {
     const runs = (await chat.streams()).filter((name) => /runs\/../.test(name))
     assert.deepEqual(runs, [], "a refused turn has left its run")
   }
+  const titles = await titlesOf(chat, operation)
   if (!operation.drops) {
     const stored = [titleOf(during), ...(operation.seed ? ["first"] : [])]
-    for (const title of await titlesOf(chat))
+    for (const title of titles)
       assert.ok(title && stored.includes(title), "the list shows a turn that is not stored")
   }
   if (traffic.isHit && fault.once === FULL && fault.then) await chat.call("stop")
@@ -258,28 +347,30 @@ async function check({ operation, key, fault }) {
   if (kept) assert.ok(contains(after, kept), "text is lost later")
   if (operation.adds && !isStopped) assert.ok(contains(after, operation.adds), "the turn is lost")
   if (operation.drops) assert.ok(!contains(after, operation.drops), "text remains later")
-  assert.deepEqual(await titlesOf(chat), after.length ? [titleOf(after)] : [], "the list is wrong")
+  assert.deepEqual(
+    await titlesOf(chat, operation),
+    after.length ? [titleOf(after)] : [],
+    "the list is wrong",
+  )
   assert.ok(chat.model.calls.length <= 1, "the model has run twice")
 
   const { run } = await turn(() => ask("q3", "third"))(chat, 1)
   await becomes(
     async () => ((last) => [last.end, last.how])(await chat.last()),
     [run, "done"],
-    20_000,
+    PATIENCE_MS,
   )
   if (fault.isHarmless) await checkHook(chat)
   await chat.call("delete")
   assert.deepEqual(
-    [await chat.streams(), await titlesOf(chat)],
+    [await chat.streams(), await titlesOf(chat, operation)],
     [[], []],
     "the deletion leaves data",
   )
 }
 
 async function casesOf([title, operation]) {
-  const { chat, traffic, reply } = await begin(operation)
-  if (reply.run && !chat.model.jobs.length)
-    await becomes(async () => (await chat.last()).end, reply.run)
+  const { traffic } = await begin(operation)
   await traffic.quiet(200)
   return traffic.keys.flatMap((key) =>
     Object.entries(FAULTS)
@@ -290,12 +381,15 @@ async function casesOf([title, operation]) {
 
 const all = (await Promise.all(Object.entries(OPERATIONS).map(casesOf))).flat()
 const rank = ({ name }) => randomOf(name)(2 ** 32)
-const selected = all.filter(({ name }) => name.match(process.env.STREAMKEEPER_SWEEP_ONLY ?? ""))
+const selected = all.filter(({ name }) => name.match(ONLY ?? ""))
 const cases = selected.sort((a, b) => rank(a) - rank(b)).slice(0, Number(SAMPLE) || all.length)
 const failures = await failuresOf(cases, 12, check)
 await Program.endAll()
 
-test(`${cases.length} of ${all.length} storage faults break no rule (seed ${SEED})`, () => {
+test(`${cases.length} of ${all.length} storage faults break no rule (seed ${SEED})`, (t) => {
+  t.diagnostic(`${misses} cases have not met their fault`)
   assert.equal(failures.length, 0, `${failures.length} break:\n${failures.sort().join("\n")}`)
-  assert.ok(all.length > 300)
+  assert.ok(all.length > 300, "too few requests were recorded")
+  assert.ok(cases.length > 0, "no case is selected")
+  assert.ok(ONLY || misses < cases.length / 4, "too few faults were injected")
 })

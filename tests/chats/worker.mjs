@@ -56,7 +56,10 @@ async function route(request) {
   return chats.handle(name, request, queue ? { admit, enqueue } : { admit, answer: model(name) })
 }
 
-const server = createServer(async (request, response) => pipe(await route(request), response))
+// A server that closes an idle connection may do so just as the test uses it again.
+const server = createServer({ keepAliveTimeout: 0 }, async (request, response) =>
+  pipe(await route(request), response),
+)
 server.listen(Number(PORT), "127.0.0.1", () =>
   console.log(`listening on http://127.0.0.1:${server.address().port}`),
 )
