@@ -14,7 +14,7 @@ from starlette.requests import Request
 from starlette.responses import StreamingResponse
 
 import streamkeeper
-from kit import HERE
+from kit import HERE, create_key
 from streamkeeper import AnswerError, Answers
 from streamkeeper.chats import Chats, PlainText
 from streamkeeper.chats._server.cache import Cache, History
@@ -166,6 +166,25 @@ def test_a_first_question_that_the_server_refuses_is_not_listed():
         request = post(message={**QUESTION["message"], "content": "x" * 70_000})
         assert asyncio.run(chats.handle(request, "ada/chat", hello)).status_code == 413
         assert asyncio.run(chats.list("ada")).chats == []
+
+
+def test_a_key_without_the_grant_list_is_enough(tmp_path, errors):
+    key = create_key(tmp_path / "keys", "--grant", "create,append,close,read,delete:ada/")
+
+    async def main(chats):
+        jobs = []
+        await chats.handle(post(), "ada/chat", enqueue=jobs.append)
+        assert await chats.write(jobs[0], hello) == "done"
+        assert [chat.title for chat in (await chats.list("ada")).chats] == ["Hi"]
+        assert await chats.remove("ada/chat", "q")
+        await chats.delete("ada/chat")
+        assert await chats.load("ada/chat") == []
+        assert (await chats.list("ada")).chats == []
+
+    with streamkeeper.TestServer("--keys", tmp_path / "keys") as server:
+        answers = Answers(server.url, auth=key, on_error=errors.append)
+        asyncio.run(main(Chats(answers, format=PlainText())))
+    assert errors == []
 
 
 def test_a_turn_is_answered_even_if_its_request_is_cancelled(chats, name):
