@@ -71,6 +71,21 @@ test("a late result that would continue an earlier answer is refused with that c
   assert.equal(chat.model.calls.length, 2)
 })
 
+test("a refusal remains when the last result arrives from another device", async (t) => {
+  const chat = world.chat()
+  const chatOptions = { sendAutomaticallyWhen: undefined }
+  const tab = await openTab(t, chat, { manual: true, chatOptions })
+  tab.ask("#locate")
+  await chat.shows([tab], ["#locate", "[input-available]"])
+  tab.regenerate({ refuse: true })
+  await has(tab, "error", "refused")
+  const { end: seen, reply: id, messages } = await chat.last()
+  const answers = [{ toolCallId: messages[0].parts.at(-1).toolCallId, output: "here" }]
+  await chat.post({ kind: "answer", id, seen, answers })
+  await chat.shows([tab], ["#locate", "[output-available]"])
+  await becomes(() => tab.state().error, "refused", 10_000)
+})
+
 test("a refused edit keeps its text, and `regenerate` sends it again", async (t) => {
   const chat = world.chat()
   await chat.turn("q", "one")

@@ -5,7 +5,7 @@ import { chatTransport } from "streamkeeper/chats/client"
 import { controls } from "./controls.mjs"
 import { has } from "./world.mjs"
 
-export function nodeTab(url, { manual, ...settings } = {}) {
+export function nodeTab(url, { manual, chatOptions, ...settings } = {}) {
   const transport = chatTransport(url, settings)
   const { options, actions } = controls(
     () => chat,
@@ -16,6 +16,7 @@ export function nodeTab(url, { manual, ...settings } = {}) {
   const chat = new Chat({
     transport,
     ...options,
+    ...chatOptions,
     onError: ({ code }) => code && refusals.push(code),
   })
   const takeRefusal = () => refusals.splice(0).at(-1)
@@ -31,8 +32,8 @@ export function nodeTab(url, { manual, ...settings } = {}) {
 }
 
 /** A connected tab that is closed with the test. */
-export async function openTab(t, chat, { manual, ...where } = {}) {
-  const tab = nodeTab(chat.url(where), { manual })
+export async function openTab(t, chat, { manual, chatOptions, ...where } = {}) {
+  const tab = nodeTab(chat.url(where), { manual, chatOptions })
   t.after(tab.close)
   await has(tab, "connection", "live")
   return tab

@@ -294,6 +294,8 @@ class Transport {
    * @param {object[]} chunks
    */
   #deliver(chat, chunks) {
+    // The SDK clears its error for this request, which the user has not made.
+    if (chat.error instanceof ChatError) this.#session.setRefusal(chat.error)
     this.#resumed = chunks
     void chat.sendMessage(undefined, { metadata: chunks })
   }
