@@ -8,7 +8,11 @@ const text = { type: "string" }
 export const tools = {
   sendEmail: tool({
     description: "Sends an email",
-    inputSchema: jsonSchema({ type: "object", properties: { to: text, subject: text }, required: ["to", "subject"] }),
+    inputSchema: jsonSchema({
+      type: "object",
+      properties: { to: text, subject: text },
+      required: ["to", "subject"],
+    }),
     execute: async ({ to }) => `Sent to ${to}`, // It only pretends.
   }),
 }
@@ -18,29 +22,46 @@ const ANSWER =
   "A script writes this, word by word, because no model is set. Each word is stored before you see it: reload the page, " +
   "open a second tab, or close this one and come back. The answer continues where it is, and nothing is shown twice. " +
   "Leaving does not stop it. The button does, for every tab."
-const SENT = "The email is on its way. It was sent once, even if you approved it on two devices at the same moment."
+const SENT =
+  "The email is on its way. It was sent once, even if you approved it on two devices at the same moment."
 
 const words = (sentence) => [
   { type: "text-start", id: "1" },
   ...sentence.match(/\S+\s*/g).map((delta) => ({ type: "text-delta", id: "1", delta })),
   { type: "text-end", id: "1" },
 ]
-const finish = (unified) => ({ type: "finish", finishReason: { unified }, usage: { inputTokens: {}, outputTokens: {} } })
+const finish = (unified) => ({
+  type: "finish",
+  finishReason: { unified },
+  usage: { inputTokens: {}, outputTokens: {} },
+})
 
 function script({ role, content }) {
   if (role === "tool")
-    return [...words(content.at(-1).output?.type === "text" ? SENT : "I will leave it at that."), finish("stop")]
+    return [
+      ...words(content.at(-1).output?.type === "text" ? SENT : "I will leave it at that."),
+      finish("stop"),
+    ]
   const question = role === "user" ? content.map((part) => part.text).join(" ") : ""
   if (/fail/i.test(question))
-    return [...words("This answer fails on purpose, but its text stays."), { type: "error", error: "a scripted failure" }]
+    return [
+      ...words("This answer fails on purpose, but its text stays."),
+      { type: "error", error: "a scripted failure" },
+    ]
   if (!/mail/i.test(question)) return [...words(ANSWER), finish("stop")]
   const input = JSON.stringify({ to: "team@example.com", subject: "Launch notes" })
   const call = { type: "tool-call", toolCallId: generateId(), toolName: "sendEmail", input }
-  return [...words("I have prepared the email. You can approve it on any device."), call, finish("tool-calls")]
+  return [
+    ...words("I have prepared the email. You can approve it on any device."),
+    call,
+    finish("tool-calls"),
+  ]
 }
 
 const chunkDelayInMs = Number(process.env.PACE ?? 100)
-const doStream = async ({ prompt }) => ({ stream: simulateReadableStream({ chunks: script(prompt.at(-1)), chunkDelayInMs }) })
+const doStream = async ({ prompt }) => ({
+  stream: simulateReadableStream({ chunks: script(prompt.at(-1)), chunkDelayInMs }),
+})
 
 // MODEL is a name at the AI Gateway, such as "anthropic/claude-sonnet-4.5". It needs AI_GATEWAY_API_KEY.
 export const model = process.env.MODEL ?? new MockLanguageModelV4({ doStream })

@@ -13,7 +13,8 @@ function user(c) {
 }
 
 function logIn(c, next) {
-  if (!user(c)) setCookie(c, "session", randomUUID(), { httpOnly: true, sameSite: "Lax", maxAge: 365 * 86400 })
+  if (!user(c))
+    setCookie(c, "session", randomUUID(), { httpOnly: true, sameSite: "Lax", maxAge: 365 * 86400 })
   c.header("Cache-Control", "no-store")
   return next()
 }
@@ -27,9 +28,13 @@ app.get("/api/chats", async (c) => {
   const page = await chats.list(["users", user(c)], { after: c.req.query("after") })
   return c.json(page, 200, { "Cache-Control": "no-store" })
 })
-app.put("/api/chats/:id/title", (c) => chats.rename(name(c), c.req.query("text")).then(() => c.body(null, 204)))
+app.put("/api/chats/:id/title", (c) =>
+  chats.rename(name(c), c.req.query("text")).then(() => c.body(null, 204)),
+)
 app.delete("/api/chats/:id", (c) => chats.delete(name(c)).then(() => c.body(null, 204)))
-app.delete("/api/chats/:id/messages/:message", (c) => chats.remove(name(c), c.req.param("message")).then(() => c.body(null, 204)))
+app.delete("/api/chats/:id/messages/:message", (c) =>
+  chats.remove(name(c), c.req.param("message")).then(() => c.body(null, 204)),
+)
 app.use("/", logIn)
 app.use(serveStatic({ root: `${import.meta.dirname}/dist` }))
 
@@ -38,13 +43,20 @@ app.onError((error, c) => {
   if (error instanceof ChatError) return c.text(error.message, error.status)
   if (error.code === "invalid_name") return c.text("A chat cannot have this id.", 400)
   console.error(error)
-  if (!(error instanceof AnswerError)) return c.text("The request failed. The terminal of the chat shows why.", 500)
-  return c.text(`Streamkeeper cannot be used (${error.code}). Check that it runs, STREAM_URL and STREAM_AUTH.`, 503)
+  if (!(error instanceof AnswerError))
+    return c.text("The request failed. The terminal of the chat shows why.", 500)
+  return c.text(
+    `Streamkeeper cannot be used (${error.code}). Check that it runs, STREAM_URL and STREAM_AUTH.`,
+    503,
+  )
 })
 
-const server = serve({ fetch: app.fetch, hostname: "127.0.0.1", port: Number(process.env.PORT ?? 3000) }, ({ port }) => {
-  console.log(`listening on http://127.0.0.1:${port}`)
-})
+const server = serve(
+  { fetch: app.fetch, hostname: "127.0.0.1", port: Number(process.env.PORT ?? 3000) },
+  ({ port }) => {
+    console.log(`listening on http://127.0.0.1:${port}`)
+  },
+)
 
 // A deploy lets the running answers finish. The tabs then connect to the next worker.
 process.once("SIGTERM", async () => {

@@ -5,7 +5,11 @@ import { chatTransport, useFollow } from "streamkeeper/chats/react"
 import { api, chatUrl } from "./api.js"
 import { Message, TextForm } from "./message.jsx"
 
-const SUGGESTIONS = ["What happens if I reload?", "Email the launch notes to the team", "Show me a failed answer"]
+const SUGGESTIONS = [
+  "What happens if I reload?",
+  "Email the launch notes to the team",
+  "Show me a failed answer",
+]
 const CONNECTIONS = {
   connecting: "Connecting…",
   live: "Live",
@@ -26,12 +30,16 @@ export function Chat({ id, title, onChange, onMenu }) {
   const [removalError, setRemovalError] = useState()
   function remove(message) {
     if (!confirm("Erase this message on all devices?")) return
-    api("DELETE", `${chatUrl(id)}/messages/${encodeURIComponent(message.id)}`).then(onChange, setRemovalError)
+    api("DELETE", `${chatUrl(id)}/messages/${encodeURIComponent(message.id)}`).then(
+      onChange,
+      setRemovalError,
+    )
   }
 
   const ask = (text) => chat.sendMessage({ text })
   // A continuation keeps the results of tools. A regeneration would call them again.
-  const retry = () => (messages.at(-1).parts.some((part) => part.toolCallId) ? chat.sendMessage() : chat.regenerate())
+  const retry = () =>
+    messages.at(-1).parts.some((part) => part.toolCallId) ? chat.sendMessage() : chat.regenerate()
   const canRetry = !isBusy && messages.length > 0 && chat.error?.code !== "stale"
 
   return (
@@ -49,11 +57,21 @@ export function Chat({ id, title, onChange, onMenu }) {
         <div role="log" aria-busy={isBusy}>
           {!messages.length && connection === "live" && <Welcome onAsk={ask} />}
           {messages.map((message) => (
-            <Message key={message.id} message={message} chat={chat} isBusy={isBusy} onRemove={() => remove(message)} />
+            <Message
+              key={message.id}
+              message={message}
+              chat={chat}
+              isBusy={isBusy}
+              onRemove={() => remove(message)}
+            />
           ))}
           {isBusy && <p className="writing">Writing…</p>}
           {ending === "stopped" && <p className="notice">Stopped</p>}
-          <Failure error={chat.error} action={canRetry ? "Try again" : "Dismiss"} onAction={canRetry ? retry : chat.clearError} />
+          <Failure
+            error={chat.error}
+            action={canRetry ? "Try again" : "Dismiss"}
+            onAction={canRetry ? retry : chat.clearError}
+          />
           <Failure error={removalError} action="Dismiss" onAction={() => setRemovalError()} />
         </div>
       </div>

@@ -24,7 +24,13 @@ function App() {
   return (
     <>
       <Sidebar list={list} current={id} isOpen={isMenuOpen} onClose={() => setMenuOpen(false)} />
-      <Chat key={id} id={id} title={title} onChange={list.refresh} onMenu={() => setMenuOpen(true)} />
+      <Chat
+        key={id}
+        id={id}
+        title={title}
+        onChange={list.refresh}
+        onMenu={() => setMenuOpen(true)}
+      />
     </>
   )
 }

@@ -22,7 +22,12 @@ export function Message({ message: { id, role, parts, metadata }, chat, isBusy, 
 
   if (isEditing) {
     return (
-      <TextForm label="Edited message" text={parts.map((part) => part.text).join("")} isBusy={isBusy} onSubmit={save}>
+      <TextForm
+        label="Edited message"
+        text={parts.map((part) => part.text).join("")}
+        isBusy={isBusy}
+        onSubmit={save}
+      >
         <button type="button" onClick={() => setEditing(false)}>
           Cancel
         </button>
@@ -80,7 +85,10 @@ function Call({ call, onAnswer }) {
       </dl>
       {call.state === "approval-requested" && (
         <div className="choices">
-          <button className="primary" onClick={() => onAnswer({ id: call.approval.id, approved: true })}>
+          <button
+            className="primary"
+            onClick={() => onAnswer({ id: call.approval.id, approved: true })}
+          >
             Approve
           </button>
           <button onClick={() => onAnswer({ id: call.approval.id, approved: false })}>Deny</button>

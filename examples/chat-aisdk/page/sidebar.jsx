@@ -11,11 +11,14 @@ export function useChatList() {
   }, [refresh])
 
   const append = ({ chats, next }) => setList({ chats: [...list.chats, ...chats], next })
-  const more = () => api("GET", `/api/chats?after=${encodeURIComponent(list.next)}`).then(append, fail)
-  const remove = (id) => confirm("Delete this chat on all devices?") && api("DELETE", chatUrl(id)).then(refresh, fail)
+  const more = () =>
+    api("GET", `/api/chats?after=${encodeURIComponent(list.next)}`).then(append, fail)
+  const remove = (id) =>
+    confirm("Delete this chat on all devices?") && api("DELETE", chatUrl(id)).then(refresh, fail)
   function rename(id, current) {
     const title = prompt("New title", current)?.trim()
-    if (title) api("PUT", `${chatUrl(id)}/title?text=${encodeURIComponent(title)}`).then(refresh, fail)
+    if (title)
+      api("PUT", `${chatUrl(id)}/title?text=${encodeURIComponent(title)}`).then(refresh, fail)
   }
   return { ...list, refresh, more, rename, remove }
 }
@@ -35,10 +38,18 @@ export function Sidebar({ list, current, isOpen, onClose }) {
               <a href={`#${id}`} onClick={onClose}>
                 {title || "Untitled"}
               </a>
-              <button className="quiet" aria-label={`Rename ${title}`} onClick={() => list.rename(id, title)}>
+              <button
+                className="quiet"
+                aria-label={`Rename ${title}`}
+                onClick={() => list.rename(id, title)}
+              >
                 ✎
               </button>
-              <button className="quiet" aria-label={`Delete ${title}`} onClick={() => list.remove(id)}>
+              <button
+                className="quiet"
+                aria-label={`Delete ${title}`}
+                onClick={() => list.remove(id)}
+              >
                 ×
               </button>
             </li>
