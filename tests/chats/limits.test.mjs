@@ -1,11 +1,11 @@
 // Chats at the real limits of a server, and after a restore from a backup.
 
 import assert from "node:assert/strict"
-import { cpSync, rmSync } from "node:fs"
 import { test } from "node:test"
 import { connectChat } from "streamkeeper/chats/client"
 import "./kit/shared.mjs"
-import { Program, WORKER, World, ask, becomes, lines, question, say } from "./kit/world.mjs"
+import { SingleServer } from "./kit/stores.mjs"
+import { WORKER, World, ask, becomes, eventually, lines, question, say } from "./kit/world.mjs"
 
 const world = await new World().startWithoutWorkers(
   ...["--max-stream-bytes", "4000", "--quota", "streams=3:users/few/"],
@@ -136,15 +136,26 @@ test("after a restore, an open tab keeps the text that the backup contains", asy
       body: `data: ${JSON.stringify(event)}\n\n`,
     })
   for (const event of say("saved").slice(0, 2)) await append(event)
-  const backup = `${world.server.data}-backup`
-  t.after(() => rmSync(backup, { recursive: true, force: true }))
-  Program.run("backup", world.server.data, backup)
+  const store = new SingleServer(t, world.server)
+  store.backUp()
   await append(say(" and undone")[1])
   const state = follow(t, chat, { profile: "quick" })
   await becomes(() => lines(state().messages), ["one", "saved and undone"])
-  await world.server.kill()
-  rmSync(world.server.data, { recursive: true })
-  cpSync(backup, world.server.data, { recursive: true })
-  await world.server.start()
+  await store.restore()
   await becomes(() => [state().ending, lines(state().messages)], ["interrupted", ["one", "saved"]])
+})
+
+test("after a restore, a worker does not complete an answer from its memory", async (t) => {
+  const chat = world.chat()
+  await chat.post(ask("q", "saved #wait undone"))
+  await becomes(async () => lines(await chat.load()).at(-1), "saved")
+  await eventually("the model waits", () => chat.model.waiting.length)
+  const store = new SingleServer(t, world.server)
+  store.backUp()
+  await chat.release()
+  await becomes(async () => (await chat.last()).how, "done")
+  await store.restore()
+  const state = follow(t, chat, { profile: "quick" })
+  await eventually("the run ends", () => state().ending)
+  assert.deepEqual([state().ending, lines(state().messages)[1]], ["interrupted", "saved"])
 })

@@ -59,7 +59,9 @@ _feeds: WeakValueDictionary[object, Feed] = WeakValueDictionary()
 
 def feed_of(life: Life) -> Feed | None:
     """The feed of a writer with the same credential in this event loop."""
-    return _feeds.get(_key(life)) if life.incarnation else None
+    feed = _feeds.get(_key(life)) if life.incarnation else None
+    # An ended feed remains until it is collected, but a restore may have undone its pages.
+    return feed if feed and (feed.is_live or feed.has_failed) else None
 
 
 def _key(life: Life) -> object:
