@@ -185,9 +185,10 @@ export interface Chats<Message> {
    */
   rename(this: void, name: ChatName, title: string | null): Promise<boolean>
   /**
-   * Adds messages without calling the model, and lists the chat with the time `at`. Messages whose
-   * id the chat contains are skipped. Resolves to the number of added messages. Rejects with `busy`
-   * during a run.
+   * Adds messages without calling the model, and lists the chat with the time `at`. A `title` is
+   * set as by `rename`. Messages whose id the chat contains are skipped. If all are, the chat keeps
+   * its time and a title that was set. Resolves to the number of added messages. Rejects with
+   * `busy` during a run.
    */
   add(
     this: void,

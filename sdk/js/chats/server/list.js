@@ -11,7 +11,7 @@ const { pageOf } = require("../order.js")
 const { titleOf } = require("../rules.js")
 const { eraseBefore, eraseDeleted } = require("./log.js")
 const { invalidOption } = require("./options.js")
-const { keepSorted, readRowsOfPage } = require("./sorted.js")
+const { keepSorted, readRowsOfChat, readRowsOfPage } = require("./sorted.js")
 const { changeRows, compact, dropOutdated, measure, readTable } = require("./table.js")
 
 /** @typedef {import("./options.js").Address} Address */
@@ -75,6 +75,13 @@ async function writeTitle(chat, title) {
   if (!(await find(chat.log))) await deleteRow(chat)
 }
 
+/**
+ * The types of the rows that a chat has.
+ * @param {Address} chat
+ */
+const storedRowTypes = async ({ list, id }) =>
+  (await readRowsOfChat(list, id)).map(({ type }) => type)
+
 /** @param {Address} chat */
 async function deleteRow(chat) {
   try {
@@ -119,4 +126,4 @@ async function readList(list, { limit = PAGE.usual, after }) {
   return pageOf(rows, limit, after)
 }
 
-module.exports = { deleteRow, eraseTitles, readList, writeRow, writeTitle }
+module.exports = { deleteRow, eraseTitles, readList, storedRowTypes, writeRow, writeTitle }

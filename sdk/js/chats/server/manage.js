@@ -10,7 +10,7 @@ const { withAnswers } = require("../pending.js")
 const { draftOf, isTurn, replay, runOf } = require("../records.js")
 const { decideAddition, decidePartialRemoval, decideRemoval } = require("../rules.js")
 const { commit } = require("./history.js")
-const { deleteRow, eraseTitles, writeRow, writeTitle } = require("./list.js")
+const { deleteRow, eraseTitles, storedRowTypes, writeRow, writeTitle } = require("./list.js")
 const {
   allOf,
   append,
@@ -85,8 +85,10 @@ async function add(chat, messages, { title, at }) {
     return { state, count: state.messages.length - before.messages.length }
   })
   if (!state.messages.length) return 0
-  if (title !== undefined) await writeTitle(chat, title)
-  await writeRow(chat, state.messages, at)
+  // A repetition completes a call that has failed, but undoes no later turn or `rename`.
+  const stored = count ? [] : await storedRowTypes(chat)
+  if (title !== undefined && !stored.includes("title")) await writeTitle(chat, title)
+  if (!stored.includes("chat")) await writeRow(chat, state.messages, at)
   return count
 }
 

@@ -74,17 +74,20 @@ async function readChanges(table, offset, bytes, where) {
   return { changes, next }
 }
 
+/** @param {string} filter */
+const fitsFilter = (filter) => byteLength(filter) <= MAX_FILTER_BYTES
+
 /**
- * All changes from a message number on that match a filter, unless they are trimmed.
+ * All changes after an offset that match a filter, unless they are trimmed.
  * @param {Stream} table
- * @param {number} start
- * @param {string} where
+ * @param {string} start
+ * @param {string} [where]
  */
 async function search(table, start, where) {
   /** @type {Row[]} */
   let changes = []
   /** @type {string | null} */
-  let offset = `message:${start}`
+  let offset = start
   while (offset) {
     const page = await readChanges(table, offset, SEARCH_BYTES, where)
     if (!page) return undefined
@@ -92,6 +95,17 @@ async function search(table, start, where) {
     offset = page.next
   }
   return changes
+}
+
+/**
+ * The current rows of one chat. It may miss rows while the table is rewritten.
+ * @param {Stream} table
+ * @param {string} id
+ */
+async function readRowsOfChat(table, id) {
+  const where = `key=${toJson(id)}`
+  const changes = await search(table, "-1", fitsFilter(where) ? where : undefined)
+  return fold(changes ?? []).filter(({ key }) => key === id)
 }
 
 /**
@@ -105,7 +119,7 @@ async function readOrder(table, { count, next }) {
   if (row?.type !== "order" || row.value?.first !== first) return undefined
   /** @type {Order} */
   const order = row.value
-  const unsorted = await search(table, order.end, "type=chat")
+  const unsorted = await search(table, `message:${order.end}`, "type=chat")
   return unsorted && { order, unsorted }
 }
 
@@ -153,7 +167,7 @@ async function readTitles(table, order, chats) {
   /** @type {Row[]} */
   let changes = []
   for (const where of titleFilters(chats)) {
-    const found = await search(table, order.first, where)
+    const found = await search(table, `message:${order.first}`, where)
     if (!found) return undefined
     changes = changes.concat(found)
   }
@@ -167,12 +181,11 @@ async function readTitles(table, order, chats) {
 function titleFilters(chats) {
   /** @type {string[]} */
   const filters = []
-  const fits = (/** @type {string} */ filter) => byteLength(filter) <= MAX_FILTER_BYTES
   for (const { key } of chats) {
     const own = `type=title,key=${toJson(key)}`
-    if (!fits(own)) return ["type=title"]
+    if (!fitsFilter(own)) return ["type=title"]
     const longer = filters.length ? `${filters.at(-1)}|${toJson(key)}` : undefined
-    if (longer && fits(longer)) filters[filters.length - 1] = longer
+    if (longer && fitsFilter(longer)) filters[filters.length - 1] = longer
     else filters.push(own)
   }
   return filters
@@ -232,4 +245,4 @@ function pause(url) {
   pauses.set(url, performance.now() + PAUSE_MS)
 }
 
-module.exports = { keepSorted, readRowsOfPage }
+module.exports = { keepSorted, readRowsOfChat, readRowsOfPage }

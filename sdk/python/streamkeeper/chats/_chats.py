@@ -137,7 +137,7 @@ class Chats:
             answer: Calls the model. It runs in a task that outlives the request.
             enqueue: Gets a job for `write`, instead of a call of `answer`.
             admit: Runs before a valid turn is stored. It refuses the turn by a response or an
-            exception.
+                exception. It may return `{"message": ...}` to replace the question.
         """
         http = Http(request)
         handlers = Handlers(answer, enqueue, admit)
@@ -236,7 +236,8 @@ class Chats:
     ) -> int:
         """Adds messages without calling the model, and lists the chat with the time `at`.
 
-        Messages whose id the chat contains are skipped. Returns the number of added messages.
+        A `title` is set as by `rename`. Messages whose id the chat contains are skipped. If all
+        are, the chat keeps its time and a title that was set. Returns the number of added messages.
         Raises `ChatError` for an invalid message, and `busy` during a run.
         """
         try:
@@ -306,6 +307,6 @@ class Chats:
 
 
 def _checked_time(at: int | None) -> int:
-    is_valid = at is None or (type(at) is int and at >= 0)
+    is_valid = at is None or (type(at) is int and 0 <= at < 2**53)
     require(is_valid, "at must be a whole number of milliseconds since 1970")
     return now() if at is None else at

@@ -30,7 +30,7 @@ from .log import (
     trim,
     until_decided,
 )
-from .rows import delete_row, erase_titles, write_row, write_title
+from .rows import delete_row, erase_titles, stored_row_types, write_row, write_title
 from .runs import delete_run, now
 from .settle import read_settled
 from .streams import names_below
@@ -85,9 +85,12 @@ async def add(chat: Address, messages: list[Message], title: str | None, at: int
     state, count = await until_decided(chat.log, attempt)
     if not state.messages:
         return 0
-    if title is not None:
+    # A repetition completes a call that has failed, but undoes no later turn or `rename`.
+    stored = [] if count else await stored_row_types(chat)
+    if title is not None and "title" not in stored:
         await write_title(chat, title)
-    await write_row(chat, state.messages, at)
+    if "chat" not in stored:
+        await write_row(chat, state.messages, at)
     return count
 
 

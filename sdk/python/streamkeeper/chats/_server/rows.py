@@ -17,7 +17,7 @@ from .._rules import title_of
 from .._types import ChatPage, Message
 from .address import Address
 from .log import all_of, erase_before, erase_deleted, find
-from .sorted import keep_sorted, read_rows_of_page
+from .sorted import keep_sorted, read_rows_of_chat, read_rows_of_page
 from .table import change_rows, compact, drop_outdated, measure, read_table
 
 
@@ -37,6 +37,11 @@ async def write_title(chat: Address, title: str | None) -> None:
     # A deletion of the chat may have overtaken the row.
     if not await find(chat.log):
         await delete_row(chat)
+
+
+async def stored_row_types(chat: Address) -> list[str]:
+    """The types of the rows that a chat has."""
+    return [row["type"] for row in await read_rows_of_chat(chat.rows, chat.id)]
 
 
 async def delete_row(chat: Address) -> None:

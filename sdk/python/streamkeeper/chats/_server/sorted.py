@@ -17,7 +17,7 @@ import time
 from typing import NamedTuple
 
 from ..._client.errors import AnswerError
-from ..._client.stream import MISSING, Stream
+from ..._client.stream import MISSING, START, Stream
 from .._json import member, serialize
 from .._order import STRIDE, Order, Row, chats_after, cursor_of, start_of
 from .log import request
@@ -86,6 +86,13 @@ async def read_rows_of_page(table: Stream, limit: int, after: str | None) -> lis
     return None if titles is None else chats + titles
 
 
+async def read_rows_of_chat(table: Stream, id: str) -> list[Row]:
+    """The current rows of one chat. It may miss rows while the table is rewritten."""
+    where = b"key=" + serialize(id)
+    query = {"where": where.decode()} if len(where) <= _MAX_FILTER_BYTES else {}
+    return [row for row in fold(await _search(table, START, **query) or []) if row["key"] == id]
+
+
 async def keep_sorted(table: Stream, size: Size) -> None:
     """Sorts a table if too many of its chats have changed.
 
@@ -141,7 +148,7 @@ async def _read_order(table: Stream, size: Size) -> _Sorted | None:
     order = member(row, "value")
     if member(row, "type") != "order" or member(order, "first") != first:
         return None
-    unsorted = await _search(table, order["end"], "type=chat")
+    unsorted = await _search(table, f"message:{order['end']}", where="type=chat")
     return None if unsorted is None else _Sorted(order, unsorted)
 
 
@@ -149,7 +156,7 @@ async def _read_titles(table: Stream, order: Order, chats: list[Row]) -> list[Ro
     """The titles that were set for these chats, unless the table is trimmed meanwhile."""
     changes: list[Row] = []
     for where in _title_filters(chats):
-        if (found := await _search(table, order["first"], where)) is None:
+        if (found := await _search(table, f"message:{order['first']}", where=where)) is None:
             return None
         changes += found
     return fold(changes)
@@ -169,12 +176,12 @@ def _title_filters(chats: list[Row]) -> list[str]:
     return [where.decode() for where in filters]
 
 
-async def _search(table: Stream, start: int, where: str) -> list[Row] | None:
-    """All changes from a message number on that match a filter, unless they are trimmed."""
+async def _search(table: Stream, start: str, **query: str) -> list[Row] | None:
+    """All changes after an offset that match a filter, unless they are trimmed."""
     changes: list[Row] = []
-    offset: str | None = f"message:{start}"
+    offset: str | None = start
     while offset:
-        if not (page := await _read_changes(table, offset, _SEARCH_BYTES, where=where)):
+        if not (page := await _read_changes(table, offset, _SEARCH_BYTES, **query)):
             return None
         changes += page.changes
         offset = page.next
