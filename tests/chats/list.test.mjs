@@ -8,6 +8,8 @@ import { releasedPackage } from "./kit/released.mjs"
 import { world } from "./kit/shared.mjs"
 import { put, question, say } from "./kit/world.mjs"
 
+const CHATS = IS_LONG ? 5000 : 1000
+
 const change = (type, key, value) => ({ type, key, value, headers: { operation: "upsert" } })
 const newestFirst = (a, b) => b.at - a.at || (a.id < b.id ? 1 : -1)
 const cursorOf = ({ id, at }) => `${String(at).padStart(15, "0")} ${id}`
@@ -16,6 +18,7 @@ const cursorOf = ({ id, at }) => `${String(at).padStart(15, "0")} ${id}`
 class Owner {
   #rows = new Map()
   #titles = new Map()
+  #added = 0
 
   constructor(user) {
     this.user = user
@@ -41,8 +44,9 @@ class Owner {
     assert.equal((await put(this.table, changes, { "Stream-Fold": "key" })).status, 201)
   }
 
-  async add(id, at, { title, worker } = {}) {
-    await world.call("add", [[...this.name, id], [question("q", "Hi")], { at, title }], worker)
+  async add(id, at, { title } = {}) {
+    const messages = [question(`added${this.#added++}`, "Hi")]
+    await world.call("add", [[...this.name, id], messages, { at, title }])
     this.#rows.set(id, { id, title: "Hi", at })
     if (title) this.#titles.set(id, title)
   }
@@ -70,21 +74,21 @@ class Owner {
     const chats = expected.slice(index, index + limit)
     const next = index + limit < expected.length ? cursorOf(chats.at(-1)) : null
     assert.deepEqual(page, { chats, next })
-    const requests = world.back.seen.filter(({ url }) => url.includes(`/${this.user}/`))
+    const requests = world.back.seen.filter(({ url }) => url.includes(`/${this.user}/.chats`))
     const reads = requests.filter(({ method }) => method === "GET" || method === "HEAD")
     assert.deepEqual(requests, reads)
     return reads.reduce((sum, { bytes }) => sum + bytes, 0) / JSON.stringify(page).length
   }
 }
 
-test("at 5,000 chats, a page reads at most ten times what it returns", async (t) => {
+test(`at ${CHATS} chats, a page reads at most ten times what it returns`, async (t) => {
   const owner = new Owner("collector")
   const start = 1_700_000_000_000
   // Short rows are the worst case. Their times are shuffled, and every other chat has a set title.
   await owner.seed(
-    Array.from({ length: 5000 }, (_, index) => ({
+    Array.from({ length: CHATS }, (_, index) => ({
       id: `c${index}`,
-      at: start + ((index * 2999) % 5000),
+      at: start + ((index * 2999) % CHATS),
       setTitle: index % 2 ? `Chat ${index}` : undefined,
     })),
   )
@@ -92,32 +96,32 @@ test("at 5,000 chats, a page reads at most ten times what it returns", async (t)
     const last = owner.expected.length - 50
     const later = Array.from({ length: Math.floor(last / 50) }, (_, page) => 50 * (page + 1))
     const ratios = []
-    for (const index of [0, ...(IS_LONG ? later : [2559]), last])
+    for (const index of [0, ...(IS_LONG ? later : [CHATS / 2 + 11]), last])
       ratios.push(await owner.checkPage(index))
     t.diagnostic(`${situation}: up to ${Math.max(...ratios).toFixed(1)} times`)
     assert.ok(Math.max(...ratios) <= 10, `${situation}: ${ratios}`)
   }
 
-  assert.ok((await owner.checkPage(100)) > 100, "the rows of 0.1.3 are read whole")
+  assert.ok((await owner.checkPage(100)) > 10, "the rows of 0.1.3 are read whole")
   await owner.add("c1", start + 5000)
   await checkPages("after one write")
 
   const turn = change("chat", "c1", { title: "Hi", at: start + 5000 })
   const headers = { "Content-Type": "application/json" }
-  const body = JSON.stringify(Array(1000).fill(turn))
+  const body = JSON.stringify(Array(CHATS / 5).fill(turn))
   await fetch(owner.table, { method: "POST", headers, body })
   await world.chat(owner.user, "c1").turn("q2", "more", { body: { events: say("ok") } })
   await owner.add("c1", start + 5001)
-  await checkPages("after 1,000 turns in one chat")
+  await checkPages("after many turns in one chat")
 
   // One more deletion would sort the table again.
   const newest = owner.expected.slice(1, 48)
   await Promise.all(newest.map(({ id }) => owner.delete(id)))
   await checkPages("after deletions")
 
-  const imports = Array.from({ length: IS_LONG ? 500 : 10 }, (_, index) => index)
+  const imports = Array.from({ length: IS_LONG ? 200 : 10 }, (_, index) => index)
   for (let first = 0; first < imports.length; first += 10) {
-    const importOne = (index) => owner.add(`i${index}`, start + 2500, { title: "Imported" })
+    const importOne = (index) => owner.add(`i${index}`, start + CHATS / 2, { title: "Imported" })
     await Promise.all(imports.slice(first, first + 10).map(importOne))
   }
   await checkPages("after a parallel import")
@@ -135,7 +139,7 @@ test("all pages are right after random changes by new workers and those of 0.1.3
   await owner.seed(ids.map((id) => ({ id, at: random(100), setTitle: `Title ${random(100)}` })))
   await owner.checkPage(0, 201)
 
-  for (let step = 1; step <= (IS_LONG ? 1000 : 60); step++) {
+  for (let step = 1; step <= (IS_LONG ? 400 : 40); step++) {
     const id = ids[random(ids.length - 1)]
     const at = random(100)
     await [

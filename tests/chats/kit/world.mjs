@@ -54,7 +54,12 @@ export class World {
   }
 
   async startWithoutWorkers(...flags) {
-    this.server = await Program.server(...flags).start()
+    return this.startWith(await Program.server(...flags).start())
+  }
+
+  /** Uses a running server, and starts no workers. */
+  async startWith(server) {
+    this.server = server
     this.back = await new Relay().start(() => new URL(this.server.url).origin)
     this.streams = `${new URL(this.server.url).origin}/v1/stream`
     this.modelUrl = await listen(serveModels(this.#models))
