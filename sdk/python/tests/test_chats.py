@@ -14,6 +14,7 @@ from starlette.requests import Request
 from starlette.responses import StreamingResponse
 
 import streamkeeper
+from gateway import Gateway
 from kit import HERE, create_key
 from streamkeeper import AnswerError, Answers
 from streamkeeper.chats import Chats, PlainText
@@ -185,6 +186,21 @@ def test_a_key_without_the_grant_list_is_enough(tmp_path, errors):
         answers = Answers(server.url, auth=key, on_error=errors.append)
         asyncio.run(main(Chats(answers, format=PlainText())))
     assert errors == []
+
+
+def test_a_listing_that_fails_slowly_is_repeated(server, chats, name, job):
+    failures = [503]
+
+    def fail_once(request):
+        if "prefix=" not in request.path or not failures:
+            return None
+        time.sleep(0.2)
+        return failures.pop()
+
+    with Gateway(server.url, fail_once) as gateway:
+        impatient = Chats(Answers(gateway.url, auth="", start_timeout=0.1), format=PlainText())
+        asyncio.run(impatient.delete(name))
+    assert (failures, contents(chats, name)) == ([], [])
 
 
 def test_a_turn_is_answered_even_if_its_request_is_cancelled(chats, name):

@@ -47,7 +47,7 @@ def prefix_of(parent: Stream) -> tuple[Stream, str]:
 
 async def _get(root: Stream, query: Mapping[str, str]) -> Reply:
     """`Stream.request` accepts only responses about one stream, so this repeats by itself."""
-    deadline = time.monotonic() + root.options.start_timeout
+    deadline = None
     while True:
         try:
             reply = await send(root.options, "GET", f"{root.url}?{urlencode(query)}", {}, b"", 0)
@@ -56,6 +56,8 @@ async def _get(root: Stream, query: Mapping[str, str]) -> Reply:
             error = root.refusal("GET", reply)
         except NETWORK_ERRORS as cause:
             error = AnswerError("unavailable", f"GET {root.url}: no response ({cause!r})")
+        # The time begins with the first failure, so a slow first attempt is repeated too.
+        deadline = deadline or time.monotonic() + root.options.start_timeout
         if error.code != "unavailable" or time.monotonic() >= deadline:
             raise error
         await asyncio.sleep(_PAUSE_SECONDS)
