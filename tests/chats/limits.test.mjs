@@ -5,7 +5,7 @@ import { test } from "node:test"
 import { connectChat } from "streamkeeper/chats/client"
 import "./kit/shared.mjs"
 import { SingleServer } from "./kit/stores.mjs"
-import { WORKER, World, ask, becomes, eventually, lines, question, say } from "./kit/world.mjs"
+import { WORKER, World, ask, becomes, eventually, lines, put, question, say } from "./kit/world.mjs"
 
 const world = await new World().startWithoutWorkers(
   ...["--max-stream-bytes", "4000", "--quota", "streams=3:users/few/"],
@@ -95,6 +95,45 @@ test("a worker that dies while it rewrites a full list loses no row", async () =
   assert.deepEqual(await idsOf("unlucky"), rows.slice(0, -1))
   await world.chat("unlucky", "c48").call("delete")
   assert.deepEqual(await idsOf("unlucky"), rows.slice(0, -2))
+})
+
+const rowsOf = (prefix, count, title = "t") =>
+  Array.from({ length: count }, (_, index) => ({
+    type: "chat",
+    key: `${prefix}${index}`,
+    value: { title, at: 1 },
+    headers: { operation: "upsert" },
+  }))
+const FOLDED = { "Stream-Fold": "key" }
+
+test("a list with no room for a sorted copy returns from its spare stream", async () => {
+  const list = `${world.streams}/users/tight/.chats`
+  const rows = rowsOf("c", 30)
+  // Small fillers bring the table to the number of changes from which it is sorted.
+  await put(list, [...rows, ...Array(100).fill(0)], FOLDED)
+  await world.chat("tight", "new").call("add", [question("q", "one")])
+  assert.equal((await fetch(`${list}/spare`, { method: "HEAD" })).status, 404)
+  assert.deepEqual(await idsOf("tight"), [...rows.map(({ key }) => key), "new"].sort())
+})
+
+test("a chat leaves a full list, also if its row is in the spare stream", async () => {
+  const list = `${world.streams}/users/stuck/.chats`
+  await put(list, rowsOf("a", 44), FOLDED)
+  await put(`${list}/spare`, rowsOf("b", 40), FOLDED)
+  await world.chat("stuck", "b7").call("delete")
+  const ids = await idsOf("stuck")
+  assert.deepEqual([ids.length, ids.includes("b7")], [83, false])
+})
+
+test("`remove` erases a title from a spare stream that does not fit into the list", async () => {
+  const list = `${world.streams}/users/split/.chats`
+  const chat = world.chat("split", "s0")
+  await put(`${chat.stream}/history`, { from: 0, messages: [question("q", "secret")] })
+  await put(list, rowsOf("a", 20), FOLDED)
+  await put(`${list}/spare`, [...rowsOf("b", 40), ...rowsOf("s", 1, "secret")], FOLDED)
+  assert.equal(await chat.call("remove", "q"), true)
+  assert.doesNotMatch(await (await fetch(`${list}/spare`)).text(), /secret/)
+  assert.equal((await idsOf("split")).length, 61)
 })
 
 test("chats that come and go leave no bytes in the list", async () => {

@@ -83,6 +83,12 @@ const storedRowTypes = async ({ list, id }) =>
   (await readRowsOfChat(list, id)).map(({ type }) => type)
 
 /** @param {Address} chat */
+async function eraseSpareRows(chat) {
+  const life = await find(spareOf(chat.list))
+  if (life) await eraseBefore({ life, offset: life.offset }, selectionOf(chat))
+}
+
+/** @param {Address} chat */
 async function deleteRow(chat) {
   try {
     await changeRows(
@@ -93,6 +99,7 @@ async function deleteRow(chat) {
     // An erasure also removes the row, and needs no room.
     const life = hasStatus(error, 507) && (await find(chat.list))
     if (!life) throw error
+    await eraseSpareRows(chat)
     await eraseBefore({ life, offset: life.offset }, selectionOf(chat))
   }
   await tidy(chat, { isAfterDeletion: true })
@@ -109,8 +116,9 @@ async function eraseTitles(chat, messages) {
   const changes = rows
     .filter(({ key }) => key === chat.id)
     .map((row) => (row.type === "chat" ? rowOf(chat, messages, row.value.at) : row))
-  if (spare) await compact(chat.list, changes)
-  else if (changes.length) await changeRows(chat.list, changes)
+  const isCompacted = spare && (await compact(chat.list, changes))
+  if (!isCompacted && changes.length) await changeRows(chat.list, changes)
+  if (spare && !isCompacted) await eraseSpareRows(chat)
   await Promise.all([eraseBefore(stored, selectionOf(chat)), eraseDeleted(spareOf(chat.list))])
 }
 

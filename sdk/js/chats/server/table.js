@@ -104,8 +104,8 @@ async function measure(table) {
 }
 
 /**
- * Compacts the table if most of its changes are outdated. The check reads all rows, so a larger
- * table is checked less often.
+ * Compacts the table if most of its changes are outdated, or if a worker has left a spare stream.
+ * The check reads all rows, so a larger table is checked less often.
  * @param {Stream} table
  * @param {Size} size
  * @param {{ isAfterDeletion: boolean }} occasion
@@ -115,8 +115,8 @@ async function dropOutdated(table, { count, next }, { isAfterDeletion }) {
   // One call writes up to two changes.
   const isDue = next % stride < 2 || (isAfterDeletion && count < SMALL)
   if (!count || !isDue) return
-  const [{ rows }, now] = await Promise.all([readTable(table), measure(table)])
-  if (now.count > 2 * rows.length) await compact(table, [])
+  const [{ rows, spare }, now] = await Promise.all([readTable(table), measure(table)])
+  if (spare || now.count > 2 * rows.length) await compact(table, [])
 }
 
 /**
@@ -132,6 +132,7 @@ const compact = (table, changes) => untilDecided(table, () => tryCompaction(tabl
  * One attempt of `compact`. Resolves to undefined if another one is needed.
  * @param {Stream} table
  * @param {Row[]} changes
+ * @returns {Promise<boolean | undefined>}
  */
 async function tryCompaction(table, changes) {
   const { rows: old, stored, spare } = await readTable(table)
@@ -150,7 +151,8 @@ async function tryCompaction(table, changes) {
     if (byteLength(init.body) - sorted.length - 1 > size.bytes) return false
     await appendRows(spareOf(table), spare ? [...changes, ...rows] : rows)
     await trim(stored.life, stored.offset)
-    return undefined
+    // The rows must return at once, because the spare stream may have no room for another copy.
+    return compact(table, changes)
   }
   await spare?.life.delete()
   await trim(stored.life, stored.offset)

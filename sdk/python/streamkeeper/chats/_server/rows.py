@@ -52,6 +52,7 @@ async def delete_row(chat: Address) -> None:
         # An erasure also removes the row, and needs no room.
         if error.status != 507 or not (tail := await find(chat.rows)):
             raise
+        await _erase_spare_rows(chat)
         await erase_before(tail, where=_selection_of(chat))
     await _tidy(chat, is_after_deletion=True)
 
@@ -66,10 +67,11 @@ async def erase_titles(chat: Address, messages: list[Message]) -> None:
         for row in rows
         if row["key"] == chat.id
     ]
-    if spare:
-        await compact(chat.rows, changes)
-    elif changes:
+    is_compacted = spare and await compact(chat.rows, changes)
+    if not is_compacted and changes:
         await change_rows(chat.rows, changes)
+    if spare and not is_compacted:
+        await _erase_spare_rows(chat)
     await all_of(erase_before(tail, where=_selection_of(chat)), erase_deleted(spare_of(chat.rows)))
 
 
@@ -87,6 +89,11 @@ async def _tidy(chat: Address, *, is_after_deletion: bool) -> None:
         await drop_outdated(chat.rows, size, is_after_deletion=is_after_deletion)
     except AnswerError as error:
         chat.options.report(error)
+
+
+async def _erase_spare_rows(chat: Address) -> None:
+    if tail := await find(spare_of(chat.rows)):
+        await erase_before(tail, where=_selection_of(chat))
 
 
 def _row_of(chat: Address, messages: list[Message], at: int) -> Row:

@@ -68,7 +68,7 @@ async def change_rows(stream: Stream, changes: list[Row]) -> None:
 
 
 async def drop_outdated(stream: Stream, size: Size, *, is_after_deletion: bool) -> None:
-    """Compacts the table if most of its changes are outdated.
+    """Compacts the table if most of its changes are outdated, or if a worker has left a spare.
 
     The check reads all rows, so a larger table is checked less often.
     """
@@ -78,7 +78,7 @@ async def drop_outdated(stream: Stream, size: Size, *, is_after_deletion: bool) 
     if not size.changes or not is_due:
         return
     table, now = await asyncio.gather(read_table(stream), measure(stream))
-    if now.changes > 2 * len(table.rows):
+    if table.spare or now.changes > 2 * len(table.rows):
         await compact(stream, [])
 
 
@@ -104,6 +104,8 @@ async def try_compaction(stream: Stream, changes: list[Row]) -> bool | None:
             if await _append_rows(spare_of(stream), changes + rows if spare else rows):
                 return False
             await trim(tail, tail.offset)
+            # The rows must return at once, because the spare may have no room for another copy.
+            return await compact(stream, changes)
         if not reply.is_success:
             return None
     if spare:
