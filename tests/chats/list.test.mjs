@@ -159,6 +159,15 @@ test("all pages are right after random changes by new workers and those of 0.1.3
   }
 })
 
+test("chats with equal times have the same order in each language", async () => {
+  const owner = new Owner("worldly")
+  // UTF-16 and code points order these two characters differently.
+  const ids = Array.from({ length: 130 }, (_, index) => `${index % 2 ? "😀" : "！"}${index}`)
+  await owner.seed(ids.map((id) => ({ id, at: 5 })))
+  await owner.add("z", 5)
+  for (const index of [0, 60, 70, 125]) await owner.checkPage(index, 10)
+})
+
 test("the stored sample of a sorted list opens without its older rows", async () => {
   const url = new URL("../../sdk/cases/chats/sample-list.json", import.meta.url)
   const sample = JSON.parse(readFileSync(url))

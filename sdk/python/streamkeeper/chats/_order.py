@@ -25,11 +25,16 @@ def cursor_of(row: Row) -> str:
     return f"{row['value']['at']:015} {row['key']}"
 
 
+def rank_of(cursor: str) -> bytes:
+    """What cursors are compared by: their UTF-16 code units, as in JavaScript."""
+    return cursor.encode("utf-16-be", "surrogatepass")
+
+
 def chats_after(rows: Iterable[Row], after: str | None = None) -> list[Row]:
     """The rows of chats after a cursor, newest first."""
     chats = (row for row in rows if row["type"] == "chat")
-    remaining = (row for row in chats if not after or cursor_of(row) < after)
-    return sorted(remaining, key=cursor_of, reverse=True)
+    remaining = (row for row in chats if not after or rank_of(cursor_of(row)) < rank_of(after))
+    return sorted(remaining, key=lambda row: rank_of(cursor_of(row)), reverse=True)
 
 
 def sorted_rows(rows: list[Row], first: int, stride: int = STRIDE) -> list[Row]:
@@ -54,7 +59,7 @@ def sorted_rows(rows: list[Row], first: int, stride: int = STRIDE) -> list[Row]:
 
 def start_of(order: Order, after: str | None) -> int:
     """The message number from which to read the chats after a cursor."""
-    passed = sum(cursor >= after for cursor in order["cursors"]) if after else 0
+    passed = sum(rank_of(cursor) >= rank_of(after) for cursor in order["cursors"]) if after else 0
     return int(order["chats"] + order["stride"] * max(0, passed - 1))
 
 

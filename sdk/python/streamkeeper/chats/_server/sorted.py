@@ -19,7 +19,7 @@ from typing import NamedTuple
 from ..._client.errors import AnswerError
 from ..._client.stream import MISSING, START, Stream
 from .._json import member, serialize
-from .._order import STRIDE, Order, Row, chats_after, cursor_of, start_of
+from .._order import STRIDE, Order, Row, chats_after, cursor_of, rank_of, start_of
 from .log import request
 from .table import Size, fold, measure, try_compaction
 
@@ -80,7 +80,8 @@ async def read_rows_of_page(table: Stream, limit: int, after: str | None) -> lis
             return None
         rows = chats_after(fold(page.changes), after)
         unchanged += [row for row in rows if row["key"] not in changed]
-        offset = None if any(cursor_of(row) <= order["oldest"] for row in rows) else page.next
+        is_at_end = any(rank_of(cursor_of(row)) <= rank_of(order["oldest"]) for row in rows)
+        offset = None if is_at_end else page.next
     chats = chats_after(fold(unchanged + unsorted), after)[: limit + 1]
     titles = await _read_titles(table, order, chats[:limit])
     return None if titles is None else chats + titles
