@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! entries   the entries of one stream. A cluster routes them to the stream's owner
-//! convert   turns an entry into an append, and its outcome into a result
+//! convert   turns an entry into an append, and the answer of its stream into an outcome
 //! run       submits all appends, and then collects their outcomes
+//! outcome   the outcome of an entry, and its form in the response
 //! heads     builds the request head of an entry, for callbacks of the application
 //! ```
 //!
@@ -12,6 +13,7 @@
 mod convert;
 mod entries;
 mod heads;
+mod outcome;
 mod run;
 
 use std::collections::HashMap;
@@ -23,12 +25,11 @@ use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
-use streamkeeper_protocol::batch_request::{
-    BatchEntry, BatchRequest, BatchResponse, InvalidBatch, escape_path,
-};
+use streamkeeper_protocol::batch_request::{BatchEntry, BatchRequest, InvalidBatch, escape_path};
 
 use self::entries::BatchContext;
 pub use self::entries::{EntryResults, StreamEntries};
+use self::outcome::{Outcomes, converted};
 use crate::fairness::budget::{SMALL_BYTES, attach_permit};
 use crate::request::body::{ArrivingBatch, EarlierBatches, ReadBody};
 use crate::request::strict_headers;
@@ -80,16 +81,16 @@ pub(super) async fn handle(
     let (streams, misnamed) = group(&context, entries);
     let run = async {
         match router {
-            Some(router) => router.run(&context.batch.request, streams).await,
-            None => StreamEntries::run_all(streams).await,
+            Some(router) => converted(router.run(&context.batch.request, streams).await).collect(),
+            None => run::all(streams).await,
         }
     };
-    let mut results = match earlier {
+    let mut outcomes: Outcomes = match earlier {
         Some((earlier, producers)) => Box::pin(earlier.expect(api, producers, run)).await,
         None => run.await,
     };
-    results.extend(misnamed);
-    Ok(respond(api, results))
+    outcomes.extend(converted(misnamed));
+    Ok(respond(api, outcomes))
 }
 
 /// Groups the entries by stream. Also returns the results of the entries with an invalid name.
@@ -145,23 +146,21 @@ fn refusal(error: InvalidBatch) -> Problem {
     Problem::new(status, code, format!("{error}; nothing was done"))
 }
 
-fn respond(api: &Api, mut results: EntryResults) -> Response {
+fn respond(api: &Api, mut outcomes: Outcomes) -> Response {
     for (class, label) in [(2, "2xx"), (4, "4xx"), (5, "5xx")] {
-        let count = results.iter().filter(|(_, result)| result.status / 100 == class).count();
+        let count = outcomes.iter().filter(|(_, outcome)| outcome.status() / 100 == class).count();
         metrics::counter!("streamkeeper_batch_entries_total", "status" => label)
             .increment(count as u64);
     }
-    results.sort_by_cached_key(|(index, _)| *index);
-    let mut all = BatchResponse { results: results.into_iter().map(|(_, one)| one).collect() };
-    let encode = |all: &BatchResponse| Bytes::from(serde_json::to_vec(all).unwrap_or_default());
-    let mut body = encode(&all);
+    outcomes.sort_by_cached_key(|(index, _)| *index);
+    let mut body = Bytes::from(outcome::encode(&outcomes));
     if body.len() as u64 > SMALL_BYTES {
         // The entries are stored, so the response can neither fail nor wait for memory.
         if let Some(permit) = api.budget.try_reserve(body.len() as u64) {
             body = attach_permit(body, permit.share());
         } else {
-            all.results.iter_mut().for_each(|result| result.detail = None);
-            body = encode(&all);
+            outcomes.iter_mut().for_each(|(_, outcome)| outcome.remove_detail());
+            body = outcome::encode(&outcomes).into();
         }
     }
     response::json(StatusCode::OK, Vec::new()).map(|_| body.into())

@@ -13,7 +13,12 @@ use super::{BatchEntry, BatchRequest, EntryProducer, MAX_ENTRIES};
 
 /// Parses a request. An error names the entry and the member.
 pub(super) fn parse(body: &[u8]) -> Result<BatchRequest, String> {
-    let error = match serde_json::from_slice(body) {
+    // Checking the whole body for UTF-8 is faster than checking each string.
+    let parsed = match str::from_utf8(body) {
+        Ok(text) => serde_json::from_str(text),
+        Err(_) => serde_json::from_slice(body),
+    };
+    let error = match parsed {
         Ok(Object(request)) => return Ok(request),
         Err(error) => error,
     };
@@ -66,9 +71,12 @@ pub(super) fn entries<'de, D: Deserializer<'de>>(
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<Self::Value, A::Error> {
-            let entries = std::iter::from_fn(|| array.next_element().transpose());
-            let entries = entries.map(|entry| entry.map(|Object(entry)| entry));
-            let entries: Vec<_> = entries.take(MAX_ENTRIES + 1).collect::<Result<_, _>>()?;
+            let mut entries = Vec::new();
+            while entries.len() <= MAX_ENTRIES
+                && let Some(Object(entry)) = array.next_element()?
+            {
+                entries.push(entry);
+            }
             while entries.len() > MAX_ENTRIES && array.next_element::<IgnoredAny>()?.is_some() {}
             Ok(entries)
         }

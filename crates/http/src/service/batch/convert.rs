@@ -1,11 +1,12 @@
-//! Converts an entry of a batch to an append, and an outcome to the result of an entry.
+//! Converts an entry of a batch to an append, and the answer of its stream to an outcome.
 
 use http::StatusCode;
 use streamkeeper::{AppendRequest, ContentType, Metadata, Permit, Producer, StreamId};
 use streamkeeper_protocol::batch_request::{BatchEntry, EntryProducer, EntryResult};
 use streamkeeper_protocol::header::{InvalidProducer, MAX_PRODUCER_NUMBER};
-use streamkeeper_protocol::{Offset, ProducerId, header_name};
+use streamkeeper_protocol::{ProducerId, header_name};
 
+use super::outcome::Outcome;
 use crate::write::append::{AcceptedAppend, ParsedAppend, status};
 use crate::write::binding::{self, Binding};
 use crate::write::post;
@@ -90,20 +91,22 @@ pub(super) fn header_value<'a>(header: &str, text: &'a str) -> Result<&'a [u8], 
     Ok(text.as_bytes().trim_ascii())
 }
 
-pub(super) fn append_result(accepted: &AcceptedAppend) -> EntryResult {
+pub(super) fn append_outcome(accepted: &AcceptedAppend) -> Outcome {
     let appended = &accepted.appended;
     let status = status(appended);
+    let incarnation = accepted.unknown_incarnation();
+    let plain = Outcome::Plain { status, offset: appended.next_offset, incarnation };
     // With 200, the numbers would only repeat the entry.
     let producer = appended.producer.filter(|_| status != StatusCode::OK);
-    EntryResult {
-        status: status.as_u16(),
-        offset: text_of(appended.next_offset),
+    if producer.is_none() && !appended.closed {
+        return plain;
+    }
+    Outcome::from(EntryResult {
         closed: appended.closed,
-        incarnation: accepted.unknown_incarnation().map(|id| id.to_string()),
         producer_epoch: producer.map(|producer| producer.epoch),
         producer_seq: producer.map(|producer| producer.last_seq),
-        ..EntryResult::default()
-    }
+        ..plain.into()
+    })
 }
 
 /// The result of an entry with `head`, which may expect an incarnation.
@@ -116,13 +119,9 @@ pub(super) fn head_result(
     }
     Ok(EntryResult {
         status: StatusCode::OK.as_u16(),
-        offset: text_of(state.next_offset),
+        offset: Some(state.next_offset.to_string()),
         closed: state.closed,
         incarnation: expected.is_none().then(|| state.id.to_string()),
         ..EntryResult::default()
     })
-}
-
-fn text_of(offset: Offset) -> Option<String> {
-    str::from_utf8(&offset.token()).ok().map(str::to_owned)
 }

@@ -5,11 +5,11 @@ use futures::StreamExt;
 use futures::future::join;
 use futures::stream::FuturesUnordered;
 use streamkeeper::{Metadata, ReadError, StreamName, Unavailable};
-use streamkeeper_protocol::batch_request::EntryResult;
 use tokio::task::unconstrained;
 use tokio::time::timeout;
 
 use super::entries::{BatchContext, Entry, EntryResults, StreamEntries};
+use super::outcome::{Outcome, Outcomes, converted};
 use super::{convert, heads};
 use crate::request::target::Target;
 use crate::service::authorize;
@@ -19,18 +19,23 @@ use crate::{Problem, Resource};
 /// Size in bytes above which framing a body yields to other tasks.
 const LARGE_BYTES: usize = 64 << 10;
 
+/// Runs the entries of many streams.
+pub(super) async fn all(mut streams: Vec<StreamEntries>) -> Outcomes {
+    // A stream that may have to wait gets a future of its own, so that it delays no other.
+    let waiting = streams.extract_if(.., |stream| stream.may_wait()).map(StreamEntries::run_alone);
+    let waiting: FuturesUnordered<_> = waiting.collect();
+    // Otherwise tokio would make this task yield, and poll all waiting streams again, after every
+    // 128 outcomes (see `streamkeeper_scheduling`).
+    let (mut outcomes, others) =
+        unconstrained(join(run(streams, Actors::Running), waiting.concat())).await;
+    outcomes.extend(others);
+    outcomes
+}
+
 impl StreamEntries {
     /// Runs the entries of many streams on this server.
-    pub async fn run_all(mut streams: Vec<Self>) -> EntryResults {
-        // A stream that may have to wait gets a future of its own, so that it delays no other.
-        let waiting = streams.extract_if(.., |stream| stream.may_wait()).map(Self::run_alone);
-        let waiting: FuturesUnordered<_> = waiting.collect();
-        // Otherwise tokio would make this task yield, and poll all waiting streams again, after
-        // every 128 results (see `streamkeeper_scheduling`).
-        let (mut results, others) =
-            unconstrained(join(run(streams, Actors::Running), waiting.concat())).await;
-        results.extend(others);
-        results
+    pub async fn run_all(streams: Vec<Self>) -> EntryResults {
+        converted(all(streams).await).collect()
     }
 
     /// Whether submitting the entries may have to wait: for a callback of the application, a quota,
@@ -43,7 +48,7 @@ impl StreamEntries {
             || !api.keeper.has_task(&self.name)
     }
 
-    fn run_alone(mut self) -> impl Future<Output = EntryResults> {
+    fn run_alone(mut self) -> impl Future<Output = Outcomes> {
         for Entry { given, permit, .. } in &mut self.entries {
             // Later appends of the producer wait for this one.
             permit
@@ -60,21 +65,21 @@ enum Actors {
     Unknown,
 }
 
-async fn run(mut streams: Vec<StreamEntries>, actors: Actors) -> EntryResults {
+async fn run(mut streams: Vec<StreamEntries>, actors: Actors) -> Outcomes {
     let count = streams.iter().map(|stream| stream.entries.len()).sum();
-    let mut run = Run { submitted: Vec::with_capacity(count), results: Vec::with_capacity(count) };
+    let mut run = Run { submitted: Vec::with_capacity(count), outcomes: Vec::with_capacity(count) };
     for StreamEntries { context, name, entries, refused } in &mut streams {
-        run.results.append(refused);
+        run.outcomes.extend(converted(refused.drain(..)));
         run.submit(Stream { context, name, actors }, std::mem::take(entries)).await;
     }
     run.collect().await;
-    run.results
+    run.outcomes
 }
 
 /// The progress of some entries.
 struct Run<'a> {
     submitted: Vec<(usize, Stream<'a>, SubmittedAppend<'a>)>,
-    results: EntryResults,
+    outcomes: Outcomes,
 }
 
 /// The stream of some entries.
@@ -88,7 +93,7 @@ struct Stream<'a> {
 /// An entry after its first step.
 enum Begun<'a> {
     Submitted(SubmittedAppend<'a>),
-    Answered(Box<EntryResult>),
+    Answered(Outcome),
 }
 
 impl<'a> Run<'a> {
@@ -104,37 +109,37 @@ impl<'a> Run<'a> {
                 retryable = self.collect().await;
             }
             let index = entry.index;
-            let result = match &retryable {
-                Some(result) => result.clone(),
+            let outcome = match &retryable {
+                Some(outcome) => outcome.clone(),
                 None => match stream.begin(entry).await {
                     Ok(Begun::Submitted(append)) if !append.is_answered() => {
                         self.submitted.push((index, stream, append));
                         continue;
                     }
-                    Ok(Begun::Submitted(append)) => stream.result_of(append).await,
-                    Ok(Begun::Answered(result)) => *result,
+                    Ok(Begun::Submitted(append)) => stream.outcome_of(append).await,
+                    Ok(Begun::Answered(outcome)) => outcome,
                     Err(problem) => stream.failure(problem),
                 },
             };
-            retryable = result.is_retryable().then(|| result.clone());
-            self.results.push((index, result));
+            retryable = outcome.is_retryable().then(|| outcome.clone());
+            self.outcomes.push((index, outcome));
         }
-        if let Some(result) = retryable {
-            self.results.extend(entries.map(|entry| (entry.index, result.clone())));
+        if let Some(outcome) = retryable {
+            self.outcomes.extend(entries.map(|entry| (entry.index, outcome.clone())));
         }
     }
 
     /// Waits for the outcomes of the submitted entries. Returns the first that is retryable.
-    async fn collect(&mut self) -> Option<EntryResult> {
-        let mut retryable = None;
-        for (index, stream, append) in self.submitted.drain(..) {
-            let result = stream.result_of(append).await;
-            if retryable.is_none() && result.is_retryable() {
-                retryable = Some(result.clone());
-            }
-            self.results.push((index, result));
+    async fn collect(&mut self) -> Option<Outcome> {
+        let first = self.outcomes.len();
+        // The last append is usually answered last. Waiting for it first wakes this task once,
+        // instead of once for each stream.
+        while let Some((index, stream, append)) = self.submitted.pop() {
+            self.outcomes.push((index, stream.outcome_of(append).await));
         }
-        retryable
+        let collected = &mut self.outcomes[first..];
+        collected.reverse();
+        collected.iter().map(|(_, outcome)| outcome).find(|outcome| outcome.is_retryable()).cloned()
     }
 }
 
@@ -157,7 +162,7 @@ impl<'a> Stream<'a> {
             if entry.given.head {
                 authorization.check_valid(api)?;
                 let expected = convert::incarnation(&entry.given)?;
-                return Ok(Begun::Answered(Box::new(convert::head_result(&state?, expected)?)));
+                return Ok(Begun::Answered(convert::head_result(&state?, expected)?.into()));
             }
         }
         authorization.check_valid(api)?;
@@ -171,14 +176,14 @@ impl<'a> Stream<'a> {
         state.await.map_err(|_| Unavailable::Restarting)
     }
 
-    async fn result_of(self, append: SubmittedAppend<'a>) -> EntryResult {
+    async fn outcome_of(self, append: SubmittedAppend<'a>) -> Outcome {
         match append.outcome(&self.context.api, self.name).await {
-            Ok(accepted) => convert::append_result(&accepted),
+            Ok(accepted) => convert::append_outcome(&accepted),
             Err(problem) => self.failure(problem),
         }
     }
 
-    fn failure(self, problem: Problem) -> EntryResult {
-        problem.into_result(&self.context.api.keeper, self.name.as_str())
+    fn failure(self, problem: Problem) -> Outcome {
+        problem.into_result(&self.context.api.keeper, self.name.as_str()).into()
     }
 }
