@@ -110,6 +110,13 @@ impl Erase {
                 "--prefix must not be empty; --all-streams covers all names. Nothing was erased.",
             ));
         }
+        if self.prefix.as_ref().is_some_and(|given| given.ends_with('*')) {
+            // In a grant it stands for all names. Here it would match none, and report success.
+            return Err(Failure::usage(
+                "--prefix is the beginning of names, not a pattern: leave out the final *. Nothing \
+                 was erased. If the names contain a *, pass a URL and write it as %2A.",
+            ));
+        }
         let bar = progress::bytes();
         let show = |EraseProgress { done, total, .. }| progress::show(&bar, done, total);
         let erased = client.erase_deleted_below(self.prefix.as_ref().map(|_| &*prefix), show).await;

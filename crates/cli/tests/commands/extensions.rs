@@ -267,6 +267,7 @@ fn all_that_is_deleted_below_a_prefix_is_erased() {
     server.does(&["delete", "--prefix", "ada/", "--yes"]);
     refused(&server, &["erase", "--prefix", "ada/"], 2, "--deleted");
     refused(&server, &["erase", "--deleted", "--prefix", ""], 2, "--all-streams");
+    refused(&server, &["erase", "--deleted", "--prefix", "ada/*"], 2, "not a pattern");
     refused(&server, &["erase", "--deleted", "--prefix", "ada/"], 1, "fork \"copy\"");
     server.does(&["delete", "copy"]);
     for names in ["--prefix=ada/", "--all-streams"] {
