@@ -94,7 +94,8 @@ async fn an_erasure_reaches_the_archive_and_its_history() {
     let store = S3Server::start();
     let place = Place::new();
     let mut content = write_history(&store, &place).await;
-    let server = place.start("data", &store, &[TIERED]).expect("a server");
+    // The first directory may have the oldest message again, in its cache or after a merge.
+    let server = place.start("restored", &store, &[TIERED, "--archive-restore"]).expect("a server");
     // One of the messages is only in the archive, and the other one is in the journal.
     append(&server, "long", "a secret").await;
     let erase = || Request::new("PATCH", "long").header("Stream-Erase", "message:1, message:48");
@@ -104,10 +105,10 @@ async fn an_erasure_reaches_the_archive_and_its_history() {
     store.inject(Fault::new("PUT /bucket/archive/cuts", u32::MAX, Effect::Cut));
     assert_eq!(send(&server, erase()).await.status, 200);
     let bytes = "streamkeeper_archive_lag_bytes";
-    until("the journal", async || place.metric("data", bytes).await == 0.0).await;
-    assert!(place.metric("data", "streamkeeper_archive_lag_seconds").await > 0.0);
+    until("the journal", async || place.metric("restored", bytes).await == 0.0).await;
+    assert!(place.metric("restored", "streamkeeper_archive_lag_seconds").await > 0.0);
     store.heal();
-    place.caught_up("data").await;
+    place.caught_up("restored").await;
     drop(server);
 
     let flags = [TIERED, "--archive-restore", "--archive-history=1s"];

@@ -3,10 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use futures::future::select_all;
 use streamkeeper_conformance::Server;
 use streamkeeper_conformance::rig::{self, Signal};
 use streamkeeper_testkit::binary::{address_of, start};
-use streamkeeper_testkit::{Connection, Stream, eventually};
+use streamkeeper_testkit::{Connection, Stream, eventually, within};
 use tempfile::TempDir;
 
 /// A server with a configuration file.
@@ -41,10 +42,12 @@ async fn live_readers_beyond_the_limit_are_refused_until_it_is_raised() {
     let address = address_of(&configured.server);
     let one = Stream::create(address, "text/plain").await;
     let other = Stream::create(address, "text/plain").await;
-    // The long-poll comes first, because no response shows that the server has counted it.
-    let waiting = other.long_poll("now").await;
-    other.read("offset=-1").await.expect(200);
     let follower = one.sse("-1").await;
+    // No response shows that a long-poll is counted, except the refusal of another one.
+    let polls = [other.long_poll("now").await, other.long_poll("now").await];
+    let (refused, _, mut polls) = within("a refusal", select_all(polls)).await;
+    refused.unwrap().expect_problem(503, "too_many_readers");
+    let waiting = polls.remove(0);
     let query = "offset=-1&live=sse";
     let refused = one.read(query).await.expect_problem(503, "too_many_readers");
     assert_eq!(refused.header("retry-after"), Some("1"));
