@@ -174,7 +174,11 @@ async function halt({ life, page, format, note }, ending) {
   await end(life, ending, format)
 }
 
-/** @param {number} ms @param {Life} life @param {string} offset */
+/**
+ * @param {number} ms
+ * @param {Life} life
+ * @param {string} offset
+ */
 async function endsWithin(ms, { stream }, offset) {
   try {
     for (const deadline = performance.now() + ms; performance.now() < deadline; ) {
