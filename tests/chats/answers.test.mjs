@@ -83,7 +83,7 @@ test("a refusal remains when the last result arrives from another device", async
   const answers = [{ toolCallId: messages[0].parts.at(-1).toolCallId, output: "here" }]
   await chat.post({ kind: "answer", id, seen, answers })
   await chat.shows([tab], ["#locate", "[output-available]"])
-  await becomes(() => tab.state().error, "refused", 10_000)
+  assert.equal(tab.state().error, "refused")
 })
 
 test("a refused edit keeps its text, and `regenerate` sends it again", async (t) => {

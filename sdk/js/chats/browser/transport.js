@@ -294,10 +294,12 @@ class Transport {
    * @param {object[]} chunks
    */
   #deliver(chat, chunks) {
-    // The SDK clears its error for this request, which the user has not made.
-    if (chat.error instanceof ChatError) this.#session.setRefusal(chat.error)
+    // The SDK clears its error for this request, which the user has not made. `#sync` restores it.
+    const refusal = chat.error instanceof ChatError ? chat.error : undefined
+    if (refusal) this.#session.setRefusal(refusal)
     this.#resumed = chunks
-    void chat.sendMessage(undefined, { metadata: chunks })
+    const request = chat.sendMessage(undefined, { metadata: chunks })
+    if (refusal) void Promise.resolve(request).then(() => this.#sync())
   }
 
   #watchAnswers() {
