@@ -117,6 +117,18 @@ test("a tab opens a long chat with its newest messages, and loads earlier ones",
   assert.equal(tab.transport.getState().hasEarlier, false)
 })
 
+test("`regenerate` finds a question that a tab with `newest` has not loaded", async (t) => {
+  const chat = world.chat()
+  const first = await chat.turn("q", "one")
+  const client = connectChat(chat.url(), { newest: 1 })
+  t.after(client.subscribe(() => {}))
+  await becomes(() => client.getState().messages.map(({ id }) => id), [first.reply])
+  await client.regenerate()
+  await becomes(async () => (await chat.last()).how, "done")
+  assert.notEqual((await chat.last()).end, first.end)
+  await becomes(() => client.getState().messages, await chat.load())
+})
+
 test("an open tab with `newest` receives little of a removal or an import", async (t) => {
   const chat = world.chat()
   await seed(chat, 2000, "x".repeat(300))

@@ -41,13 +41,22 @@ function connectChat(url, options = {}) {
   /** @param {string} role */
   const lastId = (role) =>
     session.state.messages.filter((message) => message.role === role).at(-1)?.id
+  /**
+   * @param {string} [id]
+   * @param {object} [body]
+   */
+  async function regenerate(id, body) {
+    // With `newest`, the last question may be before the loaded messages.
+    while (id === undefined && !lastId("user") && session.view.start) await session.loadEarlier()
+    await send("regenerate", { id: id === undefined ? lastId("user") : id }, body)
+  }
   return {
     ...followerOf(session),
     ask: (question, body) =>
       send("ask", { message: { id: randomId(), ...question, role: "user" } }, body),
     edit: (id, question, body) =>
       send("edit", { message: { ...question, id, role: "user" } }, body),
-    regenerate: (id = lastId("user"), body) => send("regenerate", { id }, body),
+    regenerate,
     continue: (answers = [], body) => send("continue", { id: lastId("assistant"), answers }, body),
   }
 }
