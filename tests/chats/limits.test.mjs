@@ -9,6 +9,7 @@ import { WORKER, World, ask, becomes, eventually, lines, put, question, say } fr
 
 const world = await new World().startWithoutWorkers(
   ...["--max-stream-bytes", "4000", "--quota", "streams=3:users/few/"],
+  ...["--quota", "bytes=2000:users/poor/"],
 )
 const worker = await world.worker(WORKER, { startTimeout: 60 })
 world.workers = [worker, worker]
@@ -123,6 +124,30 @@ test("a chat leaves a full list, also if its row is in the spare stream", async 
   await world.chat("stuck", "b7").call("delete")
   const ids = await idsOf("stuck")
   assert.deepEqual([ids.length, ids.includes("b7")], [83, false])
+})
+
+test("a deleted row does not return when a spare stream is written again", async () => {
+  const list = `${world.streams}/users/haunted/.chats`
+  const deletion = { type: "chat", key: "b0", headers: { operation: "delete" } }
+  const rows = rowsOf("a", 22)
+  await put(list, [deletion, ...rows, ...rows], FOLDED)
+  await put(`${list}/spare`, rowsOf("b", 1), FOLDED)
+  await world.chat("haunted", "new").call("add", [question("q", "one ".repeat(20))])
+  assert.equal((await fetch(`${list}/spare`, { method: "HEAD" })).status, 404)
+  assert.deepEqual(await idsOf("haunted"), [...rows.map(({ key }) => key), "new"].sort())
+})
+
+test("deleting the oldest chats frees a full quota, even if they are tiny", async () => {
+  // The deletion of a row contains this id twice, so it is larger than the chat.
+  const idOf = (index) => `${index}`.padEnd(30, "x")
+  const chatAt = (index) => world.chat("poor", idOf(index))
+  const add = (index) => chatAt(index).call("add", [question("q", "a")])
+  for (let index = 0; index < 9; index++) await add(index)
+  await assert.rejects(add(9), { code: "refused" })
+  // The newer chat leaves an erased change after the rows that must remain.
+  for (const index of [7, 0, 1, 2, 3]) await chatAt(index).call("delete")
+  await add(9)
+  assert.deepEqual(await idsOf("poor"), [4, 5, 6, 8, 9].map(idOf))
 })
 
 test("`remove` erases a title from a spare stream that does not fit into the list", async () => {

@@ -12,7 +12,14 @@ const { titleOf } = require("../rules.js")
 const { eraseBefore, eraseDeleted } = require("./log.js")
 const { invalidOption } = require("./options.js")
 const { keepSorted, readRowsOfChat, readRowsOfPage } = require("./sorted.js")
-const { changeRows, compact, dropOutdated, measure, readTable } = require("./table.js")
+const {
+  changeRows,
+  compact,
+  dropOutdated,
+  measure,
+  readTable,
+  trimOutdated,
+} = require("./table.js")
 
 /** @typedef {import("./options.js").Address} Address */
 /** @typedef {import("../records.js").Message} Message */
@@ -101,6 +108,8 @@ async function deleteRow(chat) {
     if (!life) throw error
     await eraseSpareRows(chat)
     await eraseBefore({ life, offset: life.offset }, selectionOf(chat))
+    // Erased changes count until they are trimmed.
+    await trimOutdated(chat.list)
   }
   await tidy(chat, { isAfterDeletion: true })
 }

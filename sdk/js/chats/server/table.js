@@ -24,6 +24,9 @@ const SMALL = 64
 /** Least number of changes between two checks. */
 const LEAST_STRIDE = 16
 
+/** @param {Row} row */
+const idOf = ({ type, key }) => `${type} ${key}`
+
 /** @param {Row[]} rows */
 const bodyOf = (rows) =>
   toJson(
@@ -45,18 +48,24 @@ function fold(changes) {
   const rows = new Map()
   for (const change of changes) {
     if (typeof change?.type !== "string" || change.type === "order") continue
-    const id = `${change.type} ${change.key}`
+    const id = idOf(change)
     rows.delete(id)
     if (change.value) rows.set(id, change)
   }
   return [...rows.values()]
 }
 
+/**
+ * @param {{ texts: string[] } | undefined} read
+ * @returns {(Row | null)[]}
+ */
+const changesOf = (read) => (read?.texts ?? []).flatMap((text) => JSON.parse(text || "[]"))
+
 /** @param {Stream} table */
 async function readTable(table) {
   const [spare, stored] = await Promise.all([readAll(spareOf(table)), readAll(table)])
-  const texts = [...(spare?.texts ?? []), ...(stored?.texts ?? [])]
-  return { rows: fold(texts.flatMap((text) => JSON.parse(text || "[]"))), stored, spare }
+  const saved = changesOf(spare)
+  return { rows: fold([...saved, ...changesOf(stored)]), stored, spare, saved }
 }
 
 /**
@@ -74,7 +83,7 @@ async function appendRows(stream, rows) {
 }
 
 /**
- * Stores changes. If the table is at its size limit, it first drops the outdated changes.
+ * Stores changes. If they do not fit, it first drops outdated changes.
  * @param {Stream} table
  * @param {Row[]} changes
  */
@@ -82,8 +91,42 @@ async function changeRows(table, changes) {
   try {
     await appendRows(table, changes)
   } catch (error) {
-    if (!isAtLimit(error) || !(await compact(table, changes))) throw error
+    if (isAtLimit(error)) {
+      if (!(await compact(table, changes))) throw error
+      return
+    }
+    if (!hasStatus(error, 507) || !(await trimOutdated(table))) throw error
+    await appendRows(table, changes)
   }
+}
+
+/**
+ * Trims the changes before the oldest current row. Unlike a compaction, this needs no room in a
+ * quota. Resolves to whether there were any.
+ * @param {Stream} table
+ */
+async function trimOutdated(table) {
+  const before = await measure(table)
+  const { rows, stored, spare } = await readTable(table)
+  // A deletion must remain while the spare stream may contain its row.
+  if (!stored || spare) return false
+  // Reads omit outdated changes, so only its offset locates a row. The server may not report it.
+  const ends = rows.map((row) => Object(row).headers?.offset).sort()
+  if (!ends.every(Boolean)) return false
+  await trim(stored.life, ends.length ? `${ends[0]}-1` : stored.offset)
+  const after = await measure(table)
+  return after.next - after.count > before.next - before.count
+}
+
+/**
+ * The changes that turn the saved rows into these rows.
+ * @param {(Row | null)[]} saved
+ * @param {Row[]} rows
+ */
+function replacing(saved, rows) {
+  const current = new Set(rows.map(idOf))
+  const deleted = fold(saved).filter((row) => !current.has(idOf(row)))
+  return [...deleted.map(({ type, key }) => ({ type, key })), ...rows]
 }
 
 /** @param {unknown} error */
@@ -135,7 +178,7 @@ const compact = (table, changes) => untilDecided(table, () => tryCompaction(tabl
  * @returns {Promise<boolean | undefined>}
  */
 async function tryCompaction(table, changes) {
-  const { rows: old, stored, spare } = await readTable(table)
+  const { rows: old, stored, spare, saved } = await readTable(table)
   if (!stored) return false
   // If the table has changed since it was read, the append fails and this size is not used.
   const size = await measure(table)
@@ -149,7 +192,7 @@ async function tryCompaction(table, changes) {
     if (!isAtLimit(error)) throw error
     // The limit is unknown, but the present size fits. Commas and brackets are not stored.
     if (byteLength(init.body) - sorted.length - 1 > size.bytes) return false
-    await appendRows(spareOf(table), spare ? [...changes, ...rows] : rows)
+    await appendRows(spareOf(table), replacing(saved, rows))
     await trim(stored.life, stored.offset)
     // The rows must return at once, because the spare stream may have no room for another copy.
     return compact(table, changes)
@@ -159,4 +202,13 @@ async function tryCompaction(table, changes) {
   return true
 }
 
-module.exports = { changeRows, compact, dropOutdated, fold, measure, readTable, tryCompaction }
+module.exports = {
+  changeRows,
+  compact,
+  dropOutdated,
+  fold,
+  measure,
+  readTable,
+  trimOutdated,
+  tryCompaction,
+}

@@ -18,7 +18,7 @@ from .._types import ChatPage, Message
 from .address import Address
 from .log import all_of, erase_before, erase_deleted, find
 from .sorted import keep_sorted, read_rows_of_chat, read_rows_of_page
-from .table import change_rows, compact, drop_outdated, measure, read_table
+from .table import change_rows, compact, drop_outdated, measure, read_table, trim_outdated
 
 
 async def write_row(chat: Address, messages: list[Message], at: int) -> None:
@@ -54,12 +54,14 @@ async def delete_row(chat: Address) -> None:
             raise
         await _erase_spare_rows(chat)
         await erase_before(tail, where=_selection_of(chat))
+        # Erased changes count until they are trimmed.
+        await trim_outdated(chat.rows)
     await _tidy(chat, is_after_deletion=True)
 
 
 async def erase_titles(chat: Address, messages: list[Message]) -> None:
     """Erases all titles that a chat has had. Its current rows are written again first."""
-    rows, tail, spare = await read_table(chat.rows)
+    rows, tail, spare, _ = await read_table(chat.rows)
     if not tail:
         return
     changes = [

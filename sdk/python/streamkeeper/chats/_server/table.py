@@ -15,6 +15,7 @@ from typing import Any, Iterable, NamedTuple
 
 from ..._answers.names import spare_of
 from ..._client.connections import Reply
+from ..._client.errors import AnswerError
 from ..._client.stream import MISSING, Life, Stream
 from .._json import Members, member, pick, serialize
 from .._order import Row, sorted_rows
@@ -27,11 +28,12 @@ _LEAST_STRIDE = 16
 
 
 class Table(NamedTuple):
-    """The current rows, and the ends of the streams that exist."""
+    """The current rows, the ends of the streams that exist, and the changes in the spare."""
 
     rows: list[Row]
     tail: Life | None
     spare: Life | None
+    saved: list[Any]
 
 
 class Size(NamedTuple):
@@ -52,19 +54,45 @@ async def measure(stream: Stream) -> Size:
 async def read_table(stream: Stream) -> Table:
     """Reads all rows."""
     spare, stored = await asyncio.gather(read_all(spare_of(stream)), read_all(stream))
-    changes = (change for page in spare + stored for change in json.loads(page.data or b"[]"))
+    saved = [change for page in spare for change in json.loads(page.data or b"[]")]
+    changes = [change for page in stored for change in json.loads(page.data or b"[]")]
     return Table(
-        fold(changes),
+        fold(saved + changes),
         tail_of(stream, stored) if stored else None,
         tail_of(spare_of(stream), spare) if spare else None,
+        saved,
     )
 
 
 async def change_rows(stream: Stream, changes: list[Row]) -> None:
-    """Stores changes. If the table is at its size limit, it first drops the outdated changes."""
-    refusal = await _append_rows(stream, changes)
+    """Stores changes. If they do not fit, it first drops outdated changes."""
+    try:
+        refusal = await _append_rows(stream, changes)
+    except AnswerError as error:
+        if error.status != 507 or not await trim_outdated(stream):
+            raise
+        refusal = await _append_rows(stream, changes)
     if refusal and not await compact(stream, changes):
         raise stream.refusal("POST", refusal)
+
+
+async def trim_outdated(stream: Stream) -> bool:
+    """Trims the changes before the oldest current row. Returns whether there were any.
+
+    Unlike a compaction, this needs no room in a quota.
+    """
+    before = await measure(stream)
+    rows, tail, spare, _ = await read_table(stream)
+    # A deletion must remain while the spare may contain its row.
+    if not tail or spare:
+        return False
+    # Reads omit outdated changes, so only its offset locates a row. The server may not report it.
+    ends = [member(row.get("headers"), "offset") for row in rows]
+    if not all(ends):
+        return False
+    await trim(tail, f"{min(ends)}-1" if ends else tail.offset)
+    after = await measure(stream)
+    return after.next - after.changes > before.next - before.changes
 
 
 async def drop_outdated(stream: Stream, size: Size, *, is_after_deletion: bool) -> None:
@@ -89,7 +117,7 @@ async def compact(stream: Stream, changes: list[Row]) -> bool:
 
 async def try_compaction(stream: Stream, changes: list[Row]) -> bool | None:
     """One attempt of `compact`. Returns `None` if another one is needed."""
-    old, tail, spare = await read_table(stream)
+    old, tail, spare, saved = await read_table(stream)
     if not tail:
         return False
     # If the table has changed since it was read, the append fails and this size is not used.
@@ -101,7 +129,7 @@ async def try_compaction(stream: Stream, changes: list[Row]) -> bool | None:
             # The limit is unknown, but the present size fits. Commas and brackets are not stored.
             if len(_body_of(ordered)) - len(ordered) - 1 > size.bytes:
                 return False
-            if await _append_rows(spare_of(stream), changes + rows if spare else rows):
+            if await _append_rows(spare_of(stream), _replacing(saved, rows)):
                 return False
             await trim(tail, tail.offset)
             # The rows must return at once, because the spare may have no room for another copy.
@@ -112,6 +140,17 @@ async def try_compaction(stream: Stream, changes: list[Row]) -> bool | None:
         await spare.delete()
     await trim(tail, tail.offset)
     return True
+
+
+def _replacing(saved: list[Any], rows: list[Row]) -> list[Row]:
+    """The changes that turn the saved rows into these rows."""
+    current = {_id_of(row) for row in rows}
+    deleted = [row for row in fold(saved) if _id_of(row) not in current]
+    return [pick(row, "type", "key") for row in deleted] + rows
+
+
+def _id_of(row: Row) -> str:
+    return f"{row['type']} {row.get('key')}"
 
 
 async def _append_rows(stream: Stream, rows: list[Row]) -> Reply | None:
@@ -157,7 +196,7 @@ def fold(changes: Iterable[Any]) -> list[Row]:
     for change in changes:
         if not isinstance(member(change, "type"), str) or change["type"] == "order":
             continue
-        id = f"{change['type']} {change.get('key')}"
+        id = _id_of(change)
         rows.pop(id, None)
         if change.get("value"):
             rows[id] = change
