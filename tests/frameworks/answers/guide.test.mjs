@@ -12,7 +12,7 @@ import { Chat, eventually, example } from "./kit.mjs"
 const root = join(import.meta.dirname, "../../..")
 const guide = readFileSync(join(root, "docs/guides/answers-typescript.md"), "utf8")
 const sources = join(root, "examples/answers-aisdk")
-const [, chatJs] = /^`chat\.js` .*\n\n```js\n([^]*?)^```$/m.exec(guide)
+const [, chatJs] = /^## The routes$[^]*?^```js\n([^]*?)^```$/m.exec(guide)
 const [copyCommand] = /^cp .*$/m.exec(guide)
 const packages = [.../^npm install \S+ (.*)$/m.exec(guide)[1].matchAll(/(\S+)@(\S+)/g)].map(([, name, version]) => [name, version])
 
