@@ -227,7 +227,7 @@ async fn past_its_intensity_it_stops_its_children_in_reverse_and_fails() {
         }
     }
     let failure = "inner exited: failed: child c was escalated: panicked: on purpose \
-                   (SupervisorFlags::intensity allows 2 restarts in 60s)";
+                   (its supervisor allows 2 restarts in 60s)";
     outer.seen(failure, 1).await;
     outer.started("inner", 2).await;
     let lines = inner.lines();

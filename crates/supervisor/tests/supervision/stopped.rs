@@ -31,7 +31,7 @@ async fn a_top_that_gives_up_says_on_whom() {
     let (top, recorder) = top(Intensity::new(0, Duration::from_secs(1))).await;
     recorder.started("a", 1).await.kill();
     let reason = top.stopped().await;
-    let text = "child a was escalated: killed (SupervisorFlags::intensity allows 0 restarts in 1s)";
+    let text = "child a was escalated: killed (its supervisor allows 0 restarts in 1s)";
     assert_eq!(reason, ExitReason::Failed(text.into()));
 }
 
