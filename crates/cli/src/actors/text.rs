@@ -13,14 +13,19 @@ use crate::terminal::output::counted;
 /// Formats a page of `GET /processes`.
 pub(super) fn processes(page: &Value) -> Vec<String> {
     let row = |stream: &Value| {
-        let readers = number(&stream["waiters"]) + number(&stream["followers"]);
+        let state = variant(&stream["state"]);
+        // Only an actor counts readers, but a stream without one can have readers too.
+        let readers = match state.as_str() {
+            "running" => (number(&stream["waiters"]) + number(&stream["followers"])).to_string(),
+            _ => "-".to_owned(),
+        };
         let size = stream["bytes"].as_u64().map(|bytes| ByteSize::b(bytes).to_string());
         [
             plain(&stream["name"]),
-            variant(&stream["state"]),
+            state,
             plain(&stream["restarts"]),
             plain(&stream["mailbox"]),
-            readers.to_string(),
+            readers,
             size.unwrap_or_else(|| "-".to_owned()),
             plain(&stream["policy"]),
         ]

@@ -90,6 +90,8 @@ fn a_policy_quarantines_its_prefix_until_an_operator_releases_it() {
     assert_eq!(streams[1]["policy"], "0 restarts in 60s, then quarantine until released");
     let listed = site.does(&["ps", "a b"]);
     assert!(listed.contains("\nstrict/a b  quarantined  0") && !listed.contains("lax"), "{listed}");
+    let cells: Vec<_> = listed.lines().last().unwrap().split_whitespace().collect();
+    assert_eq!(cells[5], "-", "the number of readers is unknown without an actor: {listed}");
     assert!(site.does(&["ps", "--quarantined"]).ends_with("strict/a b  released  killed\n"));
     let report = site.does(&["events"]);
     assert!(
