@@ -29,7 +29,8 @@ pub(crate) struct StreamReader {
     #[arg(long = "where", value_name = "CONDITIONS")]
     pub(crate) conditions: Option<Conditions>,
 
-    /// Template for each message, or line of a text stream, such as '{offset} {data}'
+    /// Template for each message, or line of a text stream, such as
+    /// '{stream} {offset} {data}'
     #[arg(long, value_name = "TEMPLATE")]
     format: Option<Template>,
 

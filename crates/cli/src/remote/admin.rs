@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'/');
 
 /// The next step if the address is not that of an admin listener.
-const WRONG_ADDRESS: &str = "Start the server with --admin-listen 127.0.0.1:4438, or pass the address that it prints after `operators at` to --admin-url";
+const WRONG_ADDRESS: &str = "Check that the server is running with --admin-listen, and pass that address to --admin-url. The server prints it after `operators at`";
 
 /// The admin listener of a server, and its credentials.
 #[derive(Debug, Args)]
