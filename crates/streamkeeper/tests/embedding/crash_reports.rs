@@ -76,10 +76,10 @@ async fn the_newest_reports_are_kept_and_one_stream_cannot_displace_others() {
         crash("often").await;
     }
     assert_eq!(keeper.crash_reports().len(), 1 + CRASH_REPORTS_PER_STREAM);
-    assert_eq!(keeper.crash_reports_of(&name("often"))[0].restarts, CRASH_REPORTS as u64);
+    assert_eq!(keeper.crash_reports_of("often")[0].restarts, CRASH_REPORTS as u64);
     for number in 0..CRASH_REPORTS {
         crash(&number.to_string()).await;
     }
     assert_eq!(keeper.crash_reports().len(), CRASH_REPORTS);
-    assert_eq!(keeper.crash_reports_of(&name("once")), []);
+    assert_eq!(keeper.crash_reports_of("once"), []);
 }

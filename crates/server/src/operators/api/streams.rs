@@ -69,7 +69,7 @@ pub(super) async fn processes(State(api): Shared, RawQuery(query): RawQuery) -> 
 pub(super) async fn crashes(State(api): Shared, RawQuery(query): RawQuery) -> ApiResult {
     let parameters = Parameters::of(query.as_deref(), &["stream"])?;
     let reports = match parameters.text("stream") {
-        Some(name) => api.keeper.crash_reports_of(&stream(name)?),
+        Some(name) => api.keeper.crash_reports_of(stream(name)?),
         None => api.keeper.crash_reports(),
     };
     Ok(json(StatusCode::OK, &value!({ "reports": reports })))

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use streamkeeper_protocol::StreamName;
-
-use crate::{CrashReport, Streamkeeper};
+use crate::{CrashReport, IntoStreamName, Streamkeeper};
 
 impl Streamkeeper {
     /// Returns the reports of the latest crashes of streams, newest first.
@@ -32,7 +30,10 @@ impl Streamkeeper {
     }
 
     /// Returns the [crash reports](Self::crash_reports) of one stream name, newest first.
-    pub fn crash_reports_of(&self, name: &StreamName) -> Vec<Arc<CrashReport>> {
-        self.system.directory.crash_reports.of(name)
+    ///
+    /// An invalid name has no reports.
+    pub fn crash_reports_of(&self, name: impl IntoStreamName) -> Vec<Arc<CrashReport>> {
+        let Ok(name) = name.into_stream_name() else { return Vec::new() };
+        self.system.directory.crash_reports.of(&name)
     }
 }
