@@ -37,9 +37,11 @@ const CHUNKS: usize = 16;
 
 /// Back up a running server or cluster
 ///
-/// The copy contains everything that was acknowledged before the backup started. It is a normal
-/// data directory: start a server with --data-dir TARGET, or replace the old directory with it. The
-/// command verifies the copy, as `log check` does.
+/// The copy contains everything that was acknowledged before the backup started. The command
+/// verifies the copy, as `log check` does.
+///
+/// TARGET is a normal data directory. To restore it, copy it and start a server on the copy. Never
+/// start a server on TARGET itself: after later restores, readers could skip messages unnoticed.
 ///
 /// If the source is a directory on the same file system, immutable files are shared by hard links.
 /// To protect against disk failures, copy TARGET to another disk, or run the backup from the URL on

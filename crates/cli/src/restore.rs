@@ -83,7 +83,7 @@ impl Restore {
     fn restore(&self, target: &Path) -> Result<(), Failure> {
         if Path::new(&self.url).join("FORMAT").exists() {
             return Err(Failure::usage(format!(
-                "{0}: this is a data directory already. Start a server with --data-dir {0}, or copy it.",
+                "{}: this is a data directory already. Copy it, and start a server with --data-dir on the copy",
                 self.url
             )));
         }
