@@ -108,8 +108,8 @@ impl Problem {
     }
 
     pub(crate) fn origin_not_allowed() -> Self {
-        let detail = "web pages of this origin may not use the server; its configuration allows others \
-                      (--cors-origin)";
+        let detail = "web pages of this origin may not use the server. Allow the origin with \
+                      --cors-origin, or with HttpConfig::allowed_origins if the server is embedded";
         Self::new(StatusCode::FORBIDDEN, "origin_not_allowed", detail)
     }
 

@@ -129,6 +129,12 @@ impl From<RequestError> for Failure {
             {
                 (Code::Usage, context, detail, "")
             }
+            RequestError::Server { context, code: Some(code), detail, .. }
+                if code == "quarantined" =>
+            {
+                let next = "Wait until the quarantine ends, or end it with `streamkeeper release`";
+                (Code::Unavailable, context, detail, next)
+            }
             RequestError::Server { context, status, detail, .. } if status.as_u16() == 507 => (
                 Code::Unavailable,
                 context,

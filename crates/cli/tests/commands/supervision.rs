@@ -102,6 +102,10 @@ fn a_policy_quarantines_its_prefix_until_an_operator_releases_it() {
         report.contains("verdict: quarantine\n") && report.contains("verdict: restart at once\n")
     );
 
+    let refused =
+        site.run(&["append", "--url", &site.server.url, "--retry-for=0s", "strict/a b", "x"]);
+    assert_fails(&refused, 6, "`streamkeeper release`");
+
     assert_eq!(site.json(&["release", "strict/a b"]), json!({ "released": "strict/a b" }));
     site.server.does(&["append", "strict/a b", "second"]);
     assert_eq!(site.server.does(&["read", "strict/a b"]), "first\nsecond\n");
