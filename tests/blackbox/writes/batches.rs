@@ -242,6 +242,18 @@ async fn entries_that_store_nothing_leave_the_quota_to_others() {
 }
 
 #[tokio::test]
+async fn refused_entries_leave_the_quota_to_later_entries_of_their_stream() {
+    let server = start(&["--quota", "bytes=1000:test/"]);
+    let stream = Stream::create(address_of(&server), "text/plain").await;
+    let fitting = text(&stream, &"x".repeat(600));
+    let mut refused = fitting.clone();
+    refused["contentType"] = "image/png".into();
+    let mut entries = vec![refused; 4];
+    entries.push(fitting);
+    assert_eq!(statuses(&send(stream.address, &entries).await), [409, 409, 409, 409, 204]);
+}
+
+#[tokio::test]
 async fn a_failed_entry_has_the_id_of_its_line_in_the_log() {
     let server = start(&["--max-stream-bytes", "5"]);
     let stream = Stream::create(address_of(&server), "text/plain").await;

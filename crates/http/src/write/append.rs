@@ -4,7 +4,9 @@ use futures::future::{Either, TryFutureExt};
 use http::StatusCode;
 use http::request::Parts;
 use streamkeeper::server::{PendingAppend, ServerExt};
-use streamkeeper::{AppendOutcome, AppendRequest, Appended, Permit, StreamId, StreamName};
+use streamkeeper::{
+    AppendError, AppendOutcome, AppendRequest, Appended, Permit, StreamId, StreamName,
+};
 
 use super::binding;
 use crate::request::authorization::Authorization;
@@ -24,6 +26,8 @@ pub(crate) struct SubmittedAppend<'a> {
     is_bound: bool,
     /// The room in the quotas, held until the outcome is known.
     reservation: Reservation,
+    /// The output of `pending`, if [`release_room`](Self::release_room) has received it.
+    answer: Option<Box<Result<Appended, AppendError>>>,
 }
 
 /// An append that is durable.
@@ -62,8 +66,12 @@ impl ParsedAppend {
     ) -> impl Future<Output = Result<SubmittedAppend<'a>, Problem>> + use<'a, 'r> {
         let is_bound = self.incarnation.is_some();
         let submitted = api.keeper.submit_append(name, self.request, self.incarnation, self.permit);
-        let submitted =
-            submitted.map_ok(move |pending| SubmittedAppend { pending, is_bound, reservation });
+        let submitted = submitted.map_ok(move |pending| SubmittedAppend {
+            pending,
+            is_bound,
+            reservation,
+            answer: None,
+        });
         submitted.or_else(move |error| Box::pin(fail(api, name, is_bound, error.into())))
     }
 }
@@ -71,7 +79,15 @@ impl ParsedAppend {
 impl SubmittedAppend<'_> {
     /// Whether [`outcome`](Self::outcome) need not wait for the stream.
     pub(crate) fn is_answered(&self) -> bool {
-        self.pending.is_answered()
+        self.answer.is_some() || self.pending.is_answered()
+    }
+
+    /// Releases the room in the quotas as soon as the stream has answered. Cancel safe.
+    pub(crate) async fn release_room(&mut self) {
+        if self.reservation.is_some() {
+            self.answer = Some(Box::new((&mut self.pending).await));
+            self.reservation = None;
+        }
     }
 
     /// Waits until the append is durable or has failed.
@@ -80,8 +96,12 @@ impl SubmittedAppend<'_> {
         api: &Api,
         name: &StreamName,
     ) -> Result<AcceptedAppend, Problem> {
-        let Self { pending, is_bound, reservation: _held } = self;
-        let problem = match pending.await {
+        let Self { pending, is_bound, reservation: _held, answer } = self;
+        let answer = match answer {
+            Some(answer) => *answer,
+            None => pending.await,
+        };
+        let problem = match answer {
             Ok(appended) => return Ok(AcceptedAppend { appended, is_bound }),
             Err(error) => error.into(),
         };

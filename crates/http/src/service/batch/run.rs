@@ -1,8 +1,10 @@
 //! Runs the entries of a batch on this server: a loop that submits them, and a loop that collects
 //! their outcomes. So the entries of a stream keep their order, and all of them share a sync.
 
+use std::pin::pin;
+
 use futures::StreamExt;
-use futures::future::join;
+use futures::future::{Either, join, join_all, select};
 use futures::stream::FuturesUnordered;
 use streamkeeper::{Metadata, ReadError, StreamName, Unavailable};
 use tokio::task::unconstrained;
@@ -111,7 +113,7 @@ impl<'a> Run<'a> {
             let index = entry.index;
             let outcome = match &retryable {
                 Some(outcome) => outcome.clone(),
-                None => match stream.begin(entry).await {
+                None => match self.begin(stream, entry).await {
                     Ok(Begun::Submitted(append)) if !append.is_answered() => {
                         self.submitted.push((index, stream, append));
                         continue;
@@ -126,6 +128,19 @@ impl<'a> Run<'a> {
         }
         if let Some(outcome) = retryable {
             self.outcomes.extend(entries.map(|entry| (entry.index, outcome.clone())));
+        }
+    }
+
+    /// Begins an entry. A quota may make the entry wait for the room that earlier entries hold, so
+    /// that room is released meanwhile.
+    async fn begin(&mut self, stream: Stream<'a>, entry: Entry) -> Result<Begun<'a>, Problem> {
+        let begin = pin!(stream.begin(entry));
+        let release = pin!(async {
+            join_all(self.submitted.iter_mut().map(|(.., append)| append.release_room())).await;
+        });
+        match select(begin, release).await {
+            Either::Left((begun, _)) => begun,
+            Either::Right(((), begin)) => begin.await,
         }
     }
 
