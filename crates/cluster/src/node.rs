@@ -144,10 +144,14 @@ impl Node {
 
     /// The shards that this node certainly owns, each with its term.
     pub(crate) fn terms(&self) -> BTreeMap<u32, u64> {
-        self.state(|state, now| {
+        let mut terms: BTreeMap<u32, u64> = self.state(|state, now| {
             let sure = state.terms().iter().filter(|(shard, _)| state.is_sure_of(**shard, now));
             sure.map(|(shard, term)| (*shard, *term)).collect()
-        })
+        });
+        // The storage forgets the streams of a shard before this node's state records the loss.
+        // A report for that shard would claim that its streams do not exist.
+        terms.retain(|shard, _| self.storage.jetstream.owns(*shard));
+        terms
     }
 
     fn changed(&self) {
