@@ -168,6 +168,32 @@ async fn an_erasure_waits_for_a_backup_and_the_next_owner_completes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_that_waits_for_a_backup_follows_its_shard_to_another_node() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let [first, second] = ["n1", "n2"].map(|name| world.node(name));
+    first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
+    let chat = first.fresh("chat", JSON).await;
+    chat.send(&chat.put().body(r#"["secret-a","public-b"]"#)).await.expect(201);
+    let snapshot = JetStreamSnapshot::take(world.options()).await.unwrap();
+    let mut waiting = Connection::open(chat.address).await;
+    waiting.write(&erasure(&chat, "message:0").encode()).await;
+    let is_blank = async || (messages(&chat).await == "- public-b").then_some(());
+    until(DEADLINE, "the blank", is_blank).await;
+
+    let dir = tempfile::tempdir().unwrap();
+    run(&world, dir.path(), "cluster --nats NATS drain n1").unwrap();
+    second.until_shards(&[("n1", 0), ("n2", SHARDS)]).await;
+    let moved = through(&second, &chat);
+    moved.append(r#""public-c""#).await;
+
+    drop(snapshot);
+    waiting.response("PATCH").await.expect(200);
+    assert_eq!(messages(&moved).await, "- public-b public-c");
+    let is_gone = async || blocks_with(&world.nats, "secret-a").is_empty().then_some(());
+    until(DEADLINE, "the overwritten block", is_gone).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn three_nats_servers_overwrite_what_is_erased() {
     let Some(mut world) = World::with_servers(3, LONG_LEASE) else { return };
     let node = world.node("n1");

@@ -16,7 +16,7 @@ use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
 };
-use tokio::sync::{Mutex as TurnMutex, broadcast, oneshot, watch};
+use tokio::sync::{Mutex as TurnMutex, broadcast, watch};
 use tokio::time::{Instant, sleep};
 
 use self::acquire::{PAUSE, announce, scan};
@@ -32,7 +32,7 @@ use crate::streams::index::Life;
 use crate::streams::sweep;
 use crate::task::{self, Background};
 use crate::write::publish::OWNER_HEADER;
-use crate::write::queue::{Barrier, Queue, Request};
+use crate::write::queue::{Queue, Request};
 use crate::write::shard::Writer;
 
 /// Maximum time to retry a takeover.
@@ -86,14 +86,6 @@ impl Shard {
 }
 
 impl Owned {
-    /// Sends a request to the writer, and waits for its answer.
-    async fn ask(&self, request: impl FnOnce(Barrier) -> Request) -> Result<(), StorageError> {
-        let (barrier, passed) = oneshot::channel();
-        self.queue.push(request(barrier));
-        let gone = |_| StorageError::Unavailable("the writer of the shard has ended".to_owned());
-        passed.await.map_err(gone)?
-    }
-
     /// Waits until the writer has ended and its streams are forgotten.
     async fn end(self: Arc<Self>) {
         let mut ended = self.ended.subscribe();
@@ -240,7 +232,7 @@ impl JetStreamStorage {
     /// Another node owns it, or JetStream does not answer within 10 s.
     pub async fn prove(&self, shard: u32) -> Result<(), StorageError> {
         let owned = self.node.owned(shard).ok_or(StorageError::Fenced)?;
-        owned.ask(Request::Proof).await
+        owned.queue.ask(Request::Proof).await
     }
 
     /// The current term of each shard, regardless of its owner; `None` if JetStream does not
@@ -370,7 +362,7 @@ impl Storage for JetStreamStorage {
         // An actor that was restarted must see the commits that its predecessor had in flight.
         // Other reads must not wait for a round.
         if owned.queue.has_in_flight(name) {
-            owned.ask(Request::Barrier).await?;
+            owned.queue.ask(Request::Barrier).await?;
         }
         let Some(life) = self.node.streams.index.by_name(name) else {
             return self.node.still_owns(name, &owned).map(|()| None);

@@ -112,7 +112,10 @@ impl Eraser for JetStreamStorage {
     ) -> Result<(), StorageError> {
         let streams = &self.node.streams;
         let missing = if self.owns_all() { StorageError::NotFound } else { StorageError::Fenced };
-        let owned = self.node.owner_of(&streams.index.by_id(id).ok_or(missing.clone())?.name)?;
+        let found = streams.index.by_id(id).ok_or(missing.clone())?;
+        // Only the queue is kept, so that a handover need not wait for an erasure, which may itself
+        // wait for a backup.
+        let queue = self.node.owner_of(&found.name)?.queue.clone();
         // The first lookup may have found the stream of an earlier term.
         let life = streams.index.by_id(id).ok_or(missing)?;
         let mut from = 0;
@@ -120,10 +123,15 @@ impl Eraser for JetStreamStorage {
         loop {
             let _turn = streams.erasing.write().await;
             // The replacement of a call that was dropped or has failed may still be in flight.
-            owned.ask(Request::Barrier).await?;
+            queue.ask(Request::Barrier).await?;
             patiently(PATIENCE, || streams.overwrite(&life), |_| true).await?;
             let next = self.next_replacement(&life, &ranges, &placeholders, &mut from);
-            let Some(replacement) = next.await? else {
+            let next = next.await;
+            if queue.is_closed() {
+                // The next owner may have changed the groups that were just read.
+                return Err(StorageError::Fenced);
+            }
+            let Some(replacement) = next? else {
                 return Ok(());
             };
             if std::mem::take(&mut is_first) {
@@ -131,7 +139,7 @@ impl Eraser for JetStreamStorage {
                 raised.map_err(StorageError::before_it_began)?;
             }
             let (completer, commit) = Commit::pending();
-            owned.queue.push(Request::Replace(replacement, completer));
+            queue.push(Request::Replace(replacement, completer));
             commit.await?;
         }
     }

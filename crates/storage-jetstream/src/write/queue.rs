@@ -88,6 +88,17 @@ impl Queue {
         }
     }
 
+    /// Sends a request to the writer, and waits for its answer.
+    pub(crate) async fn ask(
+        &self,
+        request: impl FnOnce(Barrier) -> Request,
+    ) -> Result<(), StorageError> {
+        let (barrier, passed) = oneshot::channel();
+        self.push(request(barrier));
+        let gone = |_| StorageError::Unavailable("the writer of the shard has ended".to_owned());
+        passed.await.map_err(gone)?
+    }
+
     /// Refuses all waiting and new requests, until [`resume`](Self::resume).
     pub(crate) fn refuse(&self, why: &StorageError) {
         let waiting = {
