@@ -26,8 +26,20 @@ async function follow(t, url, connect = connectChat) {
   return client
 }
 
+/** Whether the trim that follows a checkpoint is complete. */
+async function isTrimmed(chat) {
+  const records = []
+  for (let offset = "-1"; offset; ) {
+    const page = await fetch(`${chat.stream}/history?offset=${offset}`)
+    if (!page.ok) return false
+    records.push(...(await page.json()))
+    offset = !page.headers.has("stream-up-to-date") && page.headers.get("stream-next-offset")
+  }
+  return records.findLastIndex((record) => record.claims) <= 1
+}
+
 /** Gives the result of each call, and answers with the next call. */
-async function takeSteps(clients, steps) {
+async function takeSteps(clients, steps, beforeStep = () => {}) {
   const ready = (client, step) => {
     const { status, messages } = client.getState()
     return status === "ready" && messages.at(-1)?.parts.at(-1).toolCallId === `c${step}`
@@ -35,6 +47,7 @@ async function takeSteps(clients, steps) {
   await clients[0].ask({ id: "q", parts: [{ type: "text", text: "go" }] }, { events: callOf("c0") })
   for (let step = 0; step <= steps; step++) {
     for (const client of clients) await becomes(() => ready(client, step), true)
+    await beforeStep()
     if (step === steps) return
     const answers = [{ toolCallId: `c${step}`, output: `${step} `.padEnd(5000, "x") }]
     await clients[step % clients.length].continue(answers, { events: callOf(`c${step + 1}`) })
@@ -190,7 +203,8 @@ test("workers and pages of 0.1.3 share a chat with new ones", async (t) => {
     for (const client of clients) await becomes(() => client.getState().messages, messages)
     return messages
   }
-  await takeSteps(clients, 13)
+  // A worker of 0.1.3 refuses a turn as `stale` if the log is trimmed while it reads.
+  await takeSteps(clients, 13, () => becomes(() => isTrimmed(chat), true))
   const { headers } = await fetch(`${chat.stream}/history`, { method: "HEAD" })
   assert.ok(headers.has("stream-earliest-offset"), "the log has no checkpoint")
   await agree()
