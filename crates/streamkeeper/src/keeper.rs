@@ -27,12 +27,12 @@ pub use self::read::follower::Follower;
 pub use self::read::group::{GROUP_PAGE_BYTES, GroupFollower, GroupUpdate};
 pub use self::read::list::Listing;
 pub use self::read::listener::{
-    ActorSubscription, LISTENER_BACKOFF, LISTENER_PAGE_BYTES, Listener, ListenerStatus,
-    PendingUpdate, Update,
+    ActorSubscription, LISTENER_PAGE_BYTES, Listener, ListenerStatus, PendingUpdate, Update,
 };
 pub use self::read::numbers::NumberedOffset;
 pub use self::read::page_reader::PageReader;
 pub use self::read::raw_reader::RawReader;
+pub use self::read::retries::LISTENER_BACKOFF;
 pub use self::shutdown_guard::ShutdownGuard;
 pub use self::subscriptions::{
     AckError, AddStreamsError, ClaimError, CreateSubscriptionError, CreatedSubscription,

@@ -59,7 +59,8 @@ pub(crate) struct Runtime {
     pub(crate) events: EventBus,
     /// Signals live readers to end.
     pub(crate) closing: ShutdownSignal,
-    /// Set once the application has ended live reads, which a restart of the tree must not undo.
+    /// Set once the system ends or the application has ended live reads, which a restart of the
+    /// tree must not undo.
     pub(crate) closing_for_good: ShutdownSignal,
     /// Signals that the system ends, so that background work stops waiting.
     pub(crate) ending: ShutdownSignal,
@@ -129,6 +130,9 @@ impl Runtime {
     /// Records that the tree ends. The first reason that is final stays.
     pub(crate) fn begin_end(&self, reason: Unavailable) {
         let mut end = self.end.lock();
+        if reason.is_end() {
+            self.closing_for_good.begin();
+        }
         if !end.as_ref().is_some_and(Unavailable::is_end) {
             *end = Some(reason);
         }

@@ -30,6 +30,7 @@ use streamkeeper_supervisor::{
     ChildSpec, ChildStartError, Intensity, Shutdown, StandardPolicy, Strategy, Supervisor,
     SupervisorFlags,
 };
+use tokio::sync::watch;
 
 use self::life_cycle::LifeCycle;
 pub(crate) use self::life_cycle::StorageSource;
@@ -61,6 +62,9 @@ pub(crate) struct System {
     pub(crate) intensity: Intensity,
     pub(crate) marks: Arc<TailMarks>,
     pub(crate) life_cycle: LifeCycle,
+    /// Announces each start of the stream supervisor. The actors of its predecessor may have
+    /// committed records without reporting them to watches.
+    pub(crate) stream_supervisor_starts: watch::Sender<()>,
 }
 
 impl System {
@@ -90,6 +94,7 @@ impl System {
             intensity,
             marks,
             life_cycle: LifeCycle::default(),
+            stream_supervisor_starts: watch::Sender::default(),
         }
     }
 
@@ -126,9 +131,11 @@ impl System {
 
     fn stream_supervisor_spec(&self) -> ChildSpec {
         let registry = self.registry.clone();
+        let starts = self.stream_supervisor_starts.clone();
         ChildSpec::new(STREAM_SUPERVISOR, self.child_policy(), move |parent| {
             let registry = registry.clone();
-            async move { registry.start(parent).await }
+            let starts = starts.clone();
+            async move { registry.start(parent).await.inspect(|_| starts.send_replace(())) }
         })
     }
 

@@ -9,6 +9,7 @@ pub(super) mod numbers;
 pub(super) mod page_reader;
 mod page_request;
 pub(super) mod raw_reader;
+pub(super) mod retries;
 
 use std::sync::Arc;
 

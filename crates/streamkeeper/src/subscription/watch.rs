@@ -44,6 +44,15 @@ impl StreamWatch {
         }
     }
 
+    /// Returns the streams that were added by name.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &StreamName> {
+        self.names.iter()
+    }
+
+    pub(crate) fn prefixes(&self) -> impl Iterator<Item = &str> {
+        self.prefixes.iter().map(|(prefix, _)| prefix.as_str())
+    }
+
     fn has(&self, name: &StreamName) -> bool {
         let below = |prefix: &str| name.as_str().starts_with(prefix) && !name.is_reserved();
         self.prefixes.iter().any(|(prefix, _)| below(prefix)) || self.names.contains(name)

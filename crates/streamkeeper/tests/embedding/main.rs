@@ -23,6 +23,7 @@ mod follower_crashes;
 mod fork_leaks;
 mod fork_races;
 mod forks;
+mod group;
 mod handover;
 mod in_flight;
 mod listener;

@@ -1,23 +1,29 @@
 //! A reader that follows many streams at once.
 
 mod member;
+mod search;
 #[cfg(test)]
 mod tests;
 mod turns;
+mod update;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::{self, FuturesUnordered};
+use futures::stream::{self, FuturesUnordered, SelectAll};
 use futures::{FutureExt, StreamExt};
 use streamkeeper_protocol::stream::StreamId;
-use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
+use streamkeeper_protocol::{ReadFrom, StreamName};
 use streamkeeper_storage::StorageError;
+use tokio::sync::watch;
 
 use self::member::Member;
+use self::search::{Search, search};
 use self::turns::Turns;
+pub use self::update::GroupUpdate;
+use super::retries::Retries;
 use crate::runtime::timers::sleep;
 use crate::subscription::StreamWatch;
 use crate::{Page, ReadError, Streamkeeper, Unavailable};
@@ -39,8 +45,8 @@ const STALLED: Duration = Duration::from_millis(20);
 ///
 /// It holds no messages, only a position for each stream. Streams with news are read in turn, one
 /// page each, so a busy stream does not delay the others. The group survives crashes of the
-/// streams' actors. Nothing is missed or repeated; [`positions`](Self::positions) are the places
-/// where another group can continue.
+/// streams' actors, outages of the storage and restarts of the system. Nothing is missed or
+/// repeated; [`positions`](Self::positions) are the places where another group can continue.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -52,9 +58,7 @@ const STALLED: Duration = Duration::from_millis(20);
 /// keeper.create("chat/1", CreateRequest::text().body("hello")).await?;
 ///
 /// let mut group = keeper.group();
-/// // First, so that no stream is missed that is created now.
-/// group.watch("chat/");
-/// group.add(keeper.list("chat/", None, 1000).await?.names, |_| ReadFrom::Start).await;
+/// group.watch_all("chat/");
 /// keeper.create("chat/2", CreateRequest::text().body("bye")).await?;
 ///
 /// let mut said = Vec::new();
@@ -65,7 +69,7 @@ const STALLED: Duration = Duration::from_millis(20);
 ///         update => println!("{update:?}"),
 ///     }
 /// }
-/// assert_eq!(said[1], (StreamName::new("chat/2")?, b"bye".to_vec()));
+/// assert!(said.contains(&(StreamName::new("chat/2")?, b"bye".to_vec())));
 /// # Ok(())
 /// # }
 /// ```
@@ -74,38 +78,26 @@ pub struct GroupFollower {
     page_bytes: u64,
     watch: StreamWatch,
     members: BTreeMap<StreamName, Member>,
-    /// The streams with news that no read has begun for.
+    /// The streams to read, or to check for existence if they are not in the group.
     turns: Turns<StreamName>,
-    reads: FuturesUnordered<BoxFuture<'static, (StreamName, ReadResult)>>,
+    reads: FuturesUnordered<BoxFuture<'static, (StreamName, Outcome)>>,
     updates: VecDeque<(StreamName, GroupUpdate)>,
+    retries: Retries,
+    searches: SelectAll<Search>,
+    /// Reports each start of the stream supervisor.
+    restarts: watch::Receiver<()>,
+    ends_at_restart: bool,
 }
 
 /// The next page of a stream; `None` if another stream has taken its name.
 type ReadResult = Result<Option<Page>, ReadError>;
 
-/// News of one stream in a group.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub enum GroupUpdate {
-    /// The next messages. There are none if the page only reports that the stream was
-    /// [closed](Page::closed).
-    Page(Page),
-    /// A stream exists that is watched but not in the group: it is new, or was never
-    /// [added](GroupFollower::add). Reported again with each change until it is added.
-    Appeared,
-    /// Retention has dropped messages that were not returned. The next page begins at this offset.
-    Trimmed(Offset),
-    /// The stream cannot be read at the moment. The group tries again when the stream changes; one
-    /// that was being added [appears](Self::Appeared) then.
-    Unavailable(Unavailable),
-    /// The stream does not exist and was not added. It is watched: once it is created, it has
-    /// [appeared](Self::Appeared).
-    Missing,
-    /// The stream was deleted or has expired, and has left the group. It is watched like a missing
-    /// one.
-    Deleted,
-    /// The offset to begin at belongs to an earlier stream. The stream was not added.
-    Stale,
+/// The result of a stream's turn.
+enum Outcome {
+    /// The stream is in the group, and was read.
+    Read(ReadResult),
+    /// The stream is only watched: whether it exists.
+    Checked(Result<bool, StorageError>),
 }
 
 impl Streamkeeper {
@@ -119,6 +111,10 @@ impl Streamkeeper {
             turns: Turns::default(),
             reads: FuturesUnordered::new(),
             updates: VecDeque::new(),
+            retries: Retries::default(),
+            searches: SelectAll::new(),
+            restarts: self.system.stream_supervisor_starts.subscribe(),
+            ends_at_restart: false,
         }
     }
 }
@@ -129,10 +125,23 @@ impl GroupFollower {
         Self { page_bytes, ..self }
     }
 
+    /// Makes a restart of the system end the group, for readers that reconnect.
+    #[doc(hidden)]
+    pub fn until_restart(self) -> Self {
+        Self { ends_at_restart: true, ..self }
+    }
+
     /// Reports streams whose names start with a prefix as [`GroupUpdate::Appeared`] from now on: at
     /// each change, unless they are in the group.
     pub fn watch(&mut self, prefix: &str) {
         self.watch.add_prefix(prefix);
+    }
+
+    /// Like [`watch`](Self::watch), but also reports the streams that exist already.
+    pub fn watch_all(&mut self, prefix: &str) {
+        // First, so that no stream is missed that is created during the search.
+        self.watch(prefix);
+        self.searches.push(search(&self.keeper, prefix));
     }
 
     /// Adds streams to the group, and renews their TTL. `start` returns the first position for the
@@ -184,15 +193,16 @@ impl GroupFollower {
                     if found.has_news {
                         self.turns.add(&name);
                     }
+                    self.retries.forget(&name);
                     self.members.insert(name, found.member);
                 }
-                Err(error) => self.updates.push_back((name, failure(error, GroupUpdate::Missing))),
+                Err(error) => self.fail(name, error, GroupUpdate::Missing),
             }
         }
     }
 
     /// Returns the next update. Returns `None` when the system shuts down, and when all streams are
-    /// closed and none can appear. Cancel safe.
+    /// closed and none can appear. Waits while a supervisor restarts the system. Cancel safe.
     pub async fn next(&mut self) -> Option<(StreamName, GroupUpdate)> {
         loop {
             // Only then, so that at most one change of each stream waits: the watch keeps no more.
@@ -204,19 +214,26 @@ impl GroupFollower {
             if let Some(update) = self.next_update() {
                 return Some(update);
             }
-            if self.keeper.is_closing() || self.is_complete() {
-                return None;
-            }
             if self.reads.is_empty() {
-                self.begin_read();
+                self.begin_turn();
+            }
+            let runtime = &self.keeper.system.runtime;
+            let end =
+                if self.ends_at_restart { &runtime.closing } else { &runtime.closing_for_good };
+            if end.has_begun() || self.is_complete() {
+                return None;
             }
             let may_read = !self.turns.is_empty() && self.reads.len() < READS_AT_ONCE;
             tokio::select! {
                 biased;
-                Some((name, page)) = self.reads.next() => self.finish_read(name, page),
+                // These three come first, because a busy stream always has a read that is ready.
+                Ok(()) = self.restarts.changed() => self.check_all(),
+                name = self.retries.next() => self.check(&name),
+                Some(names) = self.searches.next() => self.check_unknown(&names),
+                Some((name, outcome)) = self.reads.next() => self.finish_turn(name, outcome),
                 () = self.watch.changed() => {}
-                () = self.keeper.closing() => {}
-                () = sleep(STALLED), if may_read => self.begin_read(),
+                () = end.begun() => {}
+                () = sleep(STALLED), if may_read => self.begin_turn(),
             }
         }
     }
@@ -230,9 +247,16 @@ impl GroupFollower {
         }
     }
 
-    /// Whether all news so far were returned.
+    /// Whether all news so far were returned. `false` while a stream waits for a retry.
     pub fn is_up_to_date(&self) -> bool {
-        self.updates.is_empty() && self.turns.is_empty() && self.reads.is_empty()
+        let has_restarted = self.restarts.has_changed().unwrap_or(false);
+        !self.has_news() && !has_restarted && self.retries.is_idle() && self.searches.is_empty()
+    }
+
+    /// Whether there are updates to return or streams to read, apart from later retries.
+    #[doc(hidden)]
+    pub fn has_news(&self) -> bool {
+        !(self.updates.is_empty() && self.turns.is_empty() && self.reads.is_empty())
     }
 
     /// Whether the end of every stream was returned and no other stream is watched.
@@ -284,16 +308,35 @@ impl GroupFollower {
 
     /// Notes that a stream has changed.
     fn changed(&mut self, name: StreamName, exists: bool) {
-        match self.members.get_mut(&name) {
-            Some(member) => {
-                member.has_changed = true;
-                if !member.is_reading {
-                    self.turns.add(&name);
-                }
-            }
-            None if exists => self.updates.push_back((name, GroupUpdate::Appeared)),
-            None => {}
+        if self.members.contains_key(&name) {
+            self.check(&name);
+        } else if exists {
+            self.updates.push_back((name, GroupUpdate::Appeared));
         }
+    }
+
+    /// Gives a stream a turn, after its current read.
+    fn check(&mut self, name: &StreamName) {
+        if let Some(member) = self.members.get_mut(name) {
+            member.has_changed = true;
+            if member.is_reading {
+                return;
+            }
+        }
+        self.turns.add(name);
+    }
+
+    fn check_unknown(&mut self, names: &[StreamName]) {
+        for name in names.iter().filter(|name| !self.members.contains_key(*name)) {
+            self.turns.add(name);
+        }
+    }
+
+    /// Checks all streams after a restart: the last commits before it may be unreported.
+    fn check_all(&mut self) {
+        let names: Vec<_> = self.members.keys().chain(self.watch.names()).cloned().collect();
+        names.iter().for_each(|name| self.check(name));
+        self.searches = self.watch.prefixes().map(|prefix| search(&self.keeper, prefix)).collect();
     }
 
     fn next_update(&mut self) -> Option<(StreamName, GroupUpdate)> {
@@ -307,18 +350,19 @@ impl GroupFollower {
         }
     }
 
-    /// Starts to read the stream whose turn it is.
-    fn begin_read(&mut self) {
-        let (name, member) = loop {
-            let Some(name) = self.turns.next() else { return };
-            // It may have left the group.
-            if let Some(member) = self.members.get_mut(&name) {
-                break (name, member);
-            }
+    /// Starts to read or to check the stream whose turn it is.
+    fn begin_turn(&mut self) {
+        let Some(name) = self.turns.next() else { return };
+        let keeper = self.keeper.clone();
+        let Some(member) = self.members.get_mut(&name) else {
+            let check = async move {
+                let exists = keeper.system.registry.is_readable(&name).await;
+                (name, Outcome::Checked(exists))
+            };
+            return self.reads.push(check.boxed());
         };
         member.is_reading = true;
         let has_changed = std::mem::take(&mut member.has_changed);
-        let keeper = self.keeper.clone();
         let page_bytes = self.page_bytes;
         let id = member.id;
         let position = member.position;
@@ -327,9 +371,26 @@ impl GroupFollower {
                 keeper.settle(&name).await;
             }
             let page = keeper.read_member(&name, id, position, page_bytes).await;
-            (name, page)
+            (name, Outcome::Read(page))
         };
         self.reads.push(read.boxed());
+    }
+
+    fn finish_turn(&mut self, name: StreamName, outcome: Outcome) {
+        let exists = match outcome {
+            Outcome::Read(page) => return self.finish_read(name, page),
+            Outcome::Checked(_) if self.members.contains_key(&name) => return,
+            Outcome::Checked(exists) => exists,
+        };
+        match exists {
+            Ok(true) => self.updates.push_back((name, GroupUpdate::Appeared)),
+            // The caller knows only that the stream was unavailable.
+            Ok(false) if self.retries.has_failed(&name) => {
+                self.fail(name, ReadError::NotFound, GroupUpdate::Missing);
+            }
+            Ok(false) => {}
+            Err(error) => self.fail(name, error.into(), GroupUpdate::Missing),
+        }
     }
 
     fn finish_read(&mut self, name: StreamName, page: ReadResult) {
@@ -338,7 +399,7 @@ impl GroupFollower {
         let page = match page {
             Ok(Some(page)) => page,
             Ok(None) => {
-                self.members.remove(&name);
+                self.remove(&name);
                 let updates = [GroupUpdate::Deleted, GroupUpdate::Appeared];
                 return self.updates.extend(updates.map(|update| (name.clone(), update)));
             }
@@ -349,14 +410,9 @@ impl GroupFollower {
             }
             // The stream may have been created again.
             Err(_) if member.has_changed => return self.turns.add(&name),
-            Err(error) => {
-                let failure = failure(error, GroupUpdate::Deleted);
-                if matches!(failure, GroupUpdate::Deleted) {
-                    self.members.remove(&name);
-                }
-                return self.updates.push_back((name, failure));
-            }
+            Err(error) => return self.fail(name, error, GroupUpdate::Deleted),
         };
+        self.retries.forget(&name);
         if member.has_changed || !page.up_to_date {
             self.turns.add(&name);
         }
@@ -366,14 +422,36 @@ impl GroupFollower {
             self.updates.push_back((name, GroupUpdate::Page(page)));
         }
     }
-}
 
-/// Converts a failed lookup or read; `absent` is the update for a stream that does not exist.
-fn failure(error: ReadError, absent: GroupUpdate) -> GroupUpdate {
-    match error {
-        ReadError::Unavailable(reason) => GroupUpdate::Unavailable(reason),
-        ReadError::Stale(_) => GroupUpdate::Stale,
-        _ => absent,
+    /// Handles a failed lookup or read. `absent` is the update for a stream that does not exist.
+    fn fail(&mut self, name: StreamName, error: ReadError, absent: GroupUpdate) {
+        let update = match error {
+            // Another system owns the stream, so a retry cannot help.
+            ReadError::Unavailable(why @ Unavailable::Storage(StorageError::Fenced)) => {
+                self.retries.forget(&name);
+                GroupUpdate::Unavailable(why)
+            }
+            ReadError::Unavailable(why) => {
+                // Reported once, so that a caller that answers each report with `add` cannot spin.
+                let is_reported = self.retries.has_failed(&name);
+                self.retries.schedule(&name, &self.keeper);
+                if is_reported {
+                    return;
+                }
+                GroupUpdate::Unavailable(why)
+            }
+            error => {
+                self.remove(&name);
+                if matches!(error, ReadError::Stale(_)) { GroupUpdate::Stale } else { absent }
+            }
+        };
+        self.updates.push_back((name, update));
+    }
+
+    /// Takes a stream out of the group. It remains watched.
+    fn remove(&mut self, name: &StreamName) {
+        self.members.remove(name);
+        self.retries.forget(name);
     }
 }
 

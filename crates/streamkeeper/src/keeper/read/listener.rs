@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use futures::Stream;
 use futures::stream::{BoxStream, StreamExt};
@@ -17,15 +16,11 @@ use streamkeeper_supervisor::Backoff;
 
 pub use self::actor::{ActorSubscription, PendingUpdate};
 use self::following::{Following, Options, Step};
+use super::retries::LISTENER_BACKOFF;
 use crate::{IntoStreamName, Message, ReadError, Streamkeeper};
 
 /// The maximum bytes of messages in one [`Update::Data`], unless a single message is larger.
 pub const LISTENER_PAGE_BYTES: u64 = 256 << 10;
-
-/// The backoff before an unavailable stream is tried again: 20 ms doubling to 5 s, half of it
-/// random.
-pub const LISTENER_BACKOFF: Backoff =
-    Backoff::doubling(Duration::from_millis(20), Duration::from_secs(5));
 
 /// Follows one stream at a time and reports its messages and status as a [`Stream`] of [`Update`]s.
 ///

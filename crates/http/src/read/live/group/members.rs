@@ -55,8 +55,9 @@ impl Members {
         // A cluster sets the header while it has nodes that cannot merge the notice.
         let reports_deleted = !target.headers().contains_key("streamkeeper-omit-deleted");
         let now = u64::try_from(api.keeper.now().as_millis()).unwrap_or(0);
+        let page_bytes = api.options.live_page_bytes().min(SMALL_BYTES);
         let mut members = Self {
-            group: api.keeper.group().page_bytes(api.options.live_page_bytes().min(SMALL_BYTES)),
+            group: api.keeper.group().page_bytes(page_bytes).until_restart(),
             known_horizon: resumed.as_ref().and_then(Positions::horizon),
             resumed,
             has_failed: false,

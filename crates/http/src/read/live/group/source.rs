@@ -86,7 +86,7 @@ impl Updates {
     }
 
     fn is_up_to_date(&self) -> bool {
-        self.joining.is_none() && self.members.group.is_up_to_date()
+        self.joining.is_none() && !self.members.group.has_news()
     }
 
     fn take(&mut self, name: StreamName, update: GroupUpdate, to: &mut Connection) {

@@ -194,15 +194,13 @@ impl Following {
 
     /// Waits for the backoff. Returns the last step if live reads have ended for good.
     async fn wait(&mut self, attempt: u32) -> Option<Step> {
-        #[expect(clippy::cast_precision_loss, reason = "chance needs no precision")]
-        let chance = self.keeper.next_random() as f64 / u64::MAX as f64;
         let keeper = &self.keeper;
         let end = async {
             keeper.closing().await;
             Some(keeper.closing_error()).filter(Unavailable::is_end)
         };
         tokio::select! {
-            () = sleep(self.options.backoff.delay(attempt, chance)) => {}
+            () = sleep(keeper.retry_delay(self.options.backoff, attempt)) => {}
             Some(why) = end => return Some(self.fail(why.into())),
         }
         self.phase = Phase::Opening { attempt: attempt.saturating_add(1) };
