@@ -59,6 +59,59 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use streamkeeper::storage::Storage;
+    use streamkeeper::supervisor::{NoObserver, Supervisor};
+
+    use super::*;
+
+    /// Opens a log that uploads nothing by itself after its first copy.
+    async fn open_slow(dir: &std::path::Path) -> ArchivedLog {
+        let mut options = ArchiveOptions::default();
+        options.interval = Duration::from_secs(3600);
+        let url = format!("file://{}", dir.join("archive").display());
+        let log = ArchivedLog::open(dir.join("data"), &url, options).await.unwrap();
+        log.flush().await;
+        log
+    }
+
+    #[tokio::test]
+    async fn the_archive_is_complete_when_a_supervisor_has_stopped_the_system() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = open_slow(dir.path()).await;
+        let (child, keeper) = Streamkeeper::builder().storage(log.clone()).child_spec("streams");
+        // The remaining spec keeps the storage open, so it can serve a second run.
+        for order in ["orders/1", "orders/2"] {
+            let children = vec![child.clone()];
+            let tree = Supervisor::start(Default::default(), children, Arc::new(NoObserver), None);
+            let tree = tree.await.unwrap();
+            keeper.create(order, CreateRequest::json().body("1")).await.unwrap();
+            assert!(tree.shutdown(Duration::from_secs(30)).await.is_clean());
+            assert_eq!(log.status().lag, Duration::ZERO);
+        }
+        keeper.shutdown(DEADLINE).await;
+    }
+
+    #[tokio::test]
+    async fn a_shutdown_completes_the_archive_of_a_shared_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = Arc::new(open_slow(dir.path()).await);
+        let keeper = Streamkeeper::builder().shared_storage(log.clone()).start().await.unwrap();
+        keeper.create("orders", CreateRequest::json().body("1")).await.unwrap();
+        keeper.shutdown(DEADLINE).await;
+        assert_eq!(log.status().lag, Duration::ZERO);
+        log.close().await;
+    }
+
+    #[test]
+    fn a_program_with_a_crypto_provider_can_create_its_own_http_client() {
+        // Fails only if your program has installed a provider already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let http = reqwest::Client::new();
+        assert!(http.get("http://127.0.0.1/").build().is_ok());
+    }
+
     #[test]
     fn both_copies_have_their_orders() {
         super::main().unwrap();

@@ -25,7 +25,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         served = serve_until(listener, app, &keeper, ctrl_c(), Duration::from_secs(5)) => served?,
         failure = supervisor.stopped() => return Err(failure.to_string().into()),
     }
-    supervisor.shutdown(Duration::from_secs(10)).await;
+    supervisor.shutdown(Duration::from_secs(30)).await;
+    keeper.stopped().await;
     Ok(())
 }
 

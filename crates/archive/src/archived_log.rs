@@ -29,8 +29,8 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(20);
 /// A log in a directory that is continuously copied to object storage. Cheap to clone.
 ///
 /// Pass it to `streamkeeper::Builder::storage`. Writes do not wait for the archive, so a restore
-/// lacks those of about the last [`ArchiveOptions::interval`]. The shutdown of the system sends
-/// them, for at most 20 s. Keep a clone to watch the [`status`](Self::status).
+/// lacks those of about the last [`ArchiveOptions::interval`]. The shutdown of the system, or of
+/// its supervisor, sends them, for at most 20 s. Keep a clone to watch the [`status`](Self::status).
 #[derive(Clone)]
 pub struct ArchivedLog {
     log: Arc<LogStorage>,
@@ -112,21 +112,29 @@ impl ArchivedLog {
         }
     }
 
+    fn archiver(&self) -> Option<Arc<Archiver>> {
+        match &*self.archiving.lock() {
+            Archiving::Running(archiver) => Some(archiver.clone()),
+            Archiving::Finished(_) => None,
+        }
+    }
+
     /// Sends the rest of the log, and drops the archiver.
     async fn finish(&self) {
-        let archiver = match &*self.archiving.lock() {
-            Archiving::Running(archiver) => archiver.clone(),
-            Archiving::Finished(_) => return,
-        };
+        let Some(archiver) = self.archiver() else { return };
         let is_complete = archiver.finish(FINISH_TIMEOUT).await;
         let mut status = archiver.status();
         if is_complete {
             status.lag = Duration::ZERO;
         } else {
-            tracing::error!(lag = ?status.lag, status.problem, "the archive lacks the last writes");
+            log_incomplete(&status);
         }
         *self.archiving.lock() = Archiving::Finished(status);
     }
+}
+
+fn log_incomplete(status: &ArchiveStatus) {
+    tracing::error!(lag = ?status.lag, status.problem, "the archive lacks the last writes");
 }
 
 #[expect(clippy::disallowed_methods, reason = "the states of an archive have the real time")]
@@ -159,6 +167,14 @@ impl Storage for ArchivedLog {
         limit: usize,
     ) -> Result<Vec<StreamName>, StorageError> {
         self.log.list(prefix, after, limit).await
+    }
+
+    async fn flush(&self) {
+        if let Some(archiver) = self.archiver()
+            && !archiver.flush(FINISH_TIMEOUT).await
+        {
+            log_incomplete(&archiver.status());
+        }
     }
 
     async fn close(&self) {

@@ -26,6 +26,7 @@ mod upkeep;
 mod writer;
 
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -181,6 +182,32 @@ impl Archiver {
     /// Updates the metrics.
     pub fn measure(&self) {
         self.writer.measure();
+    }
+
+    /// Sends what is left without waiting for the interval, and continues afterwards. Returns
+    /// whether the archive has everything.
+    pub(crate) async fn flush(&self, limit: Duration) -> bool {
+        let mut progress = self.writer.progress.subscribe();
+        let mut settled = pin!(async {
+            loop {
+                let status = self.status();
+                if status.lag.is_zero() || status.phase == ArchivePhase::Fenced {
+                    return status.lag.is_zero();
+                }
+                // Fails only if the sender is dropped, which the writer owns.
+                let _ = progress.changed().await;
+            }
+        });
+        let hurried = async {
+            loop {
+                // Ends the pause before the next step, also the long one after failures.
+                self.stop.send_modify(|_| {});
+                if let Ok(is_complete) = timeout(steps::LAST_PAUSE, &mut settled).await {
+                    return is_complete;
+                }
+            }
+        };
+        timeout(limit, hurried).await.unwrap_or(false)
     }
 
     /// Sends what is left, after the last commit. Returns whether the archive has everything.

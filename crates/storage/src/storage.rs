@@ -246,6 +246,18 @@ pub trait Storage: Send + Sync + 'static {
         self.wrapped()?.name_of(id)
     }
 
+    /// Completes the work that follows commits in the background, such as the upload to an archive.
+    /// The backend remains usable. The default does nothing.
+    ///
+    /// A system of streams calls this when it stops but cannot [close](Self::close) the storage:
+    /// its supervisor may start it again, or the program still has an `Arc` of the storage. The
+    /// program may exit right afterwards.
+    async fn flush(&self) {
+        if let Some(wrapped) = self.wrapped() {
+            wrapped.flush().await;
+        }
+    }
+
     /// Completes the accepted commits, and releases what excludes another instance, such as the
     /// lock of a directory. Later calls may fail. Closing again has no effect. The default does
     /// nothing.

@@ -20,7 +20,7 @@ const PARALLEL_PARTS: usize = 4;
 /// Interval at which an idle server looks whether another one has taken over.
 const LOOK: Duration = Duration::from_secs(10);
 /// Maximum pause between attempts while the server stops.
-const LAST_PAUSE: Duration = Duration::from_millis(500);
+pub(super) const LAST_PAUSE: Duration = Duration::from_millis(500);
 /// Maximum wait for the audit at a stop, and for the step that marks it.
 const MARKING: Duration = Duration::from_secs(3);
 
@@ -85,7 +85,7 @@ impl Writer {
         drop(timeout(MARKING, self.bucket.create(Name::Step(number), step.encode())).await);
     }
 
-    /// Waits until the next request is due. A stop ends the wait.
+    /// Waits until the next request is due. A stop or a flush ends the wait.
     async fn pause(&self, machine: Machine, stopping: &mut watch::Receiver<bool>) {
         let pause = machine.pause(self.options.interval);
         if *stopping.borrow() {
@@ -100,7 +100,7 @@ impl Writer {
         };
         tokio::select! {
             () = next => {}
-            _ = stopping.wait_for(|stops| *stops) => {}
+            _ = stopping.changed() => {}
         }
     }
 

@@ -279,8 +279,9 @@ impl Builder {
     /// [`Stopped`](crate::Unavailable::Stopped).
     ///
     /// Each start opens the [`log`](Self::log) again. Any other storage remains open until the
-    /// system has [stopped](Streamkeeper::stopped). The child is permanent, and its streams have
-    /// 5 s to answer their requests when it is stopped. A [`parent`](Self::parent) is ignored.
+    /// system has [stopped](Streamkeeper::stopped), and is [flushed](Storage::flush) whenever the
+    /// supervisor stops the child. The child is permanent, and its streams have 5 s to answer their
+    /// requests when it is stopped. A [`parent`](Self::parent) is ignored.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

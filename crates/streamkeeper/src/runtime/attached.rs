@@ -100,10 +100,10 @@ impl AttachedStorage {
     /// Drops the storage, which also frees a log inside a wrapper that does not forward `close`.
     /// Closes it before, because a call that is no longer polled may keep it alive.
     async fn close_with(&self, later_error: StorageError) {
-        let storage = self.take(later_error);
-        let Some(storage) = storage.filter(|outer| Arc::strong_count(&**outer) == 1) else {
-            return;
-        };
+        let Some(storage) = self.take(later_error) else { return };
+        if Arc::strong_count(&*storage) > 1 {
+            return storage.flush().await;
+        }
         storage.close().await;
         // Otherwise the last running call would drop it, after the shutdown has returned.
         let (checks, pause) = CALL_CHECKS;
@@ -289,6 +289,12 @@ impl Storage for AttachedStorage {
 
     fn name_of(&self, id: StreamId) -> Option<StreamName> {
         self.ask("name_of", |storage| storage.name_of(id)).ok()?
+    }
+
+    async fn flush(&self) {
+        if let Ok(storage) = self.get() {
+            storage.flush().await;
+        }
     }
 
     /// Later calls fail as after [`AttachedStorage::detach`].

@@ -167,6 +167,15 @@ impl System {
     }
 }
 
+/// The way in which a run ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// The owner has asked for the end, and waits for it.
+    Orderly,
+    /// The tree has failed, or its owner was killed. A restart should follow without delay.
+    Abrupt,
+}
+
 /// The state of the task.
 struct Runner {
     system: Arc<System>,
@@ -188,13 +197,13 @@ impl Runner {
                 }
                 Err(error) => {
                     end = End::of(ExitReason::StartFailed(error.to_string()));
-                    self.release(&mut end.report).await;
+                    self.release(Ending::Abrupt, &mut end.report).await;
                     let _ = started.send(Err(error));
                 }
             }
         }
         self.system.begin_end(Unavailable::Stopped);
-        self.release(&mut end.report).await;
+        self.release(Ending::Orderly, &mut end.report).await;
         end
     }
 
@@ -223,13 +232,15 @@ impl Runner {
     /// Waits until the tree fails or is to stop, and ends the run.
     async fn run(&self, top: &Supervisor, stop: oneshot::Receiver<()>) -> End {
         let system = &self.system;
-        let mut report = tokio::select! {
+        let (mut report, ending) = tokio::select! {
             biased;
-            _ = top.stopped() => ShutdownReport::default(),
-            deadline = self.stop_requested(stop) => system.stop_tree(top, deadline).await,
+            _ = top.stopped() => (ShutdownReport::default(), Ending::Abrupt),
+            (deadline, ending) = self.stop_requested(stop) => {
+                (system.stop_tree(top, deadline).await, ending)
+            }
         };
         let reason = top.stopped().await;
-        self.release(&mut report).await;
+        self.release(ending, &mut report).await;
         if !report.is_clean() {
             let ShutdownReport { stopped, killed, .. } = &report;
             tracing::warn!(?stopped, ?killed, "some processes missed the shutdown deadline");
@@ -238,19 +249,23 @@ impl Runner {
     }
 
     /// Waits for a shutdown, or for the owner to stop the run. Returns the deadline.
-    async fn stop_requested(&self, stop: oneshot::Receiver<()>) -> Duration {
+    async fn stop_requested(&self, stop: oneshot::Receiver<()>) -> (Duration, Ending) {
         let shutdown = &self.system.life_cycle.shutdown;
-        let (reason, deadline) = tokio::select! {
+        tokio::select! {
             biased;
-            deadline = when_set(shutdown) => (Unavailable::ShuttingDown, deadline),
-            _ = stop => (self.owner.error_after_stop(), STOP_DEADLINE),
-        };
-        self.system.begin_end(reason);
-        deadline
+            deadline = when_set(shutdown) => {
+                self.system.begin_end(Unavailable::ShuttingDown);
+                (deadline, Ending::Orderly)
+            }
+            requested = stop => {
+                self.system.begin_end(self.owner.error_after_stop());
+                (STOP_DEADLINE, if requested.is_ok() { Ending::Orderly } else { Ending::Abrupt })
+            }
+        }
     }
 
     /// Frees the tasks of a tree that has ended, and the storage unless the next run needs it.
-    async fn release(&self, report: &mut ShutdownReport) {
+    async fn release(&self, ending: Ending, report: &mut ShutdownReport) {
         let System { runtime, registry, .. } = &*self.system;
         self.system.begin_end(self.owner.error_after_failure());
         // They cannot complete without streams.
@@ -263,6 +278,10 @@ impl Runner {
                 runtime.storage.close().await;
             } else if self.open.is_some() {
                 runtime.attached.close_for_restart().await;
+            }
+            // Only the supervisor knows whether another run follows, or the program's exit.
+            if ending == Ending::Orderly {
+                runtime.storage.flush().await;
             }
         };
         let closed = timeout(CLOSE_TIMEOUT, AssertUnwindSafe(closing).catch_unwind()).await;

@@ -135,6 +135,10 @@ impl Storage for Spy {
         self.called("name_of")
     }
 
+    async fn flush(&self) {
+        self.called("flush")
+    }
+
     async fn close(&self) {
         self.called("close")
     }
@@ -158,6 +162,7 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.set_idle(id);
     wrapper.last_restore();
     wrapper.name_of(id);
+    wrapper.flush().await;
     wrapper.close().await;
     let config = StreamConfig::default();
     let at = Timestamp::from_millis(1);
@@ -166,8 +171,8 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     StreamState::fold(&mut state, &created);
     wrapper.import(s, state.unwrap(), None).await.unwrap();
     let expected = "load_without_producers find_in_files numbered_before scheduled is_unscheduled \
-                    eraser health stats set_cache_bytes set_idle last_restore name_of close \
-                    import";
+                    eraser health stats set_cache_bytes set_idle last_restore name_of flush \
+                    close import";
     assert_eq!(calls.lock().unwrap().join(" "), expected);
 }
 
