@@ -57,7 +57,8 @@ impl Actor for Totals {
         match update.take() {
             Update::Data(messages) => {
                 for message in messages {
-                    let amount: u64 = message.json()?;
+                    // An erased message has no value.
+                    let Some(amount) = message.value::<u64>()? else { continue };
                     // Save the result and the offset in one transaction.
                     database.send_modify(|saved| {
                         saved.total += amount;
@@ -99,6 +100,23 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_actor_skips_erased_orders() {
+        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let orders = CreateRequest::json().body("[1000, 2000, 300, 40]").closed();
+        keeper.create("orders", orders).await.unwrap();
+        for number in [1, 2] {
+            let order = keeper.find_message("orders", number).await.unwrap();
+            keeper.erase("orders", EraseRequest::new().message(order)).await.unwrap();
+        }
+        let database = Database::default();
+        let (_, ended) = Actor::spawn(None, Totals, (keeper, database.clone())).await.unwrap();
+        ended.await.unwrap();
+        assert_eq!(database.borrow().total, 1040);
+    }
+
     #[test]
     fn it_runs_to_its_end() {
         assert!(super::main().is_ok());

@@ -5,6 +5,7 @@
 //! out* of a folded table: it is `null`, tabs and the comma. Stored JSON has no other tabs.
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 
 use crate::stream::StreamConfig;
 use crate::{SseEncoding, json};
@@ -88,6 +89,29 @@ fn between_breaks(mut text: &mut [u8]) -> &mut [u8] {
     }
     let breaks = text.iter().rev().take_while(|byte| b"\r\n".contains(byte)).count();
     text.split_at_mut(text.len() - breaks).0
+}
+
+/// Deserializes a JSON message without its comma; `None` if it was [erased](erase).
+///
+/// Stored JSON has no spaces outside of strings, so padding identifies a blank. The blanks of
+/// messages with one or four bytes have none, and count as erased only if they are no valid `T`.
+///
+/// ```
+/// use streamkeeper_protocol::blank;
+///
+/// assert_eq!(blank::value::<u64>(b"0  ").unwrap(), None);
+/// assert_eq!(blank::value::<u64>(b"null").unwrap(), None);
+/// assert_eq!(blank::value::<u64>(b"0").unwrap(), Some(0));
+/// ```
+pub fn value<T: DeserializeOwned>(message: &[u8]) -> Result<Option<T>, serde_json::Error> {
+    let may_be_blank = matches!(message.trim_ascii_end(), NULL | b"0");
+    if may_be_blank && message.contains(&b' ') {
+        return Ok(None);
+    }
+    match serde_json::from_slice(message) {
+        Err(_) if may_be_blank => Ok(None),
+        parsed => parsed.map(Some),
+    }
 }
 
 /// Whether a stored JSON message, with or without its comma, is left out.

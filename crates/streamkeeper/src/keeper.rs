@@ -31,13 +31,16 @@ pub use self::read::listener::{
 };
 pub use self::read::numbers::NumberedOffset;
 pub use self::read::page_reader::PageReader;
+pub use self::read::projection::{Projection, ProjectionError};
 pub use self::read::raw_reader::RawReader;
 pub use self::read::retries::LISTENER_BACKOFF;
+pub use self::read::values::{LoadError, Values};
 pub use self::shutdown_guard::ShutdownGuard;
 pub use self::subscriptions::{
     AckError, AddStreamsError, ClaimError, CreateSubscriptionError, CreatedSubscription,
     SubscriptionError, Subscriptions,
 };
+pub use self::write::decide::DecideError;
 pub use self::write::erase::{
     EraseError, ErasePrefix, ErasePrefixReport, EraseReport, EraseRequest,
 };

@@ -120,6 +120,9 @@
 //!
 //! * [`CreateRequest`]: content types, TTL, retention, forks. [`AppendRequest`]: producers, whose
 //!   retries are never written twice, sequence numbers, closing.
+//! * Event sourcing: [`load`](Streamkeeper::load) returns a stream as serde values,
+//!   [`append_decided`](Streamkeeper::append_decided) appends what you decide from them, and a
+//!   [`Projection`] derives state from many streams.
 //! * [`Answers`] keeps, resumes and stops the answers of language models.
 //! * Each operation has one error enum; [`Unavailable`] is common to all of them. Every error
 //!   reports whether it [is retryable](Unavailable::is_retryable) and whether the [outcome is
@@ -193,6 +196,7 @@ pub use keeper::{
     RetentionScheduler, ShutdownGuard, StreamActivity, StreamDetails, StreamProcess, Streamkeeper,
     SubscriptionError, Subscriptions, Tree, Update,
 };
+pub use keeper::{DecideError, LoadError, Projection, ProjectionError, Values};
 pub use keeper::{MAX_TREE_CHILDREN, NodeKind, SupervisorInfo, TreeNode};
 pub use message::{Message, Messages};
 pub use name::IntoStreamName;

@@ -28,7 +28,7 @@ fn text_or_bytes<S: Serializer>(data: &Bytes, serializer: S) -> Result<S::Ok, S:
 }
 
 impl Message {
-    /// Deserializes the message from JSON.
+    /// Deserializes the message from JSON. If messages may be erased, use [`value`](Self::value).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -50,6 +50,15 @@ impl Message {
     /// ```
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
         serde_json::from_slice(&self.data)
+    }
+
+    /// Deserializes the message from JSON, or returns `None` if it was
+    /// [erased](crate::Streamkeeper::erase).
+    ///
+    /// An erased message of one byte looks like `0`, and one of four bytes like `null`. These two
+    /// count as erased only if they are no valid `T`.
+    pub fn value<T: DeserializeOwned>(&self) -> Result<Option<T>, serde_json::Error> {
+        blank::value(&self.data)
     }
 
     /// Returns the message as text. Invalid UTF-8 becomes �.

@@ -8,8 +8,10 @@ pub(super) mod listener;
 pub(super) mod numbers;
 pub(super) mod page_reader;
 mod page_request;
+pub(super) mod projection;
 pub(super) mod raw_reader;
 pub(super) mod retries;
+pub(super) mod values;
 
 use std::sync::Arc;
 

@@ -2,6 +2,7 @@
 
 mod append;
 mod create;
+pub(super) mod decide;
 mod delete;
 pub(super) mod erase;
 mod fork;

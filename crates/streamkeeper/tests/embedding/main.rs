@@ -15,6 +15,7 @@ mod dropped_calls;
 mod durations;
 mod erase;
 mod escalation;
+mod event_sourcing;
 mod events;
 mod executors;
 mod first_message;

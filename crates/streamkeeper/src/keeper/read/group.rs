@@ -6,8 +6,9 @@ mod search;
 mod tests;
 mod turns;
 mod update;
+mod work;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
@@ -19,10 +20,11 @@ use streamkeeper_protocol::{ReadFrom, StreamName};
 use streamkeeper_storage::StorageError;
 use tokio::sync::watch;
 
-use self::member::Member;
+use self::member::{Found, Member};
 use self::search::{Search, search};
 use self::turns::Turns;
 pub use self::update::GroupUpdate;
+use self::work::{Outcome, ReadResult, Work};
 use super::retries::Retries;
 use crate::runtime::timers::sleep;
 use crate::subscription::StreamWatch;
@@ -78,7 +80,9 @@ pub struct GroupFollower {
     page_bytes: u64,
     watch: StreamWatch,
     members: BTreeMap<StreamName, Member>,
-    /// The streams to read, or to check for existence if they are not in the group.
+    /// The streams that join in their turn, with their first positions.
+    joining: HashMap<StreamName, ReadFrom>,
+    /// The streams that wait for [`Work`].
     turns: Turns<StreamName>,
     reads: FuturesUnordered<BoxFuture<'static, (StreamName, Outcome)>>,
     updates: VecDeque<(StreamName, GroupUpdate)>,
@@ -89,17 +93,6 @@ pub struct GroupFollower {
     ends_at_restart: bool,
 }
 
-/// The next page of a stream; `None` if another stream has taken its name.
-type ReadResult = Result<Option<Page>, ReadError>;
-
-/// The result of a stream's turn.
-enum Outcome {
-    /// The stream is in the group, and was read.
-    Read(ReadResult),
-    /// The stream is only watched: whether it exists.
-    Checked(Result<bool, StorageError>),
-}
-
 impl Streamkeeper {
     /// Creates a reader for many streams. It has none yet.
     pub fn group(&self) -> GroupFollower {
@@ -108,6 +101,7 @@ impl Streamkeeper {
             page_bytes: GROUP_PAGE_BYTES,
             watch: self.system.subscriptions.watch(),
             members: BTreeMap::new(),
+            joining: HashMap::new(),
             turns: Turns::default(),
             reads: FuturesUnordered::new(),
             updates: VecDeque::new(),
@@ -184,21 +178,36 @@ impl GroupFollower {
             .collect();
         let found: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_AT_ONCE).collect().await;
         for (name, found) in found {
-            match found {
-                Ok(found) => {
-                    if let Some(trimmed) = found.trimmed {
-                        let update = GroupUpdate::Trimmed(trimmed.earliest);
-                        self.updates.push_back((name.clone(), update));
-                    }
-                    if found.has_news {
-                        self.turns.add(&name);
-                    }
-                    self.retries.forget(&name);
-                    self.members.insert(name, found.member);
-                }
-                Err(error) => self.fail(name, error, GroupUpdate::Missing),
-            }
+            self.admit(name, found);
         }
+    }
+
+    /// Adds a watched stream like [`add`](Self::add), but looks it up in its turn, so that a slow
+    /// stream delays no other. The group retries a failed lookup itself.
+    pub(super) fn add_in_turn(&mut self, name: &StreamName, from: ReadFrom) {
+        self.joining.insert(name.clone(), from);
+        self.turns.add(name);
+    }
+
+    /// Applies the result of a lookup.
+    fn admit(&mut self, name: StreamName, found: Result<Found, ReadError>) {
+        let found = match found {
+            Ok(found) => found,
+            Err(error) => return self.fail(name, error, GroupUpdate::Missing),
+        };
+        if let Some(trimmed) = found.trimmed {
+            self.updates.push_back((name.clone(), GroupUpdate::Trimmed(trimmed.earliest)));
+        }
+        if found.has_news {
+            self.turns.add(&name);
+        }
+        self.joining.remove(&name);
+        self.retries.forget(&name);
+        self.members.insert(name, found.member);
+    }
+
+    fn is_added(&self, name: &StreamName) -> bool {
+        self.members.contains_key(name) || self.joining.contains_key(name)
     }
 
     /// Returns the next update. Returns `None` when the system shuts down, and when all streams are
@@ -308,7 +317,7 @@ impl GroupFollower {
 
     /// Notes that a stream has changed.
     fn changed(&mut self, name: StreamName, exists: bool) {
-        if self.members.contains_key(&name) {
+        if self.is_added(&name) {
             self.check(&name);
         } else if exists {
             self.updates.push_back((name, GroupUpdate::Appeared));
@@ -342,54 +351,40 @@ impl GroupFollower {
     fn next_update(&mut self) -> Option<(StreamName, GroupUpdate)> {
         loop {
             let (name, update) = self.updates.pop_front()?;
-            let is_known =
-                matches!(update, GroupUpdate::Appeared) && self.members.contains_key(&name);
+            let is_known = matches!(update, GroupUpdate::Appeared) && self.is_added(&name);
             if !is_known {
                 return Some((name, update));
             }
         }
     }
 
-    /// Starts to read or to check the stream whose turn it is.
+    /// Starts the work for the stream whose turn it is.
     fn begin_turn(&mut self) {
         let Some(name) = self.turns.next() else { return };
-        let keeper = self.keeper.clone();
-        let Some(member) = self.members.get_mut(&name) else {
-            let check = async move {
-                let exists = keeper.system.registry.is_readable(&name).await;
-                (name, Outcome::Checked(exists))
-            };
-            return self.reads.push(check.boxed());
+        let work = match (self.members.get_mut(&name), self.joining.get(&name)) {
+            (Some(member), _) => Work::read(member, self.page_bytes),
+            (None, Some(from)) => Work::Join(*from),
+            (None, None) => Work::Check,
         };
-        member.is_reading = true;
-        let has_changed = std::mem::take(&mut member.has_changed);
-        let page_bytes = self.page_bytes;
-        let id = member.id;
-        let position = member.position;
-        let read = async move {
-            if has_changed {
-                keeper.settle(&name).await;
-            }
-            let page = keeper.read_member(&name, id, position, page_bytes).await;
-            (name, Outcome::Read(page))
-        };
-        self.reads.push(read.boxed());
+        self.reads.push(work.run(self.keeper.clone(), name).boxed());
     }
 
     fn finish_turn(&mut self, name: StreamName, outcome: Outcome) {
-        let exists = match outcome {
-            Outcome::Read(page) => return self.finish_read(name, page),
-            Outcome::Checked(_) if self.members.contains_key(&name) => return,
-            Outcome::Checked(exists) => exists,
-        };
-        match exists {
-            Ok(true) => self.updates.push_back((name, GroupUpdate::Appeared)),
+        match outcome {
+            Outcome::Read(page) => self.finish_read(name, page),
+            Outcome::Joined(from, found) if self.joining.get(&name) == Some(&from) => {
+                self.admit(name, found);
+            }
+            // Another turn has overtaken this one, which may have seen a later state.
+            Outcome::Joined(..) => self.check(&name),
+            Outcome::Checked(_) if self.is_added(&name) => {}
+            Outcome::Checked(Ok(true)) => self.updates.push_back((name, GroupUpdate::Appeared)),
             // The caller knows only that the stream was unavailable.
-            Ok(false) if self.retries.has_failed(&name) => {
+            Outcome::Checked(Ok(false)) if self.retries.has_failed(&name) => {
                 self.fail(name, ReadError::NotFound, GroupUpdate::Missing);
             }
-            Ok(false) => {}
-            Err(error) => self.fail(name, error.into(), GroupUpdate::Missing),
+            Outcome::Checked(Ok(false)) => {}
+            Outcome::Checked(Err(error)) => self.fail(name, error.into(), GroupUpdate::Missing),
         }
     }
 
@@ -449,8 +444,9 @@ impl GroupFollower {
     }
 
     /// Takes a stream out of the group. It remains watched.
-    fn remove(&mut self, name: &StreamName) {
+    pub(super) fn remove(&mut self, name: &StreamName) {
         self.members.remove(name);
+        self.joining.remove(name);
         self.retries.forget(name);
     }
 }

@@ -61,6 +61,12 @@ impl Retries {
         self.failures.contains_key(name)
     }
 
+    /// Whether a stream waits for a retry.
+    pub(super) fn is_waiting(&self, name: &StreamName) -> bool {
+        let failure = self.failures.get(name);
+        failure.is_some_and(|failure| self.waiting.contains(&(failure.due, name.clone())))
+    }
+
     /// Whether no stream waits for a retry.
     pub(super) fn is_idle(&self) -> bool {
         self.waiting.is_empty()

@@ -1,0 +1,93 @@
+//! Appends that depend on the history of their stream: optimistic concurrency with `If-Match`.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use streamkeeper_protocol::Offset;
+use streamkeeper_protocol::stream::AppendRejection;
+
+use crate::{AppendError, AppendRequest, IntoStreamName, LoadError, Streamkeeper};
+
+/// The reason why [`Streamkeeper::append_decided`] failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DecideError<E> {
+    /// The decision returned this error. Nothing was appended.
+    #[error("{0}")]
+    Refused(E),
+    /// The history could not be loaded. Nothing was appended.
+    #[error(transparent)]
+    Load(#[from] LoadError),
+    /// The decided values cannot be serialized. Nothing was appended.
+    #[error("the decided values cannot be serialized, and nothing was appended: {0}")]
+    Serialize(#[source] serde_json::Error),
+    /// The append failed.
+    #[error(transparent)]
+    Append(#[from] AppendError),
+}
+
+impl<E> DecideError<E> {
+    /// Whether the same call may succeed later.
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Load(error) => error.is_retryable(),
+            Self::Append(error) => error.is_retryable(),
+            Self::Refused(_) | Self::Serialize(_) => false,
+        }
+    }
+
+    /// Whether the values may have been appended despite the error. A retry is then safe only if
+    /// the decision recognizes them in the history, for example by the id of a command.
+    pub fn outcome_unknown(&self) -> bool {
+        matches!(self, Self::Append(error) if error.outcome_unknown())
+    }
+}
+
+impl Streamkeeper {
+    /// [Loads](Self::load) a JSON stream, and atomically appends the values that `decide` returns
+    /// for its history. Returns the new tail. No values append nothing.
+    ///
+    /// If another writer has appended in the meantime, `decide` is called again with the longer
+    /// history, so it should have no side effects. If the call is dropped, its
+    /// [outcome is unknown](DecideError::outcome_unknown).
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use streamkeeper::prelude::*;
+    ///
+    /// let keeper = Streamkeeper::builder().start().await?;
+    /// keeper.create("account", CreateRequest::json().body("100")).await?;
+    ///
+    /// let withdraw = |history: &[i64]| match history.iter().sum::<i64>() {
+    ///     70.. => Ok(vec![-70]),
+    ///     _ => Err("the balance is too low"),
+    /// };
+    /// keeper.append_decided("account", withdraw).await?;
+    /// assert!(keeper.append_decided("account", withdraw).await.is_err());
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn append_decided<T: Serialize + DeserializeOwned, E>(
+        &self,
+        name: impl IntoStreamName,
+        mut decide: impl FnMut(&[T]) -> Result<Vec<T>, E>,
+    ) -> Result<Offset, DecideError<E>> {
+        let name = &name.into_stream_name().map_err(AppendError::from)?;
+        let mut history = self.load(name).await?;
+        loop {
+            let values = decide(&history.items).map_err(DecideError::Refused)?;
+            if values.is_empty() {
+                return Ok(history.next_offset);
+            }
+            let request = AppendRequest::json_of(&values).map_err(DecideError::Serialize)?;
+            match self.append(name, request.if_match(history.next_offset)).await {
+                Ok(appended) => return Ok(appended.next_offset),
+                Err(AppendError::Rejected(AppendRejection::TailMismatch { .. })) => {}
+                Err(error) => return Err(error.into()),
+            }
+            let newer = self.load_from(name, history.next_offset).await?;
+            history.items.extend(newer.items);
+            history.next_offset = newer.next_offset;
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! Typed loading, appends that depend on the history, and projections.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use streamkeeper::storage::StorageError;
+use streamkeeper::supervisor::Supervisor;
+use streamkeeper::{
+    AppendRequest, CreateRequest, DecideError, EraseRequest, LoadError, Offset, Projection,
+    ProjectionError, ReadError, ReadFrom, StreamName, Streamkeeper,
+};
+use tokio::time::sleep;
+
+use crate::kit::*;
+use crate::owners::supervise;
+
+type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn put(keeper: &Streamkeeper, name: &str, events: &str) {
+    keeper.create(name, CreateRequest::json()).await.unwrap();
+    keeper.append(name, AppendRequest::json(events.to_owned())).await.unwrap();
+}
+
+async fn erase(keeper: &Streamkeeper, name: &str, number: u64) {
+    let message = keeper.find_message(name, number).await.unwrap();
+    keeper.erase(name, EraseRequest::new().message(message)).await.unwrap();
+}
+
+/// Creates a stream that has dropped its first event, and still contains the event 2.
+async fn put_trimmed(keeper: &Streamkeeper, name: &str) {
+    keeper.create(name, CreateRequest { content_type: json(), ..keeping(1) }).await.unwrap();
+    for event in ["1", "2"] {
+        keeper.append(name, AppendRequest::json(event)).await.unwrap();
+    }
+    compacted(keeper).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_skips_erased_messages_and_refuses_an_incomplete_history() {
+    let keeper = keeper(&Scripted::new()).await;
+    put(&keeper, "s", "[0, 20, 300, 4000, 50000, 6]").await;
+    for number in 1..=4 {
+        erase(&keeper, "s", number).await;
+    }
+    let loaded = keeper.load::<u64>("s").await.unwrap();
+    assert_eq!(loaded.items, [0, 6]);
+    assert_eq!(loaded.next_offset, keeper.metadata("s").await.unwrap().next_offset);
+
+    put(&keeper, "s", r#""text""#).await;
+    let error = keeper.load::<u64>("s").await.unwrap_err();
+    assert!(matches!(error, LoadError::Invalid { offset, .. } if offset == loaded.next_offset));
+
+    put_trimmed(&keeper, "trimmed").await;
+    let error = keeper.load::<u64>("trimmed").await.unwrap_err();
+    assert!(matches!(error, LoadError::Read(ReadError::Trimmed(_))), "{error}");
+    assert_eq!(keeper.load_from::<u64>("trimmed", ReadFrom::Start).await.unwrap().items, [2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_returns_a_history_of_several_pages() {
+    let keeper = keeper(&Scripted::new()).await;
+    let event = "x".repeat(600 << 10);
+    for _ in 0..3 {
+        put(&keeper, "s", &format!("\"{event}\"")).await;
+    }
+    assert!(keeper.load::<String>("s").await.unwrap().items == [event.as_str(); 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn competing_decisions_each_see_the_whole_history() {
+    let storage = Scripted::new();
+    let keeper = keeper(&storage).await;
+    keeper.create("s", CreateRequest::json()).await.unwrap();
+    storage.script(|_| Fault::After(Duration::from_millis(5)));
+    let count = |history: &[usize]| match history.len() {
+        6.. => Err("full"),
+        next => Ok(vec![next]),
+    };
+    let results = join_all((0..8).map(|_| keeper.append_decided("s", count))).await;
+    let refused = results.iter().filter(|it| matches!(it, Err(DecideError::Refused("full"))));
+    assert_eq!(refused.count(), 2);
+    assert_eq!(keeper.load::<usize>("s").await.unwrap().items, [0, 1, 2, 3, 4, 5]);
+
+    storage.script(|_| Fault::LoseAck(StorageError::Unavailable("lost".into())));
+    let lost = keeper.append_decided("s", |_| Ok::<_, String>(vec![6])).await.unwrap_err();
+    assert!(lost.is_retryable() && lost.outcome_unknown());
+}
+
+/// A projection that adds up the events of each stream.
+#[derive(Clone, Default)]
+struct Sums(Arc<Mutex<Table>>);
+
+#[derive(Default)]
+struct Table {
+    rows: BTreeMap<String, (u64, Offset)>,
+    problems: Vec<(String, ProjectionError)>,
+    /// Every second commit succeeds, but loses its reply. The others are refused.
+    is_unreliable: bool,
+    commits: u64,
+    can_forget: bool,
+}
+
+impl Sums {
+    async fn start(&self, keeper: &Streamkeeper) -> Supervisor {
+        let sums = self.clone();
+        supervise(vec![keeper.projection("sums", "s/", move || Ok(sums.clone()))]).await
+    }
+
+    /// Returns the sums after a minute.
+    async fn settled(&self) -> Vec<u64> {
+        sleep(MINUTE).await;
+        self.0.lock().rows.values().map(|(sum, _)| *sum).collect()
+    }
+
+    fn take_problems(&self) -> Vec<(String, ProjectionError)> {
+        std::mem::take(&mut self.0.lock().problems)
+    }
+}
+
+impl Projection for Sums {
+    type Event = u64;
+
+    async fn offset(&mut self, name: &StreamName) -> Outcome<Option<Offset>> {
+        Ok(self.0.lock().rows.get(name.as_str()).map(|(_, offset)| *offset))
+    }
+
+    async fn apply(&mut self, name: &StreamName, events: Vec<u64>, next: Offset) -> Outcome {
+        sleep(Duration::from_millis(1)).await;
+        let mut table = self.0.lock();
+        table.commits += 1;
+        if table.is_unreliable && table.commits.is_multiple_of(2) {
+            return Err("refused".into());
+        }
+        let row = table.rows.entry(name.to_string()).or_default();
+        *row = (row.0 + events.iter().sum::<u64>(), next);
+        if table.is_unreliable { Err("the reply was lost".into()) } else { Ok(()) }
+    }
+
+    async fn forget(&mut self, name: &StreamName) -> Outcome {
+        let mut table = self.0.lock();
+        if table.can_forget {
+            table.rows.remove(name.as_str());
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, name: &StreamName, problem: ProjectionError) -> Outcome {
+        self.0.lock().problems.push((name.to_string(), problem));
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_projection_applies_each_event_once_despite_kills_and_failed_commits() {
+    for is_unreliable in [false, true] {
+        let (streams, keeper) = Streamkeeper::builder().child_spec("streams");
+        let sums = Sums::default();
+        sums.0.lock().is_unreliable = is_unreliable;
+        // Separate trees: the projection starts first, and is not restarted with the system.
+        let projection = sums.start(&keeper).await;
+        let system = supervise(vec![streams]).await;
+        for event in 1..=60 {
+            put(&keeper, &format!("s/{}", event % 2), &event.to_string()).await;
+            sleep(Duration::from_millis(event % 3)).await;
+            match event % 10 {
+                3 => assert!(projection.kill_child("sums").await),
+                7 => assert!(system.kill_child("streams").await),
+                _ => continue,
+            }
+            sleep(MINUTE).await;
+        }
+        assert_eq!(sums.settled().await, [930, 900]);
+        assert!(projection.shutdown(MINUTE).await.is_clean());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_invalid_event_blocks_only_its_stream_until_it_is_erased() {
+    let keeper = keeper(&Scripted::new()).await;
+    put(&keeper, "s/1", r#"[1, "invalid"]"#).await;
+    let sums = Sums::default();
+    let _tree = sums.start(&keeper).await;
+    for _ in 0..100 {
+        put(&keeper, "s/1", "1").await;
+        put(&keeper, "s/2", "2").await;
+        settle().await;
+    }
+    assert_eq!(sums.settled().await, [200]);
+    let problems = sums.take_problems();
+    assert!((10..40).contains(&problems.len()), "the retries back off: {}", problems.len());
+    for (name, problem) in problems {
+        assert!(
+            name == "s/1" && matches!(problem, ProjectionError::Load(LoadError::Invalid { .. }))
+        );
+    }
+    erase(&keeper, "s/1", 1).await;
+    assert_eq!(sums.settled().await, [101, 200]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_projection_reports_dropped_events_and_an_outage_and_continues() {
+    let storage = Scripted::new();
+    let first = keeper(&storage).await;
+    put_trimmed(&first, "s/1").await;
+    put(&first, "s/2", "5").await;
+    first.shutdown(MINUTE).await;
+    let keeper = keeper(&storage).await;
+    storage.fail_loads("s/2", u64::MAX);
+    let sums = Sums::default();
+    let _tree = sums.start(&keeper).await;
+    assert_eq!(sums.settled().await, [2]);
+    storage.fail_loads("s/2", 0);
+    assert_eq!(sums.settled().await, [2, 5]);
+
+    let mut problems = sums.take_problems();
+    problems.sort_by(|first, second| first.0.cmp(&second.0));
+    let is_expected =
+        matches!(problems[..], [(_, ProjectionError::Trimmed(_)), (_, ProjectionError::Load(_))]);
+    assert!(is_expected, "{problems:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_stream_with_an_old_name_is_projected_only_after_the_old_one_is_forgotten() {
+    let keeper = keeper(&Scripted::new()).await;
+    let sums = Sums::default();
+    let _tree = sums.start(&keeper).await;
+    put(&keeper, "s/1", "1").await;
+    assert_eq!(sums.settled().await, [1]);
+    keeper.delete("s/1").await.unwrap();
+    put(&keeper, "s/1", "[20, 30]").await;
+    assert_eq!(sums.settled().await, [1]);
+    assert!(matches!(sums.take_problems()[0], (_, ProjectionError::Stale)));
+
+    sums.0.lock().can_forget = true;
+    assert_eq!(sums.settled().await, [50]);
+    keeper.delete("s/1").await.unwrap();
+    assert_eq!(sums.settled().await, [0; 0]);
+}
