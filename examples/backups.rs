@@ -61,6 +61,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 mod tests {
     use std::sync::Arc;
 
+    use streamkeeper::MemoryStorage;
     use streamkeeper::storage::Storage;
     use streamkeeper::supervisor::{NoObserver, Supervisor};
 
@@ -102,6 +103,22 @@ mod tests {
         keeper.shutdown(DEADLINE).await;
         assert_eq!(log.status().lag, Duration::ZERO);
         log.close().await;
+    }
+
+    #[tokio::test]
+    async fn a_backup_omits_the_streams_of_another_storage() -> Result<(), Box<dyn Error>> {
+        let dir = tempfile::tempdir()?;
+        let data = dir.path().join("data");
+        let memory = MemoryStorage::new();
+        let builder = Streamkeeper::builder().log(data).storage_for("presence/", memory);
+        let keeper = builder.start().await?;
+        for name in ["orders", "presence/ada"] {
+            keeper.create(name, CreateRequest::json()).await?;
+        }
+        back_up(dir.path().join("data"), dir.path().join("backup")).await?;
+        let copy = Streamkeeper::builder().log(dir.path().join("backup")).start().await?;
+        assert_eq!(copy.list("", None, 10).await?.names, [StreamName::new("orders")?]);
+        Ok(())
     }
 
     #[test]

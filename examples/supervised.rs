@@ -48,6 +48,21 @@ mod tests {
         (status, String::from_utf8_lossy(&body).into_owned())
     }
 
+    #[tokio::test]
+    async fn the_routes_refuse_a_fork_across_storages() -> Result<(), Box<dyn Error>> {
+        let memory = streamkeeper::MemoryStorage::new();
+        let keeper = Streamkeeper::builder().storage_for("presence/", memory).start().await?;
+        let streams = StreamService::new(keeper, HttpConfig::default());
+        assert_eq!(send(&streams, "PUT", "0").await.0, 201);
+        let fork = Request::put("/presence/copy").header("host", "localhost");
+        let fork = fork.header("stream-forked-from", "/notes").body(Body::empty())?;
+        let Ok(response) = streams.serve(fork).await;
+        assert_eq!(response.status(), 409);
+        let problem = String::from_utf8(to_bytes(response.into_body(), 1 << 20).await?.into())?;
+        assert!(problem.contains("fork_not_granted") && problem.contains("same storage"));
+        Ok(())
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn the_same_routes_work_after_restarts() -> Result<(), Box<dyn Error>> {
         let dir = tempfile::tempdir()?;

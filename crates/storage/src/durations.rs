@@ -58,6 +58,10 @@ impl DurationCounts {
         self.0.iter().sum()
     }
 
+    pub(crate) fn plus(&self, other: &Self) -> Self {
+        Self(std::array::from_fn(|bucket| self.0[bucket] + other.0[bucket]))
+    }
+
     /// The counts since an earlier snapshot.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {

@@ -43,6 +43,31 @@ pub struct CacheStats {
     pub bytes: u64,
 }
 
+impl StorageStats {
+    /// Adds the figures of another backend.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn plus(&self, other: &Self) -> Self {
+        let files = |first: FileStats, second: FileStats| FileStats {
+            files: first.files + second.files,
+            bytes: first.bytes + second.bytes,
+        };
+        Self {
+            streams: self.streams + other.streams,
+            journal: files(self.journal, other.journal),
+            uncompacted: files(self.uncompacted, other.uncompacted),
+            segments: files(self.segments, other.segments),
+            garbage_bytes: self.garbage_bytes + other.garbage_bytes,
+            cache: CacheStats {
+                hits: self.cache.hits + other.cache.hits,
+                misses: self.cache.misses + other.cache.misses,
+                bytes: self.cache.bytes + other.cache.bytes,
+            },
+            commits: self.commits.plus(&other.commits),
+        }
+    }
+}
+
 impl FileStats {
     /// Adds one file.
     #[must_use]

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use streamkeeper_protocol::InvalidName;
 use streamkeeper_protocol::json::InvalidJson;
 use streamkeeper_protocol::stream::{
     AppendRejection, CreateRejection, DeleteRejection, ForkRejection, Misplaced, Stale,
     SubOffsetRejection, Trimmed,
 };
+use streamkeeper_protocol::{InvalidName, StreamName};
 use streamkeeper_storage::StorageError;
 
 /// The reason why a stream is unavailable, for all operations.
@@ -222,6 +222,30 @@ pub enum StartError {
     /// A process of the system could not be started.
     #[error(transparent)]
     Tree(#[from] streamkeeper_supervisor::ChildStartError),
+    /// Streams are stored in another storage than the one that the prefixes of
+    /// [`Builder::storage_for`](crate::Builder::storage_for) select for their names.
+    #[error(
+        "the prefixes of `storage_for` would hide streams that are stored in another storage: {}{}. \
+         Nothing was changed. Start with the earlier prefixes, and delete these streams first",
+        quoted(streams),
+        if *has_more { " and more" } else { "" }
+    )]
+    #[non_exhaustive]
+    HiddenStreams {
+        /// Up to 20 of these streams, sorted.
+        streams: Vec<StreamName>,
+        /// Whether there are more.
+        has_more: bool,
+    },
+    /// A storage could not list its streams for the check of
+    /// [`HiddenStreams`](Self::HiddenStreams).
+    #[error("cannot check whether the prefixes of `storage_for` would hide streams: {0}")]
+    Storage(#[source] StorageError),
+}
+
+fn quoted(names: &[StreamName]) -> String {
+    let names: Vec<_> = names.iter().map(|name| format!("{:?}", name.as_str())).collect();
+    names.join(", ")
 }
 
 impl From<Misplaced> for ReadError {

@@ -20,6 +20,7 @@
 mod life_cycle;
 mod node_events;
 mod owner;
+mod storages;
 
 use std::sync::Arc;
 
@@ -33,9 +34,9 @@ use streamkeeper_supervisor::{
 use tokio::sync::watch;
 
 use self::life_cycle::LifeCycle;
-pub(crate) use self::life_cycle::StorageSource;
 use self::node_events::NodeEvents;
 pub(crate) use self::owner::{Owner, Run, Starter};
+pub(crate) use self::storages::StorageSource;
 use crate::registry::{Policies, Registry};
 use crate::retention::{CompactionSchedule, RetentionSystem, ScheduleHook};
 use crate::runtime::Runtime;

@@ -102,10 +102,10 @@ pub enum CreateRejection {
     /// The name belongs to a soft-deleted stream, whose data is kept for its forks.
     #[error("the name belongs to a deleted stream that still has forks")]
     SoftDeleted,
-    /// The source has not granted the fork, or the fork would be a folded table with retention or a
-    /// size limit.
+    /// The source has not granted the fork, for example because it is in another storage, or the
+    /// fork would be a folded table with retention or a size limit.
     #[error(
-        "the fork is not granted: a folded table cannot have or inherit retention or a size limit"
+        "the fork is not granted: it must be in the same storage as its source, and a folded table cannot have or inherit retention or a size limit"
     )]
     NotGranted,
     /// The initial messages and the inherited data together exceed the size limit.

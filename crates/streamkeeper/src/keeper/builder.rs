@@ -14,7 +14,7 @@ use streamkeeper_supervisor::{ChildSpec, Intensity, LONGEST_WAIT, RestartPolicy}
 
 use super::Streamkeeper;
 use crate::registry::Policies;
-use crate::runtime::{Runtime, SystemConfig};
+use crate::runtime::{PrefixStorages, Runtime, SystemConfig};
 use crate::tree::{Owner, Starter, StorageSource, System};
 use crate::{Clock, ForkSources, StartError, SteadyClock, SubscribedStreams, Webhooks};
 
@@ -22,6 +22,7 @@ use crate::{Clock, ForkSources, StartError, SteadyClock, SubscribedStreams, Webh
 pub struct Builder {
     /// `None`: memory.
     storage: Option<StorageSource>,
+    prefix_storages: PrefixStorages,
     fork_sources: Option<Arc<dyn ForkSources>>,
     parent: Option<ActorCell>,
     clock: Arc<dyn Clock>,
@@ -67,6 +68,7 @@ impl Builder {
     pub(super) fn new() -> Self {
         Self {
             storage: None,
+            prefix_storages: PrefixStorages::new(),
             fork_sources: None,
             parent: None,
             clock: Arc::new(SteadyClock::default()),
@@ -133,6 +135,38 @@ impl Builder {
         let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
         let open = StorageSource::Reopened(Box::new(move || Box::pin(open_log(dir.clone()))));
         Self { storage: Some(open), ..self }
+    }
+
+    /// Sets the storage of the streams whose names begin with `prefix`. The longest prefix wins; a
+    /// second call with the same prefix replaces the storage. All other streams, and the state of
+    /// subscriptions, are in the default [`storage`](Self::storage).
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use streamkeeper::{MemoryStorage, Streamkeeper};
+    ///
+    /// # let dir = tempfile::tempdir()?;
+    /// # let data = dir.path();
+    /// let builder = Streamkeeper::builder().log(data);
+    /// let keeper = builder.storage_for("presence/", MemoryStorage::new()).start().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// A fork must be in the storage of its source; otherwise its creation fails with
+    /// [`NotGranted`](crate::protocol::stream::CreateRejection::NotGranted). If a storage contains
+    /// streams that the prefixes assign to another one, the start fails with
+    /// [`StartError::HiddenStreams`].
+    pub fn storage_for(self, prefix: &str, storage: impl Storage) -> Self {
+        self.shared_storage_for(prefix, Arc::new(storage))
+    }
+
+    /// Like [`storage_for`](Self::storage_for), for a storage that is
+    /// [shared](Self::shared_storage) with your program or with other prefixes.
+    pub fn shared_storage_for(mut self, prefix: &str, storage: Arc<dyn Storage>) -> Self {
+        self.prefix_storages.insert(prefix.to_owned(), storage);
+        self
     }
 
     /// Sets the service that resolves the sources of forks, for a system that serves only some of
@@ -334,7 +368,8 @@ impl Builder {
         let runtime = Runtime::new(fork_sources, clock, config, seed);
         let system = Arc::new(System::new(runtime, policies, webhooks, subscribed));
         let memory = || StorageSource::Given(Arc::new(MemoryStorage::new()));
-        let starter = system.begin_life_cycle(owner, storage.unwrap_or_else(memory));
+        let storage = storage.unwrap_or_else(memory);
+        let starter = system.begin_life_cycle(owner, storage, self.prefix_storages);
         (Streamkeeper { system, _run: None, bound: None }, starter)
     }
 }

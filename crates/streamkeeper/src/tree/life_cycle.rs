@@ -16,38 +16,25 @@
 //! ends first, it drops the task, which ends the system without waiting.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use parking_lot::RwLock;
-use streamkeeper_storage::Storage;
 use streamkeeper_supervisor::{ChildStartError, ExitReason, ShutdownReport, Supervisor};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 use super::System;
 use super::owner::{Owner, RunRequest, STOP_DEADLINE, Starter};
+use super::storages::{StorageSource, Storages};
 use crate::error::{StartError, Unavailable};
+use crate::runtime::{PrefixStorages, StorageLayout};
 
 /// The name of the storage in a shutdown report.
 const STORAGE: &str = "storage";
 /// Maximum time to wait until the storage is closed.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-
-type Opening = BoxFuture<'static, Result<Arc<dyn Storage>, StartError>>;
-
-/// The origin of a system's storage.
-pub(crate) enum StorageSource {
-    /// A storage that remains open until the system ends.
-    Given(Arc<dyn Storage>),
-    /// A storage that each run opens and closes.
-    #[cfg_attr(not(feature = "log"), expect(dead_code, reason = "only a log is opened again"))]
-    Reopened(Box<OpenStorage>),
-}
-
-type OpenStorage = dyn Fn() -> Opening + Send + Sync;
 
 /// The state that the handles share with the task.
 #[derive(Default)]
@@ -57,6 +44,7 @@ pub(crate) struct LifeCycle {
     /// The deadline of the first call of `shutdown`.
     shutdown: watch::Sender<Option<Duration>>,
     end: watch::Sender<Option<End>>,
+    layout: OnceLock<StorageLayout>,
 }
 
 /// The result of a run, or of a system's last run.
@@ -76,6 +64,11 @@ impl LifeCycle {
     /// Returns the top supervisor, which may have ended; `None` before the first run.
     pub(crate) fn top(&self) -> Option<Supervisor> {
         self.top.read().as_ref().map(|(top, _)| top.clone())
+    }
+
+    /// Returns the layout of the storages; `None` if the system has only one.
+    pub(crate) fn storage_layout(&self) -> Option<&StorageLayout> {
+        self.layout.get()
     }
 
     /// Returns the time at which the latest run began.
@@ -105,17 +98,15 @@ impl System {
     pub(crate) fn begin_life_cycle(
         self: &Arc<Self>,
         owner: Owner,
-        storage: StorageSource,
+        default: StorageSource,
+        others: PrefixStorages,
     ) -> Starter {
-        let open = match storage {
-            StorageSource::Given(storage) => {
-                self.runtime.attached.attach(storage);
-                None
-            }
-            StorageSource::Reopened(open) => Some(open),
-        };
+        let storages = Storages::attach(&self.runtime, default, others);
+        if let Some(layout) = storages.layout() {
+            self.life_cycle.layout.get_or_init(|| layout);
+        }
         let (starter, requests) = Starter::new();
-        let runner = Runner { system: self.clone(), owner, open };
+        let runner = Runner { system: self.clone(), owner, storages };
         let system = self.clone();
         self.runtime.lasting.spawn_then("system", runner.live(requests), move |end| {
             system.finish(end.unwrap_or_else(End::of));
@@ -180,11 +171,11 @@ enum Ending {
 struct Runner {
     system: Arc<System>,
     owner: Owner,
-    open: Option<Box<OpenStorage>>,
+    storages: Storages,
 }
 
 impl Runner {
-    async fn live(self, mut requests: mpsc::Receiver<RunRequest>) -> End {
+    async fn live(mut self, mut requests: mpsc::Receiver<RunRequest>) -> End {
         let mut end = End::of(ExitReason::Shutdown);
         while let Some(request) = self.next(&mut requests).await {
             let RunRequest { started, stop, ended } = request;
@@ -216,11 +207,9 @@ impl Runner {
         }
     }
 
-    async fn start(&self) -> Result<Supervisor, StartError> {
+    async fn start(&mut self) -> Result<Supervisor, StartError> {
         let system = &self.system;
-        if let Some(open) = &self.open {
-            system.runtime.attached.attach(open().await?);
-        }
+        self.storages.open().await?;
         if !system.runtime.resume() {
             return Err(ChildStartError::Ignored.into());
         }
@@ -276,8 +265,8 @@ impl Runner {
         let closing = async {
             if runtime.refusal().is_end() {
                 runtime.storage.close().await;
-            } else if self.open.is_some() {
-                runtime.attached.close_for_restart().await;
+            } else {
+                self.storages.close_for_restart().await;
             }
             // Only the supervisor knows whether another run follows, or the program's exit.
             if ending == Ending::Orderly {

@@ -94,7 +94,6 @@ impl Starter {
             async move {
                 let run = starter.start().await.map_err(|error| match error {
                     StartError::Tree(error) => error,
-                    #[cfg(feature = "log")]
                     error => ChildStartError::failed(error),
                 })?;
                 Ok(supervisor.spawn(|context| run.into_child(context))?.into())

@@ -49,6 +49,7 @@ mod retention_forks;
 mod retention_readers;
 mod retention_workers;
 mod shutdown;
+mod storages;
 mod storm;
 mod subscriptions;
 mod suspended;

@@ -193,6 +193,9 @@ impl Streamkeeper {
         let name = &name.into_stream_name()?;
         let (_, live) = self.find_live(name).await?;
         self.eraser()?;
+        if self.system.life_cycle.storage_layout().is_some_and(|layout| !layout.can_erase(name)) {
+            return Err(EraseError::Unsupported);
+        }
         if request.filter.is_some() && !live.config.content_type.is_json() {
             return Err(EraseError::NotJson);
         }

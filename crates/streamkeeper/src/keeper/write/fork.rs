@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use streamkeeper_protocol::stream::CreateRejection::NotGranted;
 use streamkeeper_protocol::stream::{
     ExtendedCreate, Fork, ForkGrant, ForkRejection, ForkRequest, Origin, StreamConfig, StreamId,
     SubOffsetRejection, resolve_sub_offset,
@@ -33,6 +34,9 @@ impl Streamkeeper {
         from: ForkFrom,
         permit: Permit,
     ) -> Result<Created, CreateError> {
+        if self.is_stored_apart(name, &from.source) {
+            return Err(NotGranted.into());
+        }
         if let Some(existing) = self.confirm(name, &request, &from).await? {
             return Ok(existing);
         }
@@ -121,13 +125,19 @@ impl Streamkeeper {
         let request = CreateRequest { body: Bytes::new(), ..request.clone() };
         let fork = Some(fork_request(from, None));
         let creation = self.creation(request, &ContentType::default(), fork).await?;
-        use streamkeeper_protocol::stream::CreateRejection::NotGranted;
         match self.create_stream(name, creation, self.take_permit(0)?).await {
             Ok(created) => Ok(Some(created)),
             // The name has become free meanwhile.
             Err(CreateError::Rejected(NotGranted)) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Whether two names belong to different [storages](crate::Builder::storage_for).
+    #[doc(hidden)]
+    pub fn is_stored_apart(&self, first: &StreamName, second: &StreamName) -> bool {
+        let layout = self.system.life_cycle.storage_layout();
+        layout.is_some_and(|layout| layout.separates(first, second))
     }
 
     /// Returns the service that resolves sources: this system, unless it serves only some of the
