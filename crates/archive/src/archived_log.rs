@@ -30,7 +30,8 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(20);
 ///
 /// Pass it to `streamkeeper::Builder::storage`. Writes do not wait for the archive, so a restore
 /// lacks those of about the last [`ArchiveOptions::interval`]. The shutdown of the system, or of
-/// its supervisor, sends them, for at most 20 s. Keep a clone to watch the [`status`](Self::status).
+/// its supervisor, sends them, for at most 20 s. Keep a clone to watch the
+/// [`status`](Self::status).
 #[derive(Clone)]
 pub struct ArchivedLog {
     log: Arc<LogStorage>,
