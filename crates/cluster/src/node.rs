@@ -326,6 +326,10 @@ impl Node {
         let mut running = FuturesUnordered::new();
         loop {
             changes.mark_unchanged();
+            if !self.state(|state, now| state.is_valid(now)) {
+                // The other nodes do not forward the requests that would renew TTLs here.
+                self.keeper.note_outage();
+            }
             let Steps { hand_over, take_over, lost } =
                 self.state(|state, now| state.steps(self.storage.shard_count(), now));
             lost.into_iter().for_each(|shard| self.lost(shard));
@@ -352,6 +356,7 @@ impl Node {
             Ok(term) => term.0,
             Err(error) => return tracing::warn!(shard, %error, "cannot take over a shard"),
         };
+        self.keeper.expect_take_over();
         self.storage.set_open(shard, true);
         self.set_owned(shard, Some(OwnedShard { term, requests: Arc::default() }));
         tracing::info!(shard, term, "took over a shard");

@@ -25,8 +25,8 @@ use std::thread::{self, JoinHandle};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, FilePart, Range, Revision, SharedRevision, Storage, StorageError,
     StorageHealth, StorageProblemKind, StorageStats,
@@ -44,6 +44,7 @@ use crate::engine::{Engine, LogOptions, OpenReport, Submission};
 use crate::env::Env;
 use crate::env::real::RealEnv;
 use crate::files::history::History;
+use crate::files::unstored_use;
 
 /// Maximum number of commits per sync.
 const MAX_BATCH: usize = 8192;
@@ -75,6 +76,7 @@ pub struct LogStorage {
     /// Likewise the last restore; 0 if there is none.
     restore: AtomicU64,
     history: Mutex<History>,
+    unstored_use: Mutex<Option<Timestamp>>,
 }
 
 #[expect(
@@ -119,6 +121,7 @@ impl LogStorage {
     /// Starts the threads of a log.
     fn start(engine: Arc<Engine>) -> Result<Self, OpenError> {
         let history = history::begin_run(&engine)?;
+        let unstored_use = unstored_use::read(&*engine.env, &engine.dir)?;
         let queue = Arc::new(Queue::default());
         let in_flight = Arc::new(InFlight::default());
         let (jobs, compaction) = mpsc::channel();
@@ -153,6 +156,7 @@ impl LogStorage {
             earlier_erasures: history.earlier_erasures,
             restore: AtomicU64::new(history.restore.unwrap_or(0)),
             history: Mutex::new(history),
+            unstored_use: Mutex::new(unstored_use),
         })
     }
 
@@ -372,6 +376,23 @@ impl Storage for LogStorage {
 
     fn last_restore(&self) -> Option<RestoreId> {
         Some(self.restore.load(Ordering::Relaxed)).filter(|last| *last != 0).map(RestoreId::new)
+    }
+
+    fn unstored_use(&self) -> Option<Timestamp> {
+        *self.unstored_use.lock()
+    }
+
+    async fn set_unstored_use(&self, time: Option<Timestamp>) -> Result<(), StorageError> {
+        self.blocking(move |engine| {
+            // Held while the file changes, so that no other process opens the directory.
+            let _lock = engine.lock.read().clone();
+            engine.check_open()?;
+            unstored_use::write(&*engine.env, &engine.dir, time)
+                .map_err(|error| StorageError::NotReady(format!("noting a use: {error}")))
+        })
+        .await?;
+        *self.unstored_use.lock() = time;
+        Ok(())
     }
 
     fn eraser(&self) -> Option<&dyn Eraser> {

@@ -12,8 +12,8 @@ use async_trait::async_trait;
 use dashmap::DashMap;
 use dashmap::mapref::entry::Entry as Slot;
 use parking_lot::{Mutex, RwLock};
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Numbered, Record, StreamId, StreamState};
+use streamkeeper_protocol::{StreamName, Timestamp};
 
 use self::log::Log;
 use streamkeeper_storage::{
@@ -43,6 +43,7 @@ pub struct MemoryStorage {
     /// Number of erasures. Locked during one.
     erasures: Mutex<u64>,
     revision: SharedRevision,
+    unstored_use: Mutex<Option<Timestamp>>,
 }
 
 /// A name that compares by its text.
@@ -84,6 +85,7 @@ impl MemoryStorage {
             refused: AtomicU64::new(0),
             erasures: Mutex::default(),
             revision: SharedRevision::default(),
+            unstored_use: Mutex::default(),
         }
     }
 
@@ -258,6 +260,15 @@ impl Storage for MemoryStorage {
 
     fn eraser(&self) -> Option<&dyn Eraser> {
         Some(self)
+    }
+
+    fn unstored_use(&self) -> Option<Timestamp> {
+        *self.unstored_use.lock()
+    }
+
+    async fn set_unstored_use(&self, time: Option<Timestamp>) -> Result<(), StorageError> {
+        *self.unstored_use.lock() = time;
+        Ok(())
     }
 
     fn health(&self) -> StorageHealth {

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, StreamState};
-use streamkeeper_protocol::{Batch, StreamName};
+use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 
 use crate::{Chunk, Commit, Eraser, FilePart, StorageError, StorageHealth, StorageStats};
 
@@ -213,6 +213,26 @@ pub trait Storage: Send + Sync + 'static {
     /// restored end of a stream are then refused. Does not block.
     fn last_restore(&self) -> Option<RestoreId> {
         self.wrapped()?.last_restore()
+    }
+
+    /// The time that [`set_unstored_use`](Self::set_unstored_use) has set last, also before a
+    /// restart. Does not block.
+    fn unstored_use(&self) -> Option<Timestamp> {
+        self.wrapped()?.unstored_use()
+    }
+
+    /// Remembers the time up to which streams were used without a [`Record::Touched`], because
+    /// their commits failed. `None` clears it. After a restart, each TTL counts from that time at
+    /// the earliest.
+    ///
+    /// It is called about once a second while commits fail, so it should work on a full disk. The
+    /// default does nothing: if the process ends during an outage, TTLs then count from the last
+    /// stored use.
+    async fn set_unstored_use(&self, time: Option<Timestamp>) -> Result<(), StorageError> {
+        match self.wrapped() {
+            Some(wrapped) => wrapped.set_unstored_use(time).await,
+            None => Ok(()),
+        }
     }
 
     /// The condition of the backend, with reasons. Does not block on a network.

@@ -16,6 +16,7 @@
 //! quarantine     ends a quarantine, on request or after its time
 //! suspended      serves a stream in a quarantine or in a long restart delay
 //! passivation    stops idle actors; expiry and startup_scan keep their deadlines
+//! uses           counts refused and delayed requests towards TTLs; unstored_uses stores them
 //! active_limit   limits the number of actors
 //! peek, forks    read a dormant stream without an actor; release the sources of ended forks
 //! handover       passes streams to other systems, and takes them over
@@ -57,6 +58,8 @@ mod slots;
 mod start;
 mod startup_scan;
 mod suspended;
+mod unstored_uses;
+mod uses;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -66,6 +69,7 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_supervisor::{ChildStartError, DynamicSupervisor, ShutdownReport};
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
 pub(crate) use self::call::PendingCall;
 use self::crash_reports::CrashReports;
@@ -74,7 +78,8 @@ use self::forks::Forks;
 use self::observer::SlotObserver;
 pub(crate) use self::policies::Policies;
 use self::slots::Slots;
-pub(crate) use self::slots::{SlotActivity, SlotSnapshot, Source, Suspension};
+pub(crate) use self::slots::{Intent, SlotActivity, SlotSnapshot, Source, Suspension};
+use self::unstored_uses::UnstoredUses;
 use crate::crash::record_panic_locations;
 use crate::error::Unavailable;
 use crate::runtime::Runtime;
@@ -88,6 +93,7 @@ pub(crate) struct Registry {
     pub(crate) crash_reports: CrashReports,
     /// Expiry deadlines of streams without an actor.
     deadlines: Deadlines,
+    unstored_uses: UnstoredUses,
     policies: Policies,
     notifier: CommitNotifier,
     hooks: Arc<dyn HookFactory>,
@@ -110,6 +116,7 @@ impl Registry {
             slots: Slots::new(config.awake_streams, config.restart_patience, runtime.next_u64()),
             crash_reports: CrashReports::default(),
             deadlines: Deadlines::default(),
+            unstored_uses: UnstoredUses::default(),
             policies,
             notifier: CommitNotifier::start(),
             hooks,
@@ -151,10 +158,14 @@ impl Registry {
 
     /// Drains every stream, then stops it.
     pub(crate) async fn shutdown(&self, deadline: Duration) -> ShutdownReport {
-        match self.supervisor() {
+        let began = Instant::now();
+        let report = match self.supervisor() {
             Ok(supervisor) => supervisor.shutdown(deadline).await,
             Err(_) => ShutdownReport::default(),
-        }
+        };
+        // After the deadline, the time of the previous second must do.
+        _ = timeout(deadline.saturating_sub(began.elapsed()), self.publish_unstored_use()).await;
+        report
     }
 
     /// Registers the deadlines of a stream that was found in storage. An actor of the stream
@@ -165,7 +176,7 @@ impl Registry {
             return self.release_lost_forks(name, state);
         }
         self.hooks.found(name, state);
-        let access = LastAccess::recovered(state, self.runtime.clock.now());
+        let access = LastAccess::recovered(state, &self.runtime);
         self.deadlines.restore(name, state, &Arc::new(access));
     }
 }

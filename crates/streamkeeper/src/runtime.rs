@@ -19,6 +19,7 @@ pub(crate) mod timers;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::Storage;
 use streamkeeper_supervisor::{TaskFailure, TaskScope};
@@ -84,6 +85,8 @@ pub(crate) struct Runtime {
     pub(crate) pending: Arc<Pool>,
     /// Announced appends of producers that have not reached their streams yet.
     pub(crate) arrivals: Arrivals,
+    /// The latest time at which requests may have failed without reaching their streams.
+    pub(crate) last_outage: Mutex<Option<Timestamp>>,
     rng: Rng,
 }
 
@@ -122,6 +125,7 @@ impl Runtime {
             message_caches: MessageCaches::default(),
             pending: pool(config.pending_bytes),
             arrivals: Arrivals::new(seed),
+            last_outage: Mutex::default(),
             rng: Rng::new(seed),
         };
         runtime.begin_end(Unavailable::Restarting);

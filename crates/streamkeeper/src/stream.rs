@@ -80,7 +80,7 @@ pub(crate) use self::completions::CommitNotifier;
 pub(crate) use self::handle::Handle;
 pub(crate) use self::hooks::{CrashContext, Environment, HookFactory, Hooks, Host, Remains};
 pub(crate) use self::key::StreamKey;
-pub(crate) use self::last_access::{LastAccess, LastAccessCell};
+pub(crate) use self::last_access::{LastAccess, LastAccessCell, OUTAGE_GRACE};
 pub(crate) use self::load::load;
 pub(crate) use self::message::{CallError, Dropped, ForkError, Message, Permits};
 pub(crate) use self::outage::{is_passing, wait_before};

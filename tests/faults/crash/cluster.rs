@@ -156,6 +156,7 @@ impl Campaign {
     async fn new(seed: u64, lease: &'static str, largest: usize) -> Self {
         let nodes = Nodes::start(lease).await;
         let world = Arc::new(World::new());
+        world.has_takeovers.store(true, Ordering::SeqCst);
         probe::create_all(&world, nodes.addresses()[0]).await;
         let rng = SmallRng::seed_from_u64(seed);
         let crowd = Crowd::new(seed, READERS);

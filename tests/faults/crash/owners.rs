@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
@@ -233,7 +234,8 @@ impl ExpiringStream {
         };
         self.idle_until = Some(Instant::now() + idle);
         let State::Live(now) = world.state(&name, context.json) else {
-            return context.create(world, client, &name, Some(self.ttl)).await.map(drop);
+            let ttl = if world.has_takeovers.load(Ordering::SeqCst) { 86_400 } else { self.ttl };
+            return context.create(world, client, &name, Some(ttl)).await.map(drop);
         };
         if context.rng.random_bool(0.5) {
             world.verify(client, &name).await

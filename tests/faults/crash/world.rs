@@ -26,6 +26,8 @@ pub(crate) struct World {
     pub(crate) ending: AtomicBool,
     /// Set when a phase ends but the server continues: clients finish their current step and stop.
     pub(crate) over: AtomicBool,
+    /// Set if streams move between nodes. A move renews a TTL, even one that has just ended.
+    pub(crate) has_takeovers: AtomicBool,
     pub(crate) counts: Counts,
     violations: Mutex<Vec<String>>,
     clock: AtomicU64,
@@ -122,6 +124,7 @@ impl World {
             solos: Mutex::default(),
             ending: AtomicBool::new(false),
             over: AtomicBool::new(false),
+            has_takeovers: AtomicBool::new(false),
             counts: Counts::default(),
             violations: Mutex::default(),
             clock: AtomicU64::new(0),

@@ -22,7 +22,7 @@ use streamkeeper_storage::StorageError;
 
 use self::page_request::PageRequest;
 use super::Streamkeeper;
-use crate::registry::{CallError, Source};
+use crate::registry::{CallError, Intent, Source};
 use crate::stream::{self, Handle, Live, View, read_through};
 use crate::{IntoStreamName, Message, Messages, Metadata, Page, ReadError, SharedChunk};
 
@@ -61,8 +61,7 @@ impl Streamkeeper {
     ) -> Result<Page, ReadError> {
         let name = &name.into_stream_name()?;
         let from = from.into();
-        let (_lease, live) = self.find_live(name).await?;
-        self.touch(name, &live);
+        let (_lease, live) = self.find_to_read(name).await?;
         let request = self.resolve(name, from, &live, max_bytes).await?;
         self.requested_page(&live, request).await
     }
@@ -192,7 +191,22 @@ impl Streamkeeper {
     /// Returns the current view of a stream, and its source. A suspended stream has no actor, but
     /// it can still be read.
     pub(super) async fn find_live(&self, name: &StreamName) -> Result<(Source, Live), ReadError> {
-        let (source, view) = self.system.registry.find(name).await?;
+        self.find_live_for(name, Intent::Inspect).await
+    }
+
+    /// Like [`find_live`](Self::find_live), but renews the stream's TTL, even if it is unavailable.
+    async fn find_to_read(&self, name: &StreamName) -> Result<(Source, Live), ReadError> {
+        let (source, live) = self.find_live_for(name, Intent::Use).await?;
+        self.touch(name, &live);
+        Ok((source, live))
+    }
+
+    async fn find_live_for(
+        &self,
+        name: &StreamName,
+        intent: Intent,
+    ) -> Result<(Source, Live), ReadError> {
+        let (source, view) = self.system.registry.find_for(name, intent).await?;
         let actor = match &source {
             Source::Actor(handle) => Some(&**handle),
             Source::Storage(_) => None,

@@ -80,7 +80,9 @@ impl Registry {
             Route::Done => {}
             Route::Start(key) => self.start_stream(key),
             Route::Wait(timer) => self.limit_wait(name, timer),
-            Route::Suspended(suspension, visitor) => self.visit_suspended(suspension, visitor),
+            Route::Suspended(suspension, visitor) => {
+                self.visit_suspended(name, suspension, visitor)
+            }
         }
     }
 

@@ -84,6 +84,7 @@ fn launch(
     if let Some(state) = &state {
         claim.check_forks(state);
     }
+    registry.note_waiting_uses(key);
     let start = Start { state, notifier: registry.notifier.clone(), min_uptime };
     let (task, handle) = stream::start(claim.environment(), start, supervisor)?;
     let handle = Arc::new(handle);

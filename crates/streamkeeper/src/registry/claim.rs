@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::stream::{Origin, StreamId, StreamState};
 use tokio::sync::Mutex;
 
@@ -57,7 +58,11 @@ impl Drop for Claim {
         if !*self.has_started.get_mut() {
             // The start has panicked, or the system ends. Another start would end in the same way.
             let why = self.registry.runtime.refusal().into();
-            self.registry.slots.take_queue(&self.key).reject(&why);
+            self.registry.turn_away(
+                &self.key.name,
+                self.registry.slots.take_queue(&self.key),
+                &why,
+            );
         }
         self.vacate(VecDeque::new());
     }
@@ -66,6 +71,14 @@ impl Drop for Claim {
 impl Host for Claim {
     fn last_access(&self) -> &LastAccessCell {
         &self.last_access
+    }
+
+    fn use_not_stored(&self, at: Timestamp) {
+        self.registry.unstored_uses.add(&self.key.name, at);
+    }
+
+    fn keep_deadline(&self, state: &StreamState, access: &Arc<LastAccess>) {
+        self.registry.deadlines.keep(&self.key.name, state, access);
     }
 
     fn stream_ended(&self) {
@@ -81,7 +94,7 @@ impl Host for Claim {
             return false;
         }
         // Stored before the name is free, so that the next actor finds it.
-        registry.deadlines.keep(&self.key.name, state, access);
+        self.keep_deadline(state, access);
         registry.runtime.storage.set_idle(state.id);
         registry.runtime.events.publish(SupervisionEvent::Dormant { name: self.key.name.clone() });
         true

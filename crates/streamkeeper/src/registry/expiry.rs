@@ -13,7 +13,7 @@ use futures::StreamExt;
 use streamkeeper_protocol::StreamName;
 
 pub(crate) use self::deadlines::Deadlines;
-use super::{Registry, Source};
+use super::{Intent, Registry, Source};
 use crate::stream::{CallError, Message};
 
 /// Interval between checks of the deadlines.
@@ -22,8 +22,12 @@ const TICK: Duration = Duration::from_secs(1);
 const STARTS_AT_ONCE: usize = 64;
 
 impl Registry {
-    /// Checks the deadlines until the process is killed.
+    /// Checks the deadlines, and stores the uses that move them, until the process is killed.
     pub(crate) async fn run_expiry(self: Arc<Self>) {
+        futures::join!(self.check_deadlines(), self.store_refused_uses());
+    }
+
+    async fn check_deadlines(self: &Arc<Self>) {
         loop {
             tokio::time::sleep(TICK).await;
             let registry = self.clone();
@@ -39,14 +43,16 @@ impl Registry {
     /// is suspended or cannot be started is due again at the next tick.
     async fn expire(&self, due: Vec<StreamName>) {
         futures::stream::iter(due)
-            .for_each_concurrent(STARTS_AT_ONCE, async |name| match self.source(&name).await {
-                Ok(Source::Actor(_)) => {}
-                Ok(Source::Storage(_)) => {
-                    self.send(&name, Message::Expire);
-                    self.deadlines.requeue(&name);
+            .for_each_concurrent(STARTS_AT_ONCE, async |name| {
+                match self.source(&name, Intent::Inspect).await {
+                    Ok(Source::Actor(_)) => {}
+                    Ok(Source::Storage(_)) => {
+                        self.send(&name, Message::Expire);
+                        self.deadlines.requeue(&name);
+                    }
+                    Err(CallError::NotFound) => self.deadlines.forget(&name),
+                    Err(CallError::Unavailable(_)) => self.deadlines.requeue(&name),
                 }
-                Err(CallError::NotFound) => self.deadlines.forget(&name),
-                Err(CallError::Unavailable(_)) => self.deadlines.requeue(&name),
             })
             .await;
     }

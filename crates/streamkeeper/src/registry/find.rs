@@ -8,31 +8,49 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_storage::StorageError;
 
 use super::Registry;
-use super::slots::{Source, Suspension, Visitor};
+use super::slots::{Intent, Source, Suspension, Visitor};
 use crate::error::Unavailable;
 use crate::stream::{CallError, Handle, Incarnation, TailCache, View};
 
 impl Registry {
     /// Returns the latest view of a stream and its source. Starts an actor if the stream is
-    /// dormant.
+    /// dormant. The call is no use of the stream.
     pub(crate) async fn find(&self, name: &StreamName) -> Result<(Source, Arc<View>), CallError> {
+        self.find_for(name, Intent::Inspect).await
+    }
+
+    /// Like [`find`](Self::find), for a caller that may use the stream.
+    pub(crate) async fn find_for(
+        &self,
+        name: &StreamName,
+        intent: Intent,
+    ) -> Result<(Source, Arc<View>), CallError> {
         match self.running(name) {
             Some(handle) => Ok(of_actor(handle)),
-            None => self.find_without_actor(name).await,
+            None => self.find_without_actor(name, intent).await,
         }
     }
 
     /// Returns the actor of a stream, and starts one if the stream is dormant. Fails if the stream
     /// is suspended.
     pub(crate) async fn open(&self, name: &StreamName) -> Result<Arc<Handle>, CallError> {
-        Ok(self.source(name).await?.into_actor()?)
+        Ok(self.source(name, Intent::Inspect).await?.into_actor()?)
+    }
+
+    /// Like [`open`](Self::open), for an append.
+    pub(crate) async fn open_to_append(&self, name: &StreamName) -> Result<Arc<Handle>, CallError> {
+        Ok(self.source(name, Intent::Use).await?.into_actor()?)
     }
 
     /// Waits until a stream has an actor or is suspended.
-    pub(super) async fn source(&self, name: &StreamName) -> Result<Source, CallError> {
+    pub(super) async fn source(
+        &self,
+        name: &StreamName,
+        intent: Intent,
+    ) -> Result<Source, CallError> {
         match self.running(name) {
             Some(handle) => Ok(Source::Actor(handle)),
-            None => self.visit(|reply| self.enqueue(name, Visitor::Reader(reply))).await,
+            None => self.visit(|reply| self.enqueue(name, Visitor::Reader(reply, intent))).await,
         }
     }
 
@@ -40,9 +58,10 @@ impl Registry {
     fn find_without_actor<'a>(
         &'a self,
         name: &'a StreamName,
+        intent: Intent,
     ) -> BoxFuture<'a, Result<(Source, Arc<View>), CallError>> {
         Box::pin(async move {
-            let suspension = match self.source(name).await? {
+            let suspension = match self.source(name, intent).await? {
                 Source::Actor(handle) => return Ok(of_actor(handle)),
                 Source::Storage(suspension) => suspension,
             };
@@ -67,7 +86,7 @@ impl Registry {
         }
         let claim = suspension.claim.upgrade();
         let access = claim.map_or_else(Arc::default, |it| it.last_access.of_incarnation(state.id));
-        access.recover(&state, self.runtime.clock.now());
+        access.recover(&state, &self.runtime);
         Ok(View::of(Some(&state), Some(&Incarnation::of(&state, TailCache::none(), access))))
     }
 }

@@ -22,6 +22,7 @@ impl Registry {
         futures::stream::iter(stops).for_each_concurrent(STOPS_AT_ONCE, |stop| stop).await;
         // Do this last, because an actor that goes dormant stores its deadline.
         self.deadlines.forget_all(wanted);
+        self.unstored_uses.forget_all(wanted);
         self.forget_deleted_sources(wanted);
         count
     }
@@ -40,6 +41,7 @@ impl Registry {
 
     /// Finds the `wanted` streams that can expire or have a retention policy.
     pub(crate) async fn take_over(self: &Arc<Self>, wanted: &(dyn Fn(&StreamName) -> bool + Sync)) {
+        self.note_outage_of_unknown_streams();
         self.scan(wanted).await;
     }
 }

@@ -28,7 +28,7 @@ impl Registry {
         let noted = self.deadlines.last_access(name, state.id);
         let latest = match &noted {
             Some(access) => access.latest(),
-            None => LastAccess::recovered(&state, now).latest(),
+            None => LastAccess::recovered(&state, &self.runtime).latest(),
         };
         let deadline = state.config.expiry.deadline(state.touched_at.max(latest));
         Ok(!state.soft_deleted && deadline.is_none_or(|deadline| deadline > now))

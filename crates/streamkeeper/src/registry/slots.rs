@@ -30,9 +30,9 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use self::crashes::Crashes;
-pub(super) use self::queue::Visitor;
-use self::queue::{Signal, WaitQueue};
-pub(crate) use self::queue::{Source, Suspension};
+use self::queue::Signal;
+pub(crate) use self::queue::{Intent, Source, Suspension};
+pub(super) use self::queue::{Visitor, WaitQueue};
 pub(crate) use self::snapshot::{SlotActivity, SlotSnapshot};
 pub(super) use self::visits::Route;
 use super::active_limit::ActiveLimit;

@@ -40,7 +40,7 @@ impl Registry {
             tokio::select! {
                 () = sleep(runtime.config.restart_patience) => {
                     let queue = registry.slots.take_timed_queue(&name, &timer);
-                    queue.reject(&Unavailable::Restarting.into());
+                    registry.turn_away(&name, queue, &Unavailable::Restarting.into());
                 }
                 () = timer.cancelled() => {}
                 () = runtime.ending.begun() => {}
@@ -88,7 +88,7 @@ async fn start(claim: Arc<Claim>) {
     claim.started();
     // Frees the name before the callers learn the result.
     drop(claim);
-    queue.reject(&why);
+    registry.turn_away(&key.name, queue, &why);
 }
 
 /// Passes the stream to the stream supervisor. If that supervisor has ended, this waits for the

@@ -32,6 +32,7 @@ impl Registry {
                 Ok(names) => names,
                 Err(error) => {
                     tracing::warn!(%error, "startup scan: listing streams failed; retrying");
+                    self.note_outage_of_unknown_streams();
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
@@ -79,6 +80,7 @@ impl Registry {
                 }
                 Err(error) => {
                     tracing::warn!(stream = %name, %error, "startup scan: not loaded; retrying");
+                    self.note_outage_of_unknown_streams();
                     tokio::time::sleep(PAUSE).await;
                 }
             }

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper_protocol::StreamName;
 use tokio::time::timeout;
 
 use super::Registry;
@@ -19,16 +20,25 @@ use crate::stream::{self, Host, Message, Start, StreamKey};
 impl Registry {
     /// Serves the visitors of a stream that has just been suspended.
     pub(super) fn suspend(&self, key: &StreamKey) {
+        self.note_waiting_uses(key);
         for visitor in self.slots.take_queue(key).into_visitors() {
             self.enqueue(&key.name, visitor);
         }
-        // Registers the deadlines of the stream, which had its own timer until now.
+        // Registers the deadlines of the stream as it is stored.
         self.send(&key.name, Message::Expire);
     }
 
-    pub(super) fn visit_suspended(&self, suspension: Box<Suspension>, visitor: Visitor) {
+    pub(super) fn visit_suspended(
+        &self,
+        name: &StreamName,
+        suspension: Box<Suspension>,
+        visitor: Visitor,
+    ) {
+        if visitor.is_use() {
+            self.note_suspended_use(name);
+        }
         let message = match visitor {
-            Visitor::Reader(reply) => return reply.send(Ok(Source::Storage(suspension))),
+            Visitor::Reader(reply, _) => return reply.send(Ok(Source::Storage(suspension))),
             Visitor::Request(message) => message,
         };
         match (&message, suspension.claim.upgrade()) {
@@ -78,7 +88,7 @@ async fn remove_data(claim: &Arc<Claim>, message: Message) -> bool {
         }
     };
     if let Some(state) = &state {
-        registry.deadlines.keep(&key.name, state, &claim.last_access.of_incarnation(state.id));
+        claim.keep_deadline(state, &claim.last_access.of_incarnation(state.id));
     }
     let start = Start { state, notifier: registry.notifier.clone(), min_uptime: Duration::ZERO };
     match stream::serve_once(claim.environment(), start, message).await {

@@ -19,7 +19,7 @@ use async_trait::async_trait;
 use futures::FutureExt;
 use parking_lot::{Mutex, RwLock};
 use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
-use streamkeeper_protocol::{Batch, StreamName};
+use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, EraseProgress, Eraser, FilePart, Range, Revision, Storage, StorageError,
     StorageHealth, StorageProblemKind, StorageStats,
@@ -285,6 +285,14 @@ impl Storage for AttachedStorage {
         let mut last = self.last_restore.lock();
         *last = answer.unwrap_or(*last);
         *last
+    }
+
+    fn unstored_use(&self) -> Option<Timestamp> {
+        self.ask("unstored_use", |storage| storage.unstored_use()).ok()?
+    }
+
+    async fn set_unstored_use(&self, time: Option<Timestamp>) -> Outcome<()> {
+        self.call("set_unstored_use", async { self.get()?.set_unstored_use(time).await }).await
     }
 
     fn name_of(&self, id: StreamId) -> Option<StreamName> {

@@ -205,6 +205,7 @@ impl StreamActor {
         if let Some(why) = self.outage.refusal()
             && !message.works_in_outage()
         {
+            self.note_failure(self.request);
             message.reject(&why.into());
             return Ok(());
         }
@@ -261,6 +262,11 @@ impl StreamActor {
 impl Drop for StreamActor {
     /// Passes all unfinished work to the host. This also runs after a panic and after a kill.
     fn drop(&mut self) {
+        if self.phase != Phase::Retired
+            && let Some((state, access)) = self.pending.get().zip(self.pending.last_access())
+        {
+            self.environment.host.keep_deadline(state, access);
+        }
         let requests = self.take_unprocessed();
         let has_crashed = matches!(self.phase, Phase::Serving | Phase::Draining);
         let crash = has_crashed.then(|| CrashContext {

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Origin, StreamId, StreamState};
+use streamkeeper_protocol::{StreamName, Timestamp};
 
 use super::last_access::{LastAccess, LastAccessCell};
 use super::message::Message;
@@ -49,6 +49,12 @@ pub(crate) trait HookFactory: Send + Sync {
 pub(crate) trait Host: Send + Sync {
     /// The time of the stream's last use, which outlasts a crash.
     fn last_access(&self) -> &LastAccessCell;
+
+    /// Takes over a use that the storage has refused, to store it later.
+    fn use_not_stored(&self, at: Timestamp);
+
+    /// Keeps the deadline and the last use of a stream whose actor ends.
+    fn keep_deadline(&self, state: &StreamState, access: &Arc<LastAccess>);
 
     /// Announces that the stream is durably gone, or belongs to another system.
     fn stream_ended(&self);

@@ -8,6 +8,12 @@ use parking_lot::Mutex;
 use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::stream::{Expiry, StreamId, StreamState};
 
+use crate::runtime::Runtime;
+
+/// Time for which clients can return after an outage, unless the TTL of their stream is shorter.
+/// With a whole TTL, a long one would never end in a cluster whose nodes are restarted regularly.
+pub(crate) const OUTAGE_GRACE: Duration = Duration::from_secs(3600);
+
 /// The time of the last use of a stream with a TTL.
 ///
 /// Each read updates it in memory. It is recorded when the recorded time lags by more than a tenth
@@ -35,6 +41,29 @@ fn recovered(recorded: Timestamp, expiry: Expiry, now: Timestamp) -> Timestamp {
     let step = step(expiry).unwrap_or_default();
     // Add the step twice, because the record of the last step may have been in flight.
     recorded.plus(2 * step).min(now).max(recorded)
+}
+
+/// The time of last use with which a stream outlasts an outage at the given time.
+fn after_outage(outage: Timestamp, expiry: Expiry) -> Timestamp {
+    let Expiry::Ttl(ttl) = expiry else { return Timestamp::MIN };
+    before(outage, ttl.duration().saturating_sub(OUTAGE_GRACE))
+}
+
+fn before(time: Timestamp, span: Duration) -> Timestamp {
+    let millis = i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
+    Timestamp::from_millis(time.as_millis().saturating_sub(millis))
+}
+
+/// The latest possible time of last use of a stream of which memory knows nothing.
+fn latest_possible(state: &StreamState, runtime: &Runtime) -> Timestamp {
+    let expiry = state.config.expiry;
+    if !expiry.slides() {
+        return state.touched_at;
+    }
+    let now = runtime.clock.now();
+    let unstored = runtime.storage.unstored_use().map_or(Timestamp::MIN, |time| time.min(now));
+    let used = recovered(state.touched_at.max(unstored), expiry, now);
+    runtime.last_outage.lock().map_or(used, |outage| used.max(after_outage(outage, expiry)))
 }
 
 impl Default for LastAccess {
@@ -67,17 +96,17 @@ impl LastAccessCell {
 
 impl LastAccess {
     /// Restores the last access of a stream from its records.
-    pub(crate) fn recovered(state: &StreamState, now: Timestamp) -> Self {
+    pub(crate) fn recovered(state: &StreamState, runtime: &Runtime) -> Self {
         let access = Self::default();
-        access.recover(state, now);
+        access.recover(state, runtime);
         access
     }
 
     /// Updates the last access from the stream's records. The value in memory may be later.
-    pub(crate) fn recover(&self, state: &StreamState, now: Timestamp) {
+    pub(crate) fn recover(&self, state: &StreamState, runtime: &Runtime) {
         let recorded = state.touched_at;
         let latest = match self.latest.load(Ordering::Acquire) {
-            i64::MIN => recovered(recorded, state.config.expiry, now),
+            i64::MIN => latest_possible(state, runtime),
             _ => recorded,
         };
         self.latest.fetch_max(latest.as_millis(), Ordering::AcqRel);
@@ -106,6 +135,25 @@ impl LastAccess {
             .recorded
             .compare_exchange(recorded, now.as_millis(), Ordering::AcqRel, Ordering::Relaxed)
             .is_ok()
+    }
+
+    /// Counts a use that the server has refused, or has kept waiting until now, unless the stream
+    /// had expired when the request arrived. Returns whether it counts.
+    pub(crate) fn renew(&self, now: Timestamp, waited: Duration, expiry: Expiry) -> bool {
+        let deadline = expiry.deadline(self.latest()).filter(|_| expiry.slides());
+        let counts = deadline.is_some_and(|deadline| deadline > before(now, waited));
+        if counts {
+            self.latest.fetch_max(now.as_millis(), Ordering::AcqRel);
+        }
+        counts
+    }
+
+    /// Keeps the stream for its TTL or for [`OUTAGE_GRACE`], whichever is shorter, unless it has
+    /// expired.
+    pub(crate) fn outlast_outage(&self, now: Timestamp, expiry: Expiry) {
+        if expiry.deadline(self.latest()).is_some_and(|deadline| deadline > now) {
+            self.latest.fetch_max(after_outage(now, expiry).as_millis(), Ordering::AcqRel);
+        }
     }
 
     /// Applies a recorded use.

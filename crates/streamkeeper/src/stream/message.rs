@@ -117,6 +117,11 @@ impl Message {
         }
     }
 
+    /// Whether the request renews a TTL even if it fails for lack of an actor.
+    pub(crate) fn is_use(&self) -> bool {
+        matches!(self, Self::Append { .. })
+    }
+
     /// Whether the message needs no commit, so that it is processed while the storage fails.
     pub(super) fn works_in_outage(&self) -> bool {
         matches!(

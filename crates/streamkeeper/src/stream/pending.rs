@@ -1,6 +1,7 @@
 //! The pending state of a stream: its state after all submitted records, durable or not.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
@@ -25,11 +26,10 @@ impl PendingState {
     pub(super) fn recover(stored: Option<StreamState>, environment: &Environment) -> Self {
         let mut pending = Self { state: None, incarnation: None };
         pending.replace(stored, None, environment);
-        if let Some((state, incarnation)) = pending.state.as_mut().zip(pending.incarnation.as_ref())
-        {
-            incarnation.access.recover(state, environment.runtime.clock.now());
-            state.touch(incarnation.access.latest());
+        if let Some((state, access)) = pending.get().zip(pending.last_access()) {
+            access.recover(state, &environment.runtime);
         }
+        pending.apply_reads();
         pending
     }
 
@@ -52,6 +52,8 @@ impl PendingState {
             let published = published.filter(|incarnation| incarnation.id == state.id);
             published.unwrap_or_else(|| new_incarnation(state, environment))
         });
+        // The stored state lacks the uses that only memory knows.
+        self.apply_reads();
     }
 
     pub(super) fn get(&self) -> Option<&StreamState> {
@@ -112,7 +114,7 @@ impl PendingState {
         }
     }
 
-    fn has_sliding_expiry(&self) -> bool {
+    pub(super) fn has_sliding_expiry(&self) -> bool {
         self.get().is_some_and(|state| state.config.expiry.slides())
     }
 
@@ -124,6 +126,13 @@ impl PendingState {
     pub(super) fn note_use(&self, now: Timestamp) -> bool {
         let incarnation = self.incarnation.as_ref();
         incarnation.is_some_and(|it| it.access.note(now, it.config.expiry))
+    }
+
+    /// Counts an append that the storage cannot take as a use.
+    pub(super) fn note_refused_use(&self, now: Timestamp) {
+        if let Some(incarnation) = &self.incarnation {
+            incarnation.access.renew(now, Duration::ZERO, incarnation.config.expiry);
+        }
     }
 
     /// Time of the last use, stored or in memory.

@@ -57,6 +57,7 @@ mod systems;
 mod tree;
 mod trim;
 mod ttl;
+mod ttl_failures;
 mod ttl_timer;
 mod unnoticed;
 mod unreliable_storage;

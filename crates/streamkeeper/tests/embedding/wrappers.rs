@@ -131,6 +131,15 @@ impl Storage for Spy {
         self.called("last_restore")
     }
 
+    fn unstored_use(&self) -> Option<Timestamp> {
+        self.called("unstored_use")
+    }
+
+    async fn set_unstored_use(&self, _: Option<Timestamp>) -> Outcome<()> {
+        self.called::<()>("set_unstored_use");
+        Ok(())
+    }
+
     fn name_of(&self, _: StreamId) -> Option<StreamName> {
         self.called("name_of")
     }
@@ -174,6 +183,9 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
                     eraser health stats set_cache_bytes set_idle last_restore name_of flush \
                     close import";
     assert_eq!(calls.lock().unwrap().join(" "), expected);
+    wrapper.unstored_use();
+    wrapper.set_unstored_use(None).await.unwrap();
+    assert!(calls.lock().unwrap().join(" ").ends_with(" unstored_use set_unstored_use"));
 }
 
 #[tokio::test]

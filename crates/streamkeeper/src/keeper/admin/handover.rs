@@ -43,11 +43,28 @@ impl Streamkeeper {
     /// that expire or have a retention policy, as a start does for all streams, and starts their
     /// subscriptions. Requests need not wait for this.
     ///
+    /// Nothing could renew a TTL while the streams had no owner. So each of them lives for at least
+    /// its TTL or an hour, whichever is shorter.
+    ///
     /// Returns once all are found. Retries while the storage fails. Cancel safe, but an interrupted
     /// scan must be repeated.
     pub async fn take_over(&self, wanted: impl Fn(&StreamName) -> bool + Send + Sync) {
         let subscriptions = self.system.subscriptions.take_over(&wanted);
         futures::join!(subscriptions, self.system.registry.take_over(&wanted));
+    }
+
+    /// Does at once what [`take_over`](Self::take_over) does for TTLs. Call it before requests can
+    /// reach the streams.
+    #[doc(hidden)]
+    pub fn expect_take_over(&self) {
+        self.system.registry.note_outage_of_unknown_streams();
+    }
+
+    /// Keeps TTLs from ending while other systems refuse the requests for this one's streams. Call
+    /// it several times a second while that lasts.
+    #[doc(hidden)]
+    pub fn note_outage(&self) {
+        self.system.registry.note_outage();
     }
 
     /// Checks again whether the forks of soft-deleted streams still exist. Call this after another

@@ -47,8 +47,7 @@ impl Streamkeeper {
         let name = &name.into_stream_name()?;
         let from = from.into();
         let deadline = after(timeout);
-        let (mut source, mut live) = self.find_live(name).await?;
-        self.touch(name, &live);
+        let (mut source, mut live) = self.find_to_read(name).await?;
         let request = self.resolve(name, from, &live, MOST_BYTES_BACK).await?;
         let mut page = self.page(&live, request.from, max_bytes).await?;
         while page.chunks.is_empty() && !page.closed {
@@ -159,8 +158,7 @@ impl Streamkeeper {
         max_bytes: u64,
         while_suspended: WhileSuspended,
     ) -> Result<Follower, ReadError> {
-        let (source, live) = self.find_live(name).await?;
-        self.touch(name, &live);
+        let (source, live) = self.find_to_read(name).await?;
         // Reports a trimmed offset early, and moves an offset past the tail back to the tail.
         let request = self.resolve(name, from, &live, MOST_BYTES_BACK).await?;
         let first = self.page(&live, request.from, max_bytes).await?;

@@ -60,8 +60,7 @@ impl Streamkeeper {
         from: ReadFrom,
         max_bytes: u64,
     ) -> Result<PageReader, ReadError> {
-        let (_lease, live) = self.find_live(name).await?;
-        self.touch(name, &live);
+        let (_lease, live) = self.find_to_read(name).await?;
         let request = self.resolve(name, from, &live, max_bytes).await?;
         let start = live.start(request.from)?;
         let system = self.clone();

@@ -101,7 +101,7 @@ impl Streamkeeper {
         mut request: Box<AppendRequest>,
         bound: Option<StreamId>,
     ) -> Result<Arc<Append>, AppendError> {
-        let view = self.system.registry.open(name).await?.view();
+        let view = self.system.registry.open_to_append(name).await?.view();
         if view.live().zip(bound).is_some_and(|(live, bound)| live.id != bound) {
             return Err(AppendRejection::NotFound.into());
         }

@@ -52,6 +52,20 @@ impl Deadlines {
         index.by_name.get(name).filter(|deadline| deadline.id == id).map(|d| d.access.clone())
     }
 
+    /// Returns the last access and the expiry of a stream without an actor.
+    pub(crate) fn access_of(&self, name: &StreamName) -> Option<(Arc<LastAccess>, Expiry)> {
+        let index = self.index.lock();
+        index.by_name.get(name).map(|deadline| (deadline.access.clone(), deadline.expiry))
+    }
+
+    /// Calls `each` for the streams whose deadline may be at `time` or earlier.
+    pub(crate) fn for_each_until(&self, time: Timestamp, each: impl Fn(&LastAccess, Expiry)) {
+        let index = self.index.lock();
+        for deadline in index.by_name.values().filter(|deadline| deadline.at <= time) {
+            each(&deadline.access, deadline.expiry);
+        }
+    }
+
     /// Removes a deadline, because the stream has its own timer again or no longer exists.
     pub(crate) fn forget(&self, name: &StreamName) {
         self.index.lock().remove(name);

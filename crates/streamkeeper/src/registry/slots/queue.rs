@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Unavailable;
@@ -16,7 +18,16 @@ const MIN_SWEEP: usize = 16;
 /// Someone who needs the actor of a stream.
 pub(in crate::registry) enum Visitor {
     Request(Message),
-    Reader(ReaderReply),
+    Reader(ReaderReply, Intent),
+}
+
+/// The reason for which a caller needs the view of a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Intent {
+    /// To read or append. That renews a TTL, even if the stream has no actor.
+    Use,
+    /// For anything else, such as its metadata.
+    Inspect,
 }
 
 type ReaderReply = Reply<Result<Source, CallError>>;
@@ -48,15 +59,25 @@ pub(super) struct Signal(CancellationToken);
 pub(in crate::registry) struct WaitQueue {
     requests: VecDeque<Message>,
     readers: Vec<ReaderReply>,
+    /// The arrival of the first visitor that uses the stream.
+    first_use: Option<Instant>,
     /// Stops the task that limits the wait.
     timer: Option<Signal>,
 }
 
 impl Visitor {
+    /// Whether the visit renews a TTL.
+    pub(in crate::registry) fn is_use(&self) -> bool {
+        match self {
+            Self::Request(message) => message.is_use(),
+            Self::Reader(_, intent) => *intent == Intent::Use,
+        }
+    }
+
     pub(in crate::registry) fn reject(self, why: &CallError) {
         match self {
             Self::Request(message) => message.reject(why),
-            Self::Reader(reply) => reply.send(Err(why.clone())),
+            Self::Reader(reply, _) => reply.send(Err(why.clone())),
         }
     }
 }
@@ -100,10 +121,18 @@ impl WaitQueue {
         self.requests.is_empty() && self.readers.is_empty()
     }
 
+    /// Time for which the first read or append has waited; `None` if there is none.
+    pub(in crate::registry) fn longest_use_wait(&self) -> Option<Duration> {
+        self.first_use.map(|arrival| arrival.elapsed())
+    }
+
     pub(super) fn push(&mut self, visitor: Visitor) {
+        if visitor.is_use() {
+            self.first_use.get_or_insert_with(Instant::now);
+        }
         match visitor {
             Visitor::Request(message) => self.requests.push_back(message),
-            Visitor::Reader(reply) => {
+            Visitor::Reader(reply, _) => {
                 if self.readers.len() >= MIN_SWEEP && self.readers.len().is_power_of_two() {
                     self.readers.retain(|reader| !reader.is_closed());
                 }
@@ -114,6 +143,9 @@ impl WaitQueue {
 
     /// Adds the requests of the previous actor, which arrived before all that wait here.
     pub(super) fn prepend(&mut self, mut requests: VecDeque<Message>) {
+        if requests.iter().any(Message::is_use) {
+            self.first_use.get_or_insert_with(Instant::now);
+        }
         requests.append(&mut self.requests);
         self.requests = requests;
     }
@@ -126,7 +158,7 @@ impl WaitQueue {
     pub(super) fn take_until_creation(&mut self) -> Self {
         let count = self.requests.iter().position(is_creation).unwrap_or(self.requests.len());
         let requests = self.requests.drain(..count).collect();
-        Self { requests, readers: std::mem::take(&mut self.readers), timer: None }
+        Self { requests, readers: std::mem::take(&mut self.readers), ..Self::default() }
     }
 
     /// Returns the token of a new timer; `None` if one is running.
@@ -152,9 +184,10 @@ impl WaitQueue {
         true
     }
 
+    /// Returns the visitors. Their uses must have been counted.
     pub(in crate::registry) fn into_visitors(self) -> impl Iterator<Item = Visitor> {
         let requests = self.requests.into_iter().map(Visitor::Request);
-        requests.chain(self.readers.into_iter().map(Visitor::Reader))
+        requests.chain(self.readers.into_iter().map(|it| Visitor::Reader(it, Intent::Inspect)))
     }
 
     pub(in crate::registry) fn reject(self, why: &CallError) {

@@ -1,6 +1,7 @@
 //! The slots as callers see them: finds a stream's actor, or adds a visitor to its queue.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use dashmap::mapref::entry::Entry;
 use streamkeeper_protocol::StreamName;
@@ -82,6 +83,11 @@ impl Slots {
         self.change(key, |slot| slot.queue().has_creation()).unwrap_or(false)
     }
 
+    /// See [`WaitQueue::longest_use_wait`].
+    pub(in crate::registry) fn longest_use_wait(&self, key: &StreamKey) -> Option<Duration> {
+        self.change(key, |slot| slot.queue.as_ref()?.longest_use_wait())?
+    }
+
     /// Takes the visitors of a stream that does not exist. A creation may have arrived meanwhile;
     /// it stays, with all later requests.
     pub(in crate::registry) fn take_queue_until_creation(&self, key: &StreamKey) -> WaitQueue {
@@ -109,7 +115,7 @@ impl Slot {
         let SlotState::Running(handle) = &self.state else { return Some(visitor) };
         let request = match visitor {
             Visitor::Request(request) => handle.send(request)?,
-            Visitor::Reader(reply) => {
+            Visitor::Reader(reply, _) => {
                 reply.send(Ok(Source::Actor(handle.clone())));
                 return None;
             }

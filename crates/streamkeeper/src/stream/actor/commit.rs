@@ -14,7 +14,7 @@ impl StreamActor {
         // The storage writes one copy, and the actor applies the other. They share their bytes.
         let entry = self.pending.entry(&self.environment.name, record.clone());
         let commit = match self.environment.runtime.storage.commit(entry).try_outcome() {
-            Ok(Err(error)) => return self.refused(error, reply),
+            Ok(Err(error)) => return self.refused(error, &record, reply),
             Ok(Ok(())) => None,
             Err(commit) => Some(commit),
         };

@@ -3,11 +3,12 @@
 //! After a temporary error, writes fail at once and reads continue. The actor reloads its state at
 //! growing intervals until that succeeds, and then resumes. Every other error is a crash.
 
-use streamkeeper_protocol::stream::StreamState;
+use streamkeeper_protocol::stream::{Record, StreamState};
 use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::ChildFailure;
 
 use super::{Step, StreamActor};
+use crate::crash::RequestKind;
 use crate::runtime::SupervisionEvent;
 use crate::stream::commits::Effect;
 use crate::stream::message::Message;
@@ -16,7 +17,19 @@ use crate::stream::pending_reply::PendingReply;
 
 impl StreamActor {
     /// Handles a record that the storage has rejected at once, before the actor applied it.
-    pub(super) fn refused(&mut self, error: StorageError, reply: PendingReply) -> Step {
+    pub(super) fn refused(
+        &mut self,
+        error: StorageError,
+        record: &Record,
+        reply: PendingReply,
+    ) -> Step {
+        match record {
+            Record::Appended { .. } if !matches!(error, StorageError::TooLarge { .. }) => {
+                self.note_failure(Some(RequestKind::Append));
+            }
+            Record::Touched { .. } => self.use_not_stored(),
+            _ => {}
+        }
         reply.fail(error.clone().into());
         if is_outage(&error) {
             self.degrade(error);
@@ -29,10 +42,30 @@ impl StreamActor {
     /// Handles a commit in flight that has failed. The pending state contains its record, so it
     /// must be reloaded.
     pub(super) fn not_written(&mut self, error: StorageError, effect: Effect, reply: PendingReply) {
+        // Only the record of a use has no view.
+        if effect.view.is_none() || reply.kind() == Some(RequestKind::Append) {
+            self.use_not_stored();
+        }
         reply.fail(error.clone().into());
         self.commits.fail_dependent_replies(&error.clone().into());
         self.outage.note_fork(effect.ended_fork);
         self.degrade(error);
+    }
+
+    /// Keeps a request that the storage cannot take from counting as idleness, if it is a use.
+    pub(super) fn note_failure(&self, request: Option<RequestKind>) {
+        if request == Some(RequestKind::Append) {
+            self.pending.note_refused_use(self.now());
+        }
+        if matches!(request, Some(RequestKind::Append | RequestKind::Read)) {
+            self.use_not_stored();
+        }
+    }
+
+    fn use_not_stored(&self) {
+        if self.pending.has_sliding_expiry() {
+            self.environment.host.use_not_stored(self.pending.last_use());
+        }
     }
 
     fn degrade(&mut self, error: StorageError) {

@@ -106,6 +106,7 @@ impl StreamActor {
                 match self.record_restore()? {
                     Ok(()) => self.submit(record, answer),
                     Err(why) => {
+                        self.note_failure(answer.kind());
                         answer.fail(why);
                         Ok(())
                     }

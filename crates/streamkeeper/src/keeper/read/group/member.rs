@@ -54,8 +54,7 @@ impl Streamkeeper {
         start: impl Fn(StreamId) -> ReadFrom,
     ) -> Result<Found, ReadError> {
         self.settle(name).await;
-        let (_lease, live) = self.find_live(name).await?;
-        self.touch(name, &live);
+        let (_lease, live) = self.find_to_read(name).await?;
         let branches = named(live.id, live.epochs.as_ref()).branches();
         let resumed = branches.filter_map(|(branch, until)| Some((known(branch)?, until))).last();
         let at = |(position, until): (u64, u64)| ReadFrom::At(Offset::new(position.min(until)));
