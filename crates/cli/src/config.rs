@@ -5,6 +5,7 @@ use std::io::{self, Write};
 
 use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
 use streamkeeper_server::ServerConfig;
+use streamkeeper_server::config::RestartRule;
 use streamkeeper_server::config::adjusted::{adjusted_values, unknown_variables};
 use streamkeeper_server::config::file::{ConfigFile, Source, flags, is_switch, load};
 use streamkeeper_server::config::{Settings, ignore_empty_variables};
@@ -42,6 +43,7 @@ impl Config {
                 let checked = matches.subcommand_matches("config");
                 let checked = checked.and_then(|matches| matches.subcommand_matches("check"));
                 checked.map(warnings).into_iter().flatten().for_each(note);
+                RestartRule::warnings(&config.routes.restart_policy).into_iter().for_each(note);
                 trial::start(&config)?;
                 writeln!(out, "the configuration is valid")
             }

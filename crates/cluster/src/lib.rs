@@ -63,8 +63,8 @@ use serde::Serialize;
 use serde_json::Value;
 use streamkeeper::Streamkeeper;
 use streamkeeper_supervisor::{
-    ChildFailure, ChildSpec, ChildStartError, Intensity, LONGEST_WAIT, NoObserver, StandardPolicy,
-    Strategy, Supervisor, SupervisorFlags, TaskContext,
+    Backoff, ChildFailure, ChildSpec, ChildStartError, Intensity, LONGEST_WAIT, NoObserver,
+    StandardPolicy, Strategy, Supervisor, SupervisorFlags, TaskContext,
 };
 use tokio::time::Instant;
 
@@ -318,7 +318,9 @@ async fn until_stop_requested(
 async fn start(node: &Arc<Node>) -> Result<Supervisor, ChildStartError> {
     // The node needs these processes for its whole lifetime, and an outage of JetStream may be
     // long.
-    let policy = || StandardPolicy::permanent().intensity(10_000, Duration::from_secs(60));
+    let backoff = Backoff::doubling(Duration::from_millis(10), Duration::from_secs(30));
+    let policy =
+        || StandardPolicy::permanent().intensity(10_000, Duration::from_secs(60)).backoff(backoff);
     let [heartbeat, silence, proofs, owners, shards] = [(); 5].map(|()| node.clone());
     let children = vec![
         ChildSpec::task("heartbeat", policy(), move |context| {

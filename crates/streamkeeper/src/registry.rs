@@ -38,7 +38,8 @@
 //!
 //! * A slot exists as long as anything can write to its stream.
 //! * A request has its place in the stream's order when [`Registry::call`] returns.
-//! * Every wait in a queue is limited: by `restart_patience`, or by the deadline of a first start.
+//! * Every wait in a queue is limited: by `restart_patience`, or by `start_timeout` in a first
+//!   start and in a restart of the supervisor.
 
 mod active_limit;
 mod call;
@@ -61,10 +62,11 @@ mod suspended;
 mod unstored_uses;
 mod uses;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ractor::ActorCell;
+use ractor::{ActorCell, ActorStatus};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_supervisor::{ChildStartError, DynamicSupervisor, ShutdownReport};
@@ -100,6 +102,8 @@ pub(crate) struct Registry {
     forks: Forks,
     /// The current stream supervisor, replaced at each restart.
     supervisor: watch::Sender<Option<DynamicSupervisor<StreamKey>>>,
+    /// Whether that supervisor stops its streams after an escalation.
+    is_escalating: AtomicBool,
     /// Reference for tasks and for actors, which are started with a handle to the registry.
     myself: Weak<Self>,
 }
@@ -122,6 +126,7 @@ impl Registry {
             hooks,
             forks: Forks::default(),
             supervisor: watch::Sender::new(None),
+            is_escalating: AtomicBool::new(false),
             myself: myself.clone(),
             runtime,
         })
@@ -132,12 +137,19 @@ impl Registry {
         let observer = Arc::new(SlotObserver(self.myself.clone()));
         let seed = self.runtime.next_u64();
         let supervisor = DynamicSupervisor::start(observer, seed, Some(parent)).await?;
+        self.is_escalating.store(false, Ordering::Release);
         self.supervisor.send_replace(Some(supervisor.clone()));
         Ok(supervisor.cell())
     }
 
     pub(crate) fn supervisor(&self) -> Result<DynamicSupervisor<StreamKey>, Unavailable> {
         self.supervisor.borrow().clone().ok_or_else(|| self.runtime.refusal())
+    }
+
+    /// Whether the stream supervisor ends or has ended, so that no actor can start until the next.
+    fn is_replacing_supervisor(&self) -> bool {
+        let has_ended = |it: DynamicSupervisor<_>| it.cell().get_status() > ActorStatus::Running;
+        self.is_escalating.load(Ordering::Acquire) || self.supervisor().is_ok_and(has_ended)
     }
 
     /// Kills the actor of a stream, or its stalled load; `false` if it has neither.

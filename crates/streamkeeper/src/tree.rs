@@ -115,9 +115,11 @@ impl System {
         Supervisor::start(flags, children, events, None).await
     }
 
-    /// The policy of the top supervisor's children. Only the supervisor limits their restarts.
+    /// The policy of the top supervisor's children. Only the supervisor limits their restarts: its
+    /// count includes theirs, so it gives up first.
     fn child_policy(&self) -> StandardPolicy {
-        StandardPolicy::permanent().intensity(u32::MAX, self.intensity.period)
+        let Intensity { max_restarts, period } = self.intensity;
+        StandardPolicy::permanent().intensity(max_restarts.saturating_add(1), period)
     }
 
     /// Spec of a task without persistent state: its work can wait until it has restarted.

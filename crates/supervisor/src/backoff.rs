@@ -51,10 +51,28 @@ impl Backoff {
         // An overflow of `Duration` (or infinity) is above `max` too.
         Duration::try_from_secs_f64(seconds).unwrap_or(self.max).min(self.max)
     }
+
+    /// Whether the first `count` waits together take at most `period`, without jitter.
+    pub(crate) fn fits(&self, count: u32, period: Duration) -> bool {
+        let mut total = Duration::ZERO;
+        for attempt in 0..count {
+            let wait = self.full(attempt);
+            if attempt > 0 && wait == self.full(attempt + 1) {
+                // All further waits are the same.
+                return total.saturating_add(wait.saturating_mul(count - attempt)) <= period;
+            }
+            total = total.saturating_add(wait);
+            if total > period {
+                return false;
+            }
+        }
+        true
+    }
 }
 
 impl Default for Backoff {
-    /// Immediate first restart, then 10 ms doubling up to 30 s; jitter removes up to half.
+    /// Immediate first restart, then 10 ms doubling up to 30 s; jitter removes up to half. A
+    /// [`StandardPolicy`](crate::StandardPolicy) shortens these waits to fit its limit.
     fn default() -> Self {
         Self::doubling(Duration::ZERO, Duration::from_secs(30))
     }

@@ -5,6 +5,13 @@ use std::time::Duration;
 
 use crate::{Backoff, ExitReason, Intensity, Restart};
 
+/// The default delays of all allowed restarts together take at most the period divided by this.
+const DELAY_DIVISOR: u32 = 10;
+/// Lower bound of the longest default delay. It keeps a child that cannot start from spinning.
+const MIN_DELAY_LIMIT: Duration = Duration::from_millis(1);
+/// Upper bound of the longest default delay. Callers can wait that long instead of failing.
+const MAX_DELAY_LIMIT: Duration = Duration::from_millis(500);
+
 /// Decides what happens after a child has ended or could not be started again.
 ///
 /// A policy is stateless: the supervisor keeps the history of each child and passes it in. It is
@@ -24,6 +31,11 @@ pub trait RestartPolicy: Send + Sync + 'static {
     fn describe(&self) -> String {
         std::any::type_name::<Self>().to_owned()
     }
+
+    /// Explains how the policy's settings defeat each other, if they do. Default: `None`.
+    fn warning(&self) -> Option<String> {
+        None
+    }
 }
 
 impl<P: RestartPolicy + ?Sized> RestartPolicy for Arc<P> {
@@ -37,6 +49,10 @@ impl<P: RestartPolicy + ?Sized> RestartPolicy for Arc<P> {
 
     fn describe(&self) -> String {
         (**self).describe()
+    }
+
+    fn warning(&self) -> Option<String> {
+        (**self).warning()
     }
 }
 
@@ -106,6 +122,14 @@ pub enum OnExhausted {
 }
 
 /// The built-in policy: a restart type, an intensity and a backoff.
+///
+/// The delay grows with the number of restarts within the period. The default backoff is shortened
+/// so that the limit can be reached: no delay exceeds a tenth of the period divided by the allowed
+/// restarts, or 500 ms.
+///
+/// Any other backoff applies as it is. If its delays do not fit into the period, the limit cannot
+/// stop a child that keeps crashing. The delay then grows with each
+/// [consecutive](Incident::consecutive) restart, and [`warning`](RestartPolicy::warning) says so.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StandardPolicy {
     /// Selects the exits that cause a restart.
@@ -149,6 +173,25 @@ impl StandardPolicy {
         Self { on_exhausted, ..self }
     }
 
+    /// Whether a backoff that the caller has chosen leaves no time for the allowed restarts.
+    fn delays_exceed_period(&self) -> bool {
+        let Intensity { max_restarts, period } = self.intensity;
+        self.backoff != Backoff::default() && !self.backoff.fits(max_restarts, period)
+    }
+
+    fn delay(&self, incident: &Incident<'_>) -> Duration {
+        if self.delays_exceed_period() {
+            return self.backoff.delay(incident.consecutive, incident.chance);
+        }
+        let mut backoff = self.backoff;
+        if backoff == Backoff::default() {
+            let Intensity { max_restarts, period } = self.intensity;
+            let limit = period / DELAY_DIVISOR / max_restarts.max(1);
+            backoff.max = limit.clamp(MIN_DELAY_LIMIT, MAX_DELAY_LIMIT);
+        }
+        backoff.delay(incident.consecutive.min(incident.restarts_in_period), incident.chance)
+    }
+
     fn new(restart: Restart) -> Self {
         Self {
             restart,
@@ -171,7 +214,7 @@ impl RestartPolicy for StandardPolicy {
                 OnExhausted::Stop => Verdict::Stop,
             };
         }
-        Verdict::Restart { after: self.backoff.delay(incident.consecutive, incident.chance) }
+        Verdict::Restart { after: self.delay(incident) }
     }
 
     fn intensity(&self) -> Intensity {
@@ -194,6 +237,16 @@ impl RestartPolicy for StandardPolicy {
             OnExhausted::Stop => "stop",
         };
         format!("{}{delays}, then {then}", self.intensity)
+    }
+
+    fn warning(&self) -> Option<String> {
+        (self.restart != Restart::Temporary && self.delays_exceed_period()).then(|| {
+            format!(
+                "the limit of `{}` may never be reached, because these delays add up to more than \
+                 the period; shorten the delays, allow fewer restarts, or lengthen the period",
+                self.describe()
+            )
+        })
     }
 }
 
@@ -243,10 +296,11 @@ mod tests {
     }
 
     #[test]
-    fn the_backoff_follows_the_consecutive_restarts() {
+    fn the_backoff_follows_the_restarts_within_the_period() {
         let policy = StandardPolicy::permanent();
         let mut incident = Incident::first("c", &ExitReason::Killed);
-        incident.consecutive = 3;
+        incident.consecutive = 300;
+        incident.restarts_in_period = 3;
         let after = Duration::from_millis(40);
         assert_eq!(policy.decide(&incident), Verdict::Restart { after });
     }

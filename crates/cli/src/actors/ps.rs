@@ -43,6 +43,10 @@ pub(crate) struct Ps {
     #[arg(long, conflicts_with_all = ["contains", "sort", "limit"])]
     quarantined: bool,
 
+    /// List the streams that refuse appends until a delayed restart, with its cause and time
+    #[arg(long, conflicts_with_all = ["contains", "sort", "limit", "quarantined", "tree"])]
+    delayed: bool,
+
     /// Print the supervision tree
     #[arg(long, conflicts_with_all = ["contains", "sort", "limit", "quarantined"])]
     tree: bool,
@@ -57,6 +61,8 @@ impl Ps {
         if self.tree {
             let tree: Value = admin.get("tree").await?;
             self.print(&tree["root"], text::tree)
+        } else if self.delayed {
+            self.print(&admin.get("quarantine").await?, text::delayed)
         } else if self.quarantined {
             self.print(&admin.get("quarantine").await?, text::quarantined)
         } else {

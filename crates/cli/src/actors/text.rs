@@ -34,13 +34,22 @@ pub(super) fn processes(page: &Value) -> Vec<String> {
     table(headings, items(&page["streams"]).iter().map(row))
 }
 
-/// Formats the response of `GET /quarantine`.
+/// Formats the quarantined streams in the response of `GET /quarantine`.
 pub(super) fn quarantined(list: &Value) -> Vec<String> {
+    suspended(&list["streams"])
+}
+
+/// Formats the streams with a delayed restart in the response of `GET /quarantine`.
+pub(super) fn delayed(list: &Value) -> Vec<String> {
+    suspended(&list["delayed"])
+}
+
+fn suspended(streams: &Value) -> Vec<String> {
     let row = |stream: &Value| {
         let until = timestamp(&stream["until"]).map_or_else(|| "released".to_owned(), utc);
         [plain(&stream["name"]), until, plain(&stream["reason"])]
     };
-    table(["STREAM", "UNTIL", "LAST CRASH"], items(&list["streams"]).iter().map(row))
+    table(["STREAM", "UNTIL", "LAST CRASH"], items(streams).iter().map(row))
 }
 
 /// Formats a supervision tree.

@@ -22,8 +22,7 @@ const WAKE_STREAM: &str = "wakes";
 const CONTENT_TYPE: &str = "application/octet-stream";
 
 /// The values of `--restart-policy`. The first allows a kill every 10 ms, the most of any run.
-const POLICIES: [&str; 2] =
-    ["restarts=100,period=1s,max-delay=0s:orders/", "restarts=2,quarantine=0s:fragile"];
+const POLICIES: [&str; 2] = ["restarts=100,period=1s:orders/", "restarts=2,quarantine=0s:fragile"];
 
 /// A server on loopback addresses, with its log in a temporary directory.
 pub(super) struct Site {

@@ -114,6 +114,25 @@ fn a_policy_quarantines_its_prefix_until_an_operator_releases_it() {
 }
 
 #[test]
+fn a_long_delay_causes_warnings_and_its_stream_is_listed() {
+    let check = |policy| {
+        let arguments = ["--storage=memory", "--listen=127.0.0.1:0", "--restart-policy", policy];
+        let output = command(&["config", "check"]).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        text(&output.stderr).contains("--restart-policy for slow/*: the limit of `")
+    };
+    assert!(check("delay=1h:slow/") && !check("restarts=100:slow/"));
+
+    let site = Site::start(&["--admin-actions", "--restart-policy", "delay=1h"], &["slow"]);
+    site.does(&["kill", "slow"]);
+    eventually("doctor warns", || site.doctor().contains("\nwarn  restart_delayed: 1 stream is"));
+    let listed = site.does(&["ps", "--delayed"]);
+    assert!(listed.contains("\nslow ") && listed.ends_with("killed\n"), "{listed}");
+    site.does(&["release", "slow"]);
+    assert!(!site.doctor().contains("restart_delayed"));
+}
+
+#[test]
 fn a_policy_is_a_flag_a_variable_and_a_key_of_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("streamkeeper.toml");

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use streamkeeper::SystemConfig;
-use streamkeeper::supervisor::{OnExhausted, StandardPolicy};
+use streamkeeper::supervisor::{OnExhausted, RestartPolicy, StandardPolicy};
 
 use super::path::bare;
 use super::prefix::names_below;
@@ -39,7 +39,7 @@ pub struct RestartRule {
     pub period: Option<Duration>,
     /// The delay before the first restart. It doubles with each further one.
     pub delay: Option<Duration>,
-    /// The longest delay.
+    /// The longest delay. If neither delay is set, the delays are shortened to fit the limit.
     pub max_delay: Option<Duration>,
     /// The reaction to a crash beyond the allowed restarts.
     pub then: Option<OnExhausted>,
@@ -86,6 +86,15 @@ pub(crate) fn resolve(rules: &[RestartRule]) -> Vec<PrefixPolicy> {
 }
 
 impl RestartRule {
+    /// Returns a sentence for each prefix whose delays keep its limit from being reached. A server
+    /// accepts such rules, and logs a warning.
+    pub fn warnings(rules: &[Self]) -> Vec<String> {
+        let warning = |PrefixPolicy { prefix, policy, .. }| {
+            Some(format!("--restart-policy for {}*: {}", prefix.escape_debug(), policy.warning()?))
+        };
+        resolve(rules).into_iter().filter_map(warning).collect()
+    }
+
     fn apply(&self, resolved: &mut PrefixPolicy) {
         let StandardPolicy { intensity, backoff, on_exhausted, .. } = &mut resolved.policy;
         intensity.max_restarts = self.restarts.unwrap_or(intensity.max_restarts);
@@ -167,8 +176,6 @@ impl FromStr for RestartRule {
 
 #[cfg(test)]
 mod tests {
-    use streamkeeper::supervisor::RestartPolicy;
-
     use super::*;
 
     /// The policies of a list of rules, each as `prefix: policy; quarantine time`.

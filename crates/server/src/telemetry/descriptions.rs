@@ -42,6 +42,7 @@ const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Gauge, Later, "streamkeeper_streams_stored", "Stored streams, including deleted ones that forks still read"),
     (Gauge, Later, "streamkeeper_streams_awake", "Streams with a running actor; the others are dormant"),
     (Gauge, Later, "streamkeeper_streams_quarantined", "Streams in quarantine, because they have crashed too often"),
+    (Gauge, Later, "streamkeeper_streams_suspended", "Streams that refuse appends after a crash: in quarantine, or more than 5 s before their restart"),
     (Gauge, Later, "streamkeeper_process_restarts", "Restarts of the processes below the top supervisor"),
     (Histogram, Later, "streamkeeper_commit_duration_seconds", "Time to make a batch of records durable"),
     (Histogram, Later, "streamkeeper_sync_duration_seconds", "Time to sync a batch to disk, which is most of its commit"),

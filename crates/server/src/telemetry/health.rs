@@ -133,6 +133,7 @@ impl Health {
         let stalled = archive.into_iter().flat_map(|archive| archive.stalled());
         warnings.extend(stalled.map(|detail| Reason { code: "archive_stalled", detail }));
         warnings.extend(quarantined(self.backend.keeper.quarantined_count()));
+        warnings.extend(delayed(self.backend.keeper.delayed().len()));
         if logging::is_failing() {
             let detail = "log events cannot be written to standard error".to_owned();
             warnings.push(Reason { code: "log_unwritable", detail });
@@ -169,16 +170,30 @@ impl Health {
 
 /// Names no stream, because health checks need no credential.
 fn quarantined(count: usize) -> Option<Reason> {
-    let streams = match count {
-        0 => return None,
-        1 => "1 stream is".to_owned(),
-        _ => format!("{count} streams are"),
-    };
+    let streams = streams_are(count)?;
     let detail = format!(
         "{streams} in quarantine after repeated crashes, and appends fail there; \
          `streamkeeper ps --quarantined` and the observer show which"
     );
     Some(Reason { code: QUARANTINED, detail })
+}
+
+fn delayed(count: usize) -> Option<Reason> {
+    let streams = streams_are(count)?;
+    let detail = format!(
+        "{streams} waiting for a delayed restart after a crash, and appends fail there; \
+         `streamkeeper ps --delayed` shows which"
+    );
+    Some(Reason { code: "restart_delayed", detail })
+}
+
+/// The beginning of a sentence about a number of streams; `None` if there are none.
+fn streams_are(count: usize) -> Option<String> {
+    match count {
+        0 => None,
+        1 => Some("1 stream is".to_owned()),
+        _ => Some(format!("{count} streams are")),
+    }
 }
 
 fn archive_behind(detail: String) -> Reason {

@@ -123,6 +123,8 @@ impl Scraped {
         metrics::gauge!("streamkeeper_process_restarts").set(restarts as f64);
         metrics::gauge!("streamkeeper_streams_awake").set(tree.streams.running as f64);
         metrics::gauge!("streamkeeper_streams_quarantined").set(tree.streams.quarantined as f64);
+        let suspended = tree.streams.quarantined + keeper.delayed().len();
+        metrics::gauge!("streamkeeper_streams_suspended").set(suspended as f64);
         metrics::gauge!("streamkeeper_pending_bytes").set(keeper.pending_bytes() as f64);
         let max_pending = keeper.config().pending_bytes;
         metrics::gauge!("streamkeeper_pending_bytes_limit").set(max_pending as f64);

@@ -116,4 +116,25 @@ impl Streamkeeper {
         let all = self.system.registry.slots.in_quarantine().into_iter();
         all.map(|(name, (reason, until))| QuarantinedStream { name, reason, until }).collect()
     }
+
+    /// Returns the streams that refuse appends although they are not in quarantine, sorted by name.
+    /// Their restart is further away than
+    /// [`restart_patience`](crate::SystemConfig::restart_patience). Cheap enough for a health check.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let keeper = streamkeeper::Streamkeeper::builder().start().await?;
+    /// assert!(keeper.delayed().is_empty());
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn delayed(&self) -> Vec<QuarantinedStream> {
+        let now = self.now();
+        let stream = |(name, reason, left)| {
+            let until = Some(now.plus(left));
+            QuarantinedStream { name, reason, until }
+        };
+        self.system.registry.slots.delayed().into_iter().map(stream).collect()
+    }
 }

@@ -1,5 +1,6 @@
 //! Applies the supervisor's events to the slots, and publishes them.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use streamkeeper_supervisor::{ChildEvent, ExitReason, Observer};
@@ -49,7 +50,8 @@ impl Registry {
                 }
             }
             ChildEvent::Quarantined { reason, .. } => {
-                let earlier = self.slots.quarantined(key, &reason.to_string());
+                let period = self.restart_period(&name);
+                let earlier = self.slots.quarantined(key, &reason.to_string(), period);
                 self.release_later(key.clone(), earlier);
                 let event = SupervisionEvent::Quarantined { name, reason: reason.clone() };
                 self.decided(key, CrashVerdict::Quarantine, event);
@@ -59,11 +61,15 @@ impl Registry {
             ChildEvent::Stopped { .. } => {
                 if self.slots.leave(key) {
                     // The stream still expires without an actor, and retention still applies.
-                    self.rescan(name.clone());
+                    // After an escalation, the startup scan finds all streams.
+                    if !self.is_escalating.load(Ordering::Acquire) {
+                        self.rescan(name.clone());
+                    }
                     self.decided(key, CrashVerdict::Stop, SupervisionEvent::Stopped { name });
                 }
             }
             ChildEvent::Escalated { reason, .. } => {
+                self.is_escalating.store(true, Ordering::Release);
                 self.slots.leave(key);
                 let event = SupervisionEvent::Escalated { name, reason: reason.clone() };
                 self.decided(key, CrashVerdict::Escalate, event);

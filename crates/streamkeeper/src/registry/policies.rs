@@ -35,11 +35,13 @@ impl Default for Policies {
 
 impl Policies {
     pub(crate) fn set_default(&mut self, policy: impl RestartPolicy) {
+        warn_of("", &policy);
         self.default = Arc::new(policy);
     }
 
     /// Sets the policy of a prefix. A later call replaces an earlier one.
     pub(crate) fn set(&mut self, prefix: &str, policy: impl RestartPolicy) {
+        warn_of(prefix, &policy);
         self.by_prefix.retain(|(known, _)| **known != *prefix);
         self.by_prefix.push((prefix.into(), Arc::new(policy)));
         self.by_prefix.sort_by_key(|(prefix, _)| std::cmp::Reverse(prefix.len()));
@@ -64,6 +66,12 @@ impl Policies {
     }
 }
 
+fn warn_of(prefix: &str, policy: &impl RestartPolicy) {
+    if let Some(warning) = policy.warning() {
+        tracing::warn!(prefix, "restart policy: {warning}");
+    }
+}
+
 impl Registry {
     /// Describes the policy of a stream in one line. Names the length of a quarantine only if it
     /// differs from the default.
@@ -77,6 +85,11 @@ impl Registry {
         } else {
             format!("{policy} for {time:?}")
         }
+    }
+
+    /// The period in which the policy of a stream counts its restarts.
+    pub(super) fn restart_period(&self, name: &StreamName) -> Duration {
+        Intensity::of(&*self.policies.of(name)).period
     }
 
     /// The length of a stream's first quarantine; zero if it lasts until it is lifted.

@@ -49,9 +49,12 @@ impl Registry {
         }
         let Some(registry) = self.myself.upgrade() else { return };
         let wait = Backoff::doubling(time, time.saturating_mul(MOST_GROWTH)).full(earlier);
-        self.slots.release_at(&key, self.runtime.clock.now().plus(wait));
+        let end = self.runtime.clock.now().plus(wait);
+        let Some(ended_early) = self.slots.release_at(&key, end) else { return };
         self.runtime.tasks.spawn("quarantine_release", async move {
             tokio::select! {
+                biased;
+                () = ended_early.cancelled() => {}
                 () = tokio::time::sleep(wait) => registry.release(&key).await,
                 () = registry.runtime.ending.begun() => {}
             }

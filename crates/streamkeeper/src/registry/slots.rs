@@ -18,13 +18,14 @@ mod snapshot;
 mod sweep;
 mod visits;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use dashmap::DashMap;
 use dashmap::mapref::entry::Entry;
+use parking_lot::Mutex;
 use streamkeeper_protocol::StreamName;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -47,6 +48,8 @@ pub(crate) struct Slots {
     active: ActiveLimit,
     /// A stream whose restart is further away than this is suspended.
     restart_timeout: Duration,
+    /// Includes all such streams. Never locked under the lock of the map.
+    delayed: Mutex<BTreeSet<StreamName>>,
 }
 
 struct Slot {
@@ -102,6 +105,7 @@ impl Slots {
             generations: AtomicU64::new(0),
             active: ActiveLimit::new(limit),
             restart_timeout,
+            delayed: Mutex::default(),
         }
     }
 
@@ -140,7 +144,7 @@ impl Slots {
             slot.claim = claim;
             slot.kill_load = None;
             if let Some(crashes) = &mut slot.crashes {
-                crashes.end_delay();
+                crashes.actor_started();
             }
             // The actor may have been killed already.
             if slot.queue.as_mut().is_none_or(|queue| queue.pass_to(handle)) && !handle.is_closed()

@@ -38,7 +38,7 @@ impl Registry {
         self.runtime.tasks.spawn("restart_patience", async move {
             let runtime = &registry.runtime;
             tokio::select! {
-                () = sleep(runtime.config.restart_patience) => {
+                () = registry.restart_is_overdue() => {
                     let queue = registry.slots.take_timed_queue(&name, &timer);
                     registry.turn_away(&name, queue, &Unavailable::Restarting.into());
                 }
@@ -46,6 +46,18 @@ impl Registry {
                 () = runtime.ending.begun() => {}
             }
         });
+    }
+
+    /// Completes when requests have waited long enough for a restart. The restart of the supervisor
+    /// may take longer: it is no fault of this stream, and takes time for each other stream.
+    async fn restart_is_overdue(&self) {
+        let config = &self.runtime.config;
+        let mut supervisors = self.supervisor.subscribe();
+        sleep(config.restart_patience).await;
+        if self.is_replacing_supervisor() || supervisors.has_changed().unwrap_or(false) {
+            _ = timeout(config.start_timeout, supervisors.changed()).await;
+            sleep(config.restart_patience).await;
+        }
     }
 
     /// Loads a stream for its next actor. If an operator kills the stream while the load is

@@ -82,8 +82,8 @@ settings! {
         /// Zero: a gap is always rejected at once. Default: 5 s.
         pub gap_patience: Duration = Duration::from_secs(5),
         /// Time for which a stream is quarantined after too many crashes. Doubles with each
-        /// quarantine in a row, up to 64 times. Zero: until
-        /// [`lift_quarantine`](crate::Streamkeeper::lift_quarantine). Default: 60 s.
+        /// quarantine that begins within the policy's period after the last one, up to 64 times.
+        /// Zero: until [`lift_quarantine`](crate::Streamkeeper::lift_quarantine). Default: 60 s.
         pub quarantine_time: Duration = Duration::from_secs(60),
         /// Time limit for loading a stream from the storage when its actor starts. A load that
         /// misses it fails like one during an outage. Default: 60 s.

@@ -44,6 +44,7 @@ mod policies;
 mod quarantine;
 mod read_live;
 mod reopening;
+mod restart_limits;
 mod retention;
 mod retention_forks;
 mod retention_readers;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::serve::ListenerExt;
 use streamkeeper::storage::Storage;
-use streamkeeper::supervisor::{Incident, Intensity, RestartPolicy, Verdict};
+use streamkeeper::supervisor::{Incident, Intensity, RestartPolicy, StandardPolicy, Verdict};
 use streamkeeper::{CreateRequest, StreamName, Streamkeeper, SystemConfig};
 use streamkeeper_http::HttpConfig;
 use streamkeeper_testkit::stream::MOUNT;
@@ -19,6 +19,10 @@ use tokio::task::JoinHandle;
 use crate::storm::kit::name;
 
 const HOUR: Duration = Duration::from_secs(3600);
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// A limit of restarts in a minute that no run reaches.
+const RESTARTS: u32 = 100_000;
 
 pub(super) struct World {
     pub(super) keeper: Streamkeeper,
@@ -36,7 +40,8 @@ impl RestartPolicy for AnyVerdict {
             ..0.03 => Verdict::Escalate,
             ..0.2 => Verdict::Stop,
             ..0.4 => Verdict::Restart { after: Duration::from_millis(3) },
-            _ => Verdict::Restart { after: Duration::ZERO },
+            // With the default delays.
+            _ => StandardPolicy::transient().intensity(RESTARTS, MINUTE).decide(incident),
         }
     }
 
@@ -55,8 +60,7 @@ impl World {
             // A busy machine must not look like a stream that is down.
             .restart_patience(Duration::from_secs(30));
         let builder = Streamkeeper::builder().shared_storage(storage).config(config).seed(seed);
-        // With a long period, the delay after escalations in a row would grow to seconds.
-        let builder = builder.system_intensity(100_000, Duration::from_millis(1));
+        let builder = builder.system_intensity(RESTARTS, MINUTE);
         let builder = builder.policy(AnyVerdict);
         let keeper = builder.start().await.unwrap();
         let options = HttpConfig::default().batch(true).long_poll_timeout(HOUR).sse_lifetime(HOUR);

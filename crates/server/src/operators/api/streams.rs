@@ -85,7 +85,8 @@ pub(super) async fn events(State(api): Shared) -> Response {
 }
 
 pub(super) async fn quarantine(State(api): Shared) -> Response {
-    json(StatusCode::OK, &value!({ "streams": api.keeper.quarantined() }))
+    let list = value!({ "streams": api.keeper.quarantined(), "delayed": api.keeper.delayed() });
+    json(StatusCode::OK, &list)
 }
 
 pub(super) async fn retention(State(api): Shared) -> ApiResult {

@@ -103,7 +103,7 @@ pub enum StreamActivity {
     },
 }
 
-/// A quarantined stream.
+/// A stream that is quarantined, or whose restart is [delayed](crate::Streamkeeper::delayed).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct QuarantinedStream {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_supervisor::ExitReason;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-use super::queue::Suspension;
+use super::queue::{Signal, Suspension};
 use super::{Slot, SlotState, Slots};
 use crate::crash::{CrashReport, CrashVerdict};
 use crate::error::Unavailable;
@@ -29,8 +30,10 @@ pub(super) struct Crashes {
     delay: Option<(Instant, Duration)>,
     /// Number of quarantines in a row.
     quarantines: u32,
-    /// The planned end of the latest quarantine.
-    pub(super) released_at: Option<Timestamp>,
+    /// The planned end of the current quarantine. Dropping the signal stops its timer.
+    release: Option<(Timestamp, Signal)>,
+    /// The time at which the latest quarantine ended; `None` while it lasts.
+    quarantine_ended: Option<Instant>,
 }
 
 impl Crashes {
@@ -38,8 +41,15 @@ impl Crashes {
         self.earlier_restarts.saturating_add(self.restarts)
     }
 
-    pub(super) fn end_delay(&mut self) {
+    /// Ends the delay or the quarantine, because an actor has started.
+    pub(super) fn actor_started(&mut self) {
         self.delay = None;
+        self.release = None;
+        self.quarantine_ended.get_or_insert_with(Instant::now);
+    }
+
+    pub(super) fn released_at(&self) -> Option<Timestamp> {
+        self.release.as_ref().map(|(time, _)| *time)
     }
 
     fn remaining_delay(&self) -> Duration {
@@ -127,22 +137,63 @@ impl Slots {
             slot.crashes().delay = Some((Instant::now(), after));
             slot.enter(SlotState::Starting);
         });
+        if after > self.restart_timeout {
+            let mut delayed = self.delayed.lock();
+            delayed.insert(key.name.clone());
+            if delayed.len().is_power_of_two() {
+                delayed.retain(|name| self.long_delay(name).is_some());
+            }
+        }
+    }
+
+    /// The streams that refuse appends until their restart, each with its last crash and the time
+    /// that is left. The cost does not grow with the number of other streams.
+    pub(crate) fn delayed(&self) -> Vec<(StreamName, Arc<str>, Duration)> {
+        let mut found = Vec::new();
+        self.delayed.lock().retain(|name| {
+            let Some((cause, left)) = self.long_delay(name) else { return false };
+            found.push((name.clone(), cause, left));
+            true
+        });
+        found
+    }
+
+    fn long_delay(&self, name: &StreamName) -> Option<(Arc<str>, Duration)> {
+        let slot = self.slots.get(name)?;
+        slot.refusal(self.restart_timeout).filter(|why| *why == Unavailable::Restarting)?;
+        let crashes = slot.crashes.as_ref()?;
+        Some((crashes.last_cause.as_ref()?.to_string().into(), crashes.remaining_delay()))
     }
 
     /// Marks a stream as quarantined. Returns the number of quarantines in a row before this one.
-    pub(in crate::registry) fn quarantined(&self, key: &StreamKey, reason: &str) -> u32 {
+    /// A whole `period` without a quarantine ends a row.
+    pub(in crate::registry) fn quarantined(
+        &self,
+        key: &StreamKey,
+        reason: &str,
+        period: Duration,
+    ) -> u32 {
         let count = self.change(key, |slot| {
             slot.enter(SlotState::Quarantined(reason.into()));
-            let earlier = slot.crashes().quarantines;
-            slot.crashes().quarantines = earlier.saturating_add(1);
+            let crashes = slot.crashes();
+            let ended = crashes.quarantine_ended.take();
+            let has_recovered = ended.is_some_and(|ended| ended.elapsed() >= period);
+            let earlier = if has_recovered { 0 } else { crashes.quarantines };
+            crashes.quarantines = earlier.saturating_add(1);
+            crashes.release = None;
             earlier
         });
         count.unwrap_or(0)
     }
 
-    /// Records when a stream will be restarted after its quarantine.
-    pub(in crate::registry) fn release_at(&self, key: &StreamKey, time: Timestamp) {
-        self.change(key, |slot| slot.crashes().released_at = Some(time));
+    /// Records when a stream will be restarted after its quarantine. Returns a token that is
+    /// cancelled if the quarantine ends in another way.
+    pub(in crate::registry) fn release_at(
+        &self,
+        key: &StreamKey,
+        time: Timestamp,
+    ) -> Option<CancellationToken> {
+        self.change(key, |slot| slot.crashes().release.insert((time, Signal::default())).1.token())
     }
 
     /// The key of a suspended stream, and the error with which it refuses new data.

@@ -92,7 +92,7 @@ impl Slots {
     pub(crate) fn in_quarantine(&self) -> BTreeMap<StreamName, (Arc<str>, Option<Timestamp>)> {
         let reason = |slot: &Slot| match &slot.state {
             SlotState::Quarantined(reason) => {
-                Some((reason.clone(), slot.crashes.as_ref()?.released_at))
+                Some((reason.clone(), slot.crashes.as_ref()?.released_at()))
             }
             SlotState::Starting | SlotState::Running(_) | SlotState::Leaving => None,
         };
