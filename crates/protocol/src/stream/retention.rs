@@ -37,11 +37,12 @@ pub struct Retention {
 
 /// Number of marks per limit: the resolution at which a limit is enforced.
 const STEPS: u64 = 32;
-/// Maximum number of marks. Beyond it, every other mark is dropped.
+/// Maximum number of marks. Beyond it, up to every other mark is dropped.
 const MAX_MARKS: usize = 256;
-/// Maximum number of marks of a stream without a policy. They only serve reads from a time.
-const MAX_SPARE_MARKS: usize = 64;
-/// Minimum time between marks of a stream without a policy. Shorter-lived streams have none.
+/// Maximum number of marks of a stream without a policy. They only serve reads from a time. With
+/// two for each step of the stream's age, one of them can always be dropped.
+const MAX_SPARE_MARKS: usize = 2 * STEPS as usize;
+/// Minimum time between the marks that no limit needs. Shorter-lived streams have none.
 const SPARE_STEP: Duration = Duration::from_secs(60);
 
 impl Retention {
@@ -96,7 +97,7 @@ pub struct Mark {
     pub at: Timestamp,
 }
 
-/// The marks of a stream that has a policy.
+/// The marks of a stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Marks {
     /// Sorted by position; all are past the earliest position.
@@ -123,7 +124,7 @@ impl Marks {
         let far = |limit: Option<NonZeroU64>, distance: u64| {
             limit.is_some_and(|limit| distance >= (limit.get() / STEPS).max(1))
         };
-        let due = (policy.is_unlimited() && waited > self.spare_step(now))
+        let due = (waited > SPARE_STEP && waited > self.spare_step(now))
             || age.is_some_and(|step| waited > step)
             || far(policy.max_bytes, tail.position - last.position)
             || far(policy.max_messages, tail.messages - last.messages);
@@ -134,15 +135,31 @@ impl Marks {
         self.since = now;
         let most = if policy.is_unlimited() { MAX_SPARE_MARKS } else { MAX_MARKS };
         if self.marks.len() > most {
-            let mut nth = 0;
-            self.marks.retain(|_| {
-                nth += 1;
-                nth % 2 == 1
-            });
+            self.thin(SPARE_STEP.max(now.since(earliest.at) / STEPS as u32));
         }
     }
 
-    /// Time between the marks of a stream without a policy. It grows with the age of the stream.
+    /// Drops every other mark, except where its neighbours are more than `step` apart. Reads from
+    /// a time then start at most that much too early.
+    fn thin(&mut self, step: Duration) {
+        let mut kept: Vec<Mark> = self.marks.first().copied().into_iter().collect();
+        let mut has_dropped = false;
+        for (index, mark) in self.marks.iter().enumerate().skip(1) {
+            let previous = self.marks[index - 1];
+            let is_close = |next: &Mark| next.at.since(previous.at) <= step;
+            has_dropped = !has_dropped && self.marks.get(index + 1).is_some_and(is_close);
+            if !has_dropped {
+                kept.push(*mark);
+            }
+        }
+        // Only a clock that has jumped back and forth can keep all marks far apart.
+        if kept.len() == self.marks.len() {
+            kept.remove(1);
+        }
+        self.marks = kept;
+    }
+
+    /// Time between the marks that serve reads from a time. It grows with the age of the stream.
     fn spare_step(&self, now: Timestamp) -> Duration {
         let age = self.marks.first().map_or(Duration::ZERO, |first| now.since(first.at));
         SPARE_STEP.max(age / STEPS as u32)
@@ -229,8 +246,8 @@ impl StreamState {
     }
 
     /// Position from which a read returns all messages appended at `time` or later. All messages
-    /// before it are older. Some after it may be older too: by about a thirtieth of the stream's
-    /// age, and at least a minute.
+    /// before it are older. Some after it may be older too: by at most a minute or a thirtieth of
+    /// the stream's age, whichever is greater.
     pub fn position_at(&self, time: Timestamp) -> u64 {
         let marks = self.marks.marks.iter().copied().chain([self.tail_mark()]);
         marks.take_while(|mark| mark.at < time).last().map_or(self.earliest, |mark| mark.position)

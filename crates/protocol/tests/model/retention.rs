@@ -153,6 +153,38 @@ fn a_time_is_found_a_little_before() {
     }
 }
 
+/// Checks the documented bound at changing write rates, while no limit drops anything.
+#[test]
+fn a_time_is_found_as_exactly_under_any_policy() {
+    const MINUTE: i64 = 60_000;
+    const DAY: i64 = 24 * 60 * MINUTE;
+    let century = Retention::max_age(std::time::Duration::MAX);
+    let sizes = [1, 320, 1 << 40].map(Retention::max_bytes);
+    let others = [Retention::default(), century, Retention::max_messages(1_000_000)];
+    for policy in sizes.into_iter().chain(others) {
+        for pauses in [[1_000; 3], [MINUTE + 1; 3], [DAY; 3], [DAY, 1, MINUTE], [1, MINUTE, DAY]] {
+            let mut state = stream(policy);
+            let mut times = Vec::new();
+            let mut now = 0;
+            for n in 0..1_500 {
+                now += pauses[n / 100 % 3];
+                append(&mut state, batch("x"), at(now));
+                times.push(now);
+                assert!(state.marks.marks.len() <= if policy.is_unlimited() { 64 } else { 256 });
+                if n % 97 > 0 {
+                    continue;
+                }
+                for (number, time) in times.iter().enumerate().step_by(7) {
+                    let found = state.position_at(at(*time)) as usize;
+                    let early = time - times[found];
+                    let is_exact = found <= number && early <= MINUTE.max(now / 30);
+                    assert!(is_exact, "{policy:?}, {pauses:?}: {found} for {number} of {n}");
+                }
+            }
+        }
+    }
+}
+
 #[test]
 fn a_fork_keeps_what_it_may_still_read() {
     let mut source = stream(policy(0, 1, 0));

@@ -11,6 +11,7 @@ mod page_request;
 pub(super) mod projection;
 pub(super) mod raw_reader;
 pub(super) mod retries;
+mod trimmed;
 pub(super) mod values;
 
 use std::sync::Arc;
@@ -18,7 +19,6 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use streamkeeper_protocol::stream::Trimmed;
 use streamkeeper_protocol::{ReadFrom, StreamName};
-use streamkeeper_storage::StorageError;
 
 use self::page_request::PageRequest;
 use super::Streamkeeper;
@@ -275,11 +275,10 @@ impl Streamkeeper {
         max_bytes: u64,
     ) -> Result<Page, ReadError> {
         let start = live.start(from)?;
-        let chunks = match read_cached(live, start, max_bytes) {
-            Some(chunks) => chunks,
-            None => self.read_storage(live, from, start, max_bytes).await?,
-        };
-        Ok(page_of(live, start, chunks))
+        match read_cached(live, start, max_bytes) {
+            Some(chunks) => Ok(page_of(live, start, chunks)),
+            None => self.read_storage(live, from, start, max_bytes).await,
+        }
     }
 
     /// Reads from storage. Retention or a trim may have dropped data that the view still includes.
@@ -291,7 +290,7 @@ impl Streamkeeper {
         from: ReadFrom,
         start: u64,
         max_bytes: u64,
-    ) -> BoxFuture<'a, Result<Vec<Arc<SharedChunk>>, ReadError>> {
+    ) -> BoxFuture<'a, Result<Page, ReadError>> {
         Box::pin(async move {
             // The newest messages are slow to read from a journal, so the cache provides them.
             let cached = (live.tail - start <= max_bytes).then(|| live.recent.read_all(live.tail));
@@ -299,6 +298,10 @@ impl Streamkeeper {
             let (until, cached) = cached.unwrap_or((live.tail, Vec::new()));
             let storage = &*self.system.runtime.storage;
             let stored = read_through(storage, live, start..until, max_bytes).await?;
+            let begins = stored.first().is_some_and(|first| first.position <= start);
+            if !begins && let Some(newer) = self.view_without(live, start).await? {
+                return self.page(&newer, from, max_bytes).await;
+            }
             let mut chunks: Vec<_> = stored.into_iter().map(SharedChunk::new).collect();
             // The page begins before `start` if that is inside a message.
             if chunks.first().zip(chunks.last()).is_none_or(|(first, last)| {
@@ -307,26 +310,11 @@ impl Streamkeeper {
                 chunks.extend(cached);
             }
             let first = chunks.first().map(|shared| shared.chunk.position);
-            let begins = first.is_some_and(|first| first <= start);
-            if !begins && self.is_lost(live, start).await {
-                return Err(StorageError::Corrupt(format!("no data at position {start}")).into());
-            }
             match first {
-                Some(_) if begins || from == ReadFrom::Start => Ok(chunks),
+                Some(_) if begins || from == ReadFrom::Start => Ok(page_of(live, start, chunks)),
                 _ => Err(Trimmed { earliest: live.offset(first.unwrap_or(live.tail)) }.into()),
             }
         })
-    }
-
-    /// Whether the stream should have a message that storage did not return: nothing has dropped
-    /// it. `false` if this is unknown.
-    async fn is_lost(&self, live: &Live, position: u64) -> bool {
-        let storage = &self.system.runtime.storage;
-        let Some(name) = storage.name_of(live.id).filter(|_| live.lineage.is_none()) else {
-            return false;
-        };
-        let state = storage.load_without_producers(&name).await.ok().flatten();
-        state.is_some_and(|state| state.id == live.id && state.earliest <= position)
     }
 }
 

@@ -27,7 +27,9 @@ pub(crate) async fn read_through(
         let range = Range { name: None, id, from: at, until, max_bytes: remaining };
         for chunk in storage.read(range).await? {
             // Only the first message of a page may be larger than the page.
-            if !page.is_empty() && chunk.batch.size() > remaining {
+            let is_too_large = chunk.batch.size() > remaining;
+            // A trim of a fork leaves a gap after the messages that its source still has.
+            if !page.is_empty() && (is_too_large || chunk.position > at) {
                 return Ok(page);
             }
             remaining = remaining.saturating_sub(chunk.batch.size());

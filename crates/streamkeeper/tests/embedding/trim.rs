@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use streamkeeper::{CreateRequest, Offset, ReadError, ReadFrom, Timestamp};
+use streamkeeper::{CreateRequest, Offset, ReadError, ReadFrom, SystemConfig, Timestamp};
 use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
@@ -87,4 +87,57 @@ async fn a_trim_counts_inherited_messages() {
         let trimmed = keeper.trim("fork", ReadFrom::Last(kept)).await.unwrap();
         assert_eq!((trimmed.messages, trimmed.bytes), (messages, 2 * messages), "{kept} are kept");
     }
+}
+
+/// The storage has applied a trim, and the actor has not run since.
+#[tokio::test(start_paused = true)]
+async fn a_trim_that_the_storage_has_applied_is_visible_to_all_or_none() {
+    for is_second_trim in [false, true] {
+        for (cached, before) in [(0, 3), (1 << 20, 3), (1 << 20, 6), (0, 7)] {
+            let storage = Scripted::new();
+            let s = name("s");
+            let first = keeper(&storage).await;
+            first.create(&s, stream().body("0")).await.unwrap();
+            first.shutdown(Duration::from_secs(1)).await;
+            // Only the later messages are in the cache.
+            let config = SystemConfig::default().recent_bytes_per_stream(cached);
+            let keeper = keeper_with(&storage, &TestClock::at(0), config).await;
+            append_all(&keeper, &s, (1..7).map(|n| n.to_string())).await;
+            storage.script(when("s", "truncate", Fault::Hold));
+            let from = ReadFrom::At(Offset::new(before));
+            let trimmer = keeper.clone();
+            let trim = spawn(async move { trimmer.trim("s", from).await });
+            storage.until_held(&s, 1).await;
+            storage.complete(&s);
+
+            let beginning = if is_second_trim {
+                keeper.trim(&s, from).await.unwrap().earliest_offset
+            } else {
+                keeper.read(&s, ReadFrom::Start, ALL).await.unwrap().start
+            };
+            assert_eq!(beginning.position(), before, "{is_second_trim}, {cached}");
+            assert_eq!(keeper.metadata(&s).await.unwrap().earliest_offset, beginning);
+            trim.await.unwrap().unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_of_a_fork_that_a_trim_overtakes_has_no_gap() {
+    let storage = Scripted::new();
+    let config = SystemConfig::default().recent_bytes_per_stream(0);
+    let keeper = keeper_with(&storage, &TestClock::at(0), config).await;
+    let fork = name("fork");
+    keeper.create("s", stream().body("0")).await.unwrap();
+    keeper.create(&fork, fork_of(&name("s"))).await.unwrap();
+    append_all(&keeper, &fork, (1..5).map(|n| n.to_string())).await;
+    storage.script(when("fork", "truncate", Fault::Hold));
+    let trimmer = keeper.clone();
+    let trim = spawn(async move { trimmer.trim("fork", ReadFrom::Last(1)).await });
+    storage.until_held(&fork, 1).await;
+    storage.complete(&fork);
+    let page = keeper.read(&fork, ReadFrom::Start, ALL).await.unwrap();
+    let positions = page.start.position()..page.next_offset.position();
+    assert_eq!(texts(&page), positions.map(|n| n.to_string()).collect::<Vec<_>>());
+    trim.await.unwrap().unwrap();
 }

@@ -81,11 +81,16 @@ impl Streamkeeper {
         let name = &name.into_stream_name()?;
         let (_, live) = self.find_live(name).await?;
         let dropped = match self.first_to_keep(name, from.into(), &live).await {
-            Ok((position, messages)) => self.drop_before(name, live, position, messages).await?,
+            Ok((position, messages)) => self.drop_before(name, &live, position, messages).await?,
             // They were deleted earlier.
             Err(ReadError::Trimmed(_)) => None,
             Err(error) => return Err(error),
         };
+        if dropped.is_none() {
+            // Another trim may have dropped them, and readers must not find them after this answer.
+            let earliest = self.state_of(name, &live).await?.earliest;
+            self.view_after_trim(name, &live, earliest).await?;
+        }
         let (messages, bytes) = dropped.map_or((0, 0), |dropped| (dropped.messages, dropped.bytes));
         let Metadata { earliest_offset, next_offset, .. } = self.metadata(name).await?;
         Ok(TrimReport { messages, bytes, earliest_offset, next_offset })
@@ -118,10 +123,11 @@ impl Streamkeeper {
     async fn drop_before(
         &self,
         name: &StreamName,
-        mut live: Live,
+        live: &Live,
         position: u64,
         messages: u64,
     ) -> Result<Option<Dropped>, ReadError> {
+        let mut live = live.clone();
         loop {
             let plan = self.state_of(name, &live).await?.plan_trim(position, messages);
             let Some(plan) = plan else { return Ok(None) };

@@ -17,7 +17,7 @@ impl Streamkeeper {
     /// | stream | group |
     /// |---|---|
     /// | without retention | a minute; after a trim, about a thirtieth of its age if that is more |
-    /// | with retention | a 32nd of the limit that is reached first |
+    /// | with retention | the same, or a 32nd of the limit that is reached first if that is less |
     ///
     /// It is exact while the stream has one group and has dropped nothing. A fork asks the source
     /// that has the message. If that is on another node or has dropped the message, the result may
