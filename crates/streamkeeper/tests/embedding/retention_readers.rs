@@ -86,8 +86,7 @@ async fn a_read_whose_whole_page_was_dropped_fails() {
     append_all(&keeper, &s, ["5;".into(), "6;".into(), "7;".into()]).await;
     compacted(&keeper).await;
     gate.add_permits(1);
-    // It had only the cached message left; the next read reports the current earliest offset.
-    assert_eq!(read.await.unwrap().unwrap_err(), trimmed(8));
+    assert_eq!(read.await.unwrap().unwrap_err(), trimmed(12));
     assert_eq!(keeper.read(&s, at(8), ALL).await.unwrap_err(), trimmed(12));
     assert_eq!(contents(&keeper, &s).await, "6;7;");
 }

@@ -125,7 +125,7 @@ impl Site {
         match how {
             Use::Read => drop(self.keeper.read("s", ReadFrom::Start, ALL).await),
             Use::Append => drop(self.keeper.append("s", message("x")).await),
-            Use::UntypedAppend => drop(self.keeper.append("s", AppendRequest::bytes("x")).await),
+            Use::UntypedAppend => drop(self.keeper.append("s", AppendRequest::messages("x")).await),
         }
     }
 
