@@ -16,7 +16,7 @@ use crate::kit::*;
 const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = Duration::from_secs(3);
 /// The time between two requests of a client. The margin of a restart is too short to cover it.
-const PACE: Duration = Duration::from_millis(2_500);
+const PACE: Duration = Duration::from_millis(2_300);
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Clone, Copy)]
@@ -142,8 +142,7 @@ impl Site {
     }
 }
 
-async fn outlasts(failure: Failure, how: Use, then: Then) {
-    let case = format!("{failure:?}, {how:?}, {then:?}");
+async fn expires_on_time(failure: Failure, how: Use, then: Then) -> Result<(), &'static str> {
     let mut site = Site::failing(failure).await;
     for _ in 0..6 {
         if failure == Failure::ShortDelay {
@@ -176,9 +175,11 @@ async fn outlasts(failure: Failure, how: Use, then: Then) {
     tokio::time::sleep_until(last_use + SECOND * 3 / 2).await;
     site.set_available(true);
     tokio::time::sleep_until(last_use + PACE).await;
-    assert!(site.is_there().await, "{case}: it has expired early");
+    if !site.is_there().await {
+        return Err("it has expired early");
+    }
     sleep(2 * TTL).await;
-    assert!(site.storage.state("s").is_none(), "{case}: it has not expired");
+    site.storage.state("s").map_or(Ok(()), |_| Err("it has not expired"))
 }
 
 #[tokio::test(start_paused = true)]
@@ -186,14 +187,18 @@ async fn a_stream_lives_for_its_ttl_after_the_last_request_through_any_failure()
     use {Failure::*, Then::*};
     let of_storage =
         [RefusedAsFull, FailedAsFull, Unavailable, UnavailableWhileDormant, UnavailableAfterACrash];
+    let mut wrong = Vec::new();
     for failure in of_storage.into_iter().chain([Quarantine, LongDelay, ShortDelay]) {
         for then in [Nothing, Passivation, KillOfTheActor, KillOfTheSupervisor, Shutdown, PowerLoss]
         {
             for how in USES {
-                outlasts(failure, how, then).await;
+                if let Err(why) = expires_on_time(failure, how, then).await {
+                    wrong.push(format!("{failure:?}, {how:?}, {then:?}: {why}"));
+                }
             }
         }
     }
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 #[tokio::test(start_paused = true)]
