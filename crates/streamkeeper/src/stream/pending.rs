@@ -52,8 +52,6 @@ impl PendingState {
             let published = published.filter(|incarnation| incarnation.id == state.id);
             published.unwrap_or_else(|| new_incarnation(state, environment))
         });
-        // The stored state lacks the uses that only memory knows.
-        self.apply_reads();
     }
 
     pub(super) fn get(&self) -> Option<&StreamState> {

@@ -135,6 +135,8 @@ impl StreamActor {
             let published = self.readers.view().live().map(|live| live.incarnation.clone());
             self.pending.replace(state, published, &self.environment);
         }
+        // The stored state lacks the uses that only memory knows.
+        self.pending.apply_reads();
         self.notify_retention();
         // The timer may have fired while the state was loaded.
         self.expire()
