@@ -119,7 +119,8 @@ impl Streamkeeper {
 
     /// Returns the streams that refuse appends although they are not in quarantine, sorted by name.
     /// Their restart is further away than
-    /// [`restart_patience`](crate::SystemConfig::restart_patience). Cheap enough for a health check.
+    /// [`restart_patience`](crate::SystemConfig::restart_patience). The call is cheap enough for a
+    /// health check.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
