@@ -7,3 +7,4 @@ mod browser;
 mod deploy;
 mod docs;
 mod proxies;
+mod restarts;

@@ -80,6 +80,8 @@ pub use request_context::{RequestContext, RequestId};
 #[doc(hidden)]
 pub use service::{BatchRouter, EntryResults, StreamEntries};
 pub use service::{Located, ResponseFuture, StreamService, not_found};
+#[doc(hidden)]
+pub use serving::SHUTDOWN_GRACE;
 pub use serving::serve_until;
 #[doc(hidden)]
 pub use streamkeeper_scheduling::OthersFirst;

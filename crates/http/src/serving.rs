@@ -1,18 +1,39 @@
 //! Serves an axum application with streams, and ends in time.
 
+mod listener;
+mod traffic;
+
+use std::convert::Infallible;
+use std::future::ready;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+use axum::middleware::from_fn_with_state;
+use axum::serve::IncomingStream;
+use axum::{Extension, Router};
 use futures::FutureExt;
 use streamkeeper::Streamkeeper;
 use tokio::net::TcpListener;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{sleep, timeout};
+use tower::{Layer, service_fn};
+
+use self::listener::StoppableListener;
+use self::traffic::Traffic;
+
+/// Time for which a shutdown keeps idle connections open, because a request may be on its way.
+pub const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 /// Serves an application like `axum::serve`, until `stop` completes.
 ///
 /// It then refuses new connections, [ends the live reads](Streamkeeper::end_live_reads) of
 /// `keeper`, and waits for the open requests. It returns after `deadline` at the latest, also if a
 /// client does not read its response. Such a connection remains open until the runtime ends.
+///
+/// If the application was used in the last 500 ms, idle connections remain open for another 500 ms,
+/// or half of `deadline` if that is shorter. A request that was on its way is therefore answered,
+/// with `Connection: close`. All connections have `TCP_NODELAY`.
 ///
 /// The streams continue to run: [shut them down](Streamkeeper::shutdown) afterwards.
 ///
@@ -45,14 +66,35 @@ pub async fn serve_until(
     stop: impl Future,
     deadline: Duration,
 ) -> io::Result<()> {
-    let (begin_shutdown, shutdown_begun) = tokio::sync::oneshot::channel::<()>();
-    let serving = axum::serve(listener, app).with_graceful_shutdown(shutdown_begun.map(drop));
+    let traffic = Arc::new(Traffic::default());
+    let app = app.layer(from_fn_with_state(traffic.clone(), traffic::track));
+    // Each open connection holds a receiver.
+    let connections = watch::Sender::new(());
+    let new_service = service_fn({
+        let connections = connections.clone();
+        move |_: IncomingStream<'_, StoppableListener>| {
+            let connection = Extension(Arc::new(connections.subscribe()));
+            ready(Ok::<_, Infallible>(connection.layer(app.clone())))
+        }
+    });
+    let (stop_accepting, accepting_stopped) = oneshot::channel();
+    let listener = StoppableListener::new(listener, accepting_stopped);
+    let (close_idle, idle_closed) = oneshot::channel::<()>();
+    let serving = axum::serve(listener, new_service).with_graceful_shutdown(idle_closed.map(drop));
     let stopping = async {
         drop(stop.await);
+        let grace = SHUTDOWN_GRACE.min(deadline / 2);
+        let expired = sleep(deadline);
+        let is_in_use = traffic.was_used_within(grace);
+        traffic.begin_drain();
+        let _ = stop_accepting.send(());
         // axum waits for all responses, and live reads would last for up to a minute.
         keeper.end_live_reads();
-        let _ = begin_shutdown.send(());
-        tokio::time::sleep(deadline).await;
+        if is_in_use {
+            let _ = timeout(grace, connections.closed()).await;
+        }
+        let _ = close_idle.send(());
+        expired.await;
         tracing::warn!(?deadline, "some responses were not complete at the shutdown deadline");
     };
     tokio::select! {

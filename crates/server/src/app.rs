@@ -17,7 +17,9 @@ use tower::{Service, ServiceExt};
 
 use self::request_body::RequestBody;
 use crate::cluster::ClusterNode;
+use crate::connection::Reconnect;
 use crate::memory::MemoryGuard;
+use crate::telemetry::health::Readiness;
 
 /// The service of every listener. With a single type, hyper is compiled only once.
 #[derive(Clone)]
@@ -32,6 +34,7 @@ struct Shared {
     node: Option<Arc<dyn ClusterNode>>,
     /// All other routes.
     routes: Router,
+    readiness: Arc<Readiness>,
 }
 
 /// The streams below one path.
@@ -56,13 +59,14 @@ impl App {
         base_paths: Vec<BasePath>,
         node: Option<Arc<dyn ClusterNode>>,
         routes: Router,
+        readiness: Arc<Readiness>,
     ) -> Self {
-        Self { shared: Arc::new(Shared { base_paths, node, routes }) }
+        Self { shared: Arc::new(Shared { base_paths, node, routes, readiness }) }
     }
 
     /// Creates the service of a listener without streams.
     pub(crate) fn without_streams(routes: Router) -> Self {
-        Self::new(Vec::new(), None, routes)
+        Self::new(Vec::new(), None, routes, Arc::default())
     }
 }
 
@@ -98,7 +102,29 @@ impl Service<Request<Incoming>> for App {
     }
 
     fn call(&mut self, request: Request<Incoming>) -> Self::Future {
-        let Shared { base_paths, node, routes } = &*self.shared;
+        if !self.shared.must_reconnect(&request) {
+            return self.shared.dispatch(request);
+        }
+        let answer = self.shared.dispatch(request);
+        let answer = async move {
+            let Ok(mut response) = answer.await;
+            response.extensions_mut().insert(Reconnect);
+            response
+        };
+        answer.boxed().into()
+    }
+}
+
+impl Shared {
+    /// Whether the sender should open a new connection, which a load balancer can send to another
+    /// server. Other nodes need this one until it has handed its shards over.
+    fn must_reconnect(&self, request: &Request<Incoming>) -> bool {
+        self.readiness.is_draining()
+            && !self.node.as_ref().is_some_and(|node| node.is_from_node(request.headers()))
+    }
+
+    fn dispatch(&self, request: Request<Incoming>) -> ResponseFuture {
+        let Shared { base_paths, node, routes, .. } = self;
         let request = RequestBody::wrap(request);
         let path = request.uri().path();
         if let Some(node) = node.as_ref().filter(|node| node.is_internal(path, request.headers())) {

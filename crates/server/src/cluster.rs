@@ -101,6 +101,9 @@ pub(crate) trait ClusterNode: Send + Sync {
     /// Whether another node sent the request, for this node itself.
     fn is_internal(&self, path: &str, headers: &HeaderMap) -> bool;
 
+    /// Whether a request claims to come from another node. The claim is not verified.
+    fn is_from_node(&self, headers: &HeaderMap) -> bool;
+
     /// Answers an internal request.
     fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response>;
 

@@ -136,7 +136,7 @@ impl Server {
                 routes: ClientRoutes::new(config, http, gatekeeper, &health.backend),
                 listeners: ClientListeners::new(config, sockets, tls, limits, traffic),
                 background: Background::new(config, shared_keys),
-                shutdown: Shutdown::new(&config.operation),
+                shutdown: Shutdown::new(config),
                 health,
                 addresses,
             };
@@ -201,7 +201,8 @@ impl Server {
 
     /// Serves until `stop` resolves, then shuts down within `--shutdown-timeout`: `/readyz` is 503
     /// for `--drain-delay`, no connection is accepted any more, live reads end, requests are
-    /// finished, streams are stopped. The data directory is free when it returns.
+    /// finished, idle connections are closed after `--shutdown-grace`, streams are stopped. The
+    /// data directory is free when it returns.
     ///
     /// # Errors
     ///

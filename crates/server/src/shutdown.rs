@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout_at};
 
 use crate::backend::Backend;
-use crate::config::OperationConfig;
+use crate::config::ServerConfig;
 use crate::connection::Connections;
 use crate::error::RunError;
 use crate::telemetry::health::Health;
@@ -67,19 +67,27 @@ impl Signals {
 pub(crate) struct Shutdown {
     /// Time between the stop signal and the first stage.
     drain_delay: Duration,
+    /// Time for which idle connections remain open.
+    pub(crate) grace: Duration,
     /// Time limit for all stages together.
     timeout: Duration,
 }
 
 impl Shutdown {
-    pub(crate) fn new(config: &OperationConfig) -> Self {
-        Self { drain_delay: config.drain_delay, timeout: config.shutdown_timeout }
+    pub(crate) fn new(config: &ServerConfig) -> Self {
+        let timeout = config.operation.shutdown_timeout;
+        Self {
+            drain_delay: config.operation.drain_delay,
+            // Connections have half of the timeout, and their last requests need time, too.
+            grace: config.routes.shutdown_grace.min(timeout / 4),
+            timeout,
+        }
     }
 
     /// Sends clients to other servers: `/readyz` answers 503, and a node hands its shards over.
-    /// Requests are still served.
+    /// Requests are still served, and their responses ask clients to connect again.
     pub(crate) async fn drain(self, health: &Health) {
-        let Self { drain_delay, timeout } = self;
+        let Self { drain_delay, timeout, .. } = self;
         health.readiness.begin_drain();
         if !drain_delay.is_zero() {
             tracing::info!(delay = ?drain_delay, "draining: /readyz is 503 now");
@@ -97,14 +105,14 @@ impl Shutdown {
         connections: Connections,
         health: &Health,
     ) -> Result<(), RunError> {
-        let Self { timeout, .. } = self;
+        let Self { grace, timeout, .. } = self;
         let Backend { keeper, storage, node, archive } = &health.backend;
         tracing::info!(?timeout, "shutting down");
         let deadline = Instant::now() + timeout;
         health.readiness.begin_shutdown();
         keeper.end_live_reads();
         // Connections get half of the time, so that streams can always drain.
-        let cut = connections.shutdown(deadline - timeout / 2).await;
+        let cut = connections.shutdown_with_grace(grace, deadline - timeout / 2).await;
         if cut > 0 {
             tracing::warn!(connections = cut, "closed connections that did not finish in time");
         }

@@ -19,6 +19,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks whether a terminated server has exited.
 const EXIT_POLL: Duration = Duration::from_millis(20);
 
+/// The variable of `--shutdown-grace`, which is zero in tests. Remove it from a command to test the
+/// default.
+pub const GRACE_VARIABLE: &str = "STREAMKEEPER_SHUTDOWN_GRACE";
+
 /// Number of output lines kept for failure messages.
 const LOG_LINES: usize = 200;
 
@@ -65,6 +69,10 @@ impl Server {
 
     fn run(command: &mut Command, log_file: Option<PathBuf>) -> io::Result<Self> {
         rig::raise_open_files();
+        // Otherwise each test that stops a server before its clients would wait for 500 ms.
+        if command.get_envs().all(|(name, _)| name != GRACE_VARIABLE) {
+            command.env(GRACE_VARIABLE, "0s");
+        }
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

@@ -23,7 +23,8 @@ async function startProcess(host, port, flags) {
   )
   const address = `${host.includes(":") ? `[${host}]` : host}:${port}`
   const child = spawn(binaryPath(), ["--listen", address, ...flags], {
-    env,
+    // A test does not wait for its idle connections.
+    env: { ...env, STREAMKEEPER_SHUTDOWN_GRACE: "0s" },
     stdio: ["ignore", "pipe", "pipe"],
   })
   guard(child)

@@ -4,6 +4,7 @@ mod command_line;
 mod metrics;
 mod operation;
 mod request_ids;
+mod restart;
 mod shutdown;
 mod systemd;
 mod tracing;

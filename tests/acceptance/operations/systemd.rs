@@ -5,7 +5,8 @@ use std::os::fd::OwnedFd;
 use std::process::Stdio;
 use std::time::Duration;
 
-use streamkeeper_testkit::{Connection, Request, Server, binary, within};
+use streamkeeper_testkit::{Connection, Request, Server, binary, rig, within};
+use tokio::io::AsyncReadExt;
 use tokio::net::UnixDatagram;
 use tokio::process::Command;
 use tokio::task::spawn_blocking;
@@ -46,6 +47,35 @@ fn the_shipped_unit_fits_the_shipped_configuration() {
         values("ProcSubset").is_empty(),
         "/proc contains the memory and the time since the start"
     );
+}
+
+/// An upgrade replaces both units. It must neither move an installation that uses the socket unit,
+/// nor start that unit for one that has its own `listen`.
+#[test]
+fn the_shipped_units_keep_the_address_of_an_installation() {
+    assert!(include_str!("../../../deploy/streamkeeper.socket").contains("\nListenStream=4437\n"));
+    let service = include_str!("../../../deploy/streamkeeper.service");
+    assert!(!service.contains("streamkeeper.socket"));
+}
+
+#[tokio::test]
+async fn a_socket_with_another_address_than_listen_is_reported() {
+    for is_same in [true, false] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let listen = if is_same { format!("127.0.0.1:{port}") } else { format!(":{port}") };
+        let line = "exec 3<&0 0</dev/null; LISTEN_FDS=1 LISTEN_PID=$$ exec \"$@\"";
+        let mut command = Command::new("bash");
+        command.args(["-c", line, "bash"]).arg(binary::path().unwrap());
+        command.args(["--listen", &listen, "--storage", "memory"]).kill_on_drop(true);
+        command.stdin(OwnedFd::from(listener)).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut server = command.spawn().unwrap();
+        within("the start", server.stdout.as_mut().unwrap().read_u8()).await.unwrap();
+        rig::signal(server.id().unwrap(), rig::Signal::TERM).unwrap();
+        let log = within("the end", server.wait_with_output()).await.unwrap().stderr;
+        let log = String::from_utf8(log).unwrap();
+        assert_eq!(log.contains("has another address"), !is_same, "{log}");
+    }
 }
 
 #[tokio::test]

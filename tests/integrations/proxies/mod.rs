@@ -1,4 +1,4 @@
 //! The server behind real proxies.
 
 mod nginx;
-mod shipped;
+pub(crate) mod shipped;

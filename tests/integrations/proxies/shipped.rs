@@ -27,20 +27,25 @@ fn changed(file: &str, changes: &[(&str, &str)]) -> String {
     })
 }
 
+/// Starts nginx with the shipped file, in front of a server.
+pub(crate) async fn nginx_before(server: SocketAddr) -> Proxy {
+    let address = rig::address();
+    let changes = [
+        (SERVER, &*server.to_string()),
+        ("443 ssl http2", &address.to_string()),
+        ("ssl_certificate", "# ssl_certificate"),
+    ];
+    let file = changed(include_str!("../../../deploy/nginx.conf"), &changes);
+    Proxy::nginx(&file, address).await
+}
+
 #[tokio::test]
 async fn nginx() {
     if !rig::require(Tool::Program("nginx")) {
         return;
     }
     let server = Shared::with(LONG_TIMEOUTS);
-    let address = rig::address();
-    let changes = [
-        (SERVER, &*server.address().to_string()),
-        ("443 ssl http2", &address.to_string()),
-        ("ssl_certificate", "# ssl_certificate"),
-    ];
-    let file = changed(include_str!("../../../deploy/nginx.conf"), &changes);
-    let proxy = Proxy::nginx(&file, address).await;
+    let proxy = nginx_before(server.address()).await;
     everything_passes(proxy.address).await;
     a_refusal_arrives_before_the_end_of_the_body(proxy.address).await;
 }

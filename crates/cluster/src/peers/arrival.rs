@@ -11,7 +11,7 @@ use ring::digest::{SHA256, digest};
 use ring::hmac;
 
 /// Header of a forwarded request with its [`Arrival`] and signature.
-const RELAYED: HeaderName = HeaderName::from_static("streamkeeper-relayed");
+pub(crate) const RELAYED: HeaderName = HeaderName::from_static("streamkeeper-relayed");
 
 /// The path of a request to this node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

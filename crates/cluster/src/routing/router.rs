@@ -10,6 +10,7 @@ use streamkeeper_http::StreamService;
 
 use crate::Cluster;
 use crate::membership::state::Location;
+use crate::peers::arrival::RELAYED;
 use crate::peers::arrival::is_digest_of;
 use crate::peers::wire::{Envelope, MAX_BYTES, PATH, SIGNATURE, ask_again};
 
@@ -44,6 +45,12 @@ impl Cluster {
     /// path.
     pub fn is_asked(&self, path: &str, headers: &HeaderMap) -> bool {
         path == PATH && self.digest(headers).is_some()
+    }
+
+    /// Whether a request claims to come from another node. The claim is not verified.
+    #[doc(hidden)]
+    pub fn is_from_node(&self, headers: &HeaderMap) -> bool {
+        headers.contains_key(RELAYED)
     }
 
     fn digest(&self, headers: &HeaderMap) -> Option<Vec<u8>> {

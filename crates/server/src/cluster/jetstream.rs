@@ -254,6 +254,10 @@ impl ClusterNode for Node {
         self.cluster.is_asked(path, headers)
     }
 
+    fn is_from_node(&self, headers: &HeaderMap) -> bool {
+        self.cluster.is_from_node(headers)
+    }
+
     fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response> {
         Box::pin(async move { self.cluster.answer(request).await })
     }

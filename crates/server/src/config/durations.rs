@@ -26,6 +26,7 @@ impl ServerConfig {
             &mut self.reads.long_poll_timeout,
             &mut self.reads.sse_lifetime,
             &mut self.reads.sse_keep_alive,
+            &mut self.routes.shutdown_grace,
             &mut self.webhooks.webhook_key_lifetime,
         ] {
             *duration = LONGEST.min(*duration);

@@ -33,6 +33,19 @@ enum Host {
 pub struct InvalidListenAddress;
 
 impl ListenAddress {
+    /// Whether binding this address could give a socket with the address `bound`. A host name is
+    /// not resolved, and matches each address of a single interface.
+    pub(crate) fn matches(&self, bound: SocketAddr) -> bool {
+        let is_every = bound.ip().is_unspecified();
+        let has_host = match &self.host {
+            Host::Every => is_every,
+            Host::Address(address) if address.is_unspecified() => is_every,
+            Host::Address(address) => *address == bound.ip(),
+            Host::Name(_) => !is_every,
+        };
+        has_host && [0, bound.port()].contains(&self.port)
+    }
+
     /// The addresses to bind. Of several that are alternatives the first that works is enough.
     pub(crate) async fn resolve(&self) -> io::Result<Resolved> {
         let port = self.port;

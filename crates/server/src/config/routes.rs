@@ -1,5 +1,7 @@
 //! The URL paths of the server, and the streams below them that belong to each user.
 
+use std::time::Duration;
+
 use clap::Args;
 use streamkeeper_auth::AccessGrant;
 
@@ -25,6 +27,17 @@ pub struct RouteConfig {
         value_parser = value::base_path
     )]
     pub base_path: Vec<String>,
+
+    /// Time for which a shutdown keeps idle connections open, because a request may be on its way.
+    /// A server that had no request for this long stops at once
+    // Not in `OperationConfig`, because programs that write all its fields must still compile.
+    #[arg(
+        long,
+        default_value = "500ms",
+        value_name = "TIME",
+        value_parser = value::duration(Duration::ZERO)
+    )]
+    pub shutdown_grace: Duration,
 
     /// Do not serve `POST __ds/batch`. Needed if a proxy protects streams by their paths
     #[arg(long, value_parser = clap::builder::BoolishValueParser::new())]

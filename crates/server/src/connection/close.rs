@@ -41,7 +41,7 @@ pub(super) async fn close(mut socket: WatchedSocket, activity: &Activity) {
     poll_fn(|context| match activity.ordered(context.waker()) {
         // A shutdown does not wait for idle clients.
         Order::Finish if !is_live => Poll::Ready(()),
-        Order::None | Order::Finish => closing.as_mut().poll(context),
+        Order::None | Order::Drain | Order::Finish => closing.as_mut().poll(context),
         Order::Cut => Poll::Ready(()),
     })
     .await;

@@ -63,11 +63,17 @@ impl ProxyHeaders {
     /// Returns the next connection whose header has arrived. Waits forever if none is expected.
     /// Cancel safe.
     pub(super) async fn next(&mut self) -> (TcpStream, IpAddr) {
+        match self.remaining().await {
+            Some(greeted) => greeted,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Like [`next`](Self::next), but returns `None` if no connection waits. Cancel safe.
+    pub(super) async fn remaining(&mut self) -> Option<(TcpStream, IpAddr)> {
         loop {
-            match self.waiting.join_next().await {
-                Some(Ok(Some(greeted))) => return greeted,
-                Some(_) => {}
-                None => std::future::pending().await,
+            if let Ok(Some(greeted)) = self.waiting.join_next().await? {
+                return Some(greeted);
             }
         }
     }

@@ -167,7 +167,8 @@ pub(crate) async fn serve_beside(
         let listeners = Listeners::new(listeners, None).behind_proxy(has_proxy);
         let app = App::without_streams(routes);
         let connections = connection::serve(listeners, app, limits, || {}, ended).await;
-        connections.shutdown(Instant::now() + LINGER).await;
+        // The streams have stopped, so waiting for requests would only delay the next start.
+        connections.shutdown_with_grace(Duration::ZERO, Instant::now() + LINGER).await;
     }
 }
 

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use streamkeeper_http::StreamService;
 
@@ -11,6 +12,7 @@ use super::sockets::Sockets;
 use crate::config::ServerConfig;
 use crate::connection::{self, Answer, ConnectionCaps, ConnectionLimits, Connections, Listeners};
 use crate::operators::serve_beside;
+use crate::shutdown::Shutdown;
 use crate::telemetry::otlp::Traces;
 use crate::telemetry::requests::RequestMetrics;
 use crate::telemetry::traffic::Traffic;
@@ -28,6 +30,7 @@ pub(super) struct ClientListeners {
     /// Whether connections start with a header of the PROXY protocol.
     has_proxy: bool,
     logs_access: bool,
+    grace: Duration,
     traffic: Arc<Traffic>,
 }
 
@@ -47,6 +50,7 @@ impl ClientListeners {
             traces: None,
             has_proxy: config.connections.proxy_protocol,
             logs_access: config.logging.access_log,
+            grace: Shutdown::new(config).grace,
             traffic,
         }
     }
@@ -81,6 +85,7 @@ impl ClientListeners {
             .behind_proxy(self.has_proxy)
             .capped_by(self.caps);
         listeners.streams = Some(Arc::new(streams));
+        listeners.grace = self.grace;
         connection::serve(listeners, service, self.limits, each_second, stop).await
     }
 }

@@ -86,6 +86,7 @@ impl ClientRoutes {
     /// Creates the service for all routes.
     pub(super) fn app(self, streams: &StreamService, health: Health) -> App {
         let Backend { keeper, node, .. } = health.backend.clone();
+        let readiness = health.readiness.clone();
         // Streams and pages check the host themselves.
         let health = health.routes().method_not_allowed_fallback(method_not_allowed);
         let base_paths = self.base_paths.iter().filter(|path| {
@@ -116,6 +117,6 @@ impl ClientRoutes {
         } else {
             routes.fallback(not_found_for_clients)
         };
-        App::new(base_paths, node, routes)
+        App::new(base_paths, node, routes, readiness)
     }
 }

@@ -31,6 +31,7 @@ impl Sockets {
         let config = &config.connections;
         let mut clients =
             inherited().map_err(failed("LISTEN_FDS", "a socket of the service manager"))?;
+        warn_of_other_address(&clients, &config.listen);
         if clients.is_empty() {
             let bound = bind("--listen", Some(&config.listen)).await?;
             clients.extend(bound.into_iter().map(ListenSocket::from));
@@ -47,11 +48,7 @@ impl Sockets {
 
     /// The network addresses for clients.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
-        let address = |source: &ListenSocket| match source {
-            ListenSocket::Tcp(listener) => listener.local_addr().ok(),
-            ListenSocket::Unix(_) => None,
-        };
-        self.clients.iter().filter_map(address).collect()
+        network_addresses(&self.clients)
     }
 
     /// The network addresses for operators.
@@ -72,6 +69,27 @@ impl Sockets {
     /// Whether other machines can reach the streams.
     pub(super) fn is_public(&self) -> bool {
         self.clients.iter().any(ListenSocket::is_public)
+    }
+}
+
+fn network_addresses(sockets: &[ListenSocket]) -> Vec<SocketAddr> {
+    let address = |socket: &ListenSocket| match socket {
+        ListenSocket::Tcp(listener) => listener.local_addr().ok(),
+        ListenSocket::Unix(_) => None,
+    };
+    sockets.iter().filter_map(address).collect()
+}
+
+/// Warns if a socket unit moves the server, for example from loopback to every interface.
+fn warn_of_other_address(inherited: &[ListenSocket], listen: &ListenAddress) {
+    let addresses = network_addresses(inherited);
+    if !addresses.is_empty() && !addresses.iter().any(|address| listen.matches(*address)) {
+        tracing::warn!(
+            ?addresses,
+            %listen,
+            "the socket of the service manager replaces --listen, but has another address; \
+             set --listen and ListenStream= of the socket unit to the same address"
+        );
     }
 }
 

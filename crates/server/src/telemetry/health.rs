@@ -44,6 +44,10 @@ impl Readiness {
         self.draining.store(true, Ordering::Relaxed);
     }
 
+    pub(crate) fn is_draining(&self) -> bool {
+        self.draining.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn begin_shutdown(&self) {
         self.stopping.store(true, Ordering::Relaxed);
     }

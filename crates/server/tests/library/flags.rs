@@ -180,6 +180,7 @@ const ROWS: &[Row] = &[
     ("--retention-interval", TIME.0, TIME.1),
     ("--compaction-workers", &["1", "1024"], &["", "0", "1025", HUGE, "-1", "few"]),
     ("--shutdown-timeout", TIME_OR_NONE.0, TIME_OR_NONE.1),
+    ("--shutdown-grace", TIME_OR_NONE.0, TIME_OR_NONE.1),
     ("--drain-delay", TIME_OR_NONE.0, TIME_OR_NONE.1),
     (
         "--base-path",

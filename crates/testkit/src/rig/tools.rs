@@ -20,6 +20,8 @@ pub enum Tool<'a> {
     Npm(&'a str),
     /// The NATS server.
     Nats,
+    /// Python, with the pinned packages of the tests.
+    Python,
     /// moto, an S3 server in Python.
     Moto,
 }
@@ -34,6 +36,7 @@ impl Tool<'_> {
                 .ok_or_else(|| io::Error::other(format!("{name} is not installed"))),
             Self::Npm(folder) => node::install_in(&repository().join(folder)),
             Self::Nats => nats::install().map(drop),
+            Self::Python => python::install().map(drop),
             Self::Moto => python::install_moto().map(drop),
         }
     }

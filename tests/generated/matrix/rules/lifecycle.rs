@@ -57,7 +57,8 @@ pub(in crate::matrix) async fn drain(seed: u64) -> Site {
     let site = Site::start(seed, &["--drain-delay", "10m"]).await;
     let cells = site.cells().await;
     site.signal(Signal::TERM);
-    let is_draining = async || site.as_root(Call::new("GET", "/readyz")).await.status == 503;
+    // A draining server ends each connection after one request, also the shared one.
+    let is_draining = async || cells[0].send(&Call::new("GET", "/readyz")).await.status == 503;
     eventually("the server drains", is_draining).await;
     for cell in cells {
         cell.succeeds("draining", &cell.call()).await;
