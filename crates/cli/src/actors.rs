@@ -1,5 +1,6 @@
 //! Commands for the actors of a running server: clients of its admin API.
 
+mod du;
 mod events;
 mod ps;
 mod text;
@@ -17,6 +18,7 @@ use crate::terminal::output::{Output, note};
 #[derive(Debug, Subcommand)]
 pub(crate) enum ActorCommand {
     Ps(ps::Ps),
+    Du(du::Du),
     Kill(Kill),
     Release(Release),
     Events(events::Events),
@@ -27,6 +29,7 @@ impl ActorCommand {
         block_on(async {
             match self {
                 Self::Ps(ps) => ps.run().await,
+                Self::Du(du) => du.run().await,
                 Self::Kill(kill) => kill.run().await,
                 Self::Release(release) => release.run().await,
                 Self::Events(events) => events.run().await,

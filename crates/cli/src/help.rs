@@ -34,6 +34,7 @@ const EXAMPLES: &[(&str, [&str; 2])] = &[
     ("doctor", ["doctor", "doctor ./streamkeeper-data"]),
     ("demo", ["demo", "demo --duration 10s --kill-every 50ms"]),
     ("ps", ["ps orders/ --sort restarts", "ps --tree"]),
+    ("du", ["du", "du logs/ --output json | jq .total.bytes"]),
     ("kill", ["kill orders", "kill --node retention_supervisor/scheduler"]),
     ("release", ["release orders", "release orders --admin-url localhost:9000"]),
     ("events", ["events -f", "events --output json | jq .report.cause"]),

@@ -134,6 +134,9 @@ impl Node {
     pub(crate) async fn answer(&self, question: Question) -> Response {
         match question {
             Question::Fork(question) => self.answer_forks(question).await,
+            Question::DiskUsage { prefix, after } => {
+                self.answer_disk_usage(&prefix, after.as_deref()).await
+            }
             Question::Erased(number) => self.answer_erased(number).await,
             Question::Relative { id, erase, placeholders } => {
                 self.answer_relative(id, erase, placeholders).await

@@ -44,6 +44,7 @@
 //!   JetStream confirms no heartbeats, each request waits until the node has written to the shard,
 //!   which proves the same.
 
+mod disk_usage;
 mod erasing;
 mod forks;
 mod internal;

@@ -49,6 +49,7 @@ colour()
 
 const isBusy = () =>
   document.hidden ||
+  by("live").querySelector("[data-still]") ||
   // Nothing is taken away from under a hand.
   document.activeElement?.matches("#live input, #live select") ||
   by("live").querySelector(".confirm[open], .plot:hover, .plot:focus") ||

@@ -4,6 +4,7 @@ mod act;
 mod chart;
 mod crashes;
 mod details;
+mod disk_usage;
 mod events;
 mod history;
 mod home;
@@ -121,6 +122,7 @@ impl ObserverPages {
             .route(&format!("{base}/subscriptions"), get(subscriptions::list))
             .route(&format!("{base}/subscriptions/{{id}}"), get(subscriptions::show))
             .route(&format!("{base}/storage"), get(storage::show))
+            .route(&format!("{base}/disk-usage"), get(disk_usage::show))
             .route(&format!("{base}/log"), get(log::show).post(log::change))
             .route(&format!("{base}/sign-in"), post(enter))
             .route(&format!("{base}/act"), post(act::act))
@@ -147,6 +149,7 @@ const TABS: &[(&str, &str)] = &[
     ("streams", "Streams"),
     ("subscriptions", "Subscriptions"),
     ("storage", "Storage"),
+    ("disk-usage", "Disk"),
     ("retention", "Retention"),
     ("events", "Events"),
     ("crashes", "Crashes"),

@@ -22,7 +22,7 @@ use http::request::Parts;
 use http::{HeaderMap, Request};
 use serde::Serialize;
 use serde_json::Value;
-use streamkeeper::{Builder, StreamName, Streamkeeper};
+use streamkeeper::{Builder, DiskUsage, StreamName, Streamkeeper, Unavailable};
 use streamkeeper_http::StreamService;
 use streamkeeper_storage::Storage;
 
@@ -112,6 +112,13 @@ pub(crate) trait ClusterNode: Send + Sync {
 
     /// Asks the other nodes about the usage of quotas; `None` unless all of them answer.
     fn usage_of_others(&self, question: Value) -> BoxFuture<'_, Option<Vec<Value>>>;
+
+    /// Sums up the streams of all nodes, see [`Streamkeeper::disk_usage`].
+    fn disk_usage<'a>(
+        &'a self,
+        prefix: &'a str,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<DiskUsage, Unavailable>>;
 
     /// The cluster as this node sees it now.
     fn status(&self) -> ClusterReport;

@@ -97,7 +97,9 @@ impl Operators {
     ) {
         let Self { gate, observer, added_routes, health, names, keys, data_dir, acts } = self;
         let keeper = health.backend.keeper.clone();
-        let api = AdminApi { keeper, reloader, keys, backups: data_dir.map(Backups::new), acts };
+        let node = health.backend.node.clone();
+        let backups = data_dir.map(Backups::new);
+        let api = AdminApi { keeper, node, reloader, keys, backups, acts };
         let guarded = gate.guard(added_routes.merge(gate.bound_feeds(api.router())));
         // The observer asks the gate itself, because it has a page for signing in.
         let observer = gate.bound_feeds(observer.router(OBSERVER));

@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::StreamExt;
 use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
+    StreamSize,
 };
 use tokio::sync::{Mutex as TurnMutex, broadcast, watch};
 use tokio::time::{Instant, sleep};
@@ -423,6 +424,19 @@ impl Storage for JetStreamStorage {
         limit: usize,
     ) -> Result<Vec<StreamName>, StorageError> {
         Ok(self.node.streams.index.select(prefix, after, limit, |_| true))
+    }
+
+    async fn sizes(
+        &self,
+        prefix: &str,
+        after: Option<&StreamName>,
+        limit: usize,
+    ) -> Result<Vec<(StreamName, StreamSize)>, StorageError> {
+        // The state of a dormant stream is a round trip away.
+        const CONCURRENT_LOADS: usize = 32;
+        let names = futures::stream::iter(self.list(prefix, after, limit).await?);
+        let load = |name| async move { StreamSize::load(self, &name).await.map(|it| (name, it)) };
+        names.map(load).buffered(CONCURRENT_LOADS).try_collect().await
     }
 
     async fn scheduled(

@@ -29,7 +29,7 @@ use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, FilePart, Range, Revision, SharedRevision, Storage, StorageError,
-    StorageHealth, StorageProblemKind, StorageStats,
+    StorageHealth, StorageProblemKind, StorageStats, StreamSize,
 };
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
@@ -362,6 +362,17 @@ impl Storage for LogStorage {
         let prefix = prefix.to_owned();
         let after = after.cloned();
         self.blocking(move |engine| Ok(engine.list(&prefix, after.as_ref(), limit))).await
+    }
+
+    async fn sizes(
+        &self,
+        prefix: &str,
+        after: Option<&StreamName>,
+        limit: usize,
+    ) -> Result<Vec<(StreamName, StreamSize)>, StorageError> {
+        let prefix = prefix.to_owned();
+        let after = after.cloned();
+        self.blocking(move |engine| Ok(engine.index.sizes(&prefix, after.as_ref(), limit))).await
     }
 
     async fn scheduled(

@@ -46,6 +46,7 @@ macro_rules! storage_contract {
             truncation_leaves_to_forks_what_they_keep
             scheduled_streams_are_listed
             names_are_listed_sorted_in_pages
+            sizes_are_listed_like_names
             streams_do_not_disturb_each_other
             history_reads_back_whole
             known_numbers_count_all_messages_before

@@ -30,6 +30,7 @@ mod error;
 mod file_part;
 mod health;
 mod io_failure;
+mod size;
 mod stats;
 mod storage;
 
@@ -43,5 +44,6 @@ pub use error::StorageError;
 pub use file_part::FilePart;
 pub use health::{StorageHealth, StorageProblem, StorageProblemKind};
 pub use io_failure::IoFailure;
+pub use size::StreamSize;
 pub use stats::{CacheStats, FileStats, StorageStats};
 pub use storage::{Entry, Range, Storage};

@@ -4,7 +4,9 @@ use async_trait::async_trait;
 use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 
-use crate::{Chunk, Commit, Eraser, FilePart, StorageError, StorageHealth, StorageStats};
+use crate::{
+    Chunk, Commit, Eraser, FilePart, StorageError, StorageHealth, StorageStats, StreamSize,
+};
 
 /// A record to be written to a stream.
 #[derive(Debug, Clone)]
@@ -180,6 +182,25 @@ pub trait Storage: Send + Sync + 'static {
         after: Option<&StreamName>,
         limit: usize,
     ) -> Result<Vec<StreamName>, StorageError>;
+
+    /// Like [`list`](Self::list), with the size of each stream. Need not wait for commits in
+    /// flight. The default loads the states one after the other.
+    async fn sizes(
+        &self,
+        prefix: &str,
+        after: Option<&StreamName>,
+        limit: usize,
+    ) -> Result<Vec<(StreamName, StreamSize)>, StorageError> {
+        if let Some(wrapped) = self.wrapped() {
+            return wrapped.sizes(prefix, after, limit).await;
+        }
+        let mut sizes = Vec::new();
+        for name in self.list(prefix, after, limit).await? {
+            let size = StreamSize::load(self, &name).await?;
+            sizes.push((name, size));
+        }
+        Ok(sizes)
+    }
 
     /// Lists streams that time can change ([`StreamState::is_scheduled`]): at most `limit` names
     /// after `after`, sorted; empty if there are no more. May include other streams if the backend

@@ -186,6 +186,8 @@ pub use error::{
 #[doc(hidden)]
 pub use fork_sources::Relative;
 pub use fork_sources::{ForkPoint, ForkReference, ForkSources};
+#[doc(hidden)]
+pub use keeper::UsagePage;
 pub use keeper::{
     AckError, ActorSubscription, AddStreamsError, AnswerError, AnswerEvents, Answers, Builder,
     ClaimError, CreateSubscriptionError, CreatedSubscription, EraseError, ErasePrefix,
@@ -197,6 +199,7 @@ pub use keeper::{
     SubscriptionError, Subscriptions, Tree, Update,
 };
 pub use keeper::{DecideError, LoadError, Projection, ProjectionError, Values};
+pub use keeper::{DiskUsage, UsageEntry, UsageTotals};
 pub use keeper::{MAX_TREE_CHILDREN, NodeKind, SupervisorInfo, TreeNode};
 pub use message::{Message, Messages};
 pub use name::IntoStreamName;

@@ -1,6 +1,7 @@
 //! The process as operators see it: flags, signals, certificates, logs and metrics.
 
 mod command_line;
+mod disk_usage;
 mod metrics;
 mod operation;
 mod request_ids;

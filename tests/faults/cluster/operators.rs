@@ -69,6 +69,25 @@ async fn metrics_and_the_observer_tell_how_the_shards_are() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_disk_usage_covers_all_nodes() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let node = world.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
+    let _other = world.node("n2");
+    node.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
+    let client = node.client(RetryPolicy::default());
+    for number in 0..20 {
+        let stream = client.stream(&format!("logs/{number}"));
+        stream.create().content_type("text/plain").data("hello").await.unwrap();
+    }
+    let mut operator = Connection::open(node.operators_address().await).await;
+    let usage = operator.send(&Request::new("GET", "/v1/admin/disk-usage")).await.expect(200);
+    let entries = r#""entries":[{"name":"logs/","streams":20,"messages":20,"bytes":100}]"#;
+    assert!(usage.text().contains(entries), "{usage:?}");
+    let page = operator.send(&Request::new("GET", "/observer/disk-usage")).await.expect(200);
+    assert!(page.text().contains("100 B of 100 B"), "{page:?}");
+}
+
 /// Requests wait while a shard changes owners, but fail while JetStream is unavailable.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_are_refused_while_jetstream_is_away() {

@@ -277,6 +277,15 @@ test("retention is shown, and checked on demand", async () => {
   await everyLook(page, "observer-retention")
 })
 
+test("the disk usage opens level by level", async () => {
+  await new Stream(server, "usage/builds/1").create("text/plain")
+  const page = await open(`${server.admin}disk-usage`)
+  await page.getByRole("link", { name: "usage/", exact: true }).click()
+  await page.getByRole("link", { name: "builds/", exact: true }).click()
+  await page.getByRole("link", { name: "1", exact: true }).waitFor()
+  await everyLook(page, "observer-disk-usage")
+})
+
 test("it is read-only unless that is asked for, and no other site acts", async () => {
   await new Stream(readOnly, "x").create("text/plain")
   const page = await open(`${readOnly.admin}streams/x`)

@@ -52,6 +52,21 @@ fn suspended(streams: &Value) -> Vec<String> {
     table(["STREAM", "UNTIL", "LAST CRASH"], items(streams).iter().map(row))
 }
 
+/// Formats the response of `GET /disk-usage`.
+pub(super) fn disk_usage(usage: &Value) -> Vec<String> {
+    let row = |name: String, sum: &Value| {
+        let size = ByteSize::b(number(&sum["bytes"])).to_string();
+        [size, plain(&sum["streams"]), plain(&sum["messages"]), name]
+    };
+    let entries = items(&usage["entries"]).iter();
+    let mut rows: Vec<_> = entries.map(|entry| row(plain(&entry["name"]), entry)).collect();
+    if number(&usage["others"]["streams"]) > 0 {
+        rows.push(row("(others)".to_owned(), &usage["others"]));
+    }
+    rows.push(row("(total)".to_owned(), &usage["total"]));
+    table(["SIZE", "STREAMS", "MESSAGES", "NAME"], rows)
+}
+
 /// Formats a supervision tree.
 pub(super) fn tree(root: &Value) -> Vec<String> {
     let mut rows = Vec::new();

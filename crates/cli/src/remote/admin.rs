@@ -69,7 +69,7 @@ impl AdminFlags {
             )));
         }
         let authorization = authorization_of_operator(&base, self.token_file.as_ref())?;
-        Ok(Admin { transport: self.trust.transport(&base)?, base, authorization })
+        Ok(Admin { transport: self.trust.transport(&base)?, base, authorization, timeout: TIMEOUT })
     }
 }
 
@@ -78,12 +78,23 @@ pub(crate) struct Admin {
     transport: Arc<dyn Transport>,
     base: String,
     authorization: Option<String>,
+    timeout: Duration,
 }
 
 impl Admin {
     /// Connects to a server that needs no credential.
     pub(crate) fn without_credential(base: String) -> Result<Self, Failure> {
-        Ok(Self { transport: Trust::default().transport(&base)?, base, authorization: None })
+        Ok(Self {
+            transport: Trust::default().transport(&base)?,
+            base,
+            authorization: None,
+            timeout: TIMEOUT,
+        })
+    }
+
+    /// Replaces the usual time limit, for a route that may take long.
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Kills the actor of a stream.
@@ -156,7 +167,7 @@ impl Admin {
         &self,
         exchange: impl Future<Output = Result<T, TransportError>>,
     ) -> Result<T, Failure> {
-        let failure = match timeout(TIMEOUT, exchange).await {
+        let failure = match timeout(self.timeout, exchange).await {
             Ok(Ok(result)) => return Ok(result),
             Ok(Err(error)) => {
                 let cause = cause(&error);
@@ -164,7 +175,9 @@ impl Admin {
                     if cause.contains("certificate") { CERTIFICATE_HINT } else { WRONG_ADDRESS };
                 Failure::new(Code::Unavailable, cause).then(next)
             }
-            Err(_) => Failure::new(Code::Unavailable, format!("no response within {TIMEOUT:?}")),
+            Err(_) => {
+                Failure::new(Code::Unavailable, format!("no response within {:?}", self.timeout))
+            }
         };
         Err(failure.after(&self.base))
     }

@@ -35,6 +35,8 @@ pub(crate) enum Question {
     Tails(TailQuestion),
     /// About the usage of quotas. Only the server knows the form of the question and its answer.
     Usage(serde_json::Value),
+    /// Asked of every node. Answered with a [`UsagePage`](streamkeeper::UsagePage) of its streams.
+    DiskUsage { prefix: String, after: Option<String> },
     /// Sent to every node, with the number of an erasure.
     Erased(u64),
     /// Asked of every node. The owner of the stream erases the ranges, and answers with its state.

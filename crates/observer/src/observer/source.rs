@@ -1,6 +1,8 @@
 //! Data about the surrounding program, shown by the observer.
 
+use futures::future::BoxFuture;
 use streamkeeper::storage::DurationCounts;
+use streamkeeper::{DiskUsage, Unavailable};
 
 /// Data that an observer shows beside the system's own. Methods are called once per page view,
 /// except [`counters`](Self::counters), which is called once a second.
@@ -22,6 +24,16 @@ pub trait ObserverSource: Send + Sync + 'static {
 
     /// Returns the cluster that the program is a node of; `None`, the default, if there is none.
     fn cluster(&self) -> Option<ObservedCluster> {
+        None
+    }
+
+    /// Sums up the streams of the whole cluster. `None`, the default, if there is no cluster.
+    fn disk_usage<'a>(
+        &'a self,
+        prefix: &'a str,
+        limit: usize,
+    ) -> Option<BoxFuture<'a, Result<DiskUsage, Unavailable>>> {
+        let _ = (prefix, limit);
         None
     }
 

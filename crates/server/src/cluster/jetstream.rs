@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderMap, Request};
 use serde_json::Value;
-use streamkeeper::{Builder, StreamName, Streamkeeper};
+use streamkeeper::{Builder, DiskUsage, StreamName, Streamkeeper, Unavailable};
 use streamkeeper_cluster::{
     Agreed, Arrival, Cluster, ClusterOptions, ClusterStatus, ClusterStorage, InCluster, NodeStatus,
 };
@@ -264,6 +264,14 @@ impl ClusterNode for Node {
 
     fn answer_usage(&self, answer: UsageAnswerer) {
         self.cluster.answer_usage(answer);
+    }
+
+    fn disk_usage<'a>(
+        &'a self,
+        prefix: &'a str,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<DiskUsage, Unavailable>> {
+        Box::pin(self.cluster.disk_usage(prefix, limit))
     }
 
     fn usage_of_others(&self, question: Value) -> BoxFuture<'_, Option<Vec<Value>>> {

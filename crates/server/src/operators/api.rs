@@ -2,6 +2,7 @@
 //! the server itself as JSON. `openapi.json` describes it.
 
 mod backup;
+mod disk_usage;
 mod keys;
 mod refusal;
 mod request;
@@ -25,6 +26,7 @@ use streamkeeper_http::Problem;
 
 pub(crate) use self::backup::Backups;
 use self::refusal::Refusal;
+use crate::cluster::ClusterNode;
 use crate::reload::Reloader;
 
 /// The path prefix of the routes.
@@ -39,6 +41,8 @@ const STREAMS_OPENAPI: &str = include_str!("api/openapi-streams.json");
 /// The state of the routes.
 pub(crate) struct AdminApi {
     pub(crate) keeper: Streamkeeper,
+    /// This server as a node, if it is in a cluster.
+    pub(crate) node: Option<Arc<dyn ClusterNode>>,
     pub(crate) reloader: Reloader,
     /// The API key file, if there is one.
     pub(crate) keys: Option<PathBuf>,
@@ -60,6 +64,7 @@ fn table() -> Vec<(&'static str, &'static str, MethodRouter<Arc<AdminApi>>)> {
         ("get", "/processes", get(streams::processes)),
         ("delete", "/processes/{*name}", delete(streams::kill)),
         ("get", "/events", get(streams::events)),
+        ("get", "/disk-usage", get(disk_usage::show)),
         ("get", "/crashes", get(streams::crashes)),
         ("get", "/quarantine", get(streams::quarantine)),
         ("delete", "/quarantine/{*name}", delete(streams::lift)),

@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
+use streamkeeper::{DiskUsage, Unavailable};
 use streamkeeper_observer::{
     Counters, HealthFinding, ObservedCluster, ObservedNode, ObserverPages, ObserverSource, Usage,
 };
@@ -131,6 +133,14 @@ impl ObserverSource for ServerSource {
             ObservedNode { name, url, shards, drains }
         });
         Some(ObservedCluster { nodes: nodes.collect(), without_owner })
+    }
+
+    fn disk_usage<'a>(
+        &'a self,
+        prefix: &'a str,
+        limit: usize,
+    ) -> Option<BoxFuture<'a, Result<DiskUsage, Unavailable>>> {
+        Some(self.health.backend.node.as_ref()?.disk_usage(prefix, limit))
     }
 
     fn counters(&self) -> Counters {

@@ -19,6 +19,7 @@ use hashbrown::HashTable;
 use parking_lot::{Mutex, RwLock};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::StreamSize;
 
 use self::slot::Slot;
 use self::stream::Stream;
@@ -128,6 +129,31 @@ impl Index {
         limit: usize,
         wanted: impl Fn(&Stream) -> bool,
     ) -> Vec<StreamName> {
+        self.filter_map(prefix, after, limit, |stream| wanted(stream).then(|| stream.name.clone()))
+    }
+
+    /// Like [`list`](Self::list), with the size of each stream. Activates none. A damaged stream
+    /// has its last known size.
+    pub(crate) fn sizes(
+        &self,
+        prefix: &str,
+        after: Option<&StreamName>,
+        limit: usize,
+    ) -> Vec<(StreamName, StreamSize)> {
+        self.filter_map(prefix, after, limit, |stream| {
+            let size = stream.peek_if_alive(|slot| slot.decoded().map(|it| StreamSize::of(it)))?;
+            Some((stream.name.clone(), size.unwrap_or_default()))
+        })
+    }
+
+    /// Maps the streams that [`list`](Self::list) would name, without the lock of the names.
+    fn filter_map<T>(
+        &self,
+        prefix: &str,
+        after: Option<&StreamName>,
+        limit: usize,
+        map: impl Fn(&Stream) -> Option<T>,
+    ) -> Vec<T> {
         let mut selected = Vec::new();
         let mut from = match after {
             Some(after) if after.as_str() >= prefix => Bound::Excluded(after.to_string()),
@@ -141,8 +167,8 @@ impl Index {
                 let streams = streams.take_while(|stream| stream.name.as_str().starts_with(prefix));
                 streams.take(LIST_STEP).cloned().collect()
             };
-            let names = step.iter().filter(|stream| wanted(stream)).map(|stream| &stream.name);
-            selected.extend(names.take(limit - selected.len()).cloned());
+            let mapped = step.iter().filter_map(|stream| map(stream));
+            selected.extend(mapped.take(limit - selected.len()));
             match step.last() {
                 Some(last) if step.len() == LIST_STEP && selected.len() < limit => {
                     from = Bound::Excluded(last.name.to_string());

@@ -6,7 +6,7 @@ use streamkeeper_protocol::stream::{Expiry, Record, Retention};
 use streamkeeper_protocol::{StreamName, Ttl};
 
 use super::writer::Writer;
-use crate::Storage;
+use crate::{Storage, StreamSize};
 
 /// Streams that time can change are listed in pages. The list may contain others, too.
 pub async fn scheduled_streams_are_listed(storage: &impl Storage) {
@@ -60,4 +60,21 @@ pub async fn names_are_listed_sorted_in_pages(storage: &impl Storage) {
     assert_eq!(names("b/", None, 2).await, ["b/1", "b/2"]);
     assert_eq!(names("b/", Some("b/2"), 2).await, ["b/3"]);
     assert!(names("b/", Some("b/3"), 2).await.is_empty());
+}
+
+/// Sizes are listed sorted, by prefix, in pages. They do not include trimmed messages.
+pub async fn sizes_are_listed_like_names(storage: &impl Storage) {
+    for name in ["a", "b/empty", "c"] {
+        Writer::created(storage, name).await;
+    }
+    let mut trimmed = Writer::created(storage, "b/trimmed").await;
+    for message in ["one", "two", "three"] {
+        trimmed.append(message).await;
+    }
+    trimmed.write(Record::Truncated { before: 3, messages: 1 }).await;
+    let first = storage.sizes("b/", None, 1).await.expect("a list");
+    let empty = StreamName::new("b/empty").expect("a name");
+    assert_eq!(first, [(empty.clone(), StreamSize::default())]);
+    let rest = storage.sizes("b/", Some(&empty), 9).await.expect("a list");
+    assert_eq!(rest, [(trimmed.name, StreamSize { messages: 2, bytes: 8 })]);
 }

@@ -2,6 +2,7 @@
 
 mod crashes;
 pub(super) mod details;
+pub(super) mod disk_usage;
 mod handover;
 pub(super) mod node;
 mod nodes;

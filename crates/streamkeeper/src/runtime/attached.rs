@@ -22,7 +22,7 @@ use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, EraseProgress, Eraser, FilePart, Range, Revision, Storage, StorageError,
-    StorageHealth, StorageProblemKind, StorageStats,
+    StorageHealth, StorageProblemKind, StorageStats, StreamSize,
 };
 use streamkeeper_supervisor::panic_message;
 use tokio::runtime::Handle;
@@ -245,6 +245,15 @@ impl Storage for AttachedStorage {
         limit: usize,
     ) -> Outcome<Vec<StreamName>> {
         self.call("list", async { self.get()?.list(prefix, after, limit).await }).await
+    }
+
+    async fn sizes(
+        &self,
+        prefix: &str,
+        after: Option<&StreamName>,
+        limit: usize,
+    ) -> Outcome<Vec<(StreamName, StreamSize)>> {
+        self.call("sizes", async { self.get()?.sizes(prefix, after, limit).await }).await
     }
 
     async fn scheduled(&self, after: Option<&StreamName>, most: usize) -> Outcome<Vec<StreamName>> {

@@ -22,7 +22,7 @@ use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, FilePart, Range, Storage, StorageError, StorageHealth,
-    StorageStats,
+    StorageStats, StreamSize,
 };
 use tokio::runtime::Handle;
 
@@ -205,6 +205,16 @@ impl Storage for CombinedStorage {
     ) -> Outcome<Vec<StreamName>> {
         let lists = self.below(prefix).into_iter().map(|it| it.list(prefix, after, limit));
         Ok(merge(try_join_all(lists).await?, limit, |name| name))
+    }
+
+    async fn sizes(
+        &self,
+        prefix: &str,
+        after: Option<&StreamName>,
+        limit: usize,
+    ) -> Outcome<Vec<(StreamName, StreamSize)>> {
+        let lists = self.below(prefix).into_iter().map(|it| it.sizes(prefix, after, limit));
+        Ok(merge(try_join_all(lists).await?, limit, |(name, _)| name))
     }
 
     async fn scheduled(&self, after: Option<&StreamName>, most: usize) -> Outcome<Vec<StreamName>> {

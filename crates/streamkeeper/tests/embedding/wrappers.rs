@@ -99,6 +99,15 @@ impl Storage for Spy {
         Ok(self.called("numbered_before"))
     }
 
+    async fn sizes(
+        &self,
+        _: &str,
+        _: Option<&StreamName>,
+        _: usize,
+    ) -> Outcome<Vec<(StreamName, streamkeeper::storage::StreamSize)>> {
+        Ok(self.called("sizes"))
+    }
+
     async fn scheduled(&self, _: Option<&StreamName>, _: usize) -> Outcome<Names> {
         Ok(self.called("scheduled"))
     }
@@ -172,6 +181,7 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.last_restore();
     wrapper.name_of(id);
     wrapper.flush().await;
+    wrapper.sizes("", None, 1).await.unwrap();
     wrapper.close().await;
     let config = StreamConfig::default();
     let at = Timestamp::from_millis(1);
@@ -181,7 +191,7 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.import(s, state.unwrap(), None).await.unwrap();
     let expected = "load_without_producers find_in_files numbered_before scheduled is_unscheduled \
                     eraser health stats set_cache_bytes set_idle last_restore name_of flush \
-                    close import";
+                    sizes close import";
     assert_eq!(calls.lock().unwrap().join(" "), expected);
     wrapper.unstored_use();
     wrapper.set_unstored_use(None).await.unwrap();

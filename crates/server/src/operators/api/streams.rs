@@ -19,8 +19,8 @@ use super::{ApiResult, Shared, json};
 use crate::operators::admin::Operator;
 
 /// Default and maximum number of rows per page.
-const ROWS: usize = 100;
-const MOST_ROWS: usize = 1000;
+pub(super) const ROWS: usize = 100;
+pub(super) const MOST_ROWS: usize = 1000;
 
 /// Idle time after which an event feed sends a keep-alive.
 const HEARTBEAT: Duration = Duration::from_secs(15);
