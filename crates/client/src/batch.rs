@@ -25,7 +25,7 @@ pub struct DataBatch {
     /// The data. For a JSON stream, an array of whole messages; empty if there are none.
     pub data: Bytes,
     /// The offset at which the data starts. Only set for reads from [`StreamOffset::last`] or
-    /// [`StreamOffset::back`].
+    /// [`StreamOffset::back`], and in the batches of a `Worker`.
     pub start_offset: Option<StreamOffset>,
     /// The offset for the next read.
     pub next_offset: StreamOffset,

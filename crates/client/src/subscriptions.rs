@@ -19,11 +19,11 @@ pub use error::SubscriptionError;
 pub use lease::{Ack, Lease};
 pub use list::{ListSubscriptions, ListedSubscription, ListedSubscriptionPage};
 pub use wire::{SubscriptionInfo, SubscriptionLink, WorkItem};
-pub use worker::{Worker, WorkerExit};
+pub use worker::{Worker, WorkerEvent, WorkerExit};
 
 use crate::error::BufferedResponse;
 use crate::request::Call;
-use crate::{Client, RequestError, Stream};
+use crate::{Client, RequestError, RetryPolicy, Stream};
 
 /// A handle for one subscription. Nothing is sent until an operation is awaited.
 ///
@@ -226,6 +226,13 @@ impl Subscription {
     /// Returns a worker that claims and processes work continuously.
     pub fn worker(&self, name: impl Into<String>) -> Worker {
         Worker::new(self.clone(), name.into())
+    }
+
+    /// Returns a handle that sends each request only once.
+    fn without_retries(&self) -> Self {
+        // The policy is valid.
+        let client = self.client.with_retry(RetryPolicy::never());
+        Self { client: client.unwrap_or_else(|_| self.client.clone()), id: self.id.clone() }
     }
 
     pub(crate) fn stream(&self, path: &str) -> Stream {

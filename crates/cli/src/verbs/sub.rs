@@ -1,5 +1,6 @@
 //! `sub`: creates, shows, lists and deletes subscriptions, and works for them.
 
+mod process_group;
 mod work;
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -53,9 +54,11 @@ enum Action {
     /// Wait for work, and run a command for each batch of data
     ///
     /// The command receives the data on standard input. STREAM_PATH contains the stream's name, and
-    /// STREAM_NEXT_OFFSET the offset after the data. If the command exits with 0, the data is
-    /// acknowledged. Otherwise it runs again with the same data after a second, here or at another
-    /// worker, until it succeeds. Ctrl-C and SIGTERM end the command and release its work.
+    /// STREAM_START_OFFSET and STREAM_NEXT_OFFSET the offsets before and after the data. If the
+    /// command exits with 0, the data is acknowledged. Otherwise other streams continue, and the
+    /// command runs again after 1 s to 60 s, here or at another worker. It then receives the data
+    /// from the same start offset, including newer data. Ctrl-C and SIGTERM end the command and its
+    /// child processes, and release its work.
     Work {
         /// Name of the subscription
         id: String,
@@ -65,7 +68,7 @@ enum Action {
         #[command(flatten)]
         connection: Connection,
         /// The command and its arguments. It receives the data on standard input, and the variables
-        /// STREAM_PATH and STREAM_NEXT_OFFSET. If it fails, it runs again with the same data
+        /// STREAM_PATH, STREAM_START_OFFSET and STREAM_NEXT_OFFSET
         #[arg(
             required = true,
             trailing_var_arg = true,

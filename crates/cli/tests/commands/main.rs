@@ -18,3 +18,4 @@ mod supervision;
 mod terminal;
 mod tools;
 mod verbs;
+mod working;

@@ -1,15 +1,33 @@
 //! A worker for a pull-wake subscription: claims work, extends the lease, and acknowledges.
+//!
+//! The server gives one lease for all streams of a subscription, and wakes the workers whenever
+//! work is pending and no lease is held. A worker repeats these steps (`run`):
+//!
+//! 1. It claims the work, and extends the lease in the background (`heartbeat`).
+//! 2. It passes each batch to the handler, and acknowledges it at once (`claim`).
+//! 3. It skips a stream that has failed until its pause has ended (`unfinished`).
+//! 4. It ends the lease. If no cursor has moved, it first waits for up to a second, because the
+//!    failing streams cause the next wake immediately.
+//!
+//! The handler never runs without a lease, and data is never acknowledged before it was handled or
+//! reported as skipped.
+
+mod claim;
+mod event;
+mod heartbeat;
+mod run;
+mod unfinished;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{FutureExt, StreamExt};
-use parking_lot::Mutex;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+pub use self::event::WorkerEvent;
 
-use super::{Ack, Lease, Subscription, SubscriptionError, WorkItem};
+use self::event::EventListener;
+use self::run::Run;
+use super::{Subscription, SubscriptionError, WorkItem};
 use crate::transport::BoxError;
-use crate::{DataBatch, Live, ReadError, StreamOffset};
+use crate::{DataBatch, ReadError};
 
 /// Claims work continuously and passes it to a function, batch by batch.
 ///
@@ -47,6 +65,7 @@ pub struct Worker {
     subscription: Subscription,
     name: String,
     retry_pause: Duration,
+    listener: Option<EventListener>,
 }
 
 /// The reason why a worker ended.
@@ -77,156 +96,65 @@ pub enum WorkerExit {
     NotPullWake(String),
 }
 
-/// The current claim of a worker.
-#[derive(Default)]
-struct Claim(Mutex<Option<Arc<Lease>>>);
-
-/// The result of one claim.
-enum Round {
-    Done {
-        more: bool,
-    },
-    /// There is no pending work, or another worker holds it.
-    Idle,
-}
-
 impl Worker {
     pub(super) fn new(subscription: Subscription, name: String) -> Self {
-        Self { subscription, name, retry_pause: Duration::from_secs(1) }
+        Self { subscription, name, retry_pause: Duration::from_secs(1), listener: None }
     }
 
-    /// Delay after failed work before it can be claimed again. Default: 1 s.
+    /// Delay before the worker tries a failed stream again. It doubles with each further failure,
+    /// up to 60 s. Default: 1 s.
     pub fn retry_pause(mut self, pause: Duration) -> Self {
         self.retry_pause = pause;
         self
     }
 
-    /// Runs until the subscription is gone. `handle` gets the batches of each stream in order. A
-    /// batch is acknowledged when `handle` returns `Ok`. After an `Err` the work is released after
-    /// a delay, and this or another worker claims it again.
+    /// Calls `listener` when the worker skips removed data, and after each failure that it retries.
+    /// Skipped data is acknowledged after the call, which must not block. The worker also logs each
+    /// event as a warning.
+    pub fn on_event(mut self, listener: impl Fn(&WorkerEvent) + Send + Sync + 'static) -> Self {
+        self.listener = Some(EventListener(Arc::new(listener)));
+        self
+    }
+
+    /// Runs until the subscription is gone. `handle` receives the batches of each stream in order,
+    /// one at a time. A batch is acknowledged when `handle` returns `Ok`.
     ///
-    /// A batch is handled again if the lease ends before its acknowledgement. The lease is extended
-    /// while `handle` runs, so `handle` must not block the thread.
-    pub async fn run<F>(self, mut handle: F) -> WorkerExit
+    /// After an `Err`, the worker continues with other streams. This or another worker later reads
+    /// again from the same [`start_offset`](DataBatch::start_offset), so the repeated batch may
+    /// contain newer data as well.
+    ///
+    /// The lease is extended while `handle` runs, so `handle` must not block the thread. If the
+    /// server does not extend the lease, the running call is dropped before another worker can
+    /// claim its work. A finished batch is handled again only if this worker ends, or another one
+    /// claims the batch, before the server receives the acknowledgement.
+    pub async fn run<F>(self, handle: F) -> WorkerExit
     where
         F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
     {
-        self.work_on(&mut handle, &Claim::default()).await
+        Run::new(self, handle).until_exit().await
     }
 
     /// Like [`run`](Self::run), but stops when `stop` completes. A running call of `handle` is then
     /// dropped and its work released, so that another worker can claim it before the lease ends.
-    pub async fn run_until<F>(self, mut handle: F, stop: impl Future<Output = ()>) -> WorkerExit
+    /// Returns within 5 s, even if the server is unavailable.
+    pub async fn run_until<F>(self, handle: F, stop: impl Future<Output = ()>) -> WorkerExit
     where
         F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
     {
-        let claim = Claim::default();
-        let exit = {
-            let work = self.work_on(&mut handle, &claim);
-            tokio::select! {
-                biased;
-                () = stop => WorkerExit::Stopped,
-                exit = work => exit,
-            }
-        };
-        let claimed = claim.0.lock().take();
-        if let (WorkerExit::Stopped, Some(lease)) = (&exit, claimed)
-            && let Err(error) = lease.release().await
-        {
-            let subscription = self.subscription.id();
-            tracing::warn!(subscription, %error, "claimed work was not given back; its lease will end");
+        let mut run = Run::new(self, handle);
+        tokio::select! {
+            biased;
+            () = stop => {}
+            exit = run.until_exit() => return exit,
         }
-        exit
+        run.stop().await;
+        WorkerExit::Stopped
     }
 
-    async fn work_on<F>(&self, handle: &mut F, claim: &Claim) -> WorkerExit
-    where
-        F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
-    {
-        loop {
-            match self.until_exit(handle, claim).await {
-                Err(exit) if exit.is_transient() => {
-                    tracing::warn!(%exit, "worker reconnects");
-                    sleep(self.retry_pause).await;
-                }
-                Err(exit) => return exit,
-                Ok(()) => return WorkerExit::WakeStreamClosed,
-            }
-        }
-    }
-
-    async fn until_exit<F>(&self, handle: &mut F, claim: &Claim) -> Result<(), WorkerExit>
-    where
-        F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
-    {
-        let info = self.subscription.get().await?;
-        let Some(path) = info.wake_stream else { return Err(WorkerExit::NotPullWake(info.id)) };
-        // Work that was announced earlier is found by the first claim, so there is no need to read
-        // old wakes.
-        let wakes = self.subscription.stream(&path).follow(StreamOffset::now(), Live::Auto);
-        let mut wakes = wakes.skip_ahead();
-        // Resolve the offset in the wake stream before the first claim, so that no wake is missed
-        // in between.
-        let mut next = wakes.next().await;
-        loop {
-            match next {
-                None => return Ok(()),
-                Some(Err(error)) => return Err(WorkerExit::WakeStream(error)),
-                Some(Ok(_)) => while self.round(handle, claim).await? {},
-            }
-            next = wakes.next().await;
-        }
-    }
-
-    /// Claims and processes work once. Returns whether to claim again immediately.
-    async fn round<F>(&self, handle: &mut F, claim: &Claim) -> Result<bool, SubscriptionError>
-    where
-        F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
-    {
-        let round = match self.subscription.claim(&self.name).await {
-            Ok(lease) => {
-                let lease = Arc::new(lease);
-                *claim.0.lock() = Some(lease.clone());
-                self.work(&lease, handle).await
-            }
-            Err(error) => Err(error),
-        };
-        claim.0.lock().take();
-        match round {
-            Ok(Round::Done { more }) => Ok(more),
-            Ok(Round::Idle) => Ok(false),
-            // Another worker holds the work, or the next wake will announce it.
-            Err(
-                SubscriptionError::AlreadyClaimed { .. }
-                | SubscriptionError::NoPendingWork { .. }
-                | SubscriptionError::Fenced { .. },
-            ) => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
-
-    async fn work<F>(&self, lease: &Lease, handle: &mut F) -> Result<Round, SubscriptionError>
-    where
-        F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
-    {
-        let heartbeats = heartbeats(lease).fuse();
-        let work = process(lease, handle).fuse();
-        futures::pin_mut!(heartbeats, work);
-        let processed = futures::select_biased! {
-            processed = work => processed,
-            fenced = heartbeats => return Err(fenced),
-        };
-        match processed {
-            Ok(acks) => Ok(Round::Done { more: lease.finish(&acks).await? }),
-            Err(Stopped::Lease(error)) => Err(error),
-            Err(Stopped::Work(error)) => {
-                tracing::warn!(subscription = self.subscription.id(), %error, "work failed, released");
-                // Keep the lease during the delay, so that no worker retries the work in a tight
-                // loop.
-                sleep(self.retry_pause.min(lease.ttl() / 2)).await;
-                lease.release().await?;
-                Ok(Round::Idle)
-            }
+    fn report(&self, event: &WorkerEvent) {
+        tracing::warn!(subscription = self.subscription.id(), "{event}");
+        if let Some(EventListener(listener)) = &self.listener {
+            listener(event);
         }
     }
 }
@@ -239,62 +167,4 @@ impl WorkerExit {
             Self::Stopped | Self::WakeStreamClosed | Self::NotPullWake(_) => false,
         }
     }
-}
-
-/// The reason why processing stopped.
-enum Stopped {
-    Work(BoxError),
-    Lease(SubscriptionError),
-}
-
-/// Extends the lease three times per lease period. Returns when the lease has ended.
-async fn heartbeats(lease: &Lease) -> SubscriptionError {
-    let mut ticks = interval(lease.ttl() / 3);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The first tick completes immediately.
-    ticks.tick().await;
-    loop {
-        ticks.tick().await;
-        match lease.heartbeat().await {
-            Ok(()) => {}
-            // The lease may still be valid; the next heartbeat will show.
-            Err(error) if error.is_retryable() => {}
-            Err(error) => return error,
-        }
-    }
-}
-
-/// Passes all pending data to `handle`. Returns the acknowledgements of the last batches, which the
-/// caller sends when it finishes the lease.
-async fn process<F>(lease: &Lease, handle: &mut F) -> Result<Vec<Ack>, Stopped>
-where
-    F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
-{
-    let mut last = Vec::new();
-    for item in lease.items().iter().filter(|item| item.has_pending) {
-        let mut offset = item.acked_offset.clone();
-        let stream = lease.stream(item);
-        while offset < item.tail_offset {
-            offset = match stream.read(offset.clone()).await {
-                Ok(batch) if batch.data.is_empty() && batch.next_offset <= offset => break,
-                Ok(batch) => {
-                    if !batch.data.is_empty() {
-                        handle(item, &batch).await.map_err(Stopped::Work)?;
-                    }
-                    batch.next_offset
-                }
-                // Removed data is acknowledged, or it would stay pending and wake the worker again.
-                Err(ReadError::Gone { earliest, .. }) => earliest,
-                Err(ReadError::NotFound { .. } | ReadError::Deleted { .. }) => break,
-                Err(error) => return Err(Stopped::Work(error.into())),
-            };
-            let ack = Ack { stream: item.path.clone(), offset: offset.clone() };
-            if offset < item.tail_offset {
-                lease.ack(&[ack]).await.map_err(Stopped::Lease)?
-            } else {
-                last.push(ack)
-            }
-        }
-    }
-    Ok(last)
 }

@@ -21,5 +21,6 @@ mod retrying;
 mod supervising;
 #[cfg(feature = "webhooks")]
 mod webhooks;
+mod worker_failures;
 mod working;
 mod writing;

@@ -1,14 +1,15 @@
 //! `sub work`: runs a command for each batch of data.
 
-use std::io::{self, IsTerminal};
-use std::process::{ExitStatus, Stdio};
+use std::future::pending;
+use std::io::{self, ErrorKind, IsTerminal};
+use std::process::ExitStatus;
 
-use streamkeeper_client::subscriptions::{WorkItem, WorkerExit};
-use streamkeeper_client::{Client, DataBatch};
-use tokio::io::AsyncWriteExt;
+use streamkeeper_client::subscriptions::{WorkItem, WorkerEvent, WorkerExit};
+use streamkeeper_client::{Client, DataBatch, StreamOffset};
 use tokio::process::Command;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
+use super::process_group::{ProcessGroup, Watchdog};
 use crate::remote::nearest::or_other_url;
 use crate::terminal::exit::Failure;
 use crate::terminal::output::note;
@@ -21,86 +22,136 @@ pub(super) async fn run(
     worker: String,
     command: &[String],
 ) -> Result<(), Failure> {
+    let Some((program, arguments)) = command.split_first() else { return Ok(()) };
     if io::stderr().is_terminal() {
         note("waiting for data; Ctrl-C ends the worker");
     }
-    let (not_started, cannot_start) = watch::channel(None);
-    let mut reported = None;
-    let work = async |item: &WorkItem, batch: &DataBatch| {
-        let done = process(command, item, batch).await;
-        match &done {
-            Err(CommandError::NotStarted(why)) => {
-                not_started.send_replace(Some(why.clone()));
-            }
-            Err(error) => report_once(&mut reported, failed_on(item, error)),
-            Ok(()) => reported = None,
-        }
-        Ok(done?)
+    let runner = CommandRunner {
+        program,
+        arguments,
+        watchdog: Watchdog::start(),
+        stop: watch::Sender::new(None),
+        running: Mutex::new(()),
     };
-    let mut failed = cannot_start.clone();
-    let stop = async {
-        tokio::select! {
-            _ = failed.wait_for(Option::is_some) => {}
-            () = interrupted() => {}
-            () = terminated() => {}
-        }
-    };
-    let exit = client.subscription(id).worker(worker).run_until(work, stop).await;
-    let why = cannot_start.borrow().clone();
-    match (exit, why) {
-        (_, Some(why)) => Err(Failure::usage(why)),
-        (WorkerExit::Stopped, None) => Ok(()),
-        (exit, None) => or_other_url(client, Err(exit)).await,
+    let worker = client.subscription(id).worker(worker).on_event(report);
+    let handle = async |item: &WorkItem, batch: &DataBatch| Ok(runner.handle(item, batch).await?);
+    let exit = worker.run_until(handle, runner.stopped()).await;
+    let stop = runner.stop.borrow().clone();
+    match (exit, stop) {
+        (_, Some(Stop::CannotStart(why))) => Err(Failure::usage(why)),
+        (WorkerExit::Stopped, _) => Ok(()),
+        (exit, _) => or_other_url(client, Err(exit)).await,
     }
+}
+
+/// The reason why the worker stops.
+#[derive(Debug, Clone)]
+enum Stop {
+    Signal,
+    /// The command cannot be started, so no batch can be processed.
+    CannotStart(String),
 }
 
 /// The reason why a batch was not processed.
 #[derive(Debug, thiserror::Error)]
 enum CommandError {
-    /// The command cannot be started, so no batch can be processed.
-    #[error("{0}")]
-    NotStarted(String),
     #[error("`{program}` ended with {status}")]
     Failed { program: String, status: ExitStatus },
     #[error("`{program}`: {error}")]
-    Lost { program: String, error: std::io::Error },
+    Io { program: String, error: io::Error },
 }
 
-/// The message about a command that has failed and runs again.
-fn failed_on(item: &WorkItem, error: &CommandError) -> String {
-    format!("{}: {error}; it runs again with the same data until it succeeds", item.path)
+/// Runs the command for each batch, and ends it when the worker stops.
+struct CommandRunner<'a> {
+    program: &'a str,
+    arguments: &'a [String],
+    watchdog: Watchdog,
+    stop: watch::Sender<Option<Stop>>,
+    /// Locked while processes of the command are running.
+    running: Mutex<()>,
 }
 
-/// Prints a message unless it is the last one again.
-fn report_once(last: &mut Option<String>, message: String) {
-    if last.as_ref() != Some(&message) {
-        note(&message);
-        *last = Some(message);
+impl CommandRunner<'_> {
+    /// Processes a batch. Never returns if the worker stops first, so that the batch counts neither
+    /// as done nor as failed.
+    async fn handle(&self, item: &WorkItem, batch: &DataBatch) -> Result<(), CommandError> {
+        let Some(ended) = self.run_command(item, batch).await else { return pending().await };
+        let program = self.program.to_owned();
+        match ended {
+            Ok(status) if status.success() => Ok(()),
+            Ok(status) => Err(CommandError::Failed { program, status }),
+            Err(error) => Err(CommandError::Io { program, error }),
+        }
+    }
+
+    /// Runs the command once; `None` if the worker stops.
+    async fn run_command(
+        &self,
+        item: &WorkItem,
+        batch: &DataBatch,
+    ) -> Option<io::Result<ExitStatus>> {
+        let _running = self.running.lock().await;
+        if self.stop.borrow().is_some() {
+            return None;
+        }
+        let mut command = Command::new(self.program);
+        command
+            .args(self.arguments)
+            .env("STREAM_PATH", &item.path)
+            .env(
+                "STREAM_START_OFFSET",
+                batch.start_offset.as_ref().map_or("", StreamOffset::as_str),
+            )
+            .env("STREAM_NEXT_OFFSET", batch.next_offset.as_str());
+        let mut group = match ProcessGroup::start(&mut command, &self.watchdog) {
+            Ok(group) => group,
+            Err(error) if is_temporary(&error) => return Some(Err(error)),
+            Err(error) => {
+                let why = format!("cannot start `{}`: {error}", self.program);
+                self.stop.send_replace(Some(Stop::CannotStart(why)));
+                return None;
+            }
+        };
+        tokio::select! {
+            biased;
+            ended = group.run(&batch.data) => return Some(ended),
+            () = self.stop_requested() => {}
+        }
+        // A command that handles SIGTERM may exit with 0 although its work is not done.
+        group.terminate().await;
+        None
+    }
+
+    /// Waits until the worker must stop and its command has ended. Until then, the worker keeps its
+    /// lease.
+    async fn stopped(&self) {
+        tokio::select! {
+            () = self.stop_requested() => {}
+            () = interrupted() => drop(self.stop.send_replace(Some(Stop::Signal))),
+            () = terminated() => drop(self.stop.send_replace(Some(Stop::Signal))),
+        }
+        drop(self.running.lock().await);
+    }
+
+    async fn stop_requested(&self) {
+        // Cannot fail, because `self` contains the sender.
+        let _ = self.stop.subscribe().wait_for(Option::is_some).await;
     }
 }
 
-async fn process(
-    command: &[String],
-    item: &WorkItem,
-    batch: &DataBatch,
-) -> Result<(), CommandError> {
-    let Some((program, arguments)) = command.split_first() else { return Ok(()) };
-    let mut child = Command::new(program)
-        .args(arguments)
-        .env("STREAM_PATH", &item.path)
-        .env("STREAM_NEXT_OFFSET", batch.next_offset.as_str())
-        .stdin(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(|error| CommandError::NotStarted(format!("cannot start `{program}`: {error}")))?;
-    if let Some(mut input) = child.stdin.take() {
-        // A command may ignore its input. Only its exit code counts.
-        let _ = input.write_all(&batch.data).await;
-    }
-    let program = program.clone();
-    match child.wait().await {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(CommandError::Failed { program, status }),
-        Err(error) => Err(CommandError::Lost { program, error }),
+/// Whether a command that could not be started may start later.
+fn is_temporary(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::WouldBlock | ErrorKind::OutOfMemory | ErrorKind::ExecutableFileBusy
+    )
+}
+
+fn report(event: &WorkerEvent) {
+    match event {
+        WorkerEvent::Failed { path, error, pause, .. } if error.is::<CommandError>() => {
+            note(format_args!("{path}: {error}; it runs again in {pause:?}"));
+        }
+        _ => note(event),
     }
 }

@@ -1,0 +1,66 @@
+//! `sub work`: the variables of its command, its reports, and the end of the command's children.
+
+use std::io::{BufRead, BufReader, Read};
+use std::process::{ChildStdout, Stdio};
+
+use streamkeeper_testkit::rig::{self, Signal};
+
+use crate::kit::Server;
+use crate::kit::client::Started;
+
+/// A server with the subscription `s` for `in/*`.
+fn server() -> Server {
+    let server = Server::in_memory(&[]);
+    server.does(&["sub", "create", "s", "--pattern", "in/*", "--wake-stream", "wakes"]);
+    server
+}
+
+/// Starts a worker, and returns it with the output of its commands.
+fn work(server: &Server, script: &str) -> (Started, BufReader<ChildStdout>) {
+    let mut work = server.command(&["sub", "work", "s", "--", "sh", "-c", script]);
+    work.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut work = Started(work.spawn().expect("it starts"));
+    let output = BufReader::new(work.0.stdout.take().expect("its output"));
+    (work, output)
+}
+
+fn next_line(output: &mut impl BufRead) -> String {
+    output.lines().next().expect("a line").expect("text")
+}
+
+/// Reads until the worker and all processes that share its output have ended.
+fn rest(mut output: impl Read) -> String {
+    let mut rest = String::new();
+    output.read_to_string(&mut rest).expect("text");
+    rest
+}
+
+#[test]
+fn the_children_of_a_command_end_with_the_worker() {
+    let script = "(trap 'echo cleaned up; exit' TERM; (echo started; exec sleep 30) & wait; echo survived); true";
+    for (signal, expected) in [(Signal::TERM, "cleaned up\n"), (Signal::KILL, "")] {
+        let server = server();
+        server.does(&["append", "in/1", "--json", "1"]);
+        // The command reads its input first, which the worker writes after it has set up the group.
+        let (worker, mut output) = work(&server, &format!("cat > /dev/null; {script}"));
+        assert_eq!(next_line(&mut output), "started");
+        rig::signal(worker.0.id(), signal).expect("it runs");
+        assert_eq!(rest(output), expected, "{signal:?}");
+    }
+}
+
+#[test]
+fn a_worker_names_trimmed_data_and_the_offset_at_which_it_continues() {
+    let server = server();
+    for job in ["1", "2"] {
+        server.does(&["append", "in/1", "--json", job]);
+    }
+    server.does(&["trim", "in/1", "--before", "now-1"]);
+    let (mut worker, mut output) = work(&server, "echo \"$(cat) $STREAM_START_OFFSET\"");
+    let line = next_line(&mut output);
+    let start = line.strip_prefix("[2] ").expect("the remaining job");
+    rig::signal(worker.0.id(), Signal::TERM).expect("it runs");
+    let said = rest(worker.0.stderr.take().expect("its messages"));
+    assert!(said.starts_with("in/1: skipped the data from "), "{said}");
+    assert!(said.contains(&format!(" to {start}, which was removed")), "{said}");
+}

@@ -1,0 +1,92 @@
+//! The reports of a worker about data that it skips and about failures that it retries.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::WorkerExit;
+use crate::StreamOffset;
+use crate::transport::BoxError;
+
+/// A problem after which a worker continues. See [`Worker::on_event`](super::Worker::on_event).
+///
+/// ```
+/// use streamkeeper_client::subscriptions::WorkerEvent;
+///
+/// fn warn_of_lost_jobs(event: &WorkerEvent) {
+///     if let WorkerEvent::Skipped { path, from, to, .. } = event {
+///         eprintln!("{path} has lost its jobs from {from} to {to}");
+///     }
+/// }
+/// ```
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum WorkerEvent {
+    /// Data was removed before the handler received it: the stream was trimmed, or it was deleted
+    /// after the claim.
+    #[non_exhaustive]
+    Skipped {
+        /// The path of the stream.
+        path: String,
+        /// The offset at which the removed data began.
+        from: StreamOffset,
+        /// The offset after the removed data.
+        to: StreamOffset,
+    },
+    /// A batch could not be read, handled or acknowledged. Other streams continue.
+    #[non_exhaustive]
+    Failed {
+        /// The path of the stream.
+        path: String,
+        /// The error of the handler or of the request.
+        error: BoxError,
+        /// Number of times that this worker has failed at this offset, from 1.
+        failures: u32,
+        /// Time until this worker tries the stream again.
+        pause: Duration,
+    },
+    /// The server is unavailable, or the lease has ended. The worker claims work again.
+    #[non_exhaustive]
+    Interrupted {
+        /// The error.
+        reason: BoxError,
+    },
+}
+
+impl fmt::Display for WorkerEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Skipped { path, from, to } => {
+                write!(f, "{path}: skipped the data from {from} to {to}, which was removed")
+            }
+            Self::Failed { path, error, pause, .. } => {
+                write!(f, "{path}: {error}; trying again in {pause:?}")
+            }
+            Self::Interrupted { reason } => write!(f, "{reason}; trying again"),
+        }
+    }
+}
+
+/// The function that receives the events of a worker.
+#[derive(Clone)]
+pub(super) struct EventListener(pub(super) Arc<dyn Fn(&WorkerEvent) + Send + Sync>);
+
+impl fmt::Debug for EventListener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EventListener").finish_non_exhaustive()
+    }
+}
+
+/// The reason why a worker stops claiming work.
+pub(super) enum Interruption {
+    /// The worker continues after a pause.
+    Temporary(BoxError),
+    Final(WorkerExit),
+}
+
+impl<E: Into<WorkerExit>> From<E> for Interruption {
+    fn from(error: E) -> Self {
+        let exit = error.into();
+        if exit.is_transient() { Self::Temporary(exit.into()) } else { Self::Final(exit) }
+    }
+}
