@@ -10,8 +10,8 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, Header
 use http::request::Parts;
 use http::{Method, StatusCode};
 use streamkeeper::protocol::subscription::{
-    AckRequest, ClaimRequest, Description, LinkPage, MAX_LINKS_PAGE, ReleaseRequest, Signing,
-    SubscriptionConfig, SubscriptionId, stream_from_path, streams_from_json,
+    AckRequest, Backlog, ClaimRequest, Description, LinkPage, MAX_LINKS_PAGE, ReleaseRequest,
+    Signing, Status, SubscriptionConfig, SubscriptionId, stream_from_path, streams_from_json,
 };
 use streamkeeper::{StreamName, SubscriptionError, Subscriptions};
 
@@ -78,7 +78,7 @@ impl Call<'_> {
                 let page = self.page()?;
                 let description = self.subscriptions.get_page(&self.id()?, page).await?;
                 self.check_page(&description).await?;
-                Ok(self.describe(StatusCode::OK, &description))
+                Ok(self.describe(StatusCode::OK, &description).await)
             }
             (ControlAction::Subscription, &Method::DELETE) => {
                 self.check().await?;
@@ -163,15 +163,20 @@ impl Call<'_> {
         }
         let created = self.subscriptions.create(&id, config, Some(callback)).await?;
         let status = if created.fresh { StatusCode::CREATED } else { StatusCode::OK };
-        Ok(self.describe(status, &created.description))
+        Ok(self.describe(status, &created.description).await)
     }
 
-    fn describe(&self, status: StatusCode, description: &Description) -> Response {
+    async fn describe(&self, status: StatusCode, description: &Description) -> Response {
         let signing = self.subscriptions.webhooks().map(|webhooks| Signing {
             kid: webhooks.kid(),
             jwks_url: self.route.jwks_url(self.request, &self.api.options),
         });
-        json(status, description.to_json(signing.as_ref()))
+        let backlog = match description.status {
+            Status::Active => Backlog::default(),
+            // The description is also available while storage fails, but the backlog is not.
+            Status::Failed => self.subscriptions.backlog(&description.id).await.unwrap_or_default(),
+        };
+        json(status, description.to_json_with_backlog(signing.as_ref(), backlog))
     }
 
     fn keys(&self) -> Response {

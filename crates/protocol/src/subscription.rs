@@ -26,6 +26,7 @@ mod lease;
 mod membership;
 mod pattern;
 mod request;
+mod snapshot;
 mod state;
 mod tracker;
 mod wire;
@@ -51,6 +52,8 @@ pub use request::{
     MAX_WORKER_BYTES, ReleaseRequest,
 };
 pub use request::{stream_from_path, streams_from_json};
+#[doc(hidden)]
+pub use snapshot::{Replay, SnapshotPart};
 pub use state::{Link, LinkType, Phase, SubscriptionState, Wake};
 pub use tracker::{RandomBits, SubscriptionEffect, Tail, Tracker};
 pub use wire::{MalformedEvents, decode_events, encode_events};

@@ -84,7 +84,7 @@ pub(crate) struct SubscriptionSystem {
     followers: AtomicU64,
     actor_table: ActorTable,
     patterns: Arc<PatternIndex>,
-    /// Concurrency limits and circuit breakers of webhook calls.
+    /// Concurrency limits of webhook calls.
     calls: Arc<CallQueue>,
     lookups: Semaphore,
     starts: Vec<tokio::sync::Mutex<()>>,
@@ -121,7 +121,7 @@ impl SubscriptionSystem {
     ) -> Arc<Self> {
         let runtime = registry.runtime.clone();
         let SystemConfig { webhook_calls, webhook_calls_per_host, .. } = runtime.config;
-        let calls = CallQueue::new(webhook_calls, webhook_calls_per_host, runtime.tasks.clone());
+        let calls = CallQueue::new(webhook_calls, webhook_calls_per_host);
         Arc::new(Self {
             runtime,
             registry,

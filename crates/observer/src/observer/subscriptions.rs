@@ -74,6 +74,9 @@ fn row(found: &Description, backlog: Option<Backlog>, failure: Markup) -> Vec<Ma
 fn behind(backlog: Option<Backlog>) -> String {
     match backlog {
         None => "unknown".to_owned(),
+        Some(Backlog { is_full: true, streams, .. }) => {
+            format!("full: {} streams, and more are waiting", format::count(streams as u64))
+        }
         Some(Backlog { streams: 0, .. }) => "up to date".to_owned(),
         Some(Backlog { streams: 1, bytes, .. }) => format!("{} in 1 stream", format::bytes(bytes)),
         Some(Backlog { streams, bytes, .. }) => {

@@ -1,7 +1,8 @@
 //! Acknowledgements, by which workers advance cursors (PROTOCOL.md sections 7.1 to 7.3).
 
-use super::{AckRequest, Phase, RandomBits, Release, SubscriptionEvent, Tracker};
-use crate::{StreamName, Timestamp};
+use super::description::offset;
+use super::{Ack, AckRequest, Phase, RandomBits, Release, SubscriptionEvent, Tracker};
+use crate::{Offset, StreamName, Timestamp};
 
 /// Reason why an ack, a callback or a release is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -52,7 +53,7 @@ impl Tracker {
             })?;
         }
         for ack in &request.acks {
-            if !self.is_foreign(&ack.stream) {
+            if !self.is_foreign(&ack.stream) || self.names_current_incarnation(ack) {
                 self.advance(&ack.stream, ack.offset.position());
             }
         }
@@ -90,13 +91,23 @@ impl Tracker {
         }
     }
 
-    /// Whether the worker was woken for an incarnation of the stream that no longer exists. Its
-    /// acks are then accepted, but change nothing.
+    /// Whether the worker may have been woken for an incarnation of the stream that no longer
+    /// exists. Its acks are then never rejected.
     fn is_foreign(&self, stream: &StreamName) -> bool {
         match self.state.links.get(stream) {
-            Some(link) => link.untold == Some(self.state.generation),
-            None => self.state.ended.contains(stream),
+            Some(link) if link.life.is_some() => link.untold == Some(self.state.generation),
+            _ => self.state.may_have_ended(stream),
         }
+    }
+
+    /// Whether an offset has the epoch of the linked incarnation, and lies within it. A repeated
+    /// call of a webhook names the incarnations that have started since the first call.
+    fn names_current_incarnation(&self, ack: &Ack) -> bool {
+        let Some(tail) = self.tails.get(&ack.stream) else { return false };
+        let position = ack.offset.position();
+        let has_epoch = !ack.offset.names(Offset::new(position));
+        let current = offset(self.reported(Some(tail.life)), position);
+        has_epoch && ack.offset.names(current) && position <= tail.position
     }
 }
 

@@ -35,6 +35,9 @@ pub struct Backlog {
     pub streams: usize,
     /// The bytes behind the cursors of these streams.
     pub bytes: u64,
+    /// Whether further streams wait to be linked, because
+    /// [`MAX_LINKED_STREAMS`](super::MAX_LINKED_STREAMS) had pending work.
+    pub is_full: bool,
 }
 
 /// Selects a page of the linked streams.
@@ -75,7 +78,7 @@ pub struct LinkInfo {
 pub enum Status {
     /// Deliveries succeed.
     Active,
-    /// The last delivery failed and is retried.
+    /// The last delivery failed and is retried, or the subscription [is full](Backlog::is_full).
     Failed,
 }
 
@@ -142,6 +145,7 @@ impl Tracker {
         let links_page: Vec<LinkInfo> = links_page.collect();
         let more = links.next().is_some();
         let status = match (self.state.failures, &self.state.phase) {
+            _ if self.waiting > 0 => Status::Failed,
             (0, _) | (_, Phase::Leased { .. }) => Status::Active,
             _ => Status::Failed,
         };
@@ -163,7 +167,7 @@ impl Tracker {
             Some(tail.position.saturating_sub(link.acked))
         };
         let bytes = self.ahead.iter().filter_map(behind).sum();
-        Backlog { streams: self.ahead.len(), bytes }
+        Backlog { streams: self.ahead.len(), bytes, is_full: self.waiting > 0 }
     }
 
     /// Returns the linked streams with pending work. If one wake cannot contain all of them,
@@ -193,7 +197,7 @@ impl Tracker {
     }
 }
 
-fn offset(incarnation: Option<StreamId>, position: u64) -> Offset {
+pub(super) fn offset(incarnation: Option<StreamId>, position: u64) -> Offset {
     incarnation
         .map_or(Offset::new(position), |id| Incarnation { id, lineage: &[] }.offset(position))
 }
@@ -210,6 +214,12 @@ impl LinkType {
 impl Description {
     /// The response body of section 6.3. `signing` is added to webhook subscriptions.
     pub fn to_json(&self, signing: Option<&Signing>) -> Vec<u8> {
+        self.to_json_with_backlog(signing, Backlog::default())
+    }
+
+    /// Like [`to_json`](Self::to_json), with the member `full` if the subscription is full.
+    #[doc(hidden)]
+    pub fn to_json_with_backlog(&self, signing: Option<&Signing>, backlog: Backlog) -> Vec<u8> {
         let mut body = self.config.to_value();
         body["id"] = json!(self.id.as_str());
         body["subscription_id"] = json!(self.id.as_str());
@@ -222,6 +232,9 @@ impl Description {
             Status::Active => "active",
             Status::Failed => "failed",
         });
+        if backlog.is_full {
+            body["full"] = json!(true);
+        }
         if let (Some(signing), true) = (signing, self.config.is_webhook()) {
             body["webhook"]["signing"] = json!({
                 "alg": "ed25519",

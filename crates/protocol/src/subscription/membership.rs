@@ -6,6 +6,10 @@ use super::{LinkType, MAX_LINKED_STREAMS, SubscriptionEvent, Tail, Tracker};
 use crate::StreamName;
 use crate::stream::StreamId;
 
+/// Room for streams at which a subscription catches up, however many wait. Each time it must look
+/// up all of its streams.
+const ROOM_TO_CATCH_UP: usize = MAX_LINKED_STREAMS / 10;
+
 /// An observation of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Seen {
@@ -19,8 +23,8 @@ pub enum Seen {
 
 impl Tracker {
     /// Processes an observation of a stream. A new stream that matches the pattern is linked at its
-    /// start, because none of it has been processed. If [`MAX_LINKED_STREAMS`] are already linked,
-    /// it is not linked until it is observed again after another link has ended.
+    /// start, because none of it has been processed. If [`MAX_LINKED_STREAMS`] have pending work,
+    /// it is not linked until it is observed again: see [`can_catch_up`](Self::can_catch_up).
     pub fn see(&mut self, stream: &StreamName, seen: Seen) {
         match seen {
             Seen::At(tail) => self.see_tail(stream, tail),
@@ -41,11 +45,23 @@ impl Tracker {
         std::mem::take(&mut self.unlinked)
     }
 
+    /// Whether there is room for streams that were not linked because of the limit. The caller then
+    /// [loads](Self::load) the state again, and observes all streams that match the pattern.
+    pub fn can_catch_up(&self) -> bool {
+        self.waiting > 0 && self.room() >= self.waiting.min(ROOM_TO_CATCH_UP)
+    }
+
+    /// Number of further streams with pending work that the pattern may link.
+    fn room(&self) -> usize {
+        MAX_LINKED_STREAMS.saturating_sub(self.ahead.len())
+    }
+
     fn see_tail(&mut self, stream: &StreamName, tail: Tail) {
         let links = &self.state.links;
         let is_new = self.state.config.matches(stream) && !links.contains_key(stream);
-        if is_new && links.len() >= MAX_LINKED_STREAMS {
+        if is_new && tail.position > 0 && self.room() == 0 {
             self.unlinked += 1;
+            self.waiting = self.waiting.saturating_add(1);
             return;
         }
         let known = self.tails.entry(stream.clone()).or_insert(tail);

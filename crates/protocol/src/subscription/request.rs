@@ -17,8 +17,8 @@ pub const MAX_WORKER_BYTES: usize = 256;
 /// no other limit.
 pub const MAX_NAMED_STREAMS: usize = 10_000;
 
-/// Maximum number of streams that a subscription links, including those of its pattern. Each one
-/// occupies memory and space in the subscription's log.
+/// Maximum number of streams that a new subscription links, and number of streams with pending work
+/// at which a pattern links no further ones. Streams whose work is acknowledged do not count.
 pub const MAX_LINKED_STREAMS: usize = 100_000;
 
 /// Reason why a body is not a valid request.

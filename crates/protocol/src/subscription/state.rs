@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Release, SubscriptionConfig, SubscriptionEvent, WakeId};
+use super::{MAX_WAKE_STREAMS, Release, SubscriptionConfig, SubscriptionEvent, WakeId};
 use crate::stream::StreamId;
 use crate::{StreamName, Timestamp};
 
@@ -20,6 +20,7 @@ pub struct SubscriptionState {
     /// The linked streams and their cursors.
     pub links: BTreeMap<StreamName, Link>,
     /// Streams that were linked when the current wake was delivered, and were deleted since.
+    /// Contains at most [`MAX_WAKE_STREAMS`]; any stream may then be among the omitted ones.
     pub ended: BTreeSet<StreamName>,
     /// The generation of the last wake; 0 before the first.
     pub generation: u64,
@@ -43,8 +44,8 @@ pub struct Link {
     pub life: Option<StreamId>,
     /// The position up to which the stream is processed.
     pub acked: u64,
-    /// The generation of a wake that was delivered before this incarnation started. Its acks do not
-    /// change the cursor.
+    /// The generation of a wake that may have named an earlier incarnation. Its acks change the
+    /// cursor only if their offset identifies this one.
     pub untold: Option<u64>,
 }
 
@@ -146,6 +147,17 @@ impl SubscriptionState {
         is_reported.then_some(self.generation)
     }
 
+    /// Whether a link of this name may have ended since the current wake was delivered.
+    pub(super) fn may_have_ended(&self, stream: &StreamName) -> bool {
+        self.ended.contains(stream) || self.ended.len() >= MAX_WAKE_STREAMS
+    }
+
+    /// The value of [`Link::untold`] for an incarnation that is linked now.
+    fn untold(&self, stream: &StreamName) -> Option<u64> {
+        let is_replaced = self.links.get(stream).is_some_and(|link| link.life.is_some());
+        self.reported_generation().filter(|_| is_replaced || self.may_have_ended(stream))
+    }
+
     /// Applies an event to the state.
     pub fn apply(&mut self, event: &SubscriptionEvent) {
         match event {
@@ -159,7 +171,7 @@ impl SubscriptionState {
             }
             SubscriptionEvent::Unlinked { stream, link_type } => self.unlink(stream, *link_type),
             SubscriptionEvent::Began { stream, life: incarnation } => {
-                let untold = self.reported_generation();
+                let untold = self.untold(stream);
                 if let Some(link) = self.links.get_mut(stream) {
                     (link.life, link.acked, link.untold) = (Some(*incarnation), 0, untold);
                 }
@@ -198,7 +210,7 @@ impl SubscriptionState {
         incarnation: Option<StreamId>,
         acked: u64,
     ) {
-        let untold = self.reported_generation();
+        let untold = self.untold(stream);
         let fresh = Link { explicit: false, glob: false, life: incarnation, acked, untold };
         let link = self.links.entry(stream.clone()).or_insert(fresh);
         match as_ {
@@ -222,6 +234,7 @@ impl SubscriptionState {
         match self.links.get_mut(stream) {
             Some(link) if link.explicit => {
                 (link.life, link.acked, link.glob) = (None, 0, false);
+                self.note_end(stream);
             }
             _ => self.forget(stream),
         }
@@ -229,7 +242,12 @@ impl SubscriptionState {
 
     fn forget(&mut self, stream: &StreamName) {
         self.links.remove(stream);
-        if self.reported_generation().is_some() {
+        self.note_end(stream);
+    }
+
+    fn note_end(&mut self, stream: &StreamName) {
+        // The wake of a failing webhook can last for months, while streams come and go.
+        if self.reported_generation().is_some() && self.ended.len() < MAX_WAKE_STREAMS {
             self.ended.insert(stream.clone());
         }
     }

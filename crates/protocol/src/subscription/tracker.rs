@@ -29,6 +29,8 @@ pub struct Tracker {
     pub(super) last_reported: Option<StreamName>,
     /// Number of matching streams that were not linked because of the limit.
     pub(super) unlinked: u64,
+    /// Number of times that a stream was not linked since all streams were last looked up.
+    pub(super) waiting: usize,
     events: Vec<SubscriptionEvent>,
     /// The last restore of the storage that may have lost data.
     restore: Option<RestoreId>,
@@ -105,6 +107,7 @@ impl Tracker {
             ahead,
             last_reported: None,
             unlinked: 0,
+            waiting: 0,
             events: Vec::new(),
             restore: None,
             restored_generation: None,

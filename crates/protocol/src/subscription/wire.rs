@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use serde::de::Error as _;
+use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
 
@@ -17,6 +17,10 @@ pub struct MalformedEvents(String);
 
 /// Encodes events as messages of a stream; `None` if there are no events.
 pub fn encode_events(events: &[SubscriptionEvent]) -> Option<Batch> {
+    encode(events)
+}
+
+pub(super) fn encode(events: &[impl Serialize]) -> Option<Batch> {
     // Cannot fail, because all stored maps have strings as keys.
     let array = serde_json::to_vec(events).ok()?;
     json::frame(&array).ok()?
@@ -24,6 +28,10 @@ pub fn encode_events(events: &[SubscriptionEvent]) -> Option<Batch> {
 
 /// Decodes events from whole messages of a stream, in stored form.
 pub fn decode_events(messages: &[Bytes]) -> Result<Vec<SubscriptionEvent>, MalformedEvents> {
+    decode(messages)
+}
+
+pub(super) fn decode<T: DeserializeOwned>(messages: &[Bytes]) -> Result<Vec<T>, MalformedEvents> {
     if messages.iter().all(Bytes::is_empty) {
         return Ok(Vec::new());
     }

@@ -98,8 +98,8 @@ settings! {
         pub compaction_workers: usize = 5,
         /// Maximum number of concurrent webhook calls; further calls are queued. Default: 256.
         pub webhook_calls: usize = 256,
-        /// Maximum number of concurrent webhook calls to one host. A host that does not answer gets
-        /// one call at a time, at growing intervals. Default: 64.
+        /// Maximum number of concurrent webhook calls to one host. Retries may use half of this
+        /// limit, and half of `webhook_calls`. Default: 64.
         pub webhook_calls_per_host: usize = 64,
     }
 }

@@ -12,8 +12,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef, MessagingErr};
-use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::subscription::{RandomBits, SubscriptionId, SubscriptionState, Tracker};
+use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_storage::{Entry, StorageError};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -24,7 +24,7 @@ use super::degraded::Degradation;
 use super::effects::Effects;
 use super::handle::ActorEnd;
 use super::interest::Interest;
-use super::log::EventLog;
+use super::log::{EventLog, LogPosition};
 use super::message::Message;
 use super::operations::{AwaitingTails, PendingReply};
 use super::pattern_index::Interested;
@@ -63,6 +63,8 @@ pub(crate) struct State {
     pub(super) follower: u64,
     /// Whether to look up the tails of all streams again as soon as the actor is idle.
     tails_outdated: bool,
+    /// The time of the last warning that the subscription is full.
+    pub(super) warned_at: Option<Timestamp>,
     pub(super) busy: Busy,
     pub(super) queue: VecDeque<Message>,
     pub(super) degradation: Degradation,
@@ -91,8 +93,11 @@ pub(super) enum Busy {
 /// A commit in flight, with the step that follows when it is durable.
 pub(super) enum Commit {
     Decision(PendingReply),
-    /// A snapshot at this position of the log.
-    Snapshot(u64),
+    /// A part of the snapshot that begins at `start`. Another follows if `next` names a stream.
+    Snapshot {
+        start: LogPosition,
+        next: Option<StreamName>,
+    },
     Truncation,
     Deletion(PendingReply),
 }
@@ -134,6 +139,7 @@ impl Actor for Subscription {
             interest,
             follower,
             tails_outdated: false,
+            warned_at: None,
             busy: Busy::No,
             queue: VecDeque::new(),
             degradation: Degradation::default(),
@@ -268,6 +274,7 @@ impl State {
     /// follows when they are durable.
     pub(super) fn decide(&mut self, answer: PendingReply) -> Result<(), ActorProcessingErr> {
         self.with_tracker(Tracker::settle);
+        self.report_unlinked();
         self.plan();
         let Some(tracker) = &mut self.tracker else { return Ok(()) };
         let events = tracker.take_events();
@@ -275,6 +282,7 @@ impl State {
             return self.decided(answer);
         }
         self.follow(&events);
+        self.count_failing_webhook(&events);
         let entry = self.log.append(&events, self.system.runtime.clock.now());
         self.commit(entry, Commit::Decision(answer))
     }
@@ -304,15 +312,16 @@ impl State {
                 Commit::Decision(answer) | Commit::Deletion(answer) => {
                     answer.fail(&error.clone().into());
                 }
-                Commit::Snapshot(_) | Commit::Truncation => {}
+                Commit::Snapshot { .. } | Commit::Truncation => {}
             }
             return self.failed(error);
         }
         self.degradation.reset();
         match commit {
             Commit::Decision(answer) => self.decided(answer),
-            Commit::Snapshot(position) => {
-                let entry = self.log.truncate(position);
+            Commit::Snapshot { start, next: Some(after) } => self.snapshot(start, Some(&after)),
+            Commit::Snapshot { start, next: None } => {
+                let entry = self.log.truncate(start, self.link_count());
                 self.commit(entry, Commit::Truncation)
             }
             Commit::Truncation => Ok(()),
@@ -331,20 +340,32 @@ impl State {
             answer => answer.send(),
         }
         self.execute();
-        match &self.tracker {
-            Some(tracker) if self.log.is_long() => {
-                let position = self.log.tail();
-                let snapshot = tracker.snapshot();
-                let entry = self.log.append(&[snapshot], self.system.runtime.clock.now());
-                self.commit(entry, Commit::Snapshot(position))
-            }
-            _ => Ok(()),
+        if self.log.is_long(self.link_count()) {
+            return self.snapshot(self.log.tail(), None);
         }
+        Ok(())
+    }
+
+    /// Commits the part of a snapshot that starts after a stream.
+    fn snapshot(
+        &mut self,
+        start: LogPosition,
+        after: Option<&StreamName>,
+    ) -> Result<(), ActorProcessingErr> {
+        let Some(tracker) = &self.tracker else { return Ok(()) };
+        let part = tracker.snapshot_part(after);
+        let entry = self.log.append_batch(part.batch, self.system.runtime.clock.now());
+        self.commit(entry, Commit::Snapshot { start, next: part.next })
+    }
+
+    fn link_count(&self) -> usize {
+        self.tracker.as_ref().map_or(0, |tracker| tracker.state().links.len())
     }
 
     /// Sets the timer and subscribes to stream updates when no work is left.
     fn on_idle(&mut self) -> Result<(), ActorProcessingErr> {
-        if std::mem::take(&mut self.tails_outdated) {
+        let can_catch_up = self.tracker.as_ref().is_some_and(Tracker::can_catch_up);
+        if std::mem::take(&mut self.tails_outdated) || can_catch_up {
             self.refresh_tails();
             return Ok(());
         }

@@ -1,237 +1,207 @@
-//! Concurrency limits and circuit breakers of webhook calls. Hosts take turns, so a host that does
-//! not answer blocks almost nothing.
+//! Concurrency limits of webhook calls, which keep failing receivers from delaying healthy ones.
 //!
-//! Each host has a limit of concurrent calls, so hanging receivers leave capacity for other hosts.
-//! After several failures in a row, the host's circuit opens. No call is made for a while, then a
-//! single one; if it succeeds, the circuit closes. Subscriptions that wait for a permit do not
-//! start a lease.
+//! Each subscription backs off after its own failures. A call waits here only while too many others
+//! are running, and its lease starts when it gets a permit.
+//!
+//! * Each host has a limit below the total, and hosts take turns.
+//! * A *retry* is a call of a subscription whose last call failed. Retries may use half of each
+//!   limit, so receivers that hang leave room for healthy ones, even on the same host.
+//! * Retries after few failures go first, because they are the most likely to succeed.
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
-use streamkeeper_supervisor::{Backoff, TaskScope};
 use tokio::sync::oneshot;
 
-/// Number of consecutive failures that open the circuit of a host.
-const FAILURES_TO_OPEN: u32 = 5;
-
-/// Time for which the circuit of a host stays open, by the number of consecutive openings.
-const OPEN: Backoff =
-    Backoff { jitter: 0.2, ..Backoff::doubling(Duration::from_secs(1), Duration::from_secs(60)) };
-
-/// Maximum number of remembered hosts with failing calls.
-const MAX_FAILING_HOSTS: usize = 10_000;
+/// Number of failures from which retries are served in their order of arrival. The backoff has then
+/// reached its maximum.
+const MAX_RANK: u32 = 7;
 
 /// The permits for all webhook calls of a system.
 pub(crate) struct CallQueue {
     limit: usize,
     per_host: usize,
-    tasks: TaskScope,
-    myself: Weak<Self>,
     state: Mutex<QueueState>,
 }
 
 #[derive(Default)]
 struct QueueState {
-    running: usize,
+    running: Running,
+    /// The hosts with running or waiting calls.
     hosts: HashMap<Arc<str>, WebhookHost>,
     /// Hosts with waiters, in order of their turns; each at most once.
     turns: VecDeque<Arc<str>>,
+    /// Number of calls that have waited so far.
+    arrivals: u64,
 }
 
 #[derive(Default)]
 struct WebhookHost {
-    running: usize,
-    waiting: VecDeque<oneshot::Sender<CallPermit>>,
-    /// Whether the host is in `turns`.
-    listed: bool,
-    /// Number of consecutive failures.
-    failures: u32,
-    circuit: Circuit,
+    running: Running,
+    waiting: BTreeMap<Place, oneshot::Sender<CallPermit>>,
 }
 
-#[derive(Default, Clone, Copy, PartialEq, Eq)]
-enum Circuit {
-    #[default]
-    Closed,
-    /// No call is made until a timer fires.
-    Open,
-    /// One call is made to check whether the host answers again.
-    Probing,
+/// The place of a waiting call in the queue of its host.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    /// Number of failures before the call, at most [`MAX_RANK`].
+    rank: u32,
+    arrival: u64,
+}
+
+/// The running calls that count towards one limit.
+#[derive(Default, Clone, Copy)]
+struct Running {
+    calls: usize,
+    retries: usize,
 }
 
 /// A permit to call a webhook of one host.
 pub(crate) struct CallPermit {
     queue: Arc<CallQueue>,
     host: Arc<str>,
-    outcome: AtomicU8,
+    is_retry: bool,
 }
-
-const UNKNOWN: u8 = 0;
-const ANSWERED: u8 = 1;
-const FAILED: u8 = 2;
 
 impl CallQueue {
     /// Creates a queue with a limit of concurrent calls in total and per host.
-    pub(crate) fn new(limit: usize, per_host: usize, tasks: TaskScope) -> Arc<Self> {
-        Arc::new_cyclic(|myself| Self {
-            limit: limit.max(1),
-            per_host: per_host.clamp(1, limit.max(1)),
-            tasks,
-            myself: myself.clone(),
-            state: Mutex::default(),
-        })
+    pub(crate) fn new(limit: usize, per_host: usize) -> Arc<Self> {
+        let limit = limit.max(1);
+        Arc::new(Self { limit, per_host: per_host.clamp(1, limit), state: Mutex::default() })
     }
 
-    /// Returns a permit to call a URL if one is available now.
-    pub(crate) fn try_acquire(&self, url: &str) -> Option<CallPermit> {
+    /// Returns a permit to call a URL after this number of consecutive failures, if one is
+    /// available now.
+    pub(crate) fn try_acquire(self: &Arc<Self>, url: &str, failures: u32) -> Option<CallPermit> {
         let host = host_of(url);
+        let is_retry = failures > 0;
         let mut state = self.state.lock();
-        // Waiters go first.
-        if state.running >= self.limit || state.hosts.get(&host).is_some_and(|host| host.listed) {
-            return None;
-        }
-        self.take(&mut state, &host)
+        self.has_room(&state, &host, is_retry).then(|| self.take(&mut state, host, is_retry))
     }
 
     /// Waits for a permit to call a URL. Dropping the future loses the place in the queue.
-    pub(crate) async fn acquire(&self, url: &str) -> Option<CallPermit> {
+    pub(crate) async fn acquire(self: &Arc<Self>, url: &str, failures: u32) -> Option<CallPermit> {
         let (sender, permit) = oneshot::channel();
-        {
-            let host = host_of(url);
-            let mut state = self.state.lock();
-            let waiting = state.hosts.entry(host.clone()).or_default();
-            waiting.waiting.push_back(sender);
-            if !std::mem::replace(&mut waiting.listed, true) {
-                state.turns.push_back(host);
-            }
-        }
+        self.state.lock().enqueue(host_of(url), failures, sender);
         self.grant_permits();
         permit.await.ok()
     }
 
-    fn take(&self, state: &mut QueueState, name: &Arc<str>) -> Option<CallPermit> {
-        let queue = self.myself.upgrade()?;
-        let host = state.hosts.entry(name.clone()).or_default();
-        let most = match host.circuit {
-            Circuit::Closed => self.per_host,
-            Circuit::Open => 0,
-            Circuit::Probing => 1,
-        };
-        if host.running >= most {
-            return None;
-        }
-        host.running += 1;
-        state.running += 1;
-        Some(CallPermit { queue, host: name.clone(), outcome: AtomicU8::new(UNKNOWN) })
+    fn has_room(&self, state: &QueueState, host: &str, is_retry: bool) -> bool {
+        let of_host = state.hosts.get(host).map(|host| host.running).unwrap_or_default();
+        state.running.has_room(self.limit, is_retry) && of_host.has_room(self.per_host, is_retry)
+    }
+
+    fn take(
+        self: &Arc<Self>,
+        state: &mut QueueState,
+        host: Arc<str>,
+        is_retry: bool,
+    ) -> CallPermit {
+        state.running.add(is_retry);
+        state.hosts.entry(host.clone()).or_default().running.add(is_retry);
+        CallPermit { queue: self.clone(), host, is_retry }
     }
 
     /// Hands out permits to the waiters whose turn it is.
-    fn grant_permits(&self) {
-        loop {
-            let Some((waiting, permit)) = self.next() else { return };
+    fn grant_permits(self: &Arc<Self>) {
+        while let Some((waiter, permit)) = self.next() {
             // If the waiter is gone, the permit is dropped here and returns to the queue. No lock
             // is held.
-            drop(waiting.send(permit));
+            drop(waiter.send(permit));
         }
     }
 
-    fn next(&self) -> Option<(oneshot::Sender<CallPermit>, CallPermit)> {
+    fn next(self: &Arc<Self>) -> Option<(oneshot::Sender<CallPermit>, CallPermit)> {
         let mut state = self.state.lock();
-        let mut checks = state.turns.len();
-        while state.running < self.limit && checks > 0 {
-            checks -= 1;
+        if state.running.calls >= self.limit {
+            return None;
+        }
+        for _ in 0..state.turns.len() {
             let name = state.turns.pop_front()?;
+            let has_room = self.has_room(&state, &name, false);
+            let may_retry = self.has_room(&state, &name, true);
             let host = state.hosts.entry(name.clone()).or_default();
-            host.waiting.retain(|waiting| !waiting.is_closed());
-            if host.waiting.is_empty() {
-                host.listed = false;
-                state.tidy(&name);
-                continue;
+            let waiter = if has_room { host.next_waiter(may_retry) } else { None };
+            if !host.waiting.is_empty() {
+                state.turns.push_back(name.clone());
             }
-            let permit = self.take(&mut state, &name);
-            let host = state.hosts.entry(name.clone()).or_default();
-            let granted = permit.and_then(|permit| Some((host.waiting.pop_front()?, permit)));
-            if host.waiting.is_empty() {
-                host.listed = false
-            } else {
-                state.turns.push_back(name)
-            }
-            if granted.is_some() {
-                return granted;
+            match waiter {
+                Some((place, waiter)) => {
+                    return Some((waiter, self.take(&mut state, name, place.rank > 0)));
+                }
+                None => state.forget_if_idle(&name),
             }
         }
         None
     }
-
-    fn ended(&self, name: &Arc<str>, outcome: u8) {
-        let mut state = self.state.lock();
-        state.running -= 1;
-        let remembered = state.hosts.len() <= MAX_FAILING_HOSTS;
-        let host = state.hosts.entry(name.clone()).or_default();
-        host.running -= 1;
-        match outcome {
-            ANSWERED => (host.failures, host.circuit) = (0, Circuit::Closed),
-            FAILED if remembered => {
-                host.failures = host.failures.saturating_add(1);
-                if host.failures >= FAILURES_TO_OPEN && host.circuit != Circuit::Open {
-                    host.circuit = Circuit::Open;
-                    let times = host.failures - FAILURES_TO_OPEN;
-                    self.probe_after(OPEN.delay(times, 0.5), name.clone());
-                    tracing::warn!(host = &**name, failures = host.failures, "webhook host fails");
-                    metrics::counter!("streamkeeper_webhook_circuits_opened_total").increment(1);
-                }
-            }
-            _ => {}
-        }
-        state.tidy(name);
-        drop(state);
-        self.grant_permits();
-    }
-
-    fn probe_after(&self, wait: Duration, name: Arc<str>) {
-        let queue = self.myself.clone();
-        self.tasks.spawn("webhook_probe", async move {
-            tokio::time::sleep(wait).await;
-            let Some(queue) = queue.upgrade() else { return };
-            // A call that was still running may have closed the circuit already.
-            if let Some(host) = queue.state.lock().hosts.get_mut(&name)
-                && host.circuit == Circuit::Open
-            {
-                host.circuit = Circuit::Probing;
-            }
-            queue.grant_permits();
-        });
-    }
 }
 
 impl QueueState {
-    /// Removes a host without any state to remember.
-    fn tidy(&mut self, name: &Arc<str>) {
-        let idle = |host: &WebhookHost| {
-            host.running == 0 && !host.listed && host.failures == 0 && host.waiting.is_empty()
-        };
-        if self.hosts.get(name).is_some_and(idle) {
+    fn enqueue(&mut self, name: Arc<str>, failures: u32, waiter: oneshot::Sender<CallPermit>) {
+        self.arrivals += 1;
+        let place = Place { rank: failures.min(MAX_RANK), arrival: self.arrivals };
+        let host = self.hosts.entry(name.clone()).or_default();
+        if host.waiting.is_empty() {
+            self.turns.push_back(name);
+        }
+        host.waiting.insert(place, waiter);
+    }
+
+    fn end_call(&mut self, name: &str, is_retry: bool) {
+        self.running.remove(is_retry);
+        if let Some(host) = self.hosts.get_mut(name) {
+            host.running.remove(is_retry);
+        }
+        self.forget_if_idle(name);
+    }
+
+    fn forget_if_idle(&mut self, name: &str) {
+        let is_idle = |host: &WebhookHost| host.running.calls == 0 && host.waiting.is_empty();
+        if self.hosts.get(name).is_some_and(is_idle) {
             self.hosts.remove(name);
         }
     }
 }
 
-impl CallPermit {
-    /// Reports the outcome of the call. A permit without an outcome does not affect the host's
-    /// circuit.
-    pub(crate) fn report(&self, answered: bool) {
-        let outcome = if answered { ANSWERED } else { FAILED };
-        self.outcome.store(outcome, Ordering::Relaxed);
+impl WebhookHost {
+    /// Removes the next first call or the next retry, whichever has waited longer.
+    fn next_waiter(&mut self, may_retry: bool) -> Option<(Place, oneshot::Sender<CallPermit>)> {
+        let retries = Place { rank: 1, arrival: 0 };
+        loop {
+            let first_call = self.waiting.range(..retries).next();
+            let retry = self.waiting.range(retries..).next().filter(|_| may_retry);
+            let places = first_call.into_iter().chain(retry).map(|(place, _)| *place);
+            let place = places.min_by_key(|place| place.arrival)?;
+            let waiter = self.waiting.remove(&place)?;
+            if !waiter.is_closed() {
+                return Some((place, waiter));
+            }
+        }
+    }
+}
+
+impl Running {
+    fn has_room(self, limit: usize, is_retry: bool) -> bool {
+        self.calls < limit && (!is_retry || self.retries < (limit / 2).max(1))
+    }
+
+    fn add(&mut self, is_retry: bool) {
+        self.calls += 1;
+        self.retries += usize::from(is_retry);
+    }
+
+    fn remove(&mut self, is_retry: bool) {
+        self.calls -= 1;
+        self.retries -= usize::from(is_retry);
     }
 }
 
 impl Drop for CallPermit {
     fn drop(&mut self) {
-        self.queue.ended(&self.host, *self.outcome.get_mut());
+        self.queue.state.lock().end_call(&self.host, self.is_retry);
+        self.queue.grant_permits();
     }
 }
 
@@ -252,10 +222,6 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
-    fn queue(limit: usize, per_host: usize) -> Arc<CallQueue> {
-        CallQueue::new(limit, per_host, TaskScope::new(|_| {}))
-    }
-
     #[test]
     fn hosts_are_distinguished() {
         for (url, host) in [
@@ -271,13 +237,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_host_has_its_share_and_hosts_take_turns() {
-        let queue = queue(4, 2);
-        let busy: Vec<_> = (0..2).map(|_| queue.try_acquire("http://a/").unwrap()).collect();
-        assert!(queue.try_acquire("http://a/x").is_none(), "its share is taken");
-        let others: Vec<_> = (0..2).map(|_| queue.try_acquire("http://b/").unwrap()).collect();
-        assert!(queue.try_acquire("http://c/").is_none(), "all are taken");
-        let mut waiting: Vec<_> =
-            ["http://a/", "http://a/", "http://c/"].map(|url| Box::pin(queue.acquire(url))).into();
+        let queue = CallQueue::new(4, 2);
+        let busy: Vec<_> = (0..2).map(|_| queue.try_acquire("http://a/", 0).unwrap()).collect();
+        assert!(queue.try_acquire("http://a/x", 0).is_none(), "its share is taken");
+        let others: Vec<_> = (0..2).map(|_| queue.try_acquire("http://b/", 0).unwrap()).collect();
+        assert!(queue.try_acquire("http://c/", 0).is_none(), "all are taken");
+        let mut waiting: Vec<_> = ["http://a/", "http://a/", "http://c/"]
+            .map(|url| Box::pin(queue.acquire(url, 0)))
+            .into();
         for wait in &mut waiting {
             assert!(wait.as_mut().now_or_never().is_none());
         }
@@ -288,37 +255,44 @@ mod tests {
         for wait in waiting {
             assert!(wait.now_or_never().unwrap().is_some());
         }
-        assert!(queue.state.lock().hosts.is_empty(), "nothing is remembered of hosts that work");
+        assert!(queue.state.lock().hosts.is_empty(), "nothing is remembered of idle hosts");
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_host_that_fails_is_left_alone_and_tried_again_with_one_call() {
-        let queue = queue(10, 10);
-        for _ in 0..FAILURES_TO_OPEN {
-            queue.try_acquire("http://a/").unwrap().report(false);
+    #[test]
+    fn retries_leave_half_of_each_limit_to_first_calls() {
+        let queue = CallQueue::new(8, 4);
+        let fill = |url, failures| -> Vec<_> {
+            std::iter::from_fn(|| queue.try_acquire(url, failures)).collect()
+        };
+        let retries = ["http://a/", "http://b/", "http://c/"].map(|url| fill(url, 3));
+        assert_eq!(retries.each_ref().map(Vec::len), [2, 2, 0]);
+        assert_eq!(fill("http://a/", 0).len(), 2);
+        assert_eq!(fill("http://c/", 0).len(), 4);
+    }
+
+    #[tokio::test]
+    async fn a_retry_after_few_failures_goes_first_and_no_first_call_overtakes_it() {
+        let queue = CallQueue::new(1, 1);
+        let mut held = queue.try_acquire("http://a/", 0);
+        let mut waiting = [9, 1, 0].map(|failures| Box::pin(queue.acquire("http://a/", failures)));
+        for wait in &mut waiting {
+            assert!(wait.as_mut().now_or_never().is_none());
         }
-        assert!(queue.try_acquire("http://a/").is_none(), "the circuit is open");
-        assert!(queue.try_acquire("http://b/").is_some(), "others are not affected");
-        for round in 0..3 {
-            let begin = tokio::time::Instant::now();
-            let probe = queue.acquire("http://a/").await.unwrap();
-            assert!(begin.elapsed() >= Duration::from_millis(800 << round), "{round}");
-            assert!(queue.try_acquire("http://a/").is_none(), "one at a time");
-            probe.report(false);
+        for next in [1, 0, 2] {
+            drop(held);
+            held = waiting[next].as_mut().now_or_never().flatten();
+            assert!(held.is_some(), "{next}");
         }
-        queue.acquire("http://a/").await.unwrap().report(true);
-        let all: Vec<_> = (0..10).filter_map(|_| queue.try_acquire("http://a/")).collect();
-        assert_eq!(all.len(), 10, "it works again");
     }
 
     #[tokio::test]
     async fn who_stops_waiting_takes_nothing_along() {
-        let queue = queue(1, 1);
-        let held = queue.try_acquire("http://a/").unwrap();
-        let mut gone = Box::pin(queue.acquire("http://a/"));
+        let queue = CallQueue::new(1, 1);
+        let held = queue.try_acquire("http://a/", 0).unwrap();
+        let mut gone = Box::pin(queue.acquire("http://a/", 0));
         assert!(gone.as_mut().now_or_never().is_none());
         drop(gone);
         drop(held);
-        assert!(queue.try_acquire("http://b/").is_some());
+        assert!(queue.try_acquire("http://b/", 0).is_some());
     }
 }

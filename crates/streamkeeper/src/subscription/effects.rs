@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use streamkeeper_protocol::subscription::{Attempt, Delivery, DeliveryOutcome, SubscriptionEffect};
+use streamkeeper_protocol::subscription::{
+    Attempt, Delivery, DeliveryOutcome, SubscriptionEffect, SubscriptionEvent,
+};
 use streamkeeper_supervisor::{ExitReason, TaskRef};
 
 use super::actor::State;
@@ -13,6 +15,9 @@ use super::message::Message;
 use super::wake_event::{WakeEvent, write};
 use super::webhooks::{TOKEN_LIFETIME, TokenPurpose, TokenScope, WebhookFailure, WebhookOutcome};
 use crate::trace_parent::TraceContext;
+
+/// Number of consecutive failures at which a metric counts a webhook as failing.
+const FAILURES_TO_COUNT: u32 = 5;
 
 /// The planned and running side effects.
 #[derive(Default)]
@@ -36,7 +41,6 @@ pub(super) struct Effects {
 struct Calling {
     attempt: Arc<Attempt>,
     task: TaskRef,
-    permit: Arc<CallPermit>,
 }
 
 enum Next {
@@ -101,7 +105,8 @@ impl State {
             SubscriptionEffect::CallWebhook => {
                 let permit = self.effects.permit.take();
                 let Delivery::Webhook { url } = &tracker.state().config.delivery else { return };
-                match permit.or_else(|| self.system.calls.try_acquire(url)) {
+                let failures = tracker.state().failures;
+                match permit.or_else(|| self.system.calls.try_acquire(url, failures)) {
                     Some(permit) => {
                         let Some(attempt) = tracker.attempt(now) else { return };
                         self.effects.planned = Some(attempt.generation);
@@ -109,7 +114,7 @@ impl State {
                     }
                     None => {
                         let url = url.clone();
-                        self.wait_for_permit(url);
+                        self.wait_for_permit(url, failures);
                     }
                 }
             }
@@ -128,14 +133,27 @@ impl State {
         }
     }
 
-    fn wait_for_permit(&mut self, url: String) {
+    /// Counts the webhook if the events of a decision contain its fifth failure in a row.
+    pub(super) fn count_failing_webhook(&self, events: &[SubscriptionEvent]) {
+        let Some(state) = self.tracker.as_ref().map(|tracker| tracker.state()) else { return };
+        let is_failure = |event| matches!(event, &SubscriptionEvent::Failed { .. });
+        if state.failures == FAILURES_TO_COUNT
+            && state.config.is_webhook()
+            && events.iter().any(is_failure)
+        {
+            metrics::counter!("streamkeeper_webhook_circuits_opened_total").increment(1);
+        }
+    }
+
+    fn wait_for_permit(&mut self, url: String, failures: u32) {
         if self.effects.waiting_for_permit.is_some() {
             return;
         }
+        metrics::counter!("streamkeeper_webhook_calls_queued_total").increment(1);
         let calls = self.system.calls.clone();
         let myself = self.myself.clone();
         let wait = async move {
-            if let Some(permit) = calls.acquire(&url).await {
+            if let Some(permit) = calls.acquire(&url, failures).await {
                 // The actor may have ended.
                 let _ = myself.cast(Message::CallPermit(permit));
             }
@@ -153,7 +171,6 @@ impl State {
             |calling: &mut Calling| wake.is_none_or(|wake| wake.id != calling.attempt.wake_id);
         if let Some(calling) = self.effects.calling.take_if(is_obsolete) {
             // Either the receiver has called back, or its lease has expired.
-            calling.permit.report(state.is_some_and(|state| state.failures == 0));
             calling.task.kill();
         }
         match self.effects.next.take() {
@@ -178,8 +195,6 @@ impl State {
         let id = self.id.clone();
         let myself = self.myself.clone();
         let calling = attempt.clone();
-        let permit = Arc::new(permit);
-        let held = permit.clone();
         let trace = self.effects.trace_of(attempt.generation);
         let system = self.system.clone();
         let call = async move {
@@ -204,7 +219,7 @@ impl State {
             };
             metrics::counter!("streamkeeper_webhook_deliveries_total", "outcome" => label)
                 .increment(1);
-            held.report(outcome != DeliveryOutcome::Failed);
+            drop(permit);
             outcome
         };
         let attempt = calling.clone();
@@ -217,7 +232,7 @@ impl State {
             };
             let _ = myself.cast(Message::Called { attempt, outcome });
         });
-        self.effects.calling = Some(Calling { attempt: calling, task: call, permit });
+        self.effects.calling = Some(Calling { attempt: calling, task: call });
     }
 
     fn write(&self, event: WakeEvent) {

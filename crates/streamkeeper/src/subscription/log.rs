@@ -5,9 +5,9 @@
 
 use streamkeeper_protocol::stream::{Expiry, Record, Retention, StreamConfig, StreamId};
 use streamkeeper_protocol::subscription::{
-    SubscriptionEvent, SubscriptionId, SubscriptionState, Tracker, decode_events, encode_events,
+    Replay, SubscriptionEvent, SubscriptionId, SubscriptionState, Tracker, encode_events,
 };
-use streamkeeper_protocol::{ContentType, StreamName, Timestamp};
+use streamkeeper_protocol::{Batch, ContentType, StreamName, Timestamp};
 use streamkeeper_storage::{Entry, Range, Storage, StorageError};
 
 use crate::runtime::Runtime;
@@ -34,8 +34,17 @@ pub(crate) struct EventLog {
     messages: u64,
     /// Size of the snapshot at the start of the log, in bytes.
     snapshot: u64,
+    /// Number of links in that snapshot.
+    snapshot_links: u64,
     /// The generation, if nothing was written since a restore that may have lost data.
     restored_generation: Option<u64>,
+}
+
+/// A position between two records of the log.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LogPosition {
+    bytes: u64,
+    messages: u64,
 }
 
 impl EventLog {
@@ -50,6 +59,7 @@ impl EventLog {
             tail: 0,
             messages: 0,
             snapshot: 0,
+            snapshot_links: 0,
             restored_generation: None,
         }
     }
@@ -71,7 +81,7 @@ impl EventLog {
             messages: stored.messages,
             ..Self::new(id, stored.id)
         };
-        let mut state = None;
+        let mut replay = Replay::default();
         let mut from = log.earliest;
         while from < log.tail {
             let range = Range {
@@ -85,16 +95,16 @@ impl EventLog {
             let Some(end) = page.last().map(|chunk| chunk.end()) else {
                 return Err(corrupt(id, &format!("no events at position {from}")));
             };
-            if from == log.earliest {
+            if replay.state.is_none() {
                 let first = page.first().and_then(|chunk| chunk.messages().next());
-                log.snapshot = first.map_or(0, |(begin, end)| end - begin);
+                log.snapshot = from - log.earliest + first.map_or(0, |(begin, end)| end - begin);
             }
             let payloads: Vec<_> = page.iter().map(|c| c.batch.payload().clone()).collect();
-            let events = decode_events(&payloads).map_err(|error| corrupt(id, &error))?;
-            events.iter().for_each(|event| SubscriptionState::fold(&mut state, event));
+            replay.apply(&payloads).map_err(|error| corrupt(id, &error))?;
             from = end;
         }
-        let state = state.ok_or_else(|| corrupt(id, &"the first event is missing"))?;
+        let state = replay.state.ok_or_else(|| corrupt(id, &"the first event is missing"))?;
+        log.snapshot_links = state.links.len() as u64;
         let is_restored =
             storage.last_restore().is_some_and(|last| last.is_after(stored.appended_at));
         log.restored_generation = is_restored.then_some(state.generation);
@@ -112,7 +122,11 @@ impl EventLog {
 
     /// Creates the record of a decision and advances the log.
     pub(crate) fn append(&mut self, events: &[SubscriptionEvent], at: Timestamp) -> Entry {
-        let batch = encode_events(events);
+        self.append_batch(encode_events(events), at)
+    }
+
+    /// Creates the record of encoded events and advances the log.
+    pub(crate) fn append_batch(&mut self, batch: Option<Batch>, at: Timestamp) -> Entry {
         self.tail += batch.as_ref().map_or(0, |batch| batch.size());
         self.messages += batch.as_ref().map_or(0, |batch| batch.count());
         let record = match self.version {
@@ -140,21 +154,26 @@ impl EventLog {
         self.entry(Record::Deleted)
     }
 
-    /// Whether a snapshot is due.
-    pub(crate) fn is_long(&self) -> bool {
-        self.tail - self.earliest > COMPACT_BYTES.max(COMPACT_FACTOR * self.snapshot)
+    /// Whether a snapshot of a state with this number of links is due.
+    pub(crate) fn is_long(&self, links: usize) -> bool {
+        // After streams were deleted, a new snapshot is smaller than the last one.
+        let remaining = self.snapshot_links.min(links as u64);
+        let expected = self.snapshot.saturating_mul(remaining + 1) / (self.snapshot_links + 1);
+        self.tail - self.earliest > COMPACT_BYTES.max(COMPACT_FACTOR * expected)
     }
 
     /// The position of the next event.
-    pub(crate) fn tail(&self) -> u64 {
-        self.tail
+    pub(crate) fn tail(&self) -> LogPosition {
+        LogPosition { bytes: self.tail, messages: self.messages }
     }
 
-    /// Creates the record that drops all events before the snapshot at this position, which is the
-    /// last event of the log.
-    pub(crate) fn truncate(&mut self, snapshot: u64) -> Entry {
-        (self.earliest, self.snapshot) = (snapshot, self.tail - snapshot);
-        self.entry(Record::Truncated { before: snapshot, messages: self.messages - 1 })
+    /// Creates the record that drops all events before the snapshot at `start`, which ends the log
+    /// and has this number of links.
+    pub(crate) fn truncate(&mut self, start: LogPosition, links: usize) -> Entry {
+        self.earliest = start.bytes;
+        self.snapshot = self.tail - start.bytes;
+        self.snapshot_links = links as u64;
+        self.entry(Record::Truncated { before: start.bytes, messages: start.messages })
     }
 
     fn entry(&mut self, record: Record) -> Entry {

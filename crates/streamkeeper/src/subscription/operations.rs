@@ -6,7 +6,7 @@ use ractor::ActorProcessingErr;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    Description, LinkPage, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, Seen, SubscriptionConfig, Tracker,
+    Description, LinkPage, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, SubscriptionConfig, Tracker,
 };
 
 use super::actor::{Commit, State};
@@ -182,15 +182,10 @@ impl State {
         tails: TailLookup,
     ) -> Result<(), ActorProcessingErr> {
         // Updates from streams are newer than the lookup.
-        self.apply_tail_updates();
+        let ended = self.apply_tail_updates();
         let answer = match then {
             AwaitingTails::Load => {
-                let Some(tracker) = &mut self.tracker else { return Ok(()) };
-                for (stream, tail) in tails {
-                    if !tracker.has_seen(&stream) {
-                        tracker.see(&stream, tail.map_or(Seen::Absent, Seen::At));
-                    }
-                }
+                self.apply_lookup(tails, &ended);
                 PendingReply::None
             }
             AwaitingTails::Create { reply, .. } if tails.len() > MAX_LINKED_STREAMS => {

@@ -1,13 +1,14 @@
 //! Tracking of the tails of a subscription's streams. Streams report changes; a lookup finds
 //! changes that may have been missed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use ractor::ActorProcessingErr;
 use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    LinkType, SubscriptionConfig, SubscriptionEvent, Tracker,
+    LinkType, MAX_LINKED_STREAMS, Seen, SubscriptionConfig, SubscriptionEvent, Tracker,
 };
 use streamkeeper_storage::StorageError;
 
@@ -19,6 +20,9 @@ use super::tail_lookup::{TailLookup, look_up_tails};
 /// Time for which an actor that was started to create a subscription waits for the creation
 /// request.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Minimum time between two warnings that a subscription is full.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl State {
     /// Subscribes to the streams first and looks up their tails afterwards, so that no append in
@@ -43,8 +47,8 @@ impl State {
         }
     }
 
-    /// Looks up the tails of all streams again, because updates from other systems may be lost. All
-    /// decisions are durable at this point.
+    /// Looks up the tails of all streams again, because updates from other systems may be lost, or
+    /// streams wait to be linked. All decisions are durable at this point.
     pub(super) fn refresh_tails(&mut self) {
         let Some(tracker) = &mut self.tracker else { return };
         let state = tracker.state().clone();
@@ -55,20 +59,52 @@ impl State {
         self.look_up_tails(Some(config), linked, AwaitingTails::Load);
     }
 
-    pub(super) fn apply_tail_updates(&mut self) {
-        let Some(tracker) = &mut self.tracker else { return };
+    /// Applies the queued updates, and returns the incarnations whose end they report.
+    pub(super) fn apply_tail_updates(&mut self) -> HashSet<StreamId> {
+        let mut ended = HashSet::new();
+        let Some(tracker) = &mut self.tracker else { return ended };
         let (updates, trace) = self.interest.updates.take();
         if !updates.is_empty() {
             self.effects.set_latest_trace(trace);
         }
         for (stream, seen) in updates {
+            if let Seen::Gone(incarnation) = seen {
+                ended.insert(incarnation);
+            }
             tracker.see(&stream, seen);
         }
-        let unlinked = tracker.take_unlinked();
-        if unlinked > 0 {
-            tracing::warn!(subscription = %self.id, unlinked, "stream limit reached: not linked");
-            metrics::counter!("streamkeeper_subscription_streams_unlinked_total")
-                .increment(unlinked);
+        ended
+    }
+
+    /// Applies a lookup of all streams, except where updates are newer. The `ended` incarnations
+    /// were deleted during the lookup.
+    pub(super) fn apply_lookup(&mut self, mut tails: TailLookup, ended: &HashSet<StreamId>) {
+        let Some(tracker) = &mut self.tracker else { return };
+        // Linked streams come first, because their pending work decides how many others fit.
+        tails.sort_by_cached_key(|(stream, _)| !tracker.state().links.contains_key(stream));
+        for (stream, tail) in tails {
+            if !tracker.has_seen(&stream) {
+                let tail = tail.filter(|tail| !ended.contains(&tail.life));
+                tracker.see(&stream, tail.map_or(Seen::Absent, Seen::At));
+            }
+        }
+    }
+
+    /// Counts the streams that were not linked because the subscription is full.
+    pub(super) fn report_unlinked(&mut self) {
+        let unlinked = self.tracker.as_mut().map_or(0, Tracker::take_unlinked);
+        if unlinked == 0 {
+            return;
+        }
+        metrics::counter!("streamkeeper_subscription_streams_unlinked_total").increment(unlinked);
+        let now = self.system.runtime.clock.now();
+        if self.warned_at.is_none_or(|at| now.since(at) >= WARNING_INTERVAL) {
+            self.warned_at = Some(now);
+            tracing::warn!(
+                subscription = %self.id,
+                limit = MAX_LINKED_STREAMS,
+                "subscription is full: new streams wait until its workers acknowledge others"
+            );
         }
     }
 

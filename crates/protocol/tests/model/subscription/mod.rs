@@ -1,6 +1,7 @@
 //! Compares subscriptions with a naive model of the protocol's guarantees (PROTOCOL.md sections 6
 //! and 7).
 
+mod growth;
 mod model;
 mod random;
 mod stories;

@@ -1,13 +1,10 @@
 //! Examples for the rules in PROTOCOL.md.
 
 use streamkeeper_protocol::Offset;
-use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
     Ack, AckRejection, ClaimRejection, DeliveryOutcome, InvalidAck, LinkPage, LinkType,
-    MAX_LINKED_STREAMS, MAX_WAKE_STREAMS, Phase, Seen, Signing, Status, SubscriptionEffect,
-    SubscriptionId, Tail,
+    MAX_WAKE_STREAMS, Phase, Signing, Status, SubscriptionEffect, SubscriptionId,
 };
-use uuid::Uuid;
 
 use crate::subscription::model::{LEASE, World, name};
 
@@ -247,20 +244,25 @@ fn a_description_lists_links_in_pages() {
 }
 
 #[test]
-fn a_pattern_at_its_link_limit_links_the_next_stream_when_one_ends() {
-    let mut tracker = World::new(WEBHOOK, &[]).tracker;
-    let stream = |number: usize| name(&format!("events/{number:06}"));
-    let seen = Seen::At(Tail { life: StreamId::new(Uuid::from_u128(1)), position: 9 });
-    for number in 0..=MAX_LINKED_STREAMS {
-        tracker.see(&stream(number), seen);
-    }
-    assert_eq!(tracker.take_unlinked(), 1);
-    assert_eq!(tracker.state().links.len(), MAX_LINKED_STREAMS);
-    let last = stream(MAX_LINKED_STREAMS);
-    assert!(!tracker.state().links.contains_key(&last) && !tracker.has_seen(&last));
-    tracker.see(&stream(0), Seen::Absent);
-    tracker.see(&last, seen);
-    assert!(tracker.state().links.contains_key(&last) && tracker.take_unlinked() == 0);
+fn a_stream_that_is_first_named_in_a_repeated_call_can_be_acknowledged() {
+    let mut world = World::new(WEBHOOK, &[]);
+    world.append("events/a", 10);
+    let (attempt, _) = world.attempt().unwrap();
+    world.delivered(&attempt, DeliveryOutcome::Failed);
+    world.append("events/b", 10);
+    world.pass(1200);
+    let (_, received) = world.attempt().unwrap();
+    assert_eq!(world.ack(&received, 100, true), Ok(false));
+}
+
+#[test]
+fn a_worker_may_acknowledge_a_named_stream_that_was_deleted_meanwhile() {
+    let mut world = World::new(PULL, &[]);
+    world.add("named");
+    world.append("named", 10);
+    let received = world.claim().unwrap();
+    world.delete("named");
+    assert_eq!(world.ack(&received, 100, true), Ok(false));
 }
 
 #[test]

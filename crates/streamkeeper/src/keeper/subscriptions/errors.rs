@@ -18,7 +18,7 @@ pub enum CreateSubscriptionError {
     #[error("the subscription exists with a different configuration")]
     Conflict,
     /// Its pattern matches more than [`MAX_LINKED_STREAMS`].
-    #[error("a subscription links at most {MAX_LINKED_STREAMS} streams; split the pattern")]
+    #[error("a new subscription links at most {MAX_LINKED_STREAMS} streams; split the pattern")]
     TooManyStreams,
     /// Webhooks are not enabled in this system.
     #[error("webhook subscriptions are not enabled on this server")]

@@ -41,6 +41,10 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(600);
 /// The prefix of URLs that never respond.
 pub(crate) const HANGING: &str = "https://hangs.";
 
+/// The paths of URLs that never respond, and that always fail.
+pub(crate) const HANGING_ROUTE: &str = "/hangs";
+pub(crate) const REFUSING_ROUTE: &str = "/refuses";
+
 /// Webhooks with configurable outcomes, which record their calls.
 #[derive(Default)]
 pub(crate) struct Receiver {
@@ -74,6 +78,12 @@ impl Webhooks for Receiver {
         let _calling = Calling(&self.at_once);
         self.calls.lock().push(serde_json::from_slice(&body).expect("JSON"));
         self.called.notify_waiters();
+        if url.ends_with(REFUSING_ROUTE) {
+            return WebhookOutcome::Failed("404".into());
+        }
+        if url.ends_with(HANGING_ROUTE) {
+            std::future::pending::<()>().await;
+        }
         while self.hanging.load(Ordering::SeqCst) || url.starts_with(HANGING) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -185,6 +195,12 @@ impl World {
 
     /// Stores empty streams `NAME/0`, `NAME/1` and so on directly.
     pub(crate) async fn crowd(&self, name: &str, count: usize) {
+        self.crowd_with(name, count, b"[]").await;
+    }
+
+    /// Like [`crowd`](Self::crowd), with this content in each stream.
+    pub(crate) async fn crowd_with(&self, name: &str, count: usize, content: &[u8]) {
+        let batch = streamkeeper::protocol::json::frame(content).expect("JSON");
         for index in 0..count {
             let id = StreamId::new(Uuid::from_u128(index as u128));
             let record = Record::Created {
@@ -197,7 +213,7 @@ impl World {
                     folded: false,
                 },
                 origin: None,
-                batch: None,
+                batch: batch.clone(),
                 closed: false,
                 at: Timestamp::from_millis(BEGIN),
             };

@@ -167,3 +167,38 @@ async fn two_systems_do_not_disturb_each_other() {
     one.claim("s", "w").await.expect("its own work");
     assert!(other.claim("s", "w").await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_full_subscription_links_waiting_streams_when_others_are_finished() {
+    let mut world = World::new().await;
+    world.subscribe("s").await;
+    world.crowd_with("e", MAX_LINKED_STREAMS + 1, b"1").await;
+    world.restart().await;
+    let id = subscription("s");
+    let backlog = async || world.keeper.subscriptions().backlog(&id).await.unwrap();
+    assert!(backlog().await.is_full);
+    let claimed = world.claim("s", "w").await.unwrap();
+    world.ack("s", &claimed, true).await.unwrap();
+    let after = backlog().await;
+    assert!(!after.is_full);
+    assert_eq!(after.streams, MAX_LINKED_STREAMS + 1 - claimed.streams.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_of_a_subscription_shrinks_when_its_streams_are_deleted() {
+    let world = World::new().await;
+    world.subscribe("s").await;
+    for number in 0..1000 {
+        world.create(&format!("e/{number}"), "1").await;
+    }
+    let claimed = world.claim("s", "w").await.unwrap();
+    world.ack("s", &claimed, true).await.unwrap();
+    for number in 0..1000 {
+        world.delete(&format!("e/{number}")).await;
+    }
+    assert_eq!(world.cursors("s").await, []);
+    // A second request waits for the snapshot.
+    world.get("s").await;
+    let stored = world.stored("s").await.unwrap();
+    assert!(stored.tail - stored.earliest < 64 << 10, "{}", stored.tail - stored.earliest);
+}

@@ -8,7 +8,9 @@ use streamkeeper::protocol::subscription::{Ack, AckRequest, Acknowledged, Status
 use streamkeeper::{AckError, CreateSubscriptionError, Offset, SystemConfig, WebhookOutcome};
 use tokio::time::Instant;
 
-use crate::subscriptions::kit::{HANGING, LEASE, TIMEOUT, World, config, name, subscription};
+use crate::subscriptions::kit::{
+    HANGING, HANGING_ROUTE, LEASE, REFUSING_ROUTE, TIMEOUT, World, config, name, subscription,
+};
 use streamkeeper_testkit::until;
 
 /// Acknowledges all streams of a call by callback.
@@ -243,4 +245,71 @@ async fn a_receiver_that_hangs_does_not_delay_the_others() {
     }
     let hanging = world.receiver().calls().len() - 20;
     assert!(hanging < 30, "a host that never answers is hardly called: {hanging}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_routes_do_not_delay_a_healthy_route_of_their_host() {
+    let config = SystemConfig::default().webhook_calls_per_host(4);
+    let world = World::with_webhooks(config).await;
+    let hook = |pattern: &str, route: &str| {
+        format!(
+            r#"{{"type":"webhook","pattern":"{pattern}","webhook":{{"url":"https://host{route}"}}}}"#
+        )
+    };
+    for number in 0..12 {
+        world.subscribe_as(&format!("refusing-{number}"), &hook("old/*", REFUSING_ROUTE)).await;
+        world.subscribe_as(&format!("hanging-{number}"), &hook("old/*", HANGING_ROUTE)).await;
+    }
+    world.subscribe_as("healthy", &hook("e/*", "/healthy")).await;
+    world.create("old/a", "1").await;
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    for round in 0..10 {
+        world.receiver().answer(WebhookOutcome::Done);
+        world.create(&format!("e/{round}"), "1").await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let calls = world.receiver().calls();
+        let healthy = calls.iter().filter(|call| call["subscription_id"] == "healthy");
+        assert_eq!(healthy.count(), round + 1);
+        tokio::time::sleep(Duration::from_secs(7)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_subscription_of_a_failing_host_waits_only_for_its_own_backoff() {
+    let world = World::with_webhooks(SystemConfig::default()).await;
+    let config = format!(
+        r#"{{"type":"webhook","pattern":"e/*","webhook":{{"url":"https://host{REFUSING_ROUTE}"}}}}"#
+    );
+    for number in 0..20 {
+        world.subscribe_as(&format!("s{number}"), &config).await;
+    }
+    world.create("e/a", "1").await;
+    tokio::time::sleep(Duration::from_secs(300)).await;
+    let before = world.receiver().calls().len();
+    // The longest backoff, with its jitter.
+    tokio::time::sleep(Duration::from_secs(73)).await;
+    let calls = world.receiver().calls();
+    for number in 0..20 {
+        let id = format!("s{number}");
+        let count = calls[before..].iter().filter(|call| call["subscription_id"] == *id).count();
+        assert!((1..=2).contains(&count), "{id}: {count}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_offset_of_a_callback_identifies_the_incarnation_of_a_recreated_stream() {
+    let world = World::with_webhooks(SystemConfig::default()).await;
+    world.hook("s").await;
+    world.receiver().answer(WebhookOutcome::Failed("503".into()));
+    world.create("e/a", "1").await;
+    world.create("e/b", "1").await;
+    let first = world.receiver().call(0).await;
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    world.delete("e/a").await;
+    world.create("e/a", "1").await;
+    let second = world.receiver().call(1).await;
+    assert_eq!(first["wake_id"], second["wake_id"]);
+    call_back(&world, "s", &first, false).await.unwrap();
+    assert_eq!(world.cursors("s").await[0], ("e/a".to_owned(), 0));
+    assert!(!call_back(&world, "s", &second, true).await.unwrap().next_wake);
 }
