@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::InvalidOption;
+use crate::{Client, InvalidOption};
 
 /// A policy for retries of failed requests.
 ///
@@ -147,6 +147,33 @@ impl RetryPolicy {
     /// Delays that double from `initial` up to `max`.
     pub(crate) fn doubling(initial: Duration, max: Duration) -> Self {
         Self::default().initial_delay(initial).max_delay(max).multiplier(2.0)
+    }
+}
+
+/// The pauses of a loop that never gives up. They grow with its consecutive failures.
+#[derive(Debug, Clone)]
+pub(crate) struct Backoff {
+    policy: RetryPolicy,
+    failures: u32,
+}
+
+impl Backoff {
+    /// Uses the delays of `policy`, and ignores its limits.
+    pub(crate) fn new(policy: RetryPolicy) -> Self {
+        Self { policy, failures: 0 }
+    }
+
+    /// Counts a failure, and returns the pause before the next attempt. The client supplies the
+    /// jitter.
+    pub(crate) fn next_pause(&mut self, Client(client): &Client) -> Duration {
+        let pause = self.policy.backoff(self.failures, client.random.fraction());
+        self.failures = self.failures.saturating_add(1);
+        pause
+    }
+
+    /// Notes a success.
+    pub(crate) fn reset(&mut self) {
+        self.failures = 0;
     }
 }
 

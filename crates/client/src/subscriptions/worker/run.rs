@@ -10,6 +10,7 @@ use super::event::Interruption;
 use super::heartbeat::{retry_interval, until_lease_ends};
 use super::unfinished::UnfinishedStreams;
 use super::{Worker, WorkerEvent, WorkerExit};
+use crate::retry::Backoff;
 use crate::subscriptions::{Ack, Lease, Subscription, SubscriptionError, WorkItem};
 use crate::transport::BoxError;
 use crate::{DataBatch, Live, RetryPolicy, StreamOffset};
@@ -37,8 +38,8 @@ pub(super) struct Run<F> {
     lease: Option<Lease>,
     /// Number of consecutive claims in which no cursor has moved.
     idle_claims: u32,
-    /// Number of consecutive interruptions.
-    interruptions: u32,
+    /// The pauses after consecutive interruptions.
+    reconnects: Backoff,
 }
 
 impl<F> Run<F>
@@ -53,12 +54,11 @@ where
             handle,
             lease: None,
             idle_claims: 0,
-            interruptions: 0,
+            reconnects: Backoff::new(RetryPolicy::doubling(FIRST_RECONNECT, MAX_RECONNECT)),
         }
     }
 
     pub(super) async fn until_exit(&mut self) -> WorkerExit {
-        let backoff = RetryPolicy::doubling(FIRST_RECONNECT, MAX_RECONNECT);
         loop {
             let connected_at = Instant::now();
             match self.follow_wakes().await {
@@ -69,11 +69,9 @@ where
                 }
             }
             if connected_at.elapsed() >= MAX_RECONNECT {
-                self.interruptions = 0;
+                self.reconnects.reset();
             }
-            let jitter = self.worker.subscription.client.0.random.fraction();
-            sleep(backoff.backoff(self.interruptions, 0.5 + jitter / 2.0)).await;
-            self.interruptions = self.interruptions.saturating_add(1);
+            sleep(self.reconnects.next_pause(&self.worker.subscription.client)).await;
         }
     }
 
@@ -143,7 +141,7 @@ where
         };
         if claim.has_progressed {
             self.idle_claims = 0;
-            self.interruptions = 0;
+            self.reconnects.reset();
         } else {
             self.idle_claims = self.idle_claims.saturating_add(1);
         }
