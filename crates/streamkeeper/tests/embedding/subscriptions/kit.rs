@@ -202,7 +202,8 @@ impl World {
     pub(crate) async fn crowd_with(&self, name: &str, count: usize, content: &[u8]) {
         let batch = streamkeeper::protocol::json::frame(content).expect("JSON");
         for index in 0..count {
-            let id = StreamId::new(Uuid::from_u128(index as u128));
+            // Crowds of different sizes have different ids.
+            let id = StreamId::new(Uuid::from_u64_pair(count as u64, index as u64));
             let record = Record::Created {
                 id,
                 config: StreamConfig {

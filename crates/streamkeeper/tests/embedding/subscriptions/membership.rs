@@ -171,12 +171,16 @@ async fn two_systems_do_not_disturb_each_other() {
 #[tokio::test(start_paused = true)]
 async fn a_full_subscription_links_waiting_streams_when_others_are_finished() {
     let mut world = World::new().await;
-    world.subscribe("s").await;
+    world.subscribe_as("s", r#"{"type":"pull-wake","pattern":"e/**","wake_stream":"wakes"}"#).await;
     world.crowd_with("e", MAX_LINKED_STREAMS + 1, b"1").await;
+    // These streams have no work. With them, the snapshot needs several parts.
+    world.crowd("e/empty", 10_001).await;
     world.restart().await;
     let id = subscription("s");
     let backlog = async || world.keeper.subscriptions().backlog(&id).await.unwrap();
     assert!(backlog().await.is_full);
+    let stored = world.stored("s").await.unwrap();
+    assert_eq!(stored.message_count(), Some(13), "12 parts with links, and the rest of the state");
     let claimed = world.claim("s", "w").await.unwrap();
     world.ack("s", &claimed, true).await.unwrap();
     let after = backlog().await;
