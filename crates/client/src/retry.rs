@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::{Client, InvalidOption};
+use crate::InvalidOption;
+use crate::random::Random;
 
 /// A policy for retries of failed requests.
 ///
@@ -163,10 +164,9 @@ impl Backoff {
         Self { policy, failures: 0 }
     }
 
-    /// Counts a failure, and returns the pause before the next attempt. The client supplies the
-    /// jitter.
-    pub(crate) fn next_pause(&mut self, Client(client): &Client) -> Duration {
-        let pause = self.policy.backoff(self.failures, client.random.fraction());
+    /// Counts a failure, and returns the pause before the next attempt.
+    pub(crate) fn next_pause(&mut self, random: &Random) -> Duration {
+        let pause = self.policy.backoff(self.failures, random.fraction());
         self.failures = self.failures.saturating_add(1);
         pause
     }

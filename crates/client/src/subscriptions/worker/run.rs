@@ -71,7 +71,7 @@ where
             if connected_at.elapsed() >= MAX_RECONNECT {
                 self.reconnects.reset();
             }
-            sleep(self.reconnects.next_pause(&self.worker.subscription.client)).await;
+            sleep(self.reconnects.next_pause(&self.worker.subscription.client.0.random)).await;
         }
     }
 
