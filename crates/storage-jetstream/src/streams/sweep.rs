@@ -3,7 +3,7 @@
 //! A durable record precedes each purge, so the remains of a crash are found again: ended streams
 //! when their shard is taken over, truncated ones when they are next used.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use async_nats::jetstream;
 use futures::StreamExt;
 use futures::stream;
 use parking_lot::Mutex;
+use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::StorageError;
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -27,19 +28,20 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The streams that may have data to drop in JetStream.
 #[derive(Debug, Default)]
 pub(crate) struct Sweeper {
-    due: Mutex<VecDeque<Arc<Incarnation>>>,
+    /// Each stream once, however often it is truncated while purges wait or fail.
+    due: Mutex<BTreeMap<StreamId, Arc<Incarnation>>>,
     added: Notify,
 }
 
 impl Sweeper {
     pub(crate) fn add(&self, incarnation: Arc<Incarnation>) {
-        let mut due = self.due.lock();
-        // A stream that is truncated repeatedly is queued only once.
-        if !due.back().is_some_and(|last| Arc::ptr_eq(last, &incarnation)) {
-            due.push_back(incarnation);
-        }
-        drop(due);
+        self.due.lock().insert(incarnation.id, incarnation);
         self.added.notify_one();
+    }
+
+    /// Queues a stream again after a failure. An entry from a later takeover of its shard stays.
+    fn retry(&self, incarnation: Arc<Incarnation>) {
+        self.due.lock().entry(incarnation.id).or_insert(incarnation);
     }
 }
 
@@ -51,18 +53,18 @@ pub(crate) async fn run(streams: &Streams) {
             streams.sweeper.added.notified().await;
             continue;
         }
-        let swept = stream::iter(due)
+        let swept = stream::iter(due.into_values())
             .map(async |incarnation| (sweep(streams, &incarnation).await, incarnation));
         let mut swept = swept.buffer_unordered(AT_ONCE);
-        let mut left = VecDeque::new();
+        let mut has_failed = false;
         while let Some((outcome, incarnation)) = swept.next().await {
             if let Err(error) = outcome {
                 tracing::debug!(stream = %incarnation.name, %error, "nothing was dropped yet");
-                left.push_back(incarnation);
+                streams.sweeper.retry(incarnation);
+                has_failed = true;
             }
         }
-        if !left.is_empty() {
-            streams.sweeper.due.lock().append(&mut left);
+        if has_failed {
             sleep(PAUSE).await;
         }
     }
@@ -108,4 +110,28 @@ async fn sweep(streams: &Streams, incarnation: &Arc<Incarnation>) -> Result<(), 
     }
     .map(drop)
     .map_err(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use streamkeeper_protocol::StreamName;
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn streams_that_are_truncated_in_turn_are_queued_once() {
+        let incarnation = |number| {
+            let id = StreamId::new(Uuid::from_u128(number));
+            Incarnation::new(id, StreamName::new("a").unwrap(), 0, Default::default())
+        };
+        let sweeper = Sweeper::default();
+        (0..100).for_each(|round| sweeper.add(incarnation(round % 2)));
+        let after_takeover = incarnation(0);
+        sweeper.add(after_takeover.clone());
+        sweeper.retry(incarnation(0));
+        let due = sweeper.due.lock();
+        assert_eq!(due.len(), 2);
+        assert!(Arc::ptr_eq(&due[&after_takeover.id], &after_takeover));
+    }
 }
