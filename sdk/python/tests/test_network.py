@@ -6,6 +6,7 @@ import random
 import re
 import shutil
 import ssl
+import weakref
 
 import pytest
 import trustme
@@ -183,3 +184,21 @@ def test_a_call_can_be_cancelled_at_each_step_of_its_connection_and_leaves_no_so
     for turns in range(25):
         asyncio.run(cancel_after(turns))
     gc.collect()
+
+
+def test_a_tls_context_is_released_with_its_connections(server, name, monkeypatch):
+    monkeypatch.setattr("streamkeeper._client.connections._IDLE_SECONDS", 0.01)
+
+    async def job():
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        assert await Answers(server.url, tls=context).follow(name) is None
+        reference = weakref.ref(context)
+        del context
+        for _ in range(500):
+            await asyncio.sleep(0.02)
+            gc.collect()
+            if reference() is None:
+                break
+        assert reference() is None
+
+    asyncio.run(job())

@@ -15,6 +15,7 @@ import time
 import urllib.request
 from email.utils import mktime_tz, parsedate_tz
 from typing import Any, AsyncIterable, Mapping, cast
+from weakref import WeakValueDictionary
 
 import httpcore
 import httpx
@@ -35,7 +36,8 @@ _MAX_REDIRECTS = 5
 _PLAIN_URL = re.compile(r"(https?://[^/?#]+)((?:/\.?[\w~-][\w.~-]*)+(?:\?[\w.=&-]+)?)", re.ASCII)
 """A URL whose path and query need no normalization, which would cost a sixth of a request."""
 
-_pools: dict[tuple[asyncio.AbstractEventLoop, str, bool, ssl.SSLContext | None], Pool] = {}
+_pools: WeakValueDictionary[object, Pool] = WeakValueDictionary()
+"""A pool exists while a request uses it, or its task waits to close idle connections."""
 
 
 class Reply:
@@ -159,12 +161,10 @@ class Pool:
 def pool(options: Options, url: str) -> Pool:
     """The connections of the running event loop to the server of a URL."""
     key = (asyncio.get_running_loop(), _origin(url), options.trust_env, options.tls)
-    if key not in _pools:
-        for other in list(_pools):
-            if other[0].is_closed():
-                _pools.pop(other, None)
-        _pools[key] = Pool()
-    return _pools[key]
+    found = _pools.get(key)
+    if found is None:
+        found = _pools[key] = Pool()
+    return found
 
 
 async def send(

@@ -84,7 +84,9 @@ class Stream:
         pause = 0.05
         while True:
             try:
-                async with pool(self.options, url).appends if is_bulk else AsyncExitStack():
+                # The variable keeps the pool alive while the request waits for its turn.
+                shared = pool(self.options, url) if is_bulk else None
+                async with shared.appends if shared else AsyncExitStack():
                     reply = await send(self.options, method, url, headers, body, wait)
             except NETWORK_ERRORS as cause:
                 error = self._silence(method, cause)
