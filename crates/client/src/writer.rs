@@ -169,6 +169,17 @@ impl Stream {
     pub fn writer(&self, producer_id: impl Into<String>) -> WriterBuilder {
         WriterBuilder::new(self.clone(), producer_id.into())
     }
+
+    /// Returns a builder for a writer with a new producer id, for a program whose runs have no
+    /// stable name.
+    ///
+    /// A stream keeps every id that you pass to [`writer`](Self::writer), and accepts only 500,000.
+    /// It forgets a temporary producer after an idle hour, and the writer then continues with a new
+    /// epoch. If a batch is without a response for that long, the writer can fail with an
+    /// [unknown outcome](WriterError::outcome_unknown). It never writes the batch twice.
+    pub fn temporary_writer(&self) -> WriterBuilder {
+        WriterBuilder::temporary(self.clone())
+    }
 }
 
 impl Writer {

@@ -148,7 +148,7 @@ impl Gatekeeper {
     /// Sets the storage and the subscriptions that quotas count.
     pub(crate) fn count_in(&self, storage: &Arc<dyn Storage>, keeper: &Streamkeeper) {
         if let Some(quotas) = &self.inner.quotas {
-            quotas.count_in(storage.clone(), keeper.subscriptions());
+            quotas.count_in(storage.clone(), keeper.clone());
         }
     }
 

@@ -244,7 +244,7 @@ impl AppendRequest {
     }
 
     /// Sets the idempotent producer (section 5.2.1), so that a retry is never written twice. A
-    /// stream never forgets a producer; beyond
+    /// stream never forgets an id that you choose; beyond
     /// [`MAX_PRODUCERS`](crate::protocol::stream::MAX_PRODUCERS) it rejects new ones.
     pub fn producer(self, producer: Producer) -> Self {
         Self { producer: Some(producer), ..self }

@@ -9,6 +9,7 @@ mod closing;
 mod combined;
 mod config;
 mod events;
+mod many_producers;
 mod message_caches;
 mod permits;
 mod reply;
@@ -35,6 +36,7 @@ pub(crate) use self::combined::{CombinedStorage, PrefixStorages, StorageLayout};
 pub use self::config::SystemConfig;
 pub use self::events::{EVENT_BACKLOG, Events, SupervisionEvent};
 pub(crate) use self::events::{EventBus, seconds};
+use self::many_producers::ManyProducers;
 pub use self::message_caches::MessageCache;
 use self::message_caches::MessageCaches;
 pub(crate) use self::permits::{Guard, PermitNotifier, Pool};
@@ -87,6 +89,7 @@ pub(crate) struct Runtime {
     pub(crate) arrivals: Arrivals,
     /// The latest time at which requests may have failed without reaching their streams.
     pub(crate) last_outage: Mutex<Option<Timestamp>>,
+    pub(crate) many_producers: ManyProducers,
     rng: Rng,
 }
 
@@ -126,6 +129,7 @@ impl Runtime {
             pending: pool(config.pending_bytes),
             arrivals: Arrivals::new(seed),
             last_outage: Mutex::default(),
+            many_producers: ManyProducers::default(),
             rng: Rng::new(seed),
         };
         runtime.begin_end(Unavailable::Restarting);

@@ -303,6 +303,12 @@ impl From<WriterError> for Failure {
     fn from(error: WriterError) -> Self {
         let doubt = error.outcome_unknown();
         let failure = match error {
+            WriterError::Failed { error: AppendError::StaleEpoch { context, .. }, .. } if doubt => {
+                let why = "a response was lost, and the server has since forgotten this run, or \
+                           another run of the producer has replaced it";
+                let next = "Read the end of the stream, and append what is missing";
+                Self::new(Code::Conflict, format!("{}: {why}", context.url)).then(next)
+            }
             WriterError::Failed { error, .. } => Self::from(error),
             error => Self::general(error),
         };

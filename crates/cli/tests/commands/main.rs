@@ -12,6 +12,7 @@ mod mistakes;
 mod newcomer;
 mod operators;
 mod ordinary;
+mod producers;
 mod replaced;
 mod servers;
 mod supervision;

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use streamkeeper_protocol::ProducerId;
 
 use super::driver::{self, Options};
 use super::machine::{BatchLimits, MAX_NUMBER};
 use super::{Unwritten, Writer, WriterError, positive};
+use crate::random::Random;
 use crate::{InvalidOption, Stream};
 
 /// Options of a [`Writer`].
@@ -48,6 +50,7 @@ impl WriterBuilder {
         let options = Options {
             stream,
             producer_id,
+            is_temporary: false,
             epoch: 0,
             auto_claim: false,
             limits: BatchLimits { max_items: 10_000, max_bytes: 1 << 20, max_in_flight: 5 },
@@ -57,6 +60,14 @@ impl WriterBuilder {
             on_error: None,
         };
         Self { options, has_epoch: false }
+    }
+
+    pub(super) fn temporary(stream: Stream) -> Self {
+        // Not the client's generator: two clients may have the same seed.
+        let id = ProducerId::temporary(Random::unpredictable().next());
+        let mut builder = Self::new(stream, id.to_string());
+        builder.options.is_temporary = true;
+        builder
     }
 
     pub(super) fn producer_id(&self) -> &str {

@@ -31,6 +31,8 @@ pub(super) type OnSend = dyn Fn(u64, u64, &[Bytes]) + Send + Sync;
 pub(super) struct Options {
     pub(super) stream: Stream,
     pub(super) producer_id: String,
+    /// Whether the id is that of a temporary producer.
+    pub(super) is_temporary: bool,
     pub(super) epoch: u64,
     /// Whether the writer takes a later epoch if the server already knows `epoch`.
     pub(super) auto_claim: bool,
@@ -78,7 +80,10 @@ struct Core {
 
 pub(super) fn start(options: Options) -> Writer {
     let bound = options.max_unacknowledged_bytes.min(u32::MAX as usize >> 3);
-    let machine = Machine::new(options.limits, options.epoch, options.auto_claim);
+    let mut machine = Machine::new(options.limits, options.epoch, options.auto_claim);
+    if options.is_temporary {
+        machine.set_temporary();
+    }
     let shared = Arc::new(Shared {
         options,
         stream: OnceCell::new(),

@@ -10,10 +10,13 @@
 //! sequence number, which no server takes, and the rejection reports the epoch in force. So a lost
 //! response leaves no doubt.
 
+mod renewal;
+
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+pub(crate) use self::renewal::CHECK_EPOCH_AFTER;
 use super::open_batch::{Encoding, OpenBatch, SealedBatch};
 
 /// The largest epoch and sequence number (PROTOCOL.md section 5.2.1).
@@ -102,6 +105,10 @@ pub(crate) struct Machine<R> {
     limits: BatchLimits,
     /// The first batch asks for the epoch, which is to be at least this one.
     claim_from: Option<u64>,
+    /// While a batch asks whether the epoch is still valid: its sequence number in that epoch.
+    resume_at: Option<u64>,
+    /// The server may forget the producer.
+    is_temporary: bool,
     epoch: u64,
     next_seq: u64,
     /// The server has confirmed a batch of this epoch.
@@ -125,6 +132,8 @@ impl<R> Machine<R> {
         Self {
             limits,
             claim_from: auto_claim.then_some(epoch),
+            resume_at: None,
+            is_temporary: false,
             epoch: if auto_claim { 0 } else { epoch },
             next_seq: if auto_claim { MAX_NUMBER } else { 0 },
             claimed: false,
@@ -255,8 +264,13 @@ impl<R> Machine<R> {
         if let Some(least) = self.claim_from {
             return self.take_epoch(at, least, kind, in_doubt);
         }
+        self.in_flight[at].in_doubt |= in_doubt;
+        if let BatchOutcome::Stale { current, .. } = kind
+            && self.can_renew(at, current)
+        {
+            return self.renew(at, current);
+        }
         let batch = &mut self.in_flight[at];
-        batch.in_doubt |= in_doubt;
         match kind {
             // Another writer has used the epoch: the server has batches that this one has not sent.
             // Only in a stream where the epoch is this writer's own can a duplicate of a batch that
@@ -293,6 +307,9 @@ impl<R> Machine<R> {
         kind: BatchOutcome<E>,
         in_doubt: bool,
     ) -> Outcome<R, E> {
+        if let (Some(seq), BatchOutcome::Gap { .. }) = (self.resume_at.take(), &kind) {
+            return self.resume(seq);
+        }
         let batch = &mut self.in_flight[at];
         let next = match kind {
             BatchOutcome::Gap { expected: 0, .. } => 0,

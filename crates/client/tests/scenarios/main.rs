@@ -19,6 +19,7 @@ mod replacing;
 mod retrying;
 #[cfg(feature = "ractor")]
 mod supervising;
+mod temporary;
 #[cfg(feature = "webhooks")]
 mod webhooks;
 mod worker_failures;

@@ -66,6 +66,11 @@ impl ProducerId {
         Ok(Self(text.into()))
     }
 
+    /// An id that this crate has formatted, and that is valid.
+    pub(crate) fn trusted(text: &str) -> Self {
+        Self(text.into())
+    }
+
     /// The id as text.
     pub fn as_str(&self) -> &str {
         &self.0

@@ -80,7 +80,7 @@ pub enum AppendRejection {
     /// `Stream-Seq` did not increase. Clients recognise the words "sequence conflict".
     #[error("sequence conflict: Stream-Seq must be greater than the last one")]
     SeqRegression,
-    /// A later epoch of the producer has taken over.
+    /// A later epoch of the producer has taken over, or a temporary producer needs a new epoch.
     #[error("the producer's epoch is stale; {current} is in force")]
     StaleEpoch {
         /// The current epoch.
@@ -136,7 +136,7 @@ pub fn decide_append(
         return Err(AppendRejection::Empty);
     }
     let producer = match (&append.producer, &append.if_match) {
-        (Some(producer), None) => check_producer(state, producer),
+        (Some(producer), None) => check_producer(state, producer, now),
         // The request has both: it is rejected below.
         _ => Ok(ProducerCheck::Fresh),
     };
@@ -168,13 +168,18 @@ pub fn decide_append(
 fn check_producer(
     state: &StreamState,
     producer: &Producer,
+    now: Timestamp,
 ) -> Result<ProducerCheck, AppendRejection> {
+    // Rejected for any sequence number: after a gap error, a client would send the append again.
+    if state.producers.would_exceed_limit(producer) {
+        return Err(AppendRejection::Full);
+    }
     let received = producer.seq;
     let Some(known) = state.producers.get(&producer.id) else {
+        if let Some(current) = state.producers.epoch_to_exceed(producer, now) {
+            return Err(AppendRejection::StaleEpoch { current });
+        }
         return match received {
-            // Rejected for any sequence number: after a gap error, a client would send the append
-            // again.
-            _ if state.producers.is_full() => Err(AppendRejection::Full),
             0 => Ok(ProducerCheck::Fresh),
             _ => Err(AppendRejection::SequenceGap { expected: 0, received }),
         };

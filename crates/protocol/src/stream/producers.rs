@@ -1,22 +1,30 @@
-//! The idempotent producers of a stream (section 5.2.1). A stream never forgets one.
+//! The idempotent producers of a stream (section 5.2.1). A stream never forgets one whose id a
+//! user has chosen. `invented` has the rule for the others.
+
+mod invented;
+#[cfg(test)]
+mod invented_tests;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use self::invented::{Kind, UseOrder};
 use super::Ancestor;
 use super::shared_map::SharedMap;
+use crate::header::MAX_PRODUCER_NUMBER;
 use crate::{Producer, ProducerId, Timestamp};
 
 /// Maximum number of producers of a stream. Beyond it, an append of a new producer is rejected with
 /// [`AppendRejection::Full`](super::AppendRejection::Full). Known producers can still append.
+/// The limit does not apply to ids that Streamkeeper invents, such as [`ProducerId::temporary`].
 ///
 /// A producer takes about 55 bytes of memory plus its id, while the stream's task runs.
 pub const MAX_PRODUCERS: usize = 500_000;
 
-/// Time for which a stream remembers an idle producer: as long as the stream exists. The value is
-/// a century, so that it can be added to a time.
+/// Time for which a stream remembers an idle producer with a chosen id: as long as the stream
+/// exists. The value is a century, so that it can be added to a time.
 #[deprecated(note = "a stream remembers its producers as long as it exists")]
 pub const PRODUCER_LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
@@ -29,26 +37,67 @@ pub struct ProducerState {
     pub last_seq: u64,
 }
 
-/// The producers of one stream. They are kept as long as the stream, so a retry is recognized
-/// however late it arrives. A clone takes constant time.
+/// The producers of one stream. Those with ids that users choose are kept as long as the stream, so
+/// a retry is recognized however late it arrives. A clone takes constant time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Producers {
     /// `None` until the first producer appends: most streams have none.
-    known: Option<Box<SharedMap<ProducerId, (ProducerState, Timestamp)>>>,
+    known: Option<Box<Known>>,
     /// The [epochs](super::StreamState::epochs) of a stream that was restored. They are here
     /// because callers write all fields of a state, so it cannot get another one.
     pub(super) epochs: Option<Arc<[Ancestor]>>,
 }
 
+/// At least one producer.
+#[derive(Debug, Clone, Default)]
+struct Known {
+    by_id: SharedMap<ProducerId, (ProducerState, Timestamp)>,
+    /// An index of the invented producers in `by_id`.
+    invented: Option<Box<UseOrder>>,
+}
+
+impl Known {
+    fn insert(&mut self, id: &ProducerId, state: ProducerState, seen: Timestamp) {
+        let previous = self.by_id.insert(id.clone(), (state, seen));
+        if let Some(invented) = &mut self.invented
+            && let Some((state, seen)) = previous
+            && let Some(kind) = Kind::of(id, state.epoch)
+        {
+            invented.remove(kind, kind.last_use(state, seen), id.clone());
+        }
+        if let Some(kind) = Kind::of(id, state.epoch) {
+            let invented = self.invented.get_or_insert_default();
+            invented.insert(kind, kind.last_use(state, seen), id.clone());
+        }
+    }
+}
+
+impl PartialEq for Known {
+    fn eq(&self, other: &Self) -> bool {
+        self.by_id == other.by_id
+    }
+}
+
+impl Eq for Known {}
+
 impl Producers {
     /// Returns the state of a producer, if it is known.
     pub fn get(&self, id: &ProducerId) -> Option<ProducerState> {
-        self.known.as_ref()?.get(id).map(|(state, _)| *state)
+        self.known.as_ref()?.by_id.get(id).map(|(state, _)| *state)
     }
 
     /// Number of known producers.
     pub fn len(&self) -> usize {
-        self.known.as_ref().map_or(0, |known| known.len())
+        self.known.as_ref().map_or(0, |known| known.by_id.len())
+    }
+
+    /// Number of the producers whose ids users have chosen. [`MAX_PRODUCERS`] limits it.
+    pub fn chosen_count(&self) -> usize {
+        self.len() - self.invented().map_or(0, UseOrder::len)
+    }
+
+    fn invented(&self) -> Option<&UseOrder> {
+        self.known.as_ref()?.invented.as_deref()
     }
 
     /// Whether no producer is known.
@@ -56,14 +105,54 @@ impl Producers {
         self.known.is_none()
     }
 
-    /// Whether new producers are rejected.
+    /// Whether new producers with chosen ids are rejected.
     pub fn is_full(&self) -> bool {
-        self.len() >= MAX_PRODUCERS
+        self.chosen_count() >= MAX_PRODUCERS
+    }
+
+    /// Whether an append of this producer would exceed [`MAX_PRODUCERS`].
+    pub(super) fn would_exceed_limit(&self, producer: &Producer) -> bool {
+        let is_chosen = |epoch| Kind::of(&producer.id, epoch).is_none();
+        self.is_full()
+            && is_chosen(producer.epoch)
+            && !self.get(&producer.id).is_some_and(|known| is_chosen(known.epoch))
+    }
+
+    /// For an unknown temporary producer that needs a new epoch, returns the epoch to report as
+    /// current. It needs one if it asks for one, or if the stream may have forgotten it.
+    pub(super) fn epoch_to_exceed(&self, unknown: &Producer, now: Timestamp) -> Option<u64> {
+        if Kind::of(&unknown.id, unknown.epoch) != Some(Kind::Temporary) {
+            return None;
+        }
+        let forgotten = self.invented().and_then(UseOrder::highest_forgotten_epoch);
+        let may_be_forgotten = forgotten.is_some_and(|highest| unknown.epoch <= highest);
+        let asks = unknown.epoch == 0 && unknown.seq == MAX_PRODUCER_NUMBER;
+        let now = u64::try_from(now.as_millis()).unwrap_or(0);
+        (asks || may_be_forgotten).then(|| now.max(forgotten.unwrap_or(0)))
+    }
+
+    /// The ids of all producers, except for invented ones that are idle and may be forgotten.
+    pub fn in_use(&self, now: Timestamp) -> impl Iterator<Item = &ProducerId> {
+        self.by_id().filter_map(move |(id, state, seen)| match Kind::of(id, state.epoch) {
+            Some(kind) if kind.is_idle(kind.last_use(state, seen), now) => None,
+            _ => Some(id),
+        })
+    }
+
+    /// Forgets the invented producers that are no longer needed. `touched_at` is that of the
+    /// stream's state. Applying a record does this.
+    pub fn forget_idle(&mut self, touched_at: Timestamp) {
+        let Some(Known { by_id, invented: Some(invented) }) = self.known.as_deref_mut() else {
+            return;
+        };
+        while let Some(id) = invented.pop_forgotten(touched_at) {
+            by_id.remove(&id);
+        }
     }
 
     /// All producers with the time of their last append, sorted by id.
     pub fn by_id(&self) -> impl Iterator<Item = (&ProducerId, ProducerState, Timestamp)> {
-        let known = self.known.iter().flat_map(|known| known.iter());
+        let known = self.known.iter().flat_map(|known| known.by_id.iter());
         known.map(|(id, (state, seen))| (id, *state, *seen))
     }
 
@@ -81,15 +170,19 @@ impl Producers {
     /// Restores a producer from storage, regardless of the limit. Returns `false` if it is known
     /// already.
     pub fn restore(&mut self, id: ProducerId, state: ProducerState, last_seen: Timestamp) -> bool {
-        let known = self.known.get_or_insert_default();
-        known.get(&id).is_none() && known.insert(id, (state, last_seen))
+        let is_new = self.get(&id).is_none();
+        if is_new {
+            self.known.get_or_insert_default().insert(&id, state, last_seen);
+        }
+        is_new
     }
 
-    /// Replaces the states of the producers in `newer`, and adds the unknown ones.
+    /// Replaces the states of the producers in `newer`, and adds the unknown ones. Call
+    /// [`forget_idle`](Self::forget_idle) afterwards: `newer` does not say whom it has forgotten.
     pub fn update(&mut self, newer: &Self) {
         self.epochs = newer.epochs.clone().or(self.epochs.take());
         for (id, state, last_seen) in newer.by_id() {
-            self.known.get_or_insert_default().insert(id.clone(), (state, last_seen));
+            self.known.get_or_insert_default().insert(id, state, last_seen);
         }
     }
 
@@ -99,8 +192,8 @@ impl Producers {
             return self.clone();
         };
         let mut changed = Self { known: None, epochs: self.epochs.clone() };
-        for (id, value) in known.changed_since(before) {
-            changed.known.get_or_insert_default().insert(id.clone(), *value);
+        for (id, (state, seen)) in known.by_id.changed_since(&before.by_id) {
+            changed.known.get_or_insert_default().insert(id, *state, *seen);
         }
         changed
     }
@@ -108,7 +201,7 @@ impl Producers {
     /// Applies an append of a producer to its state.
     pub(super) fn accept(&mut self, producer: &Producer, at: Timestamp) {
         let accepted = ProducerState { epoch: producer.epoch, last_seq: producer.seq };
-        self.known.get_or_insert_default().insert(producer.id.clone(), (accepted, at));
+        self.known.get_or_insert_default().insert(&producer.id, accepted, at);
     }
 }
 

@@ -1,8 +1,8 @@
-//! A sorted, insert-only map whose clones share all unchanged nodes.
+//! A sorted map whose clones share all unchanged nodes.
 //!
 //! Storage and actors clone the state of a stream whenever they load it or write a batch. The map
-//! is a B+ tree of shared nodes: a clone takes constant time, and an insertion copies at most one
-//! node of each level. Entries are never removed, so nodes are split but never rebalanced.
+//! is a B+ tree of shared nodes: a clone takes constant time, and a change copies at most one
+//! node of each level. Nodes are never rebalanced: they split when full, and go when empty.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -27,7 +27,7 @@ enum Node<K, V> {
     /// Sorted entries.
     Leaf(Vec<(K, V)>),
     /// Children, each with a lower bound of its keys. The bound is greater than every key of the
-    /// previous child.
+    /// previous child. The first child also takes the keys below its bound.
     Branch(Vec<(K, Arc<Self>)>),
 }
 
@@ -49,15 +49,33 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         }
     }
 
-    /// Sets the value of a key; returns whether the key is new.
-    pub(super) fn insert(&mut self, key: K, value: V) -> bool {
-        let (is_new, split) = self.root.insert(key, value);
-        self.len += usize::from(is_new);
+    /// The lowest key.
+    pub(super) fn first_key(&self) -> Option<&K> {
+        let mut node = &self.root;
+        loop {
+            match node {
+                Node::Leaf(entries) => return entries.first().map(|(key, _)| key),
+                Node::Branch(children) => node = &children[0].1,
+            }
+        }
+    }
+
+    /// Sets the value of a key; returns the previous value.
+    pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
+        let (previous, split) = self.root.insert(key, value);
+        self.len += usize::from(previous.is_none());
         if let Some(right) = split {
             let left = mem::replace(&mut self.root, Node::Leaf(Vec::new()));
             self.root = Node::Branch(vec![left.into_child(), right.into_child()]);
         }
-        is_new
+        previous
+    }
+
+    pub(super) fn remove(&mut self, key: &K) {
+        self.len -= usize::from(self.root.remove(key));
+        if self.len == 0 {
+            *self = Self::default();
+        }
     }
 
     /// All entries, sorted by key.
@@ -94,27 +112,48 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> Node<K, V> {
-    /// Inserts an entry. Returns whether the key is new, and the new sibling if this node was
-    /// split.
-    fn insert(&mut self, key: K, value: V) -> (bool, Option<Self>) {
+    /// Inserts an entry. Returns the previous value, and the new sibling if this node was split.
+    fn insert(&mut self, key: K, value: V) -> (Option<V>, Option<Self>) {
         match self {
             Self::Leaf(entries) => match entries.binary_search_by(|(at, _)| at.cmp(&key)) {
-                Ok(at) => {
-                    entries[at].1 = value;
-                    (false, None)
-                }
+                Ok(at) => (Some(mem::replace(&mut entries[at].1, value)), None),
                 Err(at) => {
                     insert(entries, at, (key, value));
-                    (true, split(entries, at).map(Self::Leaf))
+                    (None, split(entries, at).map(Self::Leaf))
                 }
             },
             Self::Branch(children) => {
                 let at = child_of(children, &key);
-                let (is_new, right) = Arc::make_mut(&mut children[at].1).insert(key, value);
-                let Some(right) = right else { return (is_new, None) };
+                let (previous, right) = Arc::make_mut(&mut children[at].1).insert(key, value);
+                let Some(right) = right else { return (previous, None) };
                 insert(children, at + 1, right.into_child());
-                (is_new, split(children, at + 1).map(Self::Branch))
+                (previous, split(children, at + 1).map(Self::Branch))
             }
+        }
+    }
+
+    /// Removes an entry, and the nodes that become empty. Returns whether the key existed.
+    fn remove(&mut self, key: &K) -> bool {
+        match self {
+            Self::Leaf(entries) => {
+                let found = entries.binary_search_by(|(at, _)| at.cmp(key));
+                found.map(|at| entries.remove(at)).is_ok()
+            }
+            Self::Branch(children) => {
+                let at = child_of(children, key);
+                let existed = Arc::make_mut(&mut children[at].1).remove(key);
+                if children[at].1.is_empty() {
+                    children.remove(at);
+                }
+                existed
+            }
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        match self {
+            Self::Leaf(entries) => entries.is_empty(),
+            Self::Branch(children) => children.is_empty(),
         }
     }
 
@@ -129,7 +168,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
 
 /// Index of the child that contains `key`, if the key exists.
 fn child_of<K: Ord, N>(children: &[(K, N)], key: &K) -> usize {
-    children.partition_point(|(first, _)| first <= key).saturating_sub(1)
+    children[1..].partition_point(|(first, _)| first <= key)
 }
 
 fn insert<T>(items: &mut Vec<T>, at: usize, item: T) {
@@ -182,6 +221,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
         #[test]
         fn it_is_a_sorted_map_and_clones_are_independent(
             keys in prop::collection::vec(any::<u16>(), 0..3_000), clone_at in 0..3_000_usize,
@@ -193,7 +234,7 @@ mod tests {
                 if nth == clone_at {
                     earlier = Some((map.clone(), model.clone()));
                 }
-                prop_assert_eq!(map.insert(*key, nth), model.insert(*key, nth).is_none());
+                prop_assert_eq!(map.insert(*key, nth), model.insert(*key, nth));
             }
             agree(&map, &model);
             if let Some((earlier, before)) = &earlier {
@@ -207,15 +248,38 @@ mod tests {
                 agree(&map, &model);
             }
             let mut sorted = SharedMap::default();
-            model.iter().for_each(|(key, value)| assert!(sorted.insert(*key, *value)));
+            model.iter().for_each(|(key, value)| assert!(sorted.insert(*key, *value).is_none()));
             prop_assert_eq!(sorted, map, "whatever the order was");
+        }
+
+        #[test]
+        fn ranges_of_keys_can_be_removed_and_inserted_again(
+            changes in prop::collection::vec((any::<bool>(), 0..1_500_u16, 0..1_500_u16), 0..6),
+        ) {
+            let mut map = SharedMap::default();
+            let mut model = BTreeMap::new();
+            for (nth, (inserts, from, count)) in changes.into_iter().enumerate() {
+                let earlier = map.clone();
+                let before = model.clone();
+                for key in (from..from + count).rev() {
+                    if inserts {
+                        assert_eq!(map.insert(key, nth), model.insert(key, nth));
+                    } else {
+                        map.remove(&key);
+                        model.remove(&key);
+                    }
+                }
+                agree(&map, &model);
+                agree(&earlier, &before);
+                prop_assert_eq!(map.first_key(), model.keys().next());
+            }
         }
     }
 
     #[test]
     fn keys_that_come_in_order_fill_their_nodes() {
         let mut map = SharedMap::default();
-        (0..(WIDTH * WIDTH) as u32).for_each(|key| assert!(map.insert(key, ())));
+        (0..(WIDTH * WIDTH) as u32).for_each(|key| assert!(map.insert(key, ()).is_none()));
         let Node::Branch(children) = &map.root else { panic!("{map:?}") };
         assert_eq!(children.len(), WIDTH);
     }

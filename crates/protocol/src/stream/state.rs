@@ -145,14 +145,15 @@ impl StreamState {
         match record {
             Record::Appended { batch, producer, seq, closes, at } => {
                 self.add(batch.as_ref(), *at);
+                self.touch(*at);
                 if let Some(producer) = producer {
-                    self.producers.accept(producer, *at);
+                    // Unlike the clock, this time never moves back.
+                    self.producers.accept(producer, self.touched_at);
                 }
                 if seq.is_some() {
                     self.last_seq.clone_from(seq);
                 }
                 self.closed |= closes;
-                self.touch(*at);
             }
             Record::Touched { at } => self.touch(*at),
             Record::Truncated { before, messages } => {
@@ -171,6 +172,7 @@ impl StreamState {
             Record::SoftDeleted => self.soft_deleted = true,
             Record::Created { .. } | Record::Deleted => return,
         }
+        self.producers.forget_idle(self.touched_at);
         self.version += 1;
     }
 

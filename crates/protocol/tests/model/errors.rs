@@ -109,6 +109,9 @@ fn a_full_stream_takes_no_new_producer_and_forgets_none() {
     for seq in [0, 1, 40] {
         assert_eq!(decide("new", 0, seq, seq == 1), Err(AppendRejection::Full), "{seq}");
     }
+    for invented in ["sk-temporary-0123456789abcdef", "cli-0123456789abcdef"] {
+        assert!(matches!(decide(invented, 0, 0, false), Ok(AppendDecision::Write(_))));
+    }
     for id in ["old 1", "old 10001", &format!("old {}", MAX_PRODUCERS - 1)] {
         assert_eq!(decide(id, 0, 0, true), Ok(AppendDecision::Duplicate { producer: once }));
         for (epoch, seq) in [(0, 1), (1, 0)] {

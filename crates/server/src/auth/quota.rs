@@ -14,7 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use streamkeeper::protocol::header_name;
 use streamkeeper::protocol::subscription::SubscriptionId;
-use streamkeeper::{Producer, SubscriptionError, Subscriptions};
+use streamkeeper::{Producer, Streamkeeper, SubscriptionError};
 use streamkeeper_http::{Access, Action, Denied, Reservation, Resource};
 use streamkeeper_storage::{Storage, StorageError};
 use tokio::sync::{Notify, watch};
@@ -49,10 +49,10 @@ pub(crate) struct Quotas {
     writes: Mutex<watch::Sender<()>>,
 }
 
-/// The storage and the subscriptions whose usage is counted.
+/// The storage and the system whose usage is counted.
 struct Counted {
     storage: Arc<dyn Storage>,
-    subscriptions: Subscriptions,
+    keeper: Streamkeeper,
 }
 
 /// The reason why a count failed.
@@ -89,10 +89,10 @@ impl Quotas {
         (!quotas.is_empty()).then(|| Arc::new(Self { quotas, ..Self::default() }))
     }
 
-    /// Sets the storage and the subscriptions to count.
-    pub(crate) fn count_in(&self, storage: Arc<dyn Storage>, subscriptions: Subscriptions) {
+    /// Sets the storage and the system to count.
+    pub(crate) fn count_in(&self, storage: Arc<dyn Storage>, keeper: Streamkeeper) {
         // A server has one storage.
-        let _ = self.counted.set(Counted { storage, subscriptions });
+        let _ = self.counted.set(Counted { storage, keeper });
     }
 
     /// Counts a write, or refuses it if it does not fit.
@@ -247,10 +247,11 @@ impl Quota {
     }
 
     async fn count(&self, counted: &Counted) -> Result<(), CountError> {
-        let mut found = usage::of_streams(&*counted.storage, &self.limit).await?;
+        let mut found =
+            usage::of_streams(&*counted.storage, &self.limit, counted.keeper.now()).await?;
         if self.limit.subscriptions.is_some() {
             found.subscriptions =
-                usage::subscriptions(&counted.subscriptions, &self.limit.prefix).await?;
+                usage::subscriptions(&counted.keeper.subscriptions(), &self.limit.prefix).await?;
         }
         *self.stored.lock() = found.totals();
         self.used.lock().end_count(found, &self.limit);

@@ -41,6 +41,7 @@ const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Counter, Zero, "streamkeeper_memory_refusals_total", "Connections and requests refused because --memory is nearly used up"),
     (Gauge, Later, "streamkeeper_streams_stored", "Stored streams, including deleted ones that forks still read"),
     (Gauge, Later, "streamkeeper_streams_awake", "Streams with a running actor; the others are dormant"),
+    (Gauge, Later, "streamkeeper_most_producers", "Highest number of producers with chosen ids in one stream, or 0 while it is below a fifth of the limit"),
     (Gauge, Later, "streamkeeper_streams_quarantined", "Streams in quarantine, because they have crashed too often"),
     (Gauge, Later, "streamkeeper_streams_suspended", "Streams that refuse appends after a crash: in quarantine, or more than 5 s before their restart"),
     (Gauge, Later, "streamkeeper_process_restarts", "Restarts of the processes below the top supervisor"),

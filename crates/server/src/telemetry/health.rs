@@ -13,6 +13,7 @@ use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::request::Parts;
 use serde::Serialize;
+use streamkeeper::protocol::stream::MAX_PRODUCERS;
 use streamkeeper::server::ServerExt;
 use streamkeeper::{Streamkeeper, Unavailable};
 use streamkeeper_http::AllowedHosts;
@@ -138,6 +139,7 @@ impl Health {
         warnings.extend(stalled.map(|detail| Reason { code: "archive_stalled", detail }));
         warnings.extend(quarantined(self.backend.keeper.quarantined_count()));
         warnings.extend(delayed(self.backend.keeper.delayed().len()));
+        warnings.extend(many_producers(&self.backend.keeper.high_producer_counts()));
         if logging::is_failing() {
             let detail = "log events cannot be written to standard error".to_owned();
             warnings.push(Reason { code: "log_unwritable", detail });
@@ -198,6 +200,20 @@ fn streams_are(count: usize) -> Option<String> {
         1 => Some("1 stream is".to_owned()),
         _ => Some(format!("{count} streams are")),
     }
+}
+
+/// The warning names no stream, because the health routes need no credential.
+fn many_producers(counts: &[usize]) -> Option<Reason> {
+    let most = counts.iter().max()?;
+    let streams = match counts.len() {
+        1 => "1 stream has".to_owned(),
+        count => format!("{count} streams have up to"),
+    };
+    let detail = format!(
+        "{streams} {most} producers, and a stream with {MAX_PRODUCERS} refuses new ones; the \
+         server's log shows which. Let writers reuse their ids with higher epochs"
+    );
+    Some(Reason { code: "many_producers", detail })
 }
 
 fn archive_behind(detail: String) -> Reason {

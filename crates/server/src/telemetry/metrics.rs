@@ -125,6 +125,8 @@ impl Scraped {
         metrics::gauge!("streamkeeper_streams_quarantined").set(tree.streams.quarantined as f64);
         let suspended = tree.streams.quarantined + keeper.delayed().len();
         metrics::gauge!("streamkeeper_streams_suspended").set(suspended as f64);
+        let most_producers = keeper.high_producer_counts().into_iter().max().unwrap_or(0);
+        metrics::gauge!("streamkeeper_most_producers").set(most_producers as f64);
         metrics::gauge!("streamkeeper_pending_bytes").set(keeper.pending_bytes() as f64);
         let max_pending = keeper.config().pending_bytes;
         metrics::gauge!("streamkeeper_pending_bytes_limit").set(max_pending as f64);

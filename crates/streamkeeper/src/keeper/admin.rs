@@ -53,6 +53,13 @@ impl Streamkeeper {
         supervisor.map_or(0, |supervisor| supervisor.count_quarantined())
     }
 
+    /// Returns the number of producers of each stream that has reached a fifth of
+    /// [`MAX_PRODUCERS`](crate::protocol::stream::MAX_PRODUCERS). Only streams that were active
+    /// since the start are included. A warning in the log names each of them.
+    pub fn high_producer_counts(&self) -> Vec<usize> {
+        self.system.runtime.many_producers.counts()
+    }
+
     /// Returns the bytes in the tail caches of all streams, out of
     /// [`SystemConfig::recent_bytes`](crate::SystemConfig::recent_bytes).
     pub fn tail_cache_bytes(&self) -> u64 {

@@ -41,7 +41,9 @@ impl PendingState {
         published: Option<Arc<Incarnation>>,
         environment: &Environment,
     ) {
+        let producers = self.chosen_producers();
         self.state = stored;
+        self.note_producers(producers, environment);
         if let Some((state, restore)) =
             self.state.as_mut().zip(environment.runtime.storage.last_restore())
         {
@@ -83,7 +85,9 @@ impl PendingState {
     pub(super) fn apply(&mut self, record: Record, environment: &Environment) -> Effect {
         let ending = self.get().filter(|state| state.origin.is_some() && state.ends_with(&record));
         let ended_fork = ending.and_then(|state| Some((state.origin.clone()?, state.id)));
+        let producers = self.chosen_producers();
         StreamState::fold(&mut self.state, &record);
+        self.note_producers(producers, environment);
         match &record {
             Record::Created { at, .. } => {
                 // Readers see the previous incarnation until this one is durable.
@@ -110,6 +114,16 @@ impl PendingState {
         {
             state.touch(incarnation.access.latest());
         }
+    }
+
+    /// Number of the producers that count towards the limit of a stream that can be written.
+    fn chosen_producers(&self) -> usize {
+        let open = self.get().filter(|state| !state.closed && !state.soft_deleted);
+        open.map_or(0, |state| state.producers.chosen_count())
+    }
+
+    fn note_producers(&self, before: usize, environment: &Environment) {
+        environment.runtime.many_producers.note(&environment.name, before, self.chosen_producers());
     }
 
     pub(super) fn has_sliding_expiry(&self) -> bool {

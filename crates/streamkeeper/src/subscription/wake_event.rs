@@ -44,10 +44,8 @@ impl WakeEvent {
 
     /// The event's idempotent producer, with one epoch per wake. A retry after a crash does not
     /// write the event twice.
-    fn producer(&self) -> Option<Producer> {
-        let id = format!("subscription-{}", self.life);
-        let id = ProducerId::parse(id.as_bytes()).ok()?;
-        Some(Producer { id, epoch: self.generation, seq: 0 })
+    fn producer(&self) -> Producer {
+        Producer { id: ProducerId::of_subscription(self.life), epoch: self.generation, seq: 0 }
     }
 
     fn append(&self, handle: &Handle) -> Result<Append, String> {
@@ -64,7 +62,7 @@ impl WakeEvent {
             Batch::one(Bytes::from(body))
         };
         let content_type = Some(content_type);
-        let producer = self.producer();
+        let producer = Some(self.producer());
         Ok(Append { content_type, batch, producer, ..Append::default() })
     }
 }

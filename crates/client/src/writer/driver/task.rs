@@ -6,12 +6,12 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use http::Method;
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until};
 
 use super::{Options, Shared, not_sent};
 use crate::stream::Attempts;
 use crate::writer::WriterError;
-use crate::writer::machine::{BatchOutcome, BatchResult, SendOrder};
+use crate::writer::machine::{BatchOutcome, BatchResult, CHECK_EPOCH_AFTER, SendOrder};
 use crate::{AppendError, Appended, RequestContext, Stream, task};
 
 /// The result of a batch, its confirmation, and the incarnation that the response reports.
@@ -60,7 +60,11 @@ async fn run(shared: &Arc<Shared>) {
         Err(error) => return shared.abort(not_sent(error)),
     };
     let mut sending: FuturesUnordered<BoxFuture<'static, Sent>> = FuturesUnordered::new();
+    let mut answered_at = Instant::now();
     loop {
+        if shared.options.is_temporary && answered_at.elapsed() >= CHECK_EPOCH_AFTER {
+            shared.core.lock().machine.check_epoch();
+        }
         while let Some(order) = next_order(shared) {
             sending.push(send(shared.clone(), stream.clone(), order).boxed());
         }
@@ -83,6 +87,7 @@ async fn run(shared: &Arc<Shared>) {
             () = shared.work.notified() => {}
             Some(sent) = sending.next() => {
                 let (result, appended, incarnation) = sent;
+                answered_at = Instant::now();
                 stream = stream.bound_to(incarnation);
                 if !shared.complete(result, appended) {
                     return;

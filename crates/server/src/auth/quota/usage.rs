@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::LazyLock;
 
 use streamkeeper::protocol::subscription::{LinkPage, SubscriptionConfig};
-use streamkeeper::{SubscriptionError, Subscriptions};
+use streamkeeper::{SubscriptionError, Subscriptions, Timestamp};
 use streamkeeper_storage::{Storage, StorageError};
 
 use crate::config::StreamQuota;
@@ -98,6 +98,7 @@ impl Usage {
 pub(super) async fn of_streams(
     storage: &dyn Storage,
     limit: &StreamQuota,
+    now: Timestamp,
 ) -> Result<Usage, StorageError> {
     let is_inside_needed = limit.bytes.or(limit.forks).or(limit.producers).is_some();
     let mut found = Usage::default();
@@ -119,8 +120,8 @@ pub(super) async fn of_streams(
             found.bytes = found.bytes.saturating_add(state.stored_bytes());
             found.forks += u64::from(state.origin.is_some());
             if limit.producers.is_some() {
-                let producers = state.producers.iter();
-                found.producers.extend(producers.map(|(id, ..)| key(&(name.as_str(), id))));
+                let producers = state.producers.in_use(now);
+                found.producers.extend(producers.map(|id| key(&(name.as_str(), id))));
             }
         }
         if names.len() < PAGE {

@@ -1,4 +1,4 @@
-//! Large states. A stream never forgets a producer, so its state may have many megabytes. Memory
+//! Large states. A stream can have many producers, so its state may have many megabytes. Memory
 //! holds only the producers that have appended since the last compaction. The others are
 //! read from the compacted segment when the stream is loaded or compacted again; commits do not
 //! need them.
@@ -42,6 +42,7 @@ impl FoundState {
                 compacted.map_err(|error| reader.corrupt(&format!("a state: {error}")))?;
             let mut producers = compacted.producers;
             producers.update(&self.state.producers);
+            producers.forget_idle(self.state.touched_at);
             self.state.producers = producers;
         }
         Ok(self.state)

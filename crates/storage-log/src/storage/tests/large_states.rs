@@ -90,6 +90,38 @@ async fn producers_leave_memory_when_they_are_compacted_and_none_is_lost() {
 }
 
 #[tokio::test]
+async fn forgotten_producers_do_not_return_from_a_compacted_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = LogOptions { segment_bytes: 1 << 20, has_reserve: false, ..small() };
+    let (log, _) = LogStorage::open(dir.path(), options).unwrap();
+    let mut busy = Busy::create(&log).await;
+    for round in 0..3 {
+        let now = (round + 1) * 2 * 60 * 60 * 1_000;
+        let mut commits = Vec::new();
+        // Some append again, and all of the previous round are idle.
+        for number in round * 900..round * 900 + 1_100 {
+            let producer = Some(Producer { id: ProducerId::temporary(number), epoch: now, seq: 0 });
+            let batch = Batch::one("x".into());
+            let at = Timestamp::from_millis(now as i64);
+            let record = Record::Appended { batch, producer, seq: None, closes: false, at };
+            let follows = busy.state.as_ref().unwrap().version;
+            StreamState::fold(&mut busy.state, &record);
+            commits.push(log.commit(Entry { name: busy.name.clone(), id: id(1), follows, record }));
+        }
+        for commit in commits {
+            commit.await.unwrap();
+        }
+        assert_eq!(busy.state.as_ref().unwrap().producers.len(), 1_100);
+        assert_eq!(log.load(&busy.name).await.unwrap(), busy.state);
+        compact(&log);
+        assert_eq!(in_memory(&log, &busy.name), 0, "the state is large");
+    }
+    drop(log);
+    let (log, _) = LogStorage::open(dir.path(), options).unwrap();
+    assert_eq!(log.load(&busy.name).await.unwrap(), busy.state);
+}
+
+#[tokio::test]
 async fn a_damaged_state_is_read_from_its_other_copy() {
     let dir = tempfile::tempdir().unwrap();
     let (log, _) = LogStorage::open(dir.path(), small()).unwrap();
