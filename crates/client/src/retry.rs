@@ -9,7 +9,8 @@ use crate::random::Random;
 ///
 /// The delay before retry `n` is random between zero and `initial_delay * multiplier^n`, at most
 /// `max_delay`. If the server sends `Retry-After`, the delay is at least that long. Only network
-/// errors, 5xx and 429 are retried, and only if repeating the request is safe.
+/// errors, 5xx and 429 are retried, and only if repeating the request is safe. No delay extends
+/// beyond [`max_elapsed`](Self::max_elapsed): the last retry starts at that limit.
 ///
 /// ```
 /// use std::time::Duration;
@@ -132,8 +133,9 @@ impl RetryPolicy {
         let floor = retry_after.unwrap_or_default().min(self.max_retry_after);
         let delay = self.backoff(retries, fraction).max(floor);
         match self.max_elapsed {
-            Some(max) if elapsed.saturating_add(delay) > max => None,
-            _ => Some(delay),
+            Some(max) if elapsed >= max => None,
+            Some(max) => Some(delay.min(max - elapsed)),
+            None => Some(delay),
         }
     }
 
@@ -220,7 +222,9 @@ mod tests {
         assert_eq!(RetryPolicy::never().delay(0, Duration::ZERO, None, 0.0), None);
         let timed = RetryPolicy::default().max_elapsed(Some(10 * SECOND));
         assert!(timed.delay(5, 9 * SECOND, None, 0.0).is_some());
-        assert_eq!(timed.delay(5, 9 * SECOND, Some(2 * SECOND), 0.0), None);
+        assert_eq!(timed.delay(5, 9 * SECOND, Some(2 * SECOND), 0.0), Some(SECOND));
+        assert_eq!(timed.delay(50, 7 * SECOND, None, 0.9), Some(3 * SECOND));
+        assert_eq!(timed.delay(5, 10 * SECOND, None, 0.0), None);
     }
 
     #[test]

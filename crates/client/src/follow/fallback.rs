@@ -25,9 +25,10 @@ impl Fallback {
 
     /// The pause before the next connection. There is none after a connection that has lasted.
     pub(crate) fn pause(&self, Client(client): &Client) -> Duration {
-        let backoff =
-            || client.retry.delay(self.short, Duration::ZERO, None, client.random.fraction());
-        (self.short > 0).then(backoff).flatten().unwrap_or_default()
+        match self.short {
+            0 => Duration::ZERO,
+            short => client.retry.backoff(short, client.random.fraction()),
+        }
     }
 }
 

@@ -1,11 +1,21 @@
 //! The loop behind [`Follow`](super::Follow): selects the next request and its offset.
 
-use tokio::time::sleep;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
 
 use super::Live;
 use super::fallback::Fallback;
 use super::sse_connection::{Opened, SseConnection};
-use crate::{DataBatch, ReadError, Stream, StreamOffset};
+use crate::retry::Backoff;
+use crate::{DataBatch, ReadError, RetryPolicy, Stream, StreamOffset};
+
+/// A long-poll that returns nothing within this time has not waited, as during a shutdown of the
+/// server. The follower then waits instead.
+const SHORT_POLL: Duration = Duration::from_millis(250);
+/// The first and the longest pause after such polls.
+const FIRST_POLL_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_POLL_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Follower {
     stream: Stream,
@@ -15,6 +25,7 @@ pub(crate) struct Follower {
     pub(crate) skip_ahead: bool,
     phase: Phase,
     fallback: Fallback,
+    short_polls: Backoff,
     /// Whether the last returned batch was up to date, so that empty ones need not be returned.
     told_up_to_date: bool,
 }
@@ -36,6 +47,7 @@ impl Follower {
             skip_ahead: false,
             phase: Phase::CatchUp,
             fallback: Fallback::default(),
+            short_polls: Backoff::new(RetryPolicy::doubling(FIRST_POLL_PAUSE, LONGEST_POLL_PAUSE)),
             told_up_to_date: false,
         }
     }
@@ -45,10 +57,7 @@ impl Follower {
             let step = match &mut self.phase {
                 Phase::Ended => return None,
                 Phase::CatchUp => self.stream.read_page(&self.offset).await.map(|p| Some(p.batch)),
-                Phase::LongPoll => {
-                    let page = self.stream.long_poll(&self.offset, self.cursor.as_deref()).await;
-                    page.map(|page| Some(page.batch))
-                }
+                Phase::LongPoll => self.long_poll().await.map(Some),
                 Phase::Sse(_) => self.next_event().await,
             };
             match step {
@@ -69,6 +78,18 @@ impl Follower {
                 }
             }
         }
+    }
+
+    async fn long_poll(&mut self) -> Result<DataBatch, ReadError> {
+        let sent = Instant::now();
+        let batch = self.stream.long_poll(&self.offset, self.cursor.as_deref()).await?.batch;
+        let has_news = !batch.data.is_empty() || batch.closed || batch.next_offset != self.offset;
+        if has_news || sent.elapsed() >= SHORT_POLL {
+            self.short_polls.reset();
+        } else {
+            sleep(self.short_polls.next_pause(&self.stream.client.0.random)).await;
+        }
+        Ok(batch)
     }
 
     /// Advances the offset and the phase after a batch. Returns the batch if it contains news for
