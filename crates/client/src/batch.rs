@@ -3,6 +3,8 @@
 use bytes::Bytes;
 
 use crate::StreamOffset;
+#[cfg(feature = "json")]
+use crate::{InvalidItems, items};
 
 /// A batch of stream data with the offsets and flags of the response (PROTOCOL.md section 5.6).
 ///
@@ -78,23 +80,37 @@ impl DataBatch {
     /// The data is not a JSON array, or an item is not a valid `T`.
     #[cfg(feature = "json")]
     pub fn items<T: serde::de::DeserializeOwned>(&self) -> Result<Vec<T>, InvalidItems> {
-        items(&self.data, Some(&self.next_offset))
+        items::all(&self.data, Some(&self.next_offset))
     }
-}
 
-/// Parses the items of JSON data that ends at `next_offset`.
-#[cfg(feature = "json")]
-pub(crate) fn items<T: serde::de::DeserializeOwned>(
-    data: &[u8],
-    next_offset: Option<&StreamOffset>,
-) -> Result<Vec<T>, InvalidItems> {
-    if data.is_empty() {
-        return Ok(Vec::new());
+    /// Like [`items`](Self::items), but skips erased messages.
+    ///
+    /// An erased message is `null` or `0`, padded with spaces to its former length. Without padding
+    /// it looks like an appended `null` or `0`, and is skipped only if it is not a valid `T`.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let client =
+    /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
+    /// let stream = client.stream("numbers");
+    /// stream.create().content_type("application/json").data("[10,20,30]").await?;
+    /// stream.erase(["message:1"]).await?;
+    /// assert_eq!(stream.read_all("-1").await?.items_without_erased::<u32>()?, [10, 30]);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The data is not a JSON array, or another item is not a valid `T`.
+    #[cfg(feature = "json")]
+    pub fn items_without_erased<T: serde::de::DeserializeOwned>(
+        &self,
+    ) -> Result<Vec<T>, InvalidItems> {
+        items::without_erased(&self.data, Some(&self.next_offset))
     }
-    serde_json::from_slice(data).map_err(|error| InvalidItems {
-        next_offset: next_offset.cloned().unwrap_or_else(StreamOffset::beginning),
-        reason: error.to_string(),
-    })
 }
 
 /// A batch of parsed items from a JSON stream.
@@ -132,33 +148,16 @@ impl<T: serde::de::DeserializeOwned> TryFrom<DataBatch> for JsonBatch<T> {
     type Error = InvalidItems;
 
     fn try_from(batch: DataBatch) -> Result<Self, InvalidItems> {
-        let items = batch.items()?;
-        let DataBatch { next_offset, up_to_date, closed, .. } = batch;
-        Ok(Self { items, next_offset, up_to_date, closed })
+        Ok(Self::new(batch.items()?, batch))
     }
 }
 
-/// The data is not JSON of the expected type.
-///
-/// ```
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
-/// # let client =
-/// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
-/// let stream = client.stream("numbers");
-/// stream.create().content_type("application/json").data("[1,2]").await?;
-/// let wrong = stream.read("-1").await?.items::<String>().unwrap_err();
-/// println!("{wrong}");
-/// # Ok(())
-/// # }
-/// ```
 #[cfg(feature = "json")]
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the data before offset {next_offset} is not JSON of the expected type: {reason}")]
-pub struct InvalidItems {
-    next_offset: StreamOffset,
-    reason: String,
+impl<T> JsonBatch<T> {
+    pub(crate) fn new(items: Vec<T>, batch: DataBatch) -> Self {
+        let DataBatch { next_offset, up_to_date, closed, .. } = batch;
+        Self { items, next_offset, up_to_date, closed }
+    }
 }
 
 /// Maps an empty JSON array, in any spelling, to empty data.

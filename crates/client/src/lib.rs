@@ -47,6 +47,8 @@ mod erase_prefix;
 mod error;
 mod file;
 mod follow;
+#[cfg(feature = "json")]
+mod items;
 mod listing;
 mod offset;
 mod option;
@@ -65,9 +67,9 @@ mod value;
 pub mod webhooks;
 mod writer;
 
-pub use batch::{DataBatch, InvalidText};
 #[cfg(feature = "json")]
-pub use batch::{InvalidItems, JsonBatch};
+pub use batch::JsonBatch;
+pub use batch::{DataBatch, InvalidText};
 pub use client::{Client, ClientBuilder};
 #[doc(inline)]
 pub use consumer::{BatchHandler, Consumer, ConsumerBuilder, OnError};
@@ -76,6 +78,8 @@ pub use error::{AppendError, CreateError, ReadError, RequestContext, RequestErro
 #[cfg(feature = "json")]
 pub use follow::FollowJson;
 pub use follow::{Follow, FollowMany, Live, StreamStatus, StreamUpdate, StreamUpdates};
+#[cfg(feature = "json")]
+pub use items::InvalidItems;
 pub use listing::{List, ListError, ListedPage, ListedStream, Pages};
 pub use offset::StreamOffset;
 pub use option::InvalidOption;

@@ -37,13 +37,19 @@ pub struct FollowJson<T> {
     follow: Follow,
     context: crate::RequestContext,
     failed: bool,
+    skips_erased: bool,
     item: PhantomData<fn() -> T>,
 }
 
 impl<T: DeserializeOwned> FollowJson<T> {
     pub(super) fn new(follow: Follow) -> Self {
         let context = follow.context.clone();
-        Self { follow, context, failed: false, item: PhantomData }
+        Self { follow, context, failed: false, skips_erased: false, item: PhantomData }
+    }
+
+    /// Skips erased messages, like [`items_without_erased`](crate::DataBatch::items_without_erased).
+    pub fn without_erased(self) -> Self {
+        Self { skips_erased: true, ..self }
     }
 }
 
@@ -59,10 +65,12 @@ impl<T: DeserializeOwned> futures::Stream for FollowJson<T> {
             Some(Err(error)) => return Poll::Ready(Some(Err(error))),
             None => return Poll::Ready(None),
         };
-        let items = JsonBatch::try_from(batch).map_err(|source: InvalidItems| {
-            self.failed = true;
-            ReadError::Items { context: self.context.clone(), source }
-        });
+        let items = if self.skips_erased { batch.items_without_erased() } else { batch.items() };
+        let items =
+            items.map(|items| JsonBatch::new(items, batch)).map_err(|source: InvalidItems| {
+                self.failed = true;
+                ReadError::Items { context: self.context.clone(), source }
+            });
         Poll::Ready(Some(items))
     }
 }

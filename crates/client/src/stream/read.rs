@@ -102,7 +102,8 @@ impl Stream {
         }
     }
 
-    /// Reads all items of a JSON stream from `offset` to its end into memory.
+    /// Reads all items of a JSON stream from `offset` to its end into memory. If messages may be
+    /// erased, use [`read_all`](Self::read_all) and [`DataBatch::items_without_erased`] instead.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -178,7 +178,20 @@ impl StreamUpdate {
     /// The data is not a JSON array, or an item is not a valid `T`.
     #[cfg(feature = "json")]
     pub fn items<T: serde::de::DeserializeOwned>(&self) -> Result<Vec<T>, crate::InvalidItems> {
-        crate::batch::items(&self.data, self.offset.as_ref())
+        crate::items::all(&self.data, self.offset.as_ref())
+    }
+
+    /// Like [`items`](Self::items), but [skips](crate::DataBatch::items_without_erased) erased
+    /// messages.
+    ///
+    /// # Errors
+    ///
+    /// The data is not a JSON array, or another item is not a valid `T`.
+    #[cfg(feature = "json")]
+    pub fn items_without_erased<T: serde::de::DeserializeOwned>(
+        &self,
+    ) -> Result<Vec<T>, crate::InvalidItems> {
+        crate::items::without_erased(&self.data, self.offset.as_ref())
     }
 }
 
