@@ -5,6 +5,7 @@ mod actor;
 mod builder;
 mod handler;
 mod offsets;
+mod progress;
 mod run;
 
 use std::fmt;
@@ -42,7 +43,8 @@ pub enum ConsumerExit {
         /// The offset after the last handled batch; `None` if there was none.
         offset: Option<StreamOffset>,
     },
-    /// An error occurred, and the handler decided to stop.
+    /// An error occurred, and the handler decided to stop. Or the consumer was asked to stop, and
+    /// could not store its offset.
     Failed(ConsumerError),
     /// The handler panicked.
     Panicked(String),
@@ -90,7 +92,8 @@ impl Consumer {
         ConsumerBuilder::new(stream)
     }
 
-    /// Stops the consumer after the current batch, and waits for it.
+    /// Stops the consumer after the current batch, and waits for it. If the batch's offset cannot
+    /// be stored within 10 s, the exit is [`ConsumerExit::Failed`].
     pub async fn stop(self) -> ConsumerExit {
         self.stop.send_replace(true);
         self.join().await

@@ -89,6 +89,11 @@ impl StreamOffset {
         Self::new(format!("message:{number}"))
     }
 
+    /// Whether this is [`now`](Self::now) or [`last`](Self::last).
+    pub(crate) fn is_from_end(&self) -> bool {
+        self.as_str() == "now" || self.as_str().starts_with("now-")
+    }
+
     /// Wraps an offset that a server returned earlier.
     pub fn new(token: impl Into<Arc<str>>) -> Self {
         Self(token.into())

@@ -1,19 +1,25 @@
 //! A consumer as an actor, so that a supervisor can restart it by its policy.
+//!
+//! The actor polls the consumer itself: each wake-up is a message. In a task of its own, the
+//! handler could still be running when the supervisor starts the successor of a killed actor.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
 
 use super::{BatchHandler, ConsumerBuilder, ConsumerExit};
-use crate::task;
 
 type Make<H> = dyn Fn() -> (ConsumerBuilder, H) + Send + Sync;
 
 /// A consumer as an actor. It ends normally at the end of the stream. It fails when the handler
 /// panics or decides to stop, and the supervisor applies its restart policy. Stopping the actor
-/// waits for the current batch.
+/// waits for the current batch. A kill ends the handler at its next await point.
 ///
 /// With `streamkeeper-supervisor` a child is
 /// `ChildSpec::actor("orders", policy, || (ConsumerActor::default(), ConsumerStart::new(make)))`.
@@ -80,17 +86,34 @@ impl<H> std::fmt::Debug for ConsumerStart<H> {
     }
 }
 
-/// The message that a [`ConsumerActor`] sends to itself when its consumer ends.
+/// The message that a [`ConsumerActor`] sends to itself when its consumer can continue or end.
 #[derive(Debug)]
-pub struct ConsumerEnded(ConsumerExit);
+pub struct ConsumerEnded(());
 
 local_message!(ConsumerEnded);
 
 /// The state of a [`ConsumerActor`].
-#[derive(Debug)]
 pub struct ConsumerRunning {
     stop: watch::Sender<bool>,
-    ended: watch::Receiver<bool>,
+    /// `None` after the consumer has ended. The mutex only makes the state `Sync`.
+    consumer: Mutex<Option<BoxFuture<'static, ConsumerExit>>>,
+    waker: Waker,
+}
+
+impl std::fmt::Debug for ConsumerRunning {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ConsumerRunning").finish_non_exhaustive()
+    }
+}
+
+/// Wakes the consumer through the mailbox of its actor.
+struct MailboxWaker(ActorRef<ConsumerEnded>);
+
+impl Wake for MailboxWaker {
+    fn wake(self: Arc<Self>) {
+        // The send fails if the actor is stopping. `post_stop` then polls the consumer.
+        let _ = self.0.send_message(ConsumerEnded(()));
+    }
 }
 
 #[async_trait]
@@ -106,31 +129,26 @@ impl<H: BatchHandler> Actor for ConsumerActor<H> {
     ) -> Result<ConsumerRunning, ActorProcessingErr> {
         let (builder, handler) = (start.0)();
         let (stop, stopping) = watch::channel(false);
-        let (telling, ended) = watch::channel(false);
-        // A panic of the handler becomes an exit, with which the actor fails.
-        task::spawn(builder.run_until(handler, stopping), move |exit| {
-            telling.send_replace(true);
-            let exit = exit.unwrap_or_else(ConsumerExit::Panicked);
-            // The send fails if the actor has already ended.
-            let _ = myself.send_message(ConsumerEnded(exit));
-        });
-        Ok(ConsumerRunning { stop, ended })
+        let consumer = Mutex::new(Some(builder.run_until(handler, stopping).boxed()));
+        let waker = Waker::from(Arc::new(MailboxWaker(myself)));
+        waker.wake_by_ref();
+        Ok(ConsumerRunning { stop, consumer, waker })
     }
 
     async fn handle(
         &self,
         myself: ActorRef<ConsumerEnded>,
-        ConsumerEnded(exit): ConsumerEnded,
-        _: &mut ConsumerRunning,
+        _: ConsumerEnded,
+        running: &mut ConsumerRunning,
     ) -> Result<(), ActorProcessingErr> {
-        match exit {
-            ConsumerExit::EndOfStream { .. } | ConsumerExit::Stopped { .. } => {
-                myself.stop(None);
-                Ok(())
-            }
-            ConsumerExit::Failed(error) => Err(error.into()),
-            ConsumerExit::Panicked(panic) => Err(format!("the handler panicked: {panic}").into()),
-        }
+        let slot = running.consumer.get_mut();
+        let Some(consumer) = slot else { return Ok(()) };
+        let polled = consumer.poll_unpin(&mut Context::from_waker(&running.waker));
+        let Poll::Ready(exit) = polled else { return Ok(()) };
+        *slot = None;
+        into_result(exit)?;
+        myself.stop(None);
+        Ok(())
     }
 
     async fn post_stop(
@@ -139,8 +157,18 @@ impl<H: BatchHandler> Actor for ConsumerActor<H> {
         running: &mut ConsumerRunning,
     ) -> Result<(), ActorProcessingErr> {
         running.stop.send_replace(true);
-        // An error means that the consumer has ended and dropped its sender.
-        let _ = running.ended.wait_for(|ended| *ended).await;
+        let Some(consumer) = running.consumer.get_mut().take() else { return Ok(()) };
+        if let Err(error) = into_result(consumer.await) {
+            tracing::warn!(%error, "a consumer failed while it stopped");
+        }
         Ok(())
+    }
+}
+
+fn into_result(exit: ConsumerExit) -> Result<(), ActorProcessingErr> {
+    match exit {
+        ConsumerExit::EndOfStream { .. } | ConsumerExit::Stopped { .. } => Ok(()),
+        ConsumerExit::Failed(error) => Err(error.into()),
+        ConsumerExit::Panicked(panic) => Err(format!("the handler panicked: {panic}").into()),
     }
 }

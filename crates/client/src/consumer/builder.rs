@@ -53,10 +53,14 @@ impl ConsumerBuilder {
             offsets: Arc::new(MemoryOffsets::default()),
             backoff: RetryPolicy::doubling(Duration::from_secs(1), Duration::from_secs(30)),
             skip_ahead: false,
+            waits_for_stream: false,
         })
     }
 
     /// The start offset if no offset is stored. Default: the beginning.
+    ///
+    /// The consumer stores the offset to which `now` or [`StreamOffset::last`] leads before it calls
+    /// the handler, so a restart continues there.
     pub fn from(mut self, offset: impl Into<StreamOffset>) -> Self {
         self.0.from = offset.into();
         self
@@ -82,9 +86,20 @@ impl ConsumerBuilder {
     }
 
     /// Continues at the earliest available data if retention has removed the data at the consumer's
-    /// offset.
+    /// offset, after a call of [`BatchHandler::handle_gap`]. By default, the consumer fails with
+    /// [`ReadError::Gone`](crate::ReadError::Gone).
     pub fn skip_ahead(mut self) -> Self {
         self.0.skip_ahead = true;
+        self
+    }
+
+    /// Waits for a stream that does not exist yet, and then handles all of its messages, even
+    /// [`from`](Self::from) `now`. The consumer looks for the stream at least every 2 s.
+    ///
+    /// By default, the consumer fails with [`ReadError::NotFound`](crate::ReadError::NotFound). It
+    /// also does if it has read the stream before, because then the stream was deleted.
+    pub fn wait_for_stream(mut self) -> Self {
+        self.0.waits_for_stream = true;
         self
     }
 

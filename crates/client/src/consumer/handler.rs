@@ -37,7 +37,12 @@ pub trait BatchHandler: Send + 'static {
     /// The error type of the handler.
     type Error: Into<BoxError> + Send;
 
-    /// Called once before the first read. A returned offset overrides the offset store.
+    /// Returns the offset that the handler has stored with its result, if any. It overrides the
+    /// offset store.
+    ///
+    /// Called before the first read, and again after each error of the handler, which may have
+    /// stored its result although it failed. If the offset differs from that of the previous call,
+    /// the consumer continues there. So this method should change nothing.
     fn init(&mut self) -> impl Future<Output = Result<Option<StreamOffset>, Self::Error>> + Send {
         async { Ok(None) }
     }
@@ -58,8 +63,19 @@ pub trait BatchHandler: Send + 'static {
         async { Ok(()) }
     }
 
-    /// Called after an error. By default the consumer reconnects, unless the stream is gone or
-    /// access is denied.
+    /// Called before the consumer [skips](crate::ConsumerBuilder::skip_ahead) the messages between
+    /// two offsets, which retention has removed.
+    fn handle_gap(
+        &mut self,
+        from: &StreamOffset,
+        until: &StreamOffset,
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        let _ = (from, until);
+        async { Ok(()) }
+    }
+
+    /// Called after an error. By default the consumer tries again, unless that cannot help: the
+    /// stream is gone, access is denied, or the handler has failed with `InvalidItems`.
     fn handle_error(&mut self, error: &ConsumerError) -> impl Future<Output = OnError> + Send {
         let decision = error.default_decision();
         async move { decision }
@@ -90,7 +106,7 @@ pub trait BatchHandler: Send + 'static {
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnError {
-    /// Read again from the last offset, after an increasing delay.
+    /// Repeat the step that failed, after an increasing delay.
     Reconnect,
     /// Stop the consumer.
     Stop,
@@ -122,7 +138,16 @@ impl ConsumerError {
     fn default_decision(&self) -> OnError {
         match self {
             Self::Read(error) if !error.is_retryable() => OnError::Stop,
+            #[cfg(feature = "json")]
+            Self::Handler(error) if is_caused_by_items(error.as_ref()) => OnError::Stop,
             _ => OnError::Reconnect,
         }
     }
+}
+
+/// Whether an error comes from items of the wrong type, which a retry would receive again.
+#[cfg(feature = "json")]
+fn is_caused_by_items(error: &(dyn std::error::Error + 'static)) -> bool {
+    let mut causes = std::iter::successors(Some(error), |error| error.source());
+    causes.any(|cause| cause.is::<crate::InvalidItems>())
 }

@@ -1,15 +1,29 @@
 //! The loop of a consumer: read, handle, store the offset; wait after errors.
+//!
+//! After an error, the loop repeats only the step that failed. So an offset that could not be
+//! stored is stored before anything else happens, and its batch is not handled again.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::offsets::OffsetError;
+use super::progress::Progress;
 use super::{BatchHandler, ConsumerError, ConsumerExit, OffsetStore, OnError};
+use crate::retry::Backoff;
 use crate::transport::BoxError;
-use crate::{Live, RetryPolicy, Stream, StreamOffset, task};
+use crate::{DataBatch, Live, ReadError, RetryPolicy, Stream, StreamError, StreamOffset, task};
+
+/// The time that the offset store gets after the consumer was asked to stop.
+const LAST_SAVE_TIME: Duration = Duration::from_secs(10);
+
+/// The first and the longest pause between reads of a stream that does not exist yet.
+const FIRST_CREATION_POLL: Duration = Duration::from_millis(100);
+const LONGEST_CREATION_POLL: Duration = Duration::from_secs(2);
 
 /// The options from the builder.
 pub(super) struct Options {
@@ -19,6 +33,7 @@ pub(super) struct Options {
     pub(super) offsets: Arc<dyn OffsetStore>,
     pub(super) backoff: RetryPolicy,
     pub(super) skip_ahead: bool,
+    pub(super) waits_for_stream: bool,
 }
 
 /// Runs a consumer. A panic of the handler becomes its exit.
@@ -27,104 +42,190 @@ pub(super) async fn supervised<H: BatchHandler>(
     handler: H,
     stopping: watch::Receiver<bool>,
 ) -> ConsumerExit {
-    let mut run = Run { failures: 0, options, handler, stopping, position: None, handled: None };
+    let mut run = Run {
+        backoff: Backoff::new(options.backoff.clone()),
+        options,
+        handler,
+        stop: StopSignal(stopping),
+        progress: Progress::default(),
+    };
     task::catch(run.until_exit()).await.unwrap_or_else(ConsumerExit::Panicked)
 }
 
 struct Run<H> {
     options: Options,
     handler: H,
-    stopping: watch::Receiver<bool>,
-    /// Errors since the last handled batch.
-    failures: u32,
-    /// The offset of the next read; `None` until it is loaded.
-    position: Option<StreamOffset>,
-    handled: Option<StreamOffset>,
+    stop: StopSignal,
+    /// Counts the errors since the last complete batch.
+    backoff: Backoff,
+    progress: Progress,
 }
 
-/// The reason why a connection ended.
-enum Ended {
-    EndOfStream(StreamOffset),
-    Stopped,
+/// The reason why a step did not complete.
+enum Interruption {
+    Stop,
+    Error(ConsumerError),
+}
+
+impl<E: Into<ConsumerError>> From<E> for Interruption {
+    fn from(error: E) -> Self {
+        Self::Error(error.into())
+    }
 }
 
 impl<H: BatchHandler> Run<H> {
     async fn until_exit(&mut self) -> ConsumerExit {
         loop {
-            let error = match self.connection().await {
-                Ok(Ended::EndOfStream(offset)) => return ConsumerExit::EndOfStream { offset },
-                Ok(Ended::Stopped) => return self.stopped(),
-                Err(error) => error,
+            let error = match self.consume().await {
+                Ok(offset) => return ConsumerExit::EndOfStream { offset },
+                Err(Interruption::Stop) => return self.stopped().await,
+                Err(Interruption::Error(error)) => error,
             };
-            if self.handler.handle_error(&error).await == OnError::Stop {
-                return ConsumerExit::Failed(error);
-            }
-            let pause = self
-                .options
-                .backoff
-                .backoff(self.failures, self.options.stream.client.0.random.fraction());
-            self.failures = self.failures.saturating_add(1);
-            tracing::warn!(stream = self.options.stream.url(), %error, ?pause, "consumer reconnects");
-            let mut stopping = self.stopping.clone();
-            tokio::select! {
-                () = sleep(pause) => {}
-                () = until_stop(&mut stopping) => return self.stopped(),
+            if let ControlFlow::Break(exit) = self.recover(error).await {
+                return exit;
             }
         }
     }
 
-    fn stopped(&self) -> ConsumerExit {
-        ConsumerExit::Stopped { offset: self.handled.clone() }
+    /// Reports an error to the handler, and waits before the next attempt.
+    async fn recover(&mut self, error: ConsumerError) -> ControlFlow<ConsumerExit> {
+        let is_last_save = self.stop.is_set() && self.progress.unsaved().is_some();
+        if self.handler.handle_error(&error).await == OnError::Stop || is_last_save {
+            return ControlFlow::Break(ConsumerExit::Failed(error));
+        }
+        if matches!(error, ConsumerError::Handler(_)) {
+            self.progress.handler_failed();
+        }
+        let pause = self.backoff.next_pause(&self.options.stream.client.0.random);
+        tracing::warn!(stream = self.options.stream.url(), %error, ?pause, "consumer reconnects");
+        match self.stop.interrupts(sleep(pause)).await {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(_) => ControlFlow::Break(self.stopped().await),
+        }
     }
 
-    async fn connection(&mut self) -> Result<Ended, ConsumerError> {
-        let position = self.position().await?;
-        let mut follow = self.options.stream.follow(position.clone(), self.options.live);
-        if self.options.skip_ahead {
-            follow = follow.skip_ahead();
+    async fn stopped(&mut self) -> ConsumerExit {
+        match self.save().await {
+            Ok(()) => ConsumerExit::Stopped { offset: self.progress.handled() },
+            Err(error) => ConsumerExit::Failed(error.into()),
         }
-        let mut last = position;
+    }
+
+    /// Handles batches up to the end of the stream, and returns that end.
+    async fn consume(&mut self) -> Result<StreamOffset, Interruption> {
+        let mut creation_polls =
+            Backoff::new(RetryPolicy::doubling(FIRST_CREATION_POLL, LONGEST_CREATION_POLL));
         loop {
-            let next = tokio::select! {
-                biased;
-                () = until_stop(&mut self.stopping) => return Ok(Ended::Stopped),
-                next = follow.next() => next,
+            self.save().await?;
+            let position = self.position().await?;
+            let error = match self.follow(position).await {
+                Err(Interruption::Error(ConsumerError::Read(error))) => error,
+                ended => return ended,
             };
-            let Some(batch) = next else { return Ok(Ended::EndOfStream(last)) };
-            let batch = batch?;
-            if !batch.data.is_empty() {
-                self.handler.handle_batch(&batch).await.map_err(handler_error)?;
-                self.handled = Some(batch.next_offset.clone());
-                let saved = self.options.offsets.save(batch.next_offset.clone()).await;
-                saved.map_err(|source| OffsetError { operation: "kept", source })?;
+            match error {
+                ReadError::Gone { offset, earliest, .. } if self.options.skip_ahead => {
+                    tracing::warn!(stream = self.options.stream.url(), %earliest, "data was removed, skipping ahead");
+                    self.handler.handle_gap(&offset, &earliest).await.map_err(handler_error)?;
+                    self.progress.move_to(earliest);
+                }
+                ReadError::NotFound { .. } if self.may_wait_for_stream() => {
+                    self.progress.stream_is_missing();
+                    self.save().await?;
+                    let pause = creation_polls.next_pause(&self.options.stream.client.0.random);
+                    self.stop.interrupts(sleep(pause)).await?;
+                }
+                error => return Err(error.into()),
             }
-            // Also after an empty batch, because it resolves `now` to an offset.
-            self.position = Some(batch.next_offset.clone());
-            self.failures = 0;
-            if batch.up_to_date {
-                let handled_result = self.handler.handle_up_to_date(&batch.next_offset).await;
-                handled_result.map_err(handler_error)?;
-            }
-            last = batch.next_offset;
         }
     }
 
-    /// Returns the start offset: from the handler, the offset store or the builder, in this order.
-    async fn position(&mut self) -> Result<StreamOffset, ConsumerError> {
-        if let Some(position) = &self.position {
-            return Ok(position.clone());
+    fn may_wait_for_stream(&self) -> bool {
+        self.options.waits_for_stream && self.progress.is_before_stream(&self.options.from)
+    }
+
+    /// Returns the offset of the next read: from the handler, the offset store or the builder, in
+    /// this order.
+    async fn position(&mut self) -> Result<StreamOffset, Interruption> {
+        if self.progress.needs_own_offset() {
+            let own = self.handler.init().await.map_err(handler_error)?;
+            self.progress.own_offset_is(own);
         }
-        let own = self.handler.init().await.map_err(handler_error)?;
-        let position = match own {
-            Some(own) => own,
-            None => {
-                let kept = self.options.offsets.load().await;
-                let kept = kept.map_err(|source| OffsetError { operation: "loaded", source })?;
-                kept.unwrap_or_else(|| self.options.from.clone())
-            }
-        };
-        self.position = Some(position.clone());
+        if let Some(position) = self.progress.position() {
+            return Ok(position);
+        }
+        let stored = self.stop.interrupts(self.options.offsets.load()).await?;
+        let stored = stored.map_err(|source| OffsetError { operation: "loaded", source })?;
+        let position = stored.unwrap_or_else(|| self.options.from.clone());
+        self.progress.start_at(position.clone());
         Ok(position)
+    }
+
+    async fn follow(&mut self, mut position: StreamOffset) -> Result<StreamOffset, Interruption> {
+        let mut earliest = self.earliest_offset(&position).await?;
+        let mut batches = self.options.stream.follow(position.clone(), self.options.live);
+        while let Some(batch) = self.stop.interrupts(batches.next()).await? {
+            let batch = batch?;
+            self.progress.received(&batch, earliest.take());
+            self.save().await?;
+            self.handle(&batch).await?;
+            position = batch.next_offset;
+        }
+        Ok(position)
+    }
+
+    /// Resolves the beginning of the stream, which a read does not report. `None` for other
+    /// positions, and if the server does not report it either.
+    async fn earliest_offset(
+        &mut self,
+        position: &StreamOffset,
+    ) -> Result<Option<StreamOffset>, Interruption> {
+        if *position != StreamOffset::beginning() {
+            return Ok(None);
+        }
+        match self.stop.interrupts(self.options.stream.head()).await? {
+            Ok(metadata) => {
+                // The server omits the earliest offset of a stream that was never trimmed.
+                let first_message = metadata.next_message.map(|_| StreamOffset::message(0));
+                Ok(metadata.earliest_offset.or(first_message))
+            }
+            Err(StreamError::NotFound { context }) => Err(ReadError::NotFound { context }.into()),
+            Err(StreamError::Request(error)) if error.is_retryable() => {
+                Err(ReadError::from(error).into())
+            }
+            // If it matters, the read fails too.
+            Err(_) => Ok(None),
+        }
+    }
+
+    async fn handle(&mut self, batch: &DataBatch) -> Result<(), Interruption> {
+        if !batch.data.is_empty() {
+            self.handler.handle_batch(batch).await.map_err(handler_error)?;
+            self.progress.handled_until(batch.next_offset.clone());
+            self.backoff.reset();
+            self.save().await?;
+        }
+        if batch.up_to_date {
+            self.handler.handle_up_to_date(&batch.next_offset).await.map_err(handler_error)?;
+        }
+        self.backoff.reset();
+        Ok(())
+    }
+
+    /// Stores the position, unless the store already contains it.
+    async fn save(&mut self) -> Result<(), OffsetError> {
+        let Some(offset) = self.progress.unsaved() else { return Ok(()) };
+        let too_late = async {
+            self.stop.wait().await;
+            sleep(LAST_SAVE_TIME).await;
+        };
+        let saved = tokio::select! {
+            biased;
+            saved = self.options.offsets.save(offset) => saved,
+            () = too_late => Err(format!("no result {LAST_SAVE_TIME:?} after the stop").into()),
+        };
+        saved.map_err(|source| OffsetError { operation: "kept", source })?;
+        self.progress.saved();
+        Ok(())
     }
 }
 
@@ -132,7 +233,25 @@ fn handler_error(error: impl Into<BoxError>) -> ConsumerError {
     ConsumerError::Handler(error.into())
 }
 
-async fn until_stop(stopping: &mut watch::Receiver<bool>) {
-    // An error means that the handle was dropped, which also stops the consumer.
-    let _ = stopping.wait_for(|stop| *stop).await;
+/// The request to stop.
+struct StopSignal(watch::Receiver<bool>);
+
+impl StopSignal {
+    fn is_set(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    async fn wait(&self) {
+        // An error means that the handle was dropped, which also stops the consumer.
+        let _ = self.0.clone().wait_for(|stop| *stop).await;
+    }
+
+    /// Runs `work` unless the consumer is asked to stop first.
+    async fn interrupts<T>(&self, work: impl Future<Output = T>) -> Result<T, Interruption> {
+        tokio::select! {
+            biased;
+            () = self.wait() => Err(Interruption::Stop),
+            result = work => Ok(result),
+        }
+    }
 }

@@ -16,6 +16,7 @@ mod piping;
 mod reading;
 mod redirecting;
 mod replacing;
+mod resuming;
 mod retrying;
 #[cfg(feature = "ractor")]
 mod supervising;

@@ -30,7 +30,7 @@ use crate::{StreamOffset, file};
 pub struct FileOffsets(PathBuf);
 
 impl FileOffsets {
-    /// The file need not exist; its directory must.
+    /// The first save creates the file and its directory.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self(path.into())
     }
@@ -47,7 +47,7 @@ impl OffsetStore for FileOffsets {
     }
 
     fn save(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
-        file::replace(self.0.clone(), offset.to_string()).boxed()
+        file::create_or_replace(self.0.clone(), offset.to_string()).boxed()
     }
 }
 
