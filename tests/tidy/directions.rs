@@ -85,7 +85,7 @@ const DIRECTIONS: &[(&str, &[&str])] = &[
             "streamkeeper-webhook",
         ],
     ),
-    ("client", &["streamkeeper-protocol", "streamkeeper-ractor-compat"]),
+    ("client", &["streamkeeper-protocol", "streamkeeper-ractor-compat", "streamkeeper-supervisor"]),
     (
         "cli",
         &[

@@ -91,6 +91,9 @@ pub use stream::{
 #[doc(hidden)]
 pub use streamkeeper_protocol::blank;
 pub use streamkeeper_protocol::{Filter, InvalidFilter};
+/// The supervisors for [`WriterBuilder::child_spec`], in the version that this crate uses.
+#[cfg(feature = "ractor")]
+pub use streamkeeper_supervisor as supervisor;
 #[cfg(feature = "json")]
 #[doc(inline)]
 pub use subscriptions::{Subscription, SubscriptionError, SubscriptionSpec, Worker};

@@ -82,7 +82,15 @@ impl Client {
 
     /// Sends a request, and retries it after 5xx and 429 as long as the policy allows.
     pub(crate) async fn execute(&self, call: &Call) -> Result<BufferedResponse, RequestError> {
-        let mut retries = Retries::default();
+        self.execute_recording(call, &mut Retries::default()).await
+    }
+
+    /// Like [`execute`](Self::execute), for a caller that needs the retries after an error too.
+    pub(crate) async fn execute_recording(
+        &self,
+        call: &Call,
+        retries: &mut Retries,
+    ) -> Result<BufferedResponse, RequestError> {
         loop {
             match self.attempt(call).await {
                 Ok(response) => {
@@ -308,6 +316,11 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
+    /// Whether a failed attempt may have been executed. Some errors, such as 429, cannot say so.
+    pub(crate) fn in_doubt(&self) -> bool {
+        self.in_doubt
+    }
+
     /// Waits before the next attempt, or returns the error that ends them.
     async fn next(
         &mut self,

@@ -7,6 +7,7 @@ mod builder;
 mod driver;
 mod epochs;
 mod error;
+mod item;
 mod machine;
 mod open_batch;
 #[cfg(test)]
@@ -117,9 +118,10 @@ impl Future for ReceiptFuture {
 /// Appends to one stream exactly once, in the order of the calls. Sends several batches at a time.
 ///
 /// Items are collected into a batch, which is sent when it is full or after `linger`. A batch with
-/// an unknown outcome is sent again unchanged, and the server drops duplicates. If a batch fails
-/// permanently, the writer fails: it sends nothing more, and all pending receipts and later calls
-/// return the error. To continue, create a writer with a higher epoch.
+/// an unknown outcome is sent again unchanged, and the server drops duplicates. If a batch is
+/// refused, or the client's [`RetryPolicy`](crate::RetryPolicy) gives up, the writer fails: it sends
+/// nothing more, and all pending receipts and later calls return the error. To continue after an
+/// outage, call [`resume`](Self::resume). After other errors, create a writer with a higher epoch.
 ///
 /// With its first item the writer [binds](Stream::bind) itself to the stream that has the name. If
 /// that stream is replaced, the writer fails with
@@ -148,6 +150,11 @@ impl Future for ReceiptFuture {
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # Supervision
+///
+/// With the feature `ractor`, `WriterBuilder::child_spec` puts a writer under a supervisor. Such a
+/// writer outlasts a crash of its task, and an outage of any length.
 #[derive(Clone)]
 pub struct Writer {
     shared: Arc<Shared>,
@@ -159,7 +166,7 @@ struct Handle(Arc<Shared>);
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.0.stop_taking();
+        self.0.abandon();
     }
 }
 
@@ -192,7 +199,7 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// The item is empty or not valid JSON, or the writer was closed or has failed.
+    /// The item is empty, too large or not valid JSON, or the writer was closed or has failed.
     pub async fn append(&self, item: impl Into<Bytes>) -> Result<(), WriterError> {
         self.shared.append(item.into(), None).await
     }
@@ -264,6 +271,21 @@ impl Writer {
         item: impl Into<Bytes>,
     ) -> Result<Option<StreamOffset>, WriterError> {
         self.shared.close(Some(item.into())).await
+    }
+
+    /// Continues after a failed request, such as one in a long outage. The writer sends its
+    /// unconfirmed batches again with the same epoch, so each item is stored once. Does nothing if
+    /// the writer has not failed.
+    ///
+    /// Do not append those items again. Their receipts have already returned the error; call
+    /// [`flush`](Self::flush) to wait for them.
+    ///
+    /// # Errors
+    ///
+    /// The failure of the writer, unless it is an [`AppendError::Request`](crate::AppendError).
+    /// For example, the stream is closed, or another writer has taken over.
+    pub fn resume(&self) -> Result<(), WriterError> {
+        self.shared.resume()
     }
 
     /// The current epoch of the writer. It increases when the writer claims the stream

@@ -59,6 +59,12 @@ pub fn frame(body: &[u8]) -> Result<Option<Batch>, InvalidJson> {
     framer.finish()
 }
 
+/// Checks that [`frame`] accepts `element` as one message inside an array.
+#[doc(hidden)]
+pub fn check_element(element: &[u8]) -> Result<(), InvalidJson> {
+    Scanner::check(utf8(element)?)
+}
+
 /// Incremental [`frame`]: a large body takes up to a second, so other tasks can use the thread
 /// between steps.
 pub struct Framer<'a> {
@@ -337,6 +343,13 @@ mod tests {
         #[test]
         fn serde_json_agrees_about_token_soup(body in "[\\[\\]{},:\"\\\\ \n0-2.eE+tru-]{0,12}") {
             check(&body)?;
+        }
+
+        #[test]
+        fn an_element_is_checked_as_it_is_framed(element in nearly_json(), start in "\u{feff}? ?") {
+            let element = start + &element;
+            let is_one_message = messages(&format!("[{element}]")).is_ok_and(|all| all.len() == 1);
+            prop_assert_eq!(check_element(element.as_bytes()).is_ok(), is_one_message);
         }
 
         #[test]

@@ -13,7 +13,7 @@ use streamkeeper_protocol::header_name::{
 
 use super::Stream;
 use crate::error::BufferedResponse;
-use crate::request::{Call, Repeatable};
+use crate::request::{Call, Repeatable, Retries};
 use crate::{AppendError, StreamError, StreamOffset};
 
 /// An append, sent when it is awaited.
@@ -136,7 +136,7 @@ impl Append {
         self.send_recording(&mut Attempts::default()).await
     }
 
-    /// Sends the append, and fills in `attempts` if a final response arrives.
+    /// Sends the append, and fills in `attempts`.
     pub(crate) async fn send_recording(
         self,
         attempts: &mut Attempts,
@@ -146,7 +146,10 @@ impl Append {
             self.stream.execute_bound(call.clone()).await?
         } else {
             call = self.stream.bound(call)?;
-            self.stream.client.execute(&call).await?
+            let mut retries = Retries::default();
+            let response = self.stream.client.execute_recording(&call, &mut retries).await;
+            attempts.in_doubt = retries.in_doubt();
+            response?
         };
         *attempts = Attempts { in_doubt: response.in_doubt, incarnation: response.incarnation() };
         self.outcome(&call, &response)

@@ -54,6 +54,7 @@ impl WriterBuilder {
             epoch: 0,
             auto_claim: false,
             limits: BatchLimits { max_items: 10_000, max_bytes: 1 << 20, max_in_flight: 5 },
+            max_item_bytes: usize::MAX,
             linger: Duration::from_millis(5),
             max_unacknowledged_bytes: 5 << 20,
             on_send: None,
@@ -99,9 +100,17 @@ impl WriterBuilder {
         self
     }
 
-    /// The size at which a batch is full. A larger item is a batch of its own. Default: 1 MiB.
+    /// Maximum size of a batch's body, including the brackets and commas of JSON. An item that does
+    /// not fit is a batch of its own. Default: 1 MiB.
     pub fn max_batch_bytes(mut self, bytes: usize) -> Self {
         self.options.limits.max_bytes = bytes;
+        self
+    }
+
+    /// Maximum size of an item. [`Writer::append`] rejects a larger one, and the writer continues.
+    /// If the server refuses an item instead, the writer fails. Default: no limit.
+    pub fn max_item_bytes(mut self, bytes: usize) -> Self {
+        self.options.max_item_bytes = bytes;
         self
     }
 
@@ -137,7 +146,8 @@ impl WriterBuilder {
         self
     }
 
-    /// Called once if the writer fails, with all items that are not confirmed, in order.
+    /// Called when the writer fails, with all items that are not confirmed, in order. Only a
+    /// [resumed](Writer::resume) writer can fail again.
     pub fn on_error<F>(mut self, on_error: F) -> Self
     where
         F: Fn(&WriterError, Vec<Unwritten>) + Send + Sync + 'static,
@@ -156,6 +166,61 @@ impl WriterBuilder {
     ///
     /// Outside of a tokio runtime.
     pub fn start(self) -> Result<Writer, InvalidOption> {
+        Ok(driver::start(self.checked_options()?))
+    }
+
+    /// Returns the writer as a transient child for a supervisor, and a handle that remains valid
+    /// when the supervisor restarts the child.
+    ///
+    /// The child retries for as long as an outage lasts, whatever limits the client's
+    /// [`RetryPolicy`](crate::RetryPolicy) has. After a restart it continues with the unconfirmed
+    /// items, and stores each once. While the child is down, the handle accepts items up to
+    /// [`max_unacknowledged_bytes`](Self::max_unacknowledged_bytes).
+    ///
+    /// At a shutdown, the child sends its items for up to 5 s. The remaining ones fail with
+    /// [`WriterError::SupervisorEnded`] once all clones of the child spec are dropped. If the server
+    /// refuses a batch, the writer fails as usual, because a restart would not help.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let client =
+    /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
+    /// use std::{sync::Arc, time::Duration};
+    /// use streamkeeper_client::supervisor::{NoObserver, Supervisor, SupervisorFlags};
+    ///
+    /// let events = client.stream("events");
+    /// events.create().content_type("text/plain").await?;
+    /// let (child, writer) = events.writer("importer").child_spec("writer")?;
+    /// let flags = SupervisorFlags::default();
+    /// let supervisor = Supervisor::start(flags, vec![child], Arc::new(NoObserver), None).await?;
+    ///
+    /// writer.append("one").await?;
+    /// supervisor.kill_child("writer").await;
+    /// writer.flush().await?;
+    /// assert_eq!(events.read_all("-1").await?.text()?, "one");
+    /// supervisor.shutdown(Duration::from_secs(10)).await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// An option has an impossible value.
+    #[cfg(feature = "ractor")]
+    pub fn child_spec(
+        self,
+        id: impl Into<String>,
+    ) -> Result<(streamkeeper_supervisor::ChildSpec, Writer), InvalidOption> {
+        let mut options = self.checked_options()?;
+        let client = &options.stream.client;
+        let endless = client.0.retry.clone().max_retries(None).max_elapsed(None);
+        options.stream.client = client.with_retry(endless)?;
+        Ok(driver::child_spec(id.into(), options))
+    }
+
+    fn checked_options(self) -> Result<Options, InvalidOption> {
         if self.options.producer_id.is_empty() {
             return Err(InvalidOption::new("producer_id", "must not be empty"));
         }
@@ -164,10 +229,11 @@ impl WriterBuilder {
         }
         positive("max_batch_items", self.options.limits.max_items)?;
         positive("max_batch_bytes", self.options.limits.max_bytes)?;
+        positive("max_item_bytes", self.options.max_item_bytes)?;
         positive("max_in_flight", self.options.limits.max_in_flight)?;
         positive("max_unacknowledged_bytes", self.options.max_unacknowledged_bytes)?;
         let auto_claim = self.options.auto_claim || !self.has_epoch;
-        Ok(driver::start(Options { auto_claim, ..self.options }))
+        Ok(Options { auto_claim, ..self.options })
     }
 }
 

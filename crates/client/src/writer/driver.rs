@@ -1,27 +1,31 @@
 //! Executes the decisions of the state machine. Holds the state that the handles and the task of a
 //! writer share.
 
+mod failure;
+#[cfg(feature = "ractor")]
+mod supervised;
 mod task;
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OnceCell, Semaphore, oneshot};
+use tokio::sync::{Notify, OnceCell, Semaphore, SemaphorePermit, oneshot};
 use tokio::time::Instant;
 
+#[cfg(feature = "ractor")]
+pub(super) use self::supervised::child_spec;
 use super::machine::{BatchLimits, BatchResult, Machine, Outcome};
 use super::open_batch::{Encoding, SealedBatch};
-use super::{Receipt, Unwritten, Writer, WriterError, WriterStats};
+use super::{Receipt, Unwritten, Writer, WriterError, WriterStats, item};
 use crate::error::is_json;
 use crate::{Appended, Stream, StreamError, StreamOffset};
 
 type ReceiptSender = oneshot::Sender<Result<Receipt, WriterError>>;
 
-/// Called once if the writer fails.
+/// Called when the writer fails.
 pub(super) type OnWriterError = dyn Fn(&WriterError, Vec<Unwritten>) + Send + Sync;
 
 /// Called with the epoch, the sequence number and the items of a batch before it is sent.
@@ -37,6 +41,7 @@ pub(super) struct Options {
     /// Whether the writer takes a later epoch if the server already knows `epoch`.
     pub(super) auto_claim: bool,
     pub(super) limits: BatchLimits,
+    pub(super) max_item_bytes: usize,
     pub(super) linger: Duration,
     pub(super) max_unacknowledged_bytes: usize,
     pub(super) on_send: Option<Arc<OnSend>>,
@@ -69,6 +74,8 @@ struct Core {
     /// The end of the stream before the first batch, if the writer has requested it.
     found_offset: Option<StreamOffset>,
     last_offset: Option<StreamOffset>,
+    /// The first incarnation that a response to a batch has reported.
+    incarnation: Option<String>,
     stats: WriterStats,
     /// `close` was called, so that calling it again is no error.
     closing: bool,
@@ -76,15 +83,23 @@ struct Core {
     last_item: Option<Bytes>,
     /// No more items are taken.
     stopped: bool,
+    /// The task or the last handle is gone, so a failure is final.
+    is_abandoned: bool,
 }
 
 pub(super) fn start(options: Options) -> Writer {
+    let shared = new_shared(options);
+    task::spawn(shared.clone());
+    Writer::new(shared)
+}
+
+fn new_shared(options: Options) -> Arc<Shared> {
     let bound = options.max_unacknowledged_bytes.min(u32::MAX as usize >> 3);
     let mut machine = Machine::new(options.limits, options.epoch, options.auto_claim);
     if options.is_temporary {
         machine.set_temporary();
     }
-    let shared = Arc::new(Shared {
+    Arc::new(Shared {
         options,
         stream: OnceCell::new(),
         encoding: OnceCell::new(),
@@ -94,19 +109,19 @@ pub(super) fn start(options: Options) -> Writer {
             failure: None,
             found_offset: None,
             last_offset: None,
+            incarnation: None,
             stats: WriterStats::default(),
             closing: false,
             last_item: None,
             stopped: false,
+            is_abandoned: false,
         }),
         work: Notify::new(),
         progress: Notify::new(),
         capacity: Semaphore::new(bound),
         bound,
         completed: AtomicBool::new(false),
-    });
-    task::spawn(shared.clone());
-    Writer::new(shared)
+    })
 }
 
 impl Shared {
@@ -121,7 +136,7 @@ impl Shared {
             // append.
             None => Box::pin(self.learn_encoding()).await?,
         };
-        check(&item, encoding)?;
+        item::check(&item, encoding, self.options.max_item_bytes)?;
         if self.completed.load(Ordering::Relaxed) && self.completed.swap(false, Ordering::Relaxed) {
             // A loop of appends can run without ever waiting. Yielding once a batch lets other
             // tasks run, including the one that sends.
@@ -131,10 +146,7 @@ impl Shared {
         let permits = match self.capacity.try_acquire_many(bytes) {
             Ok(permits) => permits,
             // Boxed for the same reason.
-            Err(_) => {
-                let permits = Box::pin(self.capacity.acquire_many(bytes)).await;
-                permits.map_err(|_| self.failure())?
-            }
+            Err(_) => Box::pin(self.wait_for_capacity(bytes)).await?,
         };
         let mut core = self.core.lock();
         if let Some(failure) = &core.failure {
@@ -160,6 +172,14 @@ impl Shared {
             self.work.notify_one();
         }
         Ok(())
+    }
+
+    async fn wait_for_capacity(&self, bytes: u32) -> Result<SemaphorePermit<'_>, WriterError> {
+        tokio::select! {
+            biased;
+            permits = self.capacity.acquire_many(bytes) => permits.map_err(|_| WriterError::Stopped),
+            Err(failure) = self.wait_until(|_| false) => Err(failure),
+        }
     }
 
     /// Permits of an item, or of the items of a batch that was confirmed.
@@ -262,16 +282,18 @@ impl Shared {
         self.work.notify_one();
     }
 
+    /// Notes that the last handle was dropped.
+    pub(super) fn abandon(&self) {
+        self.core.lock().is_abandoned = true;
+        self.stop_taking();
+    }
+
     pub(super) fn epoch(&self) -> u64 {
         self.core.lock().machine.epoch()
     }
 
     pub(super) fn stats(&self) -> WriterStats {
         self.core.lock().stats
-    }
-
-    fn failure(&self) -> WriterError {
-        self.core.lock().failure.clone().unwrap_or(WriterError::Stopped)
     }
 
     /// Passes the result of a batch to the state machine, and executes its decision. Returns
@@ -307,44 +329,6 @@ impl Shared {
             }
         }
     }
-
-    /// Fails the writer with `why`, if it has work left.
-    fn abort(&self, why: WriterError) {
-        let mut core = self.core.lock();
-        core.stopped = true;
-        if core.machine.is_idle() {
-            return;
-        }
-        if let Outcome::Failed { error, unwritten } = core.machine.abort(why) {
-            core.failure = Some(error.clone());
-            drop(core);
-            self.report_failure(&error, unwritten);
-        }
-    }
-
-    fn report_failure(
-        &self,
-        error: &WriterError,
-        unwritten: Vec<(SealedBatch<ReceiptSender>, bool)>,
-    ) {
-        self.capacity.close();
-        let mut lists = Vec::new();
-        for (mut batch, outcome_unknown) in unwritten {
-            for sender in batch.receipts.drain(..) {
-                let _ = sender.send(Err(error.with_doubt(outcome_unknown)));
-            }
-            if batch.items() > 0 {
-                lists.push(Unwritten { items: batch.items_in_order(), outcome_unknown });
-            }
-        }
-        self.progress.notify_waiters();
-        let Some(on_error) = &self.options.on_error else { return };
-        // This may run while a panic unwinds, and all receipts are already resolved.
-        let called = std::panic::catch_unwind(AssertUnwindSafe(|| on_error(error, lists)));
-        if called.is_err() {
-            tracing::error!(stream = self.options.stream.url(), "the writer's on_error panicked");
-        }
-    }
 }
 
 impl Core {
@@ -361,16 +345,4 @@ impl Core {
 /// The failure of the request that precedes the first batch.
 fn not_sent(error: StreamError) -> WriterError {
     WriterError::Failed { error: error.into(), outcome_unknown: false }
-}
-
-/// Rejects an invalid item early: the server would refuse its whole batch.
-fn check(item: &[u8], encoding: Encoding) -> Result<(), WriterError> {
-    if item.is_empty() {
-        return Err(WriterError::InvalidItem("it is empty".to_owned()));
-    }
-    if encoding == Encoding::Json {
-        let parsed = serde_json::from_slice::<serde::de::IgnoredAny>(item);
-        parsed.map_err(|error| WriterError::InvalidItem(format!("it is not JSON: {error}")))?;
-    }
-    Ok(())
 }

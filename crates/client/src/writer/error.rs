@@ -27,7 +27,7 @@ use crate::AppendError;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriterError {
-    /// A batch failed permanently, and the writer with it.
+    /// A batch failed, even after the retries, and the writer with it.
     #[error("the writer has failed: {error}{}{}", doubt(*outcome_unknown), advice(error))]
     Failed {
         /// Why.
@@ -50,6 +50,14 @@ pub enum WriterError {
     /// The writer was closed or detached, or its runtime has ended.
     #[error("the writer was closed")]
     Stopped,
+    /// The [supervisor](crate::Writer#supervision) of the writer has ended before all items were
+    /// confirmed.
+    #[error("the supervisor of the writer has ended{}", doubt(*outcome_unknown))]
+    #[non_exhaustive]
+    SupervisorEnded {
+        /// Whether the items may be in the stream although no response confirms it.
+        outcome_unknown: bool,
+    },
 }
 
 fn doubt(outcome_unknown: bool) -> &'static str {
@@ -76,6 +84,7 @@ impl WriterError {
             self,
             Self::Failed { outcome_unknown: true, .. }
                 | Self::Panicked { outcome_unknown: true, .. }
+                | Self::SupervisorEnded { outcome_unknown: true }
         )
     }
 
@@ -88,11 +97,13 @@ impl WriterError {
             Self::Panicked { panic, .. } => {
                 Self::Panicked { panic: panic.clone(), outcome_unknown: doubt }
             }
+            Self::SupervisorEnded { .. } => Self::SupervisorEnded { outcome_unknown: doubt },
             other => other.clone(),
         }
     }
 
-    /// Whether a new writer may write the same items later.
+    /// Whether the same items may be written later, after [`resume`](crate::Writer::resume) or by a
+    /// new writer.
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::Failed { error, .. } if error.is_retryable())
     }

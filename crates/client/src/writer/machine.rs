@@ -10,6 +10,7 @@
 //! sequence number, which no server takes, and the rejection reports the epoch in force. So a lost
 //! response leaves no doubt.
 
+mod failure;
 mod renewal;
 
 use std::collections::VecDeque;
@@ -158,14 +159,14 @@ impl<R> Machine<R> {
         if self.stopping || self.failed {
             return false;
         }
-        let full = self.open.item_bytes() + item.len() > self.limits.max_bytes;
+        let full = self.open.body_bytes_with(item.len()) > self.limits.max_bytes;
         if full && self.open.items() > 0 {
             self.seal();
         }
         self.open.push(item, receipt);
         self.appended += 1;
         if self.open.items() >= self.limits.max_items
-            || self.open.item_bytes() >= self.limits.max_bytes
+            || self.open.body_bytes_with(1) > self.limits.max_bytes
         {
             self.seal();
         }
@@ -262,7 +263,8 @@ impl<R> Machine<R> {
             return Outcome::Nothing;
         }
         if let Some(least) = self.claim_from {
-            return self.take_epoch(at, least, kind, in_doubt);
+            let was_in_doubt = std::mem::take(&mut self.in_flight[at].in_doubt);
+            return self.take_epoch(at, least, kind, in_doubt || was_in_doubt);
         }
         self.in_flight[at].in_doubt |= in_doubt;
         if let BatchOutcome::Stale { current, .. } = kind
@@ -359,28 +361,6 @@ impl<R> Machine<R> {
             let early = self.in_flight.iter_mut().filter(|batch| batch.status == Status::Early);
             early.for_each(|batch| batch.status = Status::ToSend);
         }
-    }
-
-    fn fail<E>(&mut self, error: E) -> Outcome<R, E> {
-        self.failed = true;
-        let mut missing = false;
-        let sent = self.in_flight.drain(..).filter_map(|batch| {
-            // A batch without a response may have been executed, unless an earlier one was not.
-            let doubt = !missing && (batch.in_doubt || batch.status == Status::Sent);
-            missing |= !doubt && batch.status != Status::Done;
-            batch.batch.map(|sealed| (sealed, doubt))
-        });
-        let mut unwritten: Vec<_> = sent.collect();
-        unwritten.extend(self.sealed.drain(..).map(|sealed| (sealed, false)));
-        if self.open.items() > 0 {
-            unwritten.push((self.open.seal(), false));
-        }
-        Outcome::Failed { error, unwritten }
-    }
-
-    /// Fails the writer with an error from outside.
-    pub(crate) fn abort<E>(&mut self, error: E) -> Outcome<R, E> {
-        if self.failed { Outcome::Nothing } else { self.fail(error) }
     }
 
     pub(crate) fn epoch(&self) -> u64 {

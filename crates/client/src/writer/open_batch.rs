@@ -34,6 +34,12 @@ impl<R> SealedBatch<R> {
         self.ends.len()
     }
 
+    /// Returns a copy, and moves the receipts to it.
+    pub(crate) fn copy_with_receipts(&mut self) -> Self {
+        let receipts = std::mem::take(&mut self.receipts);
+        Self { body: self.body.clone(), ends: self.ends.clone(), receipts, close: self.close }
+    }
+
     /// The sum of `of(size)` over all items.
     pub(crate) fn permits(&self, of: impl Fn(usize) -> usize) -> usize {
         self.ends.iter().map(|(begin, end)| of(end - begin)).sum()
@@ -52,7 +58,6 @@ pub(crate) struct OpenBatch<R> {
     body: BytesMut,
     ends: Vec<(usize, usize)>,
     receipts: Vec<R>,
-    item_bytes: usize,
     /// Bytes and items of the previous batch, as a size hint for this one.
     expected: (usize, usize),
 }
@@ -62,7 +67,7 @@ impl<R> OpenBatch<R> {
         let body = BytesMut::new();
         let ends = Vec::new();
         let receipts = Vec::new();
-        Self { encoding, body, ends, receipts, item_bytes: 0, expected: (0, 0) }
+        Self { encoding, body, ends, receipts, expected: (0, 0) }
     }
 
     /// Sets the encoding, before the first item.
@@ -83,15 +88,19 @@ impl<R> OpenBatch<R> {
         self.body.extend_from_slice(item);
         self.ends.push((begin, self.body.len()));
         self.receipts.extend(receipt);
-        self.item_bytes += item.len();
     }
 
     pub(crate) fn items(&self) -> usize {
         self.ends.len()
     }
 
-    pub(crate) fn item_bytes(&self) -> usize {
-        self.item_bytes
+    /// The size of the sealed body if one more item of `item_bytes` is pushed.
+    pub(crate) fn body_bytes_with(&self, item_bytes: usize) -> usize {
+        match self.encoding {
+            Encoding::Bytes => self.body.len() + item_bytes,
+            // A bracket or a comma before the item, and a bracket after it.
+            Encoding::Json => self.body.len() + item_bytes + 2,
+        }
     }
 
     /// Completes the batch and begins the next.
@@ -115,11 +124,13 @@ mod tests {
         for (encoding, body) in [(Encoding::Json, "[1,[2],\"3\"]"), (Encoding::Bytes, "1[2]\"3\"")]
         {
             let mut open = OpenBatch::new(encoding);
-            ["1", "[2]", "\"3\""].iter().for_each(|item| open.push(item.as_bytes(), Some(())));
+            ["1", "[2]"].iter().for_each(|item| open.push(item.as_bytes(), Some(())));
+            assert_eq!(open.body_bytes_with(3), body.len());
+            open.push(b"\"3\"", Some(()));
             let sealed = open.seal();
             assert_eq!((sealed.body.as_ref(), sealed.receipts.len()), (body.as_bytes(), 3));
             assert_eq!(sealed.items_in_order(), ["1", "[2]", "\"3\""]);
-            assert_eq!((open.items(), open.item_bytes()), (0, 0));
+            assert_eq!(open.items(), 0);
         }
     }
 }

@@ -1,14 +1,18 @@
-//! A supervisor restarts a consumer actor after a panic of its handler.
+//! A supervisor restarts and stops consumers and writers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use streamkeeper_client::consumer::{ConsumerActor, ConsumerStart, MemoryOffsets};
-use streamkeeper_client::{BatchHandler, Consumer, DataBatch};
-use streamkeeper_supervisor::{ChildSpec, NoObserver, StandardPolicy, Supervisor, SupervisorFlags};
-use tokio::sync::mpsc;
+use streamkeeper_client::{BatchHandler, Consumer, DataBatch, WriterError};
+use streamkeeper_supervisor::{
+    ChildSpec, NoObserver, Shutdown, StandardPolicy, Supervisor, SupervisorFlags,
+};
+use streamkeeper_testkit::{eventually, within};
+use tokio::sync::{Notify, mpsc};
 
-use crate::kit::Bench;
+use crate::kit::{Bench, Fault};
 
 struct PanicsOnce {
     starts: Arc<AtomicUsize>,
@@ -45,13 +49,55 @@ async fn a_supervisor_restarts_it_where_it_was() {
     let spec = ChildSpec::actor("consumer", StandardPolicy::transient(), move || {
         (ConsumerActor::default(), start.clone())
     });
-    let observer = Arc::new(NoObserver);
-    let supervisor = Supervisor::start(SupervisorFlags::default(), vec![spec], observer, None);
-    let supervisor = supervisor.await.unwrap();
+    let supervisor = supervise(spec).await;
     stream.append("one").await.unwrap();
     assert_eq!(handled.recv().await.unwrap(), "one");
     stream.append("two").await.unwrap();
     assert_eq!(handled.recv().await.unwrap(), "two");
     assert_eq!(starts.load(Ordering::Relaxed), 2);
-    supervisor.shutdown(std::time::Duration::from_secs(5)).await;
+    supervisor.shutdown(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_writer_outlasts_a_panic_and_sends_its_items_at_a_shutdown() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    let sends = AtomicUsize::new(0);
+    let builder = stream.writer("w").linger(Duration::from_secs(3600)).on_send(move |_, _, _| {
+        assert!(sends.fetch_add(1, Ordering::Relaxed) > 0, "a bug that a restart cures");
+    });
+    let (child, writer) = builder.child_spec("writer").unwrap();
+    let receipt = writer.append_acked("one,").await.unwrap();
+    let supervisor = supervise(child).await;
+    writer.flush().await.unwrap();
+    assert!(!receipt.await.unwrap().duplicate);
+    assert_eq!(supervisor.which_children().await[0].restarts, 1);
+
+    writer.append("two").await.unwrap();
+    assert!(supervisor.shutdown(Duration::from_secs(60)).await.is_clean());
+    assert_eq!(bench.content("a").await, "one,two");
+    eventually("the writer has ended", async || writer.append("late").await.is_err()).await;
+}
+
+#[tokio::test]
+async fn items_that_a_shutdown_leaves_unconfirmed_fail() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    bench.proxy.script("POST", &[Fault::Hold(Arc::new(Notify::new()))]);
+    let (child, writer) = stream.writer("w").epoch(0).child_spec("writer").unwrap();
+    let supervisor = supervise(child.shutdown(Shutdown::BrutalKill)).await;
+    let sent = writer.append_acked("1").await.unwrap();
+    eventually("the batch is sent", async || bench.proxy.seen("POST") == 1).await;
+    let queued = writer.append_acked("2").await.unwrap();
+    supervisor.shutdown(Duration::from_secs(60)).await;
+    for (receipt, is_in_doubt) in [(sent, true), (queued, false)] {
+        let error = within("the receipt", receipt).await.unwrap_err();
+        assert!(matches!(error, WriterError::SupervisorEnded { .. }), "{error}");
+        assert_eq!(error.outcome_unknown(), is_in_doubt);
+    }
+}
+
+async fn supervise(child: ChildSpec) -> Supervisor {
+    let flags = SupervisorFlags::default();
+    Supervisor::start(flags, vec![child], Arc::new(NoObserver), None).await.unwrap()
 }

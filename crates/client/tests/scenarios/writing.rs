@@ -140,8 +140,22 @@ async fn a_writer_that_was_fenced_fails_with_everything_it_has() {
     }
     let lists = unwritten.lock().clone();
     assert!(lists.len() == 1 && lists[0].items == ["3"] && !lists[0].outcome_unknown);
-    assert!(writer.append("4").await.is_err());
+    assert!(writer.resume().is_err() && writer.append("4").await.is_err());
     assert_eq!(bench.content("a").await, "12");
+}
+
+#[tokio::test]
+async fn a_batch_remains_in_doubt_after_a_rate_limit_and_is_resumed_once() {
+    let bench = Bench::with(Setup::default(), quick().max_retries(Some(1))).await;
+    let stream = bench.stream("a", "text/plain").await;
+    bench.proxy.script("POST", &[Fault::DropAnswer, Fault::Answer(429, "")]);
+    let writer = stream.writer("w").epoch(0).start().unwrap();
+    let error = writer.append_acked("1").await.unwrap().await.unwrap_err();
+    assert!(error.is_retryable() && error.outcome_unknown(), "{error}");
+    writer.resume().unwrap();
+    writer.append("2").await.unwrap();
+    writer.flush().await.unwrap();
+    assert_eq!((writer.epoch(), bench.content("a").await.as_str()), (0, "12"));
 }
 
 #[tokio::test]
@@ -181,6 +195,7 @@ fn impossible_options_are_named() {
         (stream.writer("w").epoch(1 << 53), "epoch"),
         (stream.writer("w").max_batch_items(0), "max_batch_items"),
         (stream.writer("w").max_batch_bytes(0), "max_batch_bytes"),
+        (stream.writer("w").max_item_bytes(0), "max_item_bytes"),
         (stream.writer("w").max_in_flight(0), "max_in_flight"),
         (stream.writer("w").max_unacknowledged_bytes(0), "max_unacknowledged_bytes"),
     ] {

@@ -37,6 +37,19 @@ impl<'a> Scanner<'a> {
         Self { input, at, copied: at, output, start: 0, open: Vec::new() }
     }
 
+    /// Checks that a text is one value, without a byte order mark. Copies nothing unless the text
+    /// has white space.
+    pub(super) fn check(text: &'a str) -> Result<(), InvalidJson> {
+        let input = text.as_bytes();
+        let mut scanner =
+            Self { input, at: 0, copied: 0, output: Vec::new(), start: 0, open: Vec::new() };
+        while !(scanner.value_begins()? && scanner.values_end()?) {}
+        if scanner.rest().iter().all(is_white_space) {
+            return Ok(());
+        }
+        Err(scanner.error("one JSON value is expected"))
+    }
+
     /// Position of the next byte to scan.
     pub(super) fn position(&self) -> usize {
         self.at

@@ -1,5 +1,6 @@
 //! The task of a writer: sends what the machine orders, and hands it the answers.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -23,7 +24,7 @@ pub(super) fn spawn(shared: Arc<Shared>) {
     let guard = Guard(shared.clone());
     task::spawn(async move { run(&shared).await }, move |ended| {
         if let Err(panic) = ended {
-            guard.0.abort(WriterError::Panicked { panic, outcome_unknown: true });
+            guard.0.end(WriterError::Panicked { panic, outcome_unknown: true });
         }
     });
 }
@@ -33,7 +34,7 @@ struct Guard(Arc<Shared>);
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.0.abort(WriterError::Stopped);
+        self.0.end(WriterError::Stopped);
     }
 }
 
@@ -51,13 +52,25 @@ async fn has_work(shared: &Shared) -> bool {
     }
 }
 
-async fn run(shared: &Arc<Shared>) {
+/// Sends batches until the writer ends. If the future is dropped, another call continues its work.
+pub(super) async fn run(shared: &Arc<Shared>) {
+    while shared.until_resumed().await && send_batches(shared).await.is_continue() {}
+    // This fails the items that got no sequence number.
+    shared.end(WriterError::Stopped);
+}
+
+/// Returns `Continue` if the writer has failed, and `Break` if it is done.
+async fn send_batches(shared: &Arc<Shared>) -> ControlFlow<()> {
+    shared.core.lock().machine.resend();
     if !has_work(shared).await {
-        return;
+        return ControlFlow::Break(());
     }
     let mut stream = match shared.bind().await {
-        Ok(stream) => stream.clone(),
-        Err(error) => return shared.abort(not_sent(error)),
+        Ok(stream) => stream.bound_to(shared.core.lock().incarnation.clone()),
+        Err(error) => {
+            shared.abort(not_sent(error));
+            return ControlFlow::Continue(());
+        }
     };
     let mut sending: FuturesUnordered<BoxFuture<'static, Sent>> = FuturesUnordered::new();
     let mut answered_at = Instant::now();
@@ -73,9 +86,8 @@ async fn run(shared: &Arc<Shared>) {
             let done = core.stopped && core.machine.is_idle();
             (done, core.machine.is_exhausted(), core.linger_until)
         };
-        // The guard fails the items that got no sequence number.
         if done || exhausted {
-            return;
+            return ControlFlow::Break(());
         }
         let lingers = async {
             match linger_until {
@@ -88,9 +100,12 @@ async fn run(shared: &Arc<Shared>) {
             Some(sent) = sending.next() => {
                 let (result, appended, incarnation) = sent;
                 answered_at = Instant::now();
-                stream = stream.bound_to(incarnation);
+                if stream.incarnation().is_none() {
+                    shared.core.lock().incarnation.clone_from(&incarnation);
+                    stream = stream.bound_to(incarnation);
+                }
                 if !shared.complete(result, appended) {
-                    return;
+                    return ControlFlow::Continue(());
                 }
             }
             () = lingers => shared.core.lock().machine.linger_expired(),

@@ -1,0 +1,93 @@
+//! The failure of a writer: reports it, and resumes after it.
+
+use std::panic::AssertUnwindSafe;
+
+use super::{Core, ReceiptSender, Shared};
+use crate::AppendError;
+use crate::writer::machine::Outcome;
+use crate::writer::open_batch::SealedBatch;
+use crate::writer::{Unwritten, WriterError};
+
+impl Shared {
+    /// Fails the writer with `why`, if it has work left.
+    pub(super) fn abort(&self, why: WriterError) {
+        let mut core = self.core.lock();
+        if core.machine.is_idle() {
+            return;
+        }
+        if let Outcome::Failed { error, unwritten } = core.machine.abort(why) {
+            core.failure = Some(error.clone());
+            drop(core);
+            self.report_failure(&error, unwritten);
+        }
+    }
+
+    /// Like [`abort`](Self::abort), when no task will ever send again.
+    pub(super) fn end(&self, why: WriterError) {
+        let mut core = self.core.lock();
+        core.stopped = true;
+        core.is_abandoned = true;
+        drop(core);
+        self.abort(why);
+    }
+
+    pub(super) fn report_failure(
+        &self,
+        error: &WriterError,
+        unwritten: Vec<(SealedBatch<ReceiptSender>, bool)>,
+    ) {
+        let mut lists = Vec::new();
+        for (mut batch, outcome_unknown) in unwritten {
+            for sender in batch.receipts.drain(..) {
+                let _ = sender.send(Err(error.with_doubt(outcome_unknown)));
+            }
+            if batch.items() > 0 {
+                lists.push(Unwritten { items: batch.items_in_order(), outcome_unknown });
+            }
+        }
+        self.progress.notify_waiters();
+        let Some(on_error) = &self.options.on_error else { return };
+        // This may run while a panic unwinds, and all receipts are already resolved.
+        let called = std::panic::catch_unwind(AssertUnwindSafe(|| on_error(error, lists)));
+        if called.is_err() {
+            tracing::error!(stream = self.options.stream.url(), "the writer's on_error panicked");
+        }
+    }
+
+    pub(in crate::writer) fn resume(&self) -> Result<(), WriterError> {
+        let mut core = self.core.lock();
+        let Some(failure) = &core.failure else { return Ok(()) };
+        if !core.can_resume() {
+            return Err(failure.clone());
+        }
+        core.failure = None;
+        core.machine.clear_failure();
+        drop(core);
+        self.work.notify_one();
+        Ok(())
+    }
+
+    /// Waits while the writer has failed. Returns `false` if it cannot be resumed.
+    pub(super) async fn until_resumed(&self) -> bool {
+        loop {
+            {
+                let core = self.core.lock();
+                if !core.can_resume() {
+                    return core.failure.is_none();
+                }
+            }
+            self.work.notified().await;
+        }
+    }
+}
+
+impl Core {
+    /// Whether the writer has failed in a way that leaves its epoch and its batches valid.
+    fn can_resume(&self) -> bool {
+        let has_failed_request = matches!(
+            self.failure,
+            Some(WriterError::Failed { error: AppendError::Request(_), .. })
+        );
+        has_failed_request && !self.is_abandoned
+    }
+}
