@@ -1,7 +1,7 @@
 //! The work of a listener: open the stream, follow it, and reopen it after a failure.
 
-use futures::Stream;
-use futures::stream::unfold;
+use futures::stream::{iter, unfold};
+use futures::{Stream, StreamExt};
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 use streamkeeper_supervisor::Backoff;
@@ -75,7 +75,16 @@ impl Following {
     }
 
     pub(super) fn into_steps(self) -> impl Stream<Item = Step> + Send + 'static {
-        unfold(self, |mut following| async { Some((following.step().await?, following)) })
+        let steps = unfold(self, |mut following| async {
+            let step = following.step().await?;
+            // A listener that stops after this status must not resolve its start again.
+            let position = match (&step, following.from) {
+                (Step::Status(_), ReadFrom::At(offset)) => Some(Step::At(offset)),
+                _ => None,
+            };
+            Some((iter(position.into_iter().chain([step])), following))
+        });
+        steps.flatten()
     }
 
     async fn step(&mut self) -> Option<Step> {
@@ -218,9 +227,6 @@ impl Following {
     /// Converts a result of the follower; `None` if there is nothing to report.
     fn read(&mut self, next: Result<Option<Page>, ReadError>) -> Option<Step> {
         match next {
-            Ok(Some(page)) if page.chunks.is_empty() && !page.closed => {
-                Some(Step::At(page.next_offset))
-            }
             Ok(Some(page)) => Some(self.deliver(&page)),
             // A closed stream is `Complete` before its follower returns `None`, so this is a
             // shutdown.
