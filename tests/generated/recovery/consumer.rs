@@ -1,0 +1,172 @@
+//! The subjects `Consumer` and `ConsumerActor`.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use rand::Rng;
+use rand::seq::IndexedRandom;
+use streamkeeper::supervisor::{ChildSpec, StandardPolicy};
+use streamkeeper_client::consumer::{
+    ConsumerActor, ConsumerError, ConsumerExit, ConsumerStart, OffsetStore,
+};
+use streamkeeper_client::transport::BoxError;
+use streamkeeper_client::{
+    BatchHandler, Consumer, ConsumerBuilder, DataBatch, Live, Stream, StreamOffset,
+};
+use streamkeeper_http::HttpConfig;
+use tokio::time::sleep;
+
+use super::faults::{Fault, Faults, Step};
+use super::ledger::Ledger;
+use super::network::{self, Link};
+use super::world::{DOWNTIME, Feed, World};
+use super::{Case, Subject, Sweep};
+
+const STREAM: &str = "orders";
+
+#[test]
+fn a_consumer_recovers_from_a_fault_at_each_step() {
+    let subject: Subject = |case, faults| stopped_and_started(case, faults).boxed_local();
+    Sweep::new(subject, Link::BOTH, Fault::ALL.to_vec()).check();
+}
+
+#[test]
+fn a_consumer_actor_recovers_from_a_fault_at_each_step() {
+    let subject: Subject = |case, faults| supervised(case, faults).boxed_local();
+    Sweep::new(subject, Link::BOTH, Fault::ALL.to_vec()).check();
+}
+
+async fn stopped_and_started(case: Case, faults: Arc<Faults>) {
+    let program = Program::new(&case, faults).await;
+    let world = &program.world;
+    loop {
+        let consumer = program.builder().start(program.clone());
+        let is_done = tokio::select! {
+            () = world.until_handled(STREAM) => true,
+            () = world.until_kill() => false,
+        };
+        match world.stopped(consumer.stop()).await {
+            ConsumerExit::Stopped { .. } | ConsumerExit::EndOfStream { .. } => {}
+            // The caller learns that the last batch will be repeated.
+            ConsumerExit::Failed(ConsumerError::Offsets(_)) => program.ledger().forget_unrecorded(),
+            exit => world.faults.report("a temporary failure ends no loop", format!("{exit:?}")),
+        }
+        if is_done {
+            return;
+        }
+        sleep(DOWNTIME).await;
+    }
+}
+
+async fn supervised(case: Case, faults: Arc<Faults>) {
+    let program = Program::new(&case, faults).await;
+    let world = program.world.clone();
+    let start = ConsumerStart::new(move || {
+        program.ledger().forget_unrecorded();
+        (program.builder(), program.clone())
+    });
+    let make = move || (ConsumerActor::default(), start.clone());
+    let child = ChildSpec::actor("consumer", StandardPolicy::transient(), make);
+    let supervisor = world.supervise(child).await;
+    world.until_handled(STREAM).await;
+    let report = supervisor.shutdown(super::DEADLINE).await;
+    // An offset store that is down may delay the end beyond the child's timeout.
+    if !report.is_clean() && case.plan.count(&[Fault::Outage, Fault::LongOutage]) == 0 {
+        world.faults.report("`stop` returns", format!("{report:?}"));
+    }
+}
+
+/// The options, the handler and the offset store of a consumer. Its clones share the stored data.
+#[derive(Clone)]
+struct Program {
+    world: Arc<World>,
+    stream: Stream,
+    from: StreamOffset,
+    live: Live,
+    /// Whether the handler stores its offset with its result.
+    is_transactional: bool,
+    own_offset: Arc<Mutex<Option<StreamOffset>>>,
+    saved_offset: Arc<Mutex<Option<StreamOffset>>>,
+}
+
+impl Program {
+    async fn new(case: &Case, faults: Arc<Faults>) -> Self {
+        let mut random = case.random();
+        let feed = if random.random_ratio(1, 5) { Feed::Late } else { Feed::Existing };
+        let world = World::start(case, faults, &[STREAM], feed).await;
+        let starts = [StreamOffset::beginning(), StreamOffset::now(), StreamOffset::last(1)];
+        Self {
+            stream: network::client(case, &world, HttpConfig::default()).stream(STREAM),
+            world,
+            from: starts.choose(&mut random).unwrap().clone(),
+            live: *[Live::LongPoll, Live::Auto].choose(&mut random).unwrap(),
+            is_transactional: random.random(),
+            own_offset: Arc::default(),
+            saved_offset: Arc::default(),
+        }
+    }
+
+    fn builder(&self) -> ConsumerBuilder {
+        let builder = Consumer::builder(self.stream.clone()).from(self.from.clone());
+        builder.live(self.live).offsets(self.clone()).skip_ahead().wait_for_stream()
+    }
+
+    fn ledger(&self) -> &Ledger {
+        self.world.ledger(STREAM)
+    }
+
+    async fn step<T>(&self, kind: Step, effect: impl FnOnce() -> T) -> Result<T, BoxError> {
+        let result = self.world.faults.step(kind, async { effect() }).await;
+        result.map_err(|injected| format!("{injected:?}").into())
+    }
+}
+
+impl BatchHandler for Program {
+    type Error = BoxError;
+
+    async fn init(&mut self) -> Result<Option<StreamOffset>, BoxError> {
+        self.step(Step::Handler, || self.own_offset.lock().clone()).await
+    }
+
+    async fn handle_batch(&mut self, batch: &DataBatch) -> Result<(), BoxError> {
+        let messages = batch.items_without_erased::<u64>()?;
+        let ledger = self.ledger();
+        let _running = ledger.begin(&messages);
+        if self.is_transactional {
+            let commit = || {
+                ledger.finish(&messages);
+                ledger.record();
+                *self.own_offset.lock() = Some(batch.next_offset.clone());
+            };
+            return self.step(Step::Handler, commit).await;
+        }
+        self.step(Step::Handler, || ()).await?;
+        ledger.finish(&messages);
+        Ok(())
+    }
+
+    async fn handle_up_to_date(&mut self, _: &StreamOffset) -> Result<(), BoxError> {
+        self.ledger().due_from_now();
+        self.step(Step::Handler, || ()).await
+    }
+
+    async fn handle_gap(&mut self, _: &StreamOffset, _: &StreamOffset) -> Result<(), BoxError> {
+        self.step(Step::Handler, || self.ledger().entries().is_gap_reported = true).await
+    }
+}
+
+impl OffsetStore for Program {
+    fn load(&self) -> BoxFuture<'_, Result<Option<StreamOffset>, BoxError>> {
+        self.step(Step::Save, || self.saved_offset.lock().clone()).boxed()
+    }
+
+    fn save(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
+        let save = || {
+            *self.saved_offset.lock() = Some(offset);
+            self.ledger().record();
+        };
+        self.step(Step::Save, save).boxed()
+    }
+}
