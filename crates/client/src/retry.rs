@@ -10,7 +10,8 @@ use crate::random::Random;
 /// The delay before retry `n` is random between zero and `initial_delay * multiplier^n`, at most
 /// `max_delay`. If the server sends `Retry-After`, the delay is at least that long. Only network
 /// errors, 5xx and 429 are retried, and only if repeating the request is safe. No delay extends
-/// beyond [`max_elapsed`](Self::max_elapsed): the last retry starts at that limit.
+/// beyond [`max_elapsed`](Self::max_elapsed): the last retry starts at that limit. A request
+/// fails at once if `Retry-After` alone exceeds the limit.
 ///
 /// ```
 /// use std::time::Duration;
@@ -133,7 +134,7 @@ impl RetryPolicy {
         let floor = retry_after.unwrap_or_default().min(self.max_retry_after);
         let delay = self.backoff(retries, fraction).max(floor);
         match self.max_elapsed {
-            Some(max) if elapsed >= max => None,
+            Some(max) if elapsed >= max || floor > max => None,
             Some(max) => Some(delay.min(max - elapsed)),
             None => Some(delay),
         }
@@ -225,6 +226,7 @@ mod tests {
         assert_eq!(timed.delay(5, 9 * SECOND, Some(2 * SECOND), 0.0), Some(SECOND));
         assert_eq!(timed.delay(50, 7 * SECOND, None, 0.9), Some(3 * SECOND));
         assert_eq!(timed.delay(5, 10 * SECOND, None, 0.0), None);
+        assert_eq!(timed.delay(0, Duration::ZERO, Some(11 * SECOND), 0.0), None);
     }
 
     #[test]

@@ -59,8 +59,8 @@ impl ConsumerBuilder {
 
     /// The start offset if no offset is stored. Default: the beginning.
     ///
-    /// The consumer stores the offset to which `now` or [`StreamOffset::last`] leads before it calls
-    /// the handler, so a restart continues there.
+    /// The consumer stores the offset to which `now` or [`StreamOffset::last`] leads before it
+    /// calls the handler, so a restart continues there.
     pub fn from(mut self, offset: impl Into<StreamOffset>) -> Self {
         self.0.from = offset.into();
         self

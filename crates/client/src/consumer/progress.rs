@@ -71,8 +71,8 @@ impl Progress {
         self.move_to(end);
     }
 
-    /// Moves to the start of a batch, if that is known. A relative position such as `now` is thereby
-    /// resolved once, and not again after an error or a restart.
+    /// Moves to the start of a batch, if that is known. A relative position such as `now` is
+    /// thereby resolved once, and not again after an error or a restart.
     ///
     /// `earliest` is the start of a batch that was read from the beginning.
     pub(super) fn received(&mut self, batch: &DataBatch, earliest: Option<StreamOffset>) {

@@ -47,7 +47,8 @@ impl<T: DeserializeOwned> FollowJson<T> {
         Self { follow, context, failed: false, skips_erased: false, item: PhantomData }
     }
 
-    /// Skips erased messages, like [`items_without_erased`](crate::DataBatch::items_without_erased).
+    /// Skips erased messages, like
+    /// [`items_without_erased`](crate::DataBatch::items_without_erased).
     pub fn without_erased(self) -> Self {
         Self { skips_erased: true, ..self }
     }

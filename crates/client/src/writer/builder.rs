@@ -178,8 +178,8 @@ impl WriterBuilder {
     /// [`max_unacknowledged_bytes`](Self::max_unacknowledged_bytes).
     ///
     /// At a shutdown, the child sends its items for up to 5 s. The remaining ones fail with
-    /// [`WriterError::SupervisorEnded`] once all clones of the child spec are dropped. If the server
-    /// refuses a batch, the writer fails as usual, because a restart would not help.
+    /// [`WriterError::SupervisorEnded`] once all clones of the child spec are dropped. If the
+    /// server refuses a batch, the writer fails as usual, because a restart would not help.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
