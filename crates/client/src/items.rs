@@ -2,6 +2,7 @@
 
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
+use streamkeeper_protocol::blank;
 
 use crate::StreamOffset;
 
@@ -56,28 +57,18 @@ pub(crate) fn without_erased<T: DeserializeOwned>(
 }
 
 fn parse_without_erased<T: DeserializeOwned>(data: &[u8]) -> serde_json::Result<Vec<T>> {
-    let mut items = Vec::new();
+    let mut items: Vec<T> = Vec::new();
     for raw in serde_json::from_slice::<Vec<&RawValue>>(data)? {
-        let text = raw.get();
-        let may_be_blank = matches!(text, "null" | "0");
-        if may_be_blank && is_padded(text, data) {
-            continue;
-        }
-        match serde_json::from_str(text) {
-            Ok(item) => items.push(item),
-            // The blank of a message of one or four bytes has no padding.
-            Err(_) if may_be_blank => {}
-            Err(error) => return Err(error),
-        }
+        items.extend(blank::value::<T>(with_padding(raw.get(), data))?);
     }
     Ok(items)
 }
 
-/// Whether a space follows `item`, which is a part of `data`. Stored messages contain no such
-/// space, except for blanks.
-fn is_padded(item: &str, data: &[u8]) -> bool {
-    let end = item.as_ptr().addr() + item.len() - data.as_ptr().addr();
-    data.get(end) == Some(&b' ')
+/// Extends `item`, which is a part of `data`, by the spaces after it. They identify a blank.
+fn with_padding<'a>(item: &str, data: &'a [u8]) -> &'a [u8] {
+    let rest = &data[item.as_ptr().addr() - data.as_ptr().addr()..];
+    let padding = rest[item.len()..].iter().take_while(|byte| **byte == b' ').count();
+    &rest[..item.len() + padding]
 }
 
 fn invalid(reason: String, next_offset: Option<&StreamOffset>) -> InvalidItems {
