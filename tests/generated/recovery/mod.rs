@@ -17,6 +17,7 @@
 
 mod consumer;
 mod faults;
+mod group;
 mod ledger;
 mod listener;
 mod network;
