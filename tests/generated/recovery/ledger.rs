@@ -96,6 +96,13 @@ impl Ledger {
         entries.finished.truncate(entries.recorded);
     }
 
+    /// Allows the subject to repeat some messages, and those after them.
+    pub(super) fn forget(&self, messages: &[u64]) {
+        if let Some(first) = messages.first() {
+            self.entries().finished.retain(|finished| finished < first);
+        }
+    }
+
     /// Whether the subject has handled every message that is due.
     pub(super) fn is_complete(&self) -> bool {
         let entries = self.entries();

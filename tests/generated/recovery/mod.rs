@@ -21,6 +21,7 @@ mod group;
 mod ledger;
 mod listener;
 mod network;
+mod worker;
 mod world;
 mod writer;
 
