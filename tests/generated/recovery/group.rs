@@ -54,6 +54,8 @@ async fn project(world: &World, offsets: &mut BTreeMap<StreamName, Offset>) {
             }
             GroupUpdate::Page(page) => {
                 let messages = numbers(&page.messages().collect::<Vec<_>>());
+                // After a kill, `Start` would lead elsewhere if the stream is trimmed meanwhile.
+                offsets.entry(name.clone()).or_insert(page.start);
                 let _running = ledger.begin(&messages);
                 let commit = async {
                     ledger.finish(&messages);

@@ -100,7 +100,9 @@ async fn listened(case: Case, faults: Arc<Faults>) {
             }
         }
     }
-    if from_now && case.plan.count(&[Fault::KillSubject]) == 0 {
+    // In a stream that is created later, the listener begins at the earliest message that it finds.
+    let has_existed = next_at_start > FIRST;
+    if from_now && has_existed && case.plan.count(&[Fault::KillSubject]) == 0 {
         ledger.due_from(next_at_start);
     }
     ledger.due_from_now();
@@ -131,6 +133,8 @@ impl Projection {
     async fn apply(&self, messages: &[Message]) -> Result<(), ActorProcessingErr> {
         let ledger = self.world.ledger(STREAM);
         let numbers = numbers(messages);
+        // After a crash, `Start` would lead to another message if the stream is trimmed meanwhile.
+        *self.from.lock() = ReadFrom::At(messages[0].start);
         let _running = ledger.begin(&numbers);
         let commit = async {
             ledger.finish(&numbers);

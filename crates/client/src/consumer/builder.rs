@@ -98,6 +98,8 @@ impl ConsumerBuilder {
     ///
     /// By default, the consumer fails with [`ReadError::NotFound`](crate::ReadError::NotFound). It
     /// also does if it has read the stream before, because then the stream was deleted.
+    ///
+    /// Messages that are trimmed before the consumer first reads the new stream are not reported.
     pub fn wait_for_stream(mut self) -> Self {
         self.0.waits_for_stream = true;
         self

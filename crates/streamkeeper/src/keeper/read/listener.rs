@@ -137,6 +137,8 @@ impl Listener {
     /// Waits for a stream that does not exist yet, and then delivers all of its messages. By
     /// default, the listener ends with [`ReadError::NotFound`]. It also does if it is to continue
     /// at an offset, because then the stream was deleted.
+    ///
+    /// Messages that are trimmed before the listener first reads the new stream are not reported.
     #[must_use]
     pub fn wait_for_stream(self) -> Self {
         Self { options: Options { waits_for_stream: true, ..self.options }, ..self }
