@@ -13,17 +13,19 @@ mod delete;
 mod expiry;
 mod fork;
 mod incarnation;
+mod limits;
 mod numbers;
 mod producers;
 mod read;
 mod record;
 mod restore;
 mod retention;
+mod rule;
 mod shared_map;
 mod size_limit;
 mod state;
 
-pub use append::{Append, AppendDecision, AppendRejection, decide_append};
+pub use append::{Append, AppendDecision, AppendRejection, decide_append, decide_unexpired_append};
 pub use config::{StreamConfig, StreamId};
 pub use create::{
     Create, CreateDecision, CreateRejection, ExtendedCreate, ForkRequest, Mismatch, decide_create,
@@ -36,6 +38,7 @@ pub use fork::{
     decide_fork, decide_release, resolve_sub_offset,
 };
 pub use incarnation::Incarnation;
+pub use limits::{Limits, RetentionPlan};
 pub use numbers::{NumberSearch, Numbered};
 #[expect(deprecated, reason = "the name stays")]
 pub use producers::PRODUCER_LIFETIME;
@@ -44,5 +47,6 @@ pub use read::{Misplaced, Stale, Trimmed, resolve_start};
 pub use record::Record;
 pub use restore::RestoreId;
 pub use retention::{Compaction, Cut, Mark, Marks, Retention, age_slack};
+pub use rule::{InvalidRulePrefix, RetentionRule, RetentionRules};
 pub use size_limit::SizeLimitReached;
 pub use state::StreamState;

@@ -168,7 +168,9 @@ mod trace_parent;
 mod tree;
 
 pub use streamkeeper_protocol as protocol;
-pub use streamkeeper_protocol::stream::{Expiry, Retention, StreamId};
+pub use streamkeeper_protocol::stream::{
+    Expiry, InvalidRulePrefix, Limits, Retention, RetentionRule, StreamId,
+};
 pub use streamkeeper_protocol::{
     ContentType, IfMatch, InvalidName, MaxAge, Offset, Producer, ReadFrom, StreamName, Timestamp,
     Ttl,
@@ -208,7 +210,9 @@ pub use request::{
     AppendOutcome, AppendRequest, Appended, CreateRequest, Created, ForkFrom, LiveAppendRequest,
     Metadata,
 };
-pub use retention::{RetentionFailure, RetentionStatus, TrimReport};
+pub use retention::{
+    RetentionFailure, RetentionStatus, RuleEffect, RulePreview, StreamPreview, TrimReport,
+};
 pub use runtime::{
     Clock, EVENT_BACKLOG, Events, MAX_DRIFT, Permit, REQUEST_OVERHEAD, SteadyClock,
     SupervisionEvent, SystemClock, SystemConfig,

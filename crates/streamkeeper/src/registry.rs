@@ -66,9 +66,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use ractor::{ActorCell, ActorStatus};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::StreamState;
+use streamkeeper_protocol::stream::{RetentionRules, StreamState};
 use streamkeeper_supervisor::{ChildStartError, DynamicSupervisor, ShutdownReport};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -96,7 +97,10 @@ pub(crate) struct Registry {
     /// Expiry deadlines of streams without an actor.
     deadlines: Deadlines,
     unstored_uses: UnstoredUses,
-    policies: Policies,
+    /// The version of the retention rules for which all stored streams have been scanned.
+    scanned_rules: watch::Sender<u64>,
+    /// Shared with the child specs, so that a change also applies to running actors.
+    policies: Arc<RwLock<Policies>>,
     notifier: CommitNotifier,
     hooks: Arc<dyn HookFactory>,
     forks: Forks,
@@ -121,7 +125,8 @@ impl Registry {
             crash_reports: CrashReports::default(),
             deadlines: Deadlines::default(),
             unstored_uses: UnstoredUses::default(),
-            policies,
+            scanned_rules: watch::Sender::new(0),
+            policies: Arc::new(RwLock::new(policies)),
             notifier: CommitNotifier::start(),
             hooks,
             forks: Forks::default(),
@@ -157,6 +162,13 @@ impl Registry {
         let Some(handle) = self.running(name) else { return self.slots.kill_load(name) };
         handle.kill();
         true
+    }
+
+    /// Replaces the retention rules. The process of the startup scan then finds their streams.
+    pub(crate) fn set_rules(&self, rules: RetentionRules) {
+        self.runtime.rules.set(rules);
+        // The old rules may have kept these streams from expiring.
+        self.deadlines.requeue_overdue(self.runtime.clock.now());
     }
 
     /// Signals live readers to end.

@@ -1,12 +1,24 @@
-//! The supervisor of retention, which applies the retention policies of streams.
+//! The supervisor of retention, which applies the policies of streams and the rules of the system.
 //!
 //! ```text
-//! schedule    the time at which each stream with a policy is due; stream actors update it
+//! schedule    the time at which each stream with limits is due
+//! hook        updates the schedule for an active stream; the registry's scan adds dormant ones
 //! scheduler   checks the schedule periodically and starts a worker for each due stream
-//! worker      finds the cut by reading from storage; the stream's actor truncates there
+//! queue       limits the workers, and lets their removals share syncs
+//! compaction  a worker: asks the stream's actor for a plan, and then for the removal
+//! cut         finds the end of a trim by reading from storage
+//! preview     computes the removals of a rule without making them
 //! ```
+//!
+//! # Invariants
+//!
+//! * Only a stream's actor decides a removal, by its newest state and the newest rules. A time in
+//!   the schedule may therefore be too early, but never too late.
 
 mod compaction;
+mod cut;
+mod hook;
+mod preview;
 mod queue;
 mod schedule;
 mod scheduler;
@@ -18,7 +30,6 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use ractor::{ActorCell, ActorRef};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_supervisor::{
     ChildEvent, ChildSpec, ChildStartError, DynamicSupervisor, Intensity, Observer, StandardPolicy,
     Strategy, Supervisor, SupervisorFlags,
@@ -26,15 +37,16 @@ use streamkeeper_supervisor::{
 use tokio::sync::oneshot;
 
 pub(crate) use self::compaction::{compact, truncate};
+pub(crate) use self::hook::ScheduleHook;
+pub(crate) use self::preview::preview;
+pub use self::preview::{RuleEffect, RulePreview, StreamPreview};
 pub(crate) use self::schedule::CompactionSchedule;
-use self::schedule::DueSlot;
 pub(crate) use self::scheduler::{Message as SchedulerMessage, worker_policy};
 use self::stats::RetentionStats;
 pub use self::stats::{RetentionFailure, RetentionStatus, TrimReport};
 
 use self::scheduler::{Message, Scheduler};
 use crate::registry::Registry;
-use crate::stream::Hooks;
 
 /// The id of the supervisor of the workers.
 pub(crate) const COMPACTION_WORKERS: &str = "compaction_workers";
@@ -108,6 +120,19 @@ impl RetentionSystem {
         self.processes.read().workers.clone()
     }
 
+    /// Keeps a rule from taking a stream for idle because the system has refused its append.
+    pub(crate) fn note_refused_append(&self, stream: &StreamName) {
+        self.schedule.note_refused_append(stream, self.registry.runtime.clock.now());
+    }
+
+    /// Whether a writer has tried to append within the time after which the stream is deleted.
+    fn has_refused_writer(&self, stream: &StreamName) -> bool {
+        let runtime = &self.registry.runtime;
+        let delete_after = runtime.rules.of(stream).and_then(|rule| rule.delete_after);
+        let refused = self.schedule.last_refused_append(stream);
+        delete_after.is_some_and(|time| refused.plus(time.duration()) > runtime.clock.now())
+    }
+
     fn failed(&self, stream: &StreamName, cause: &str) {
         self.stats.failed(stream, cause, self.registry.runtime.clock.now());
     }
@@ -164,37 +189,6 @@ impl Observer<StreamName> for WorkerObserver {
             // Not sent while the scheduler starts: it then asks which workers are running.
             ChildEvent::Stopped { key } => drop(self.0.cast(Message::Ended(key.clone()))),
             _ => {}
-        }
-    }
-}
-
-/// Updates the schedule for one stream.
-pub(crate) struct ScheduleHook {
-    schedule: Arc<CompactionSchedule>,
-    stream: StreamName,
-    slot: Option<DueSlot>,
-    /// No update yet: an earlier incarnation may have left a slot.
-    fresh: bool,
-}
-
-impl ScheduleHook {
-    pub(crate) fn new(schedule: &Arc<CompactionSchedule>, stream: &StreamName) -> Self {
-        Self { schedule: schedule.clone(), stream: stream.clone(), slot: None, fresh: true }
-    }
-}
-
-impl Hooks for ScheduleHook {
-    fn due(&mut self, state: Option<&StreamState>) {
-        let has_policy =
-            |state: &&StreamState| !state.soft_deleted && !state.config.retention.is_unlimited();
-        let fresh = std::mem::take(&mut self.fresh);
-        match state.filter(has_policy) {
-            Some(state) => {
-                let slot = self.slot.get_or_insert_with(|| self.schedule.slot(&self.stream));
-                slot.set(state.compaction_due());
-            }
-            None if self.slot.take().is_some() || fresh => self.schedule.forget(&self.stream),
-            None => {}
         }
     }
 }

@@ -13,6 +13,7 @@ mod many_producers;
 mod message_caches;
 mod permits;
 mod reply;
+mod rules;
 mod seeded;
 mod steady;
 pub(crate) mod timers;
@@ -43,6 +44,7 @@ pub(crate) use self::permits::{Guard, PermitNotifier, Pool};
 pub use self::permits::{Permit, REQUEST_OVERHEAD};
 use self::permits::{pool, sibling_pool};
 pub(crate) use self::reply::{Reply, ReplyError};
+pub(crate) use self::rules::CurrentRules;
 use self::seeded::Rng;
 pub(crate) use self::seeded::Seeded;
 pub use self::steady::{MAX_DRIFT, SteadyClock};
@@ -61,6 +63,7 @@ pub(crate) struct Runtime {
     pub(crate) fork_sources: Option<Arc<dyn ForkSources>>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) config: SystemConfig,
+    pub(crate) rules: Arc<CurrentRules>,
     pub(crate) events: EventBus,
     /// Signals live readers to end.
     pub(crate) closing: ShutdownSignal,
@@ -115,6 +118,7 @@ impl Runtime {
             fork_sources,
             clock,
             config,
+            rules: Arc::default(),
             events: EventBus::default(),
             closing: ShutdownSignal::default(),
             closing_for_good: ShutdownSignal::default(),

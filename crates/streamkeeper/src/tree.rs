@@ -8,9 +8,9 @@
 //! │   └── ID                   transient, restarted without a limit; one per subscription
 //! ├── retention_supervisor     permanent; rest_for_one, 3 restarts in 60 s
 //! │   ├── compaction_workers   permanent
-//! │   │   └── NAME             temporary; one per due stream, five at once
+//! │   │   └── NAME             temporary; one per due stream; five search at once
 //! │   └── scheduler            permanent
-//! ├── startup_scan             permanent; finds streams that expire or have a policy
+//! ├── startup_scan             permanent; finds streams that expire, or have a policy or a rule
 //! ├── passivation              permanent; stops the actors of idle streams
 //! └── expiry_queue             permanent; starts dormant streams that have expired
 //! ```
@@ -39,7 +39,7 @@ pub(crate) use self::owner::{Owner, Run, Starter};
 pub(crate) use self::storages::StorageSource;
 use crate::registry::{Policies, Registry};
 use crate::retention::{CompactionSchedule, RetentionSystem, ScheduleHook};
-use crate::runtime::Runtime;
+use crate::runtime::{CurrentRules, Runtime};
 use crate::stream::{HookFactory, Hooks};
 use crate::subscription::{
     self, MatchedSubscriptions, PatternIndex, SubscribedStreams, SubscriptionSystem, Webhooks,
@@ -79,6 +79,7 @@ impl System {
         let marks = Arc::<TailMarks>::default();
         let hooks = SystemHooks {
             schedule: schedule.clone(),
+            rules: runtime.rules.clone(),
             patterns: patterns.clone(),
             marks: marks.clone(),
         };
@@ -163,6 +164,7 @@ impl System {
 /// Notifies retention, subscriptions and marks of changes to streams.
 struct SystemHooks {
     schedule: Arc<CompactionSchedule>,
+    rules: Arc<CurrentRules>,
     patterns: Arc<PatternIndex>,
     marks: Arc<TailMarks>,
 }
@@ -170,12 +172,14 @@ struct SystemHooks {
 impl HookFactory for SystemHooks {
     fn attach(&self, name: &StreamName) -> Box<dyn Hooks> {
         let tails = MatchedSubscriptions::new(&self.patterns, name);
-        Box::new((tails, (ScheduleHook::new(&self.schedule, name), self.marks.hooks(name))))
+        let schedule = ScheduleHook::new(&self.schedule, &self.rules, name);
+        Box::new((tails, (schedule, self.marks.hooks(name))))
     }
 
     fn found(&self, name: &StreamName, state: &StreamState) {
-        if !state.soft_deleted && !state.config.retention.is_unlimited() {
-            self.schedule.restore(name, state);
+        let limits = self.rules.limits(name, &state.config);
+        if !state.soft_deleted && limits.removes_data() {
+            self.schedule.restore(name, limits.due(state));
         }
     }
 }

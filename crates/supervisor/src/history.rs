@@ -27,10 +27,8 @@ pub(crate) struct History {
 
 impl History {
     pub(crate) fn new(policy: &dyn RestartPolicy) -> Self {
-        // `decide` may have a higher limit than `intensity`.
-        let Intensity { max_restarts, period } = Intensity::of(policy);
         Self {
-            window: RestartWindow::new(Intensity::new(max_restarts.max(COUNTED_RESTARTS), period)),
+            window: RestartWindow::new(counted_by(policy)),
             consecutive: 0,
             started: None,
             kill_requested: false,
@@ -77,6 +75,8 @@ impl History {
         now: Duration,
         rng: &mut StdRng,
     ) -> Verdict {
+        // The policy may have been reconfigured since the child started.
+        self.window.resize(counted_by(policy));
         let uptime = self.started.take().map_or(Duration::ZERO, |at| now.saturating_sub(at));
         if uptime >= self.window.period() {
             self.consecutive = 0;
@@ -111,6 +111,13 @@ impl History {
         self.last_exit = Some(exit.clone());
         verdict
     }
+}
+
+/// The restarts that are counted for a policy. Its `decide` may have a higher limit than its
+/// `intensity`.
+fn counted_by(policy: &dyn RestartPolicy) -> Intensity {
+    let Intensity { max_restarts, period } = Intensity::of(policy);
+    Intensity::new(max_restarts.max(COUNTED_RESTARTS), period)
 }
 
 #[cfg(test)]

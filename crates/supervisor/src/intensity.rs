@@ -71,6 +71,13 @@ impl RestartWindow {
         self.intensity.period
     }
 
+    /// Changes the limit and the period, and keeps the newest restarts.
+    pub(crate) fn resize(&mut self, intensity: Intensity) {
+        self.intensity = intensity;
+        let excess = self.restarts.len().saturating_sub(intensity.max_restarts as usize);
+        self.restarts.drain(..excess);
+    }
+
     /// Records a restart at `now`.
     pub fn record(&mut self, now: Duration) {
         self.expire(now);

@@ -127,7 +127,16 @@ pub fn decide_append(
     append: Append,
     now: Timestamp,
 ) -> Result<AppendDecision, AppendRejection> {
-    let state = state.filter(|s| s.soft_deleted || !s.is_expired(now));
+    decide_unexpired_append(state.filter(|s| s.soft_deleted || !s.is_expired(now)), append, now)
+}
+
+/// Decides an append like [`decide_append`], but ignores the stream's expiry.
+#[doc(hidden)]
+pub fn decide_unexpired_append(
+    state: Option<&StreamState>,
+    append: Append,
+    now: Timestamp,
+) -> Result<AppendDecision, AppendRejection> {
     let state = state.ok_or(AppendRejection::NotFound)?;
     if state.soft_deleted {
         return Err(AppendRejection::Gone);

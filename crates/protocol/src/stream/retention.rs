@@ -197,7 +197,10 @@ impl StreamState {
     /// Time at which the stream next has messages to drop; the earliest possible time if it has
     /// some now. `None` if no compaction is foreseeable.
     pub fn compaction_due(&self) -> Option<Timestamp> {
-        let policy = self.config.retention;
+        self.compaction_due_under(self.config.retention)
+    }
+
+    pub(super) fn compaction_due_under(&self, policy: Retention) -> Option<Timestamp> {
         // A folded table would lose rows.
         let keeps_all = policy.is_unlimited() || self.config.folded;
         if self.soft_deleted || keeps_all || self.earliest == self.tail {
@@ -216,8 +219,15 @@ impl StreamState {
     /// Plans the compaction that is due now, if any. To find the cut, look at the messages from
     /// [`Compaction::from`] on.
     pub fn plan_compaction(&self, now: Timestamp) -> Option<Compaction> {
-        self.compaction_due().filter(|due| *due <= now)?;
-        let policy = self.config.retention;
+        self.plan_compaction_under(self.config.retention, now)
+    }
+
+    pub(super) fn plan_compaction_under(
+        &self,
+        policy: Retention,
+        now: Timestamp,
+    ) -> Option<Compaction> {
+        self.compaction_due_under(policy).filter(|due| *due <= now)?;
         let marks = || self.marks.marks.iter().copied().chain([self.tail_mark()]);
         let too_old =
             |mark: &Mark| policy.max_age.is_some_and(|age| mark.at.plus(age.duration()) <= now);

@@ -8,13 +8,24 @@ pub(super) mod node;
 mod nodes;
 pub(super) mod observation;
 pub(super) mod retention;
+mod rules;
+
+use std::time::Duration;
 
 use streamkeeper_protocol::StreamName;
+use streamkeeper_supervisor::StandardPolicy;
 
 use self::observation::{Process, ProcessPage, QuarantinedStream, StreamProcess, Tree};
 use super::Streamkeeper;
 
 impl Streamkeeper {
+    /// Replaces the restart policies and the quarantine times of all prefixes, for the reload of a
+    /// server. They apply from each stream's next crash.
+    #[doc(hidden)]
+    pub fn set_prefix_policies(&self, by_prefix: Vec<(String, StandardPolicy, Duration)>) {
+        self.system.registry.set_prefix_policies(by_prefix);
+    }
+
     /// Returns the live supervision tree. Queries only supervisors, no stream.
     ///
     /// ```

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ractor::ActorCell;
+use streamkeeper_protocol::stream::{RetentionRule, RetentionRules};
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_memory::MemoryStorage;
 use streamkeeper_supervisor::{ChildSpec, Intensity, LONGEST_WAIT, RestartPolicy};
@@ -27,6 +28,7 @@ pub struct Builder {
     parent: Option<ActorCell>,
     clock: Arc<dyn Clock>,
     policies: Policies,
+    rules: RetentionRules,
     config: SystemConfig,
     webhooks: Option<Arc<dyn Webhooks>>,
     subscribed: Option<Arc<dyn SubscribedStreams>>,
@@ -73,6 +75,7 @@ impl Builder {
             parent: None,
             clock: Arc::new(SteadyClock::default()),
             policies: Policies::default(),
+            rules: RetentionRules::default(),
             config: SystemConfig::default(),
             webhooks: None,
             subscribed: None,
@@ -265,6 +268,30 @@ impl Builder {
         self
     }
 
+    /// Adds a retention rule, which applies to existing and future streams. Default: no rules.
+    ///
+    /// The rule with the longest prefix applies; a second rule with the same prefix replaces the
+    /// first. [`set_rules`](crate::RetentionScheduler::set_rules) changes the rules later.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use std::time::Duration;
+    /// use streamkeeper::{RetentionRule, Streamkeeper};
+    ///
+    /// let month = Duration::from_secs(30 * 24 * 60 * 60);
+    /// let keeper = Streamkeeper::builder()
+    ///     .retention_rule(RetentionRule::for_prefix("builds/")?.delete_after(month))
+    ///     .start()
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn retention_rule(mut self, rule: RetentionRule) -> Self {
+        self.rules.insert(rule);
+        self
+    }
+
     /// Sets limits and intervals. Default: [`SystemConfig::default`].
     ///
     /// ```
@@ -366,6 +393,7 @@ impl Builder {
             self;
         let seed = self.seed.unwrap_or_else(rand::random);
         let runtime = Runtime::new(fork_sources, clock, config, seed);
+        runtime.rules.set(self.rules);
         let system = Arc::new(System::new(runtime, policies, webhooks, subscribed));
         let memory = || StorageSource::Given(Arc::new(MemoryStorage::new()));
         let storage = storage.unwrap_or_else(memory);

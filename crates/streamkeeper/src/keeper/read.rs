@@ -211,16 +211,23 @@ impl Streamkeeper {
             Source::Actor(handle) => Some(&**handle),
             Source::Storage(_) => None,
         };
-        let live = self.unexpired(actor, &view)?.clone();
+        let live = self.unexpired(name, actor, &view)?.clone();
         Ok((source, live))
     }
 
     /// Returns the stream of a view, unless it has expired or this handle is bound to another one.
-    fn unexpired<'a>(&self, actor: Option<&Handle>, view: &'a View) -> Result<&'a Live, ReadError> {
+    fn unexpired<'a>(
+        &self,
+        name: &StreamName,
+        actor: Option<&Handle>,
+        view: &'a View,
+    ) -> Result<&'a Live, ReadError> {
         let live = readable(view)?;
         let is_expired = live.may_expire() && {
             let now = self.system.runtime.clock.now();
-            actor.map_or_else(|| live.is_expired(now), |actor| actor.is_expired(live, now))
+            live.is_expired(now)
+                && !self.system.runtime.rules.suspend_expiry(name)
+                && actor.is_none_or(|actor| actor.is_expired(live, now))
         };
         if is_expired || !self.sees(live.id) { Err(ReadError::NotFound) } else { Ok(live) }
     }
@@ -237,7 +244,7 @@ impl Streamkeeper {
         }
         let handle = self.system.registry.running(name)?;
         let view = handle.view();
-        let found = self.unexpired(Some(&handle), &view).and_then(|live| {
+        let found = self.unexpired(name, Some(&handle), &view).and_then(|live| {
             self.touch(name, live);
             Ok((live, live.start(from)?))
         });

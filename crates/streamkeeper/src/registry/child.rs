@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
+use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::{
     ChildRef, ChildSpec, ChildStartError, Incident, Intensity, Parent, RestartPolicy, Verdict,
 };
 
+use super::Policies;
 use super::claim::Claim;
 use crate::runtime::SupervisionEvent;
 use crate::stream::{self, Host, Message, Start};
@@ -17,8 +19,7 @@ use crate::stream::{self, Host, Message, Start};
 /// Creates the child spec. The first start uses the state that was loaded to check that the stream
 /// exists. Each restart loads it again.
 pub(super) fn spec(claim: Arc<Claim>, loaded: Option<StreamState>) -> ChildSpec {
-    let policy = UnlessGone(claim.registry.policies.of(&claim.key.name));
-    let period = Intensity::of(&policy).period;
+    let policy = StreamPolicy::of(&claim);
     // Boxed, because the closure keeps this space as long as the stream is active.
     let first = Mutex::new(Some(Box::new(loaded)));
     ChildSpec::with_parent(claim.key.to_string(), policy, move |supervisor| {
@@ -27,25 +28,21 @@ pub(super) fn spec(claim: Arc<Claim>, loaded: Option<StreamState>) -> ChildSpec 
         async move {
             match first {
                 Some(state) => launch(&claim, *state, Duration::ZERO, &supervisor),
-                None => restart(&claim, period, &supervisor).await,
+                None => restart(&claim, &supervisor).await,
             }
         }
     })
 }
 
-/// Starts the successor of a crashed actor. It stays active for the `period` of its policy.
-async fn restart(
-    claim: &Arc<Claim>,
-    period: Duration,
-    supervisor: &Parent,
-) -> Result<ChildRef, ChildStartError> {
+/// Starts the successor of a crashed actor. It stays active for the period of its policy.
+async fn restart(claim: &Arc<Claim>, supervisor: &Parent) -> Result<ChildRef, ChildStartError> {
     let _turn = claim.turn.lock().await;
     if !claim.registry.slots.contains(&claim.key) {
         // The stream was deleted while it was suspended.
         return Err(ChildStartError::Ignored);
     }
     let state = load_again(claim).await?;
-    launch(claim, state, period, supervisor)
+    launch(claim, state, claim.registry.restart_period(&claim.key.name), supervisor)
 }
 
 /// Loads a stream whose actor has crashed. Waits during a storage outage, which does not count as a
@@ -100,16 +97,29 @@ fn launch(
     Ok(task.into())
 }
 
-/// The stream's policy for abnormal exits. After a normal exit the stream is gone, so it is never
-/// restarted.
-struct UnlessGone(Arc<dyn RestartPolicy>);
+/// The stream's present policy for abnormal exits. After a normal exit the stream is gone, so it is
+/// never restarted.
+struct StreamPolicy {
+    policies: Arc<RwLock<Policies>>,
+    name: StreamName,
+}
 
-impl RestartPolicy for UnlessGone {
+impl StreamPolicy {
+    fn of(claim: &Claim) -> Self {
+        Self { policies: claim.registry.policies.clone(), name: claim.key.name.clone() }
+    }
+
+    fn present(&self) -> Arc<dyn RestartPolicy> {
+        self.policies.read().of(&self.name)
+    }
+}
+
+impl RestartPolicy for StreamPolicy {
     fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        if incident.exit.is_abnormal() { self.0.decide(incident) } else { Verdict::Stop }
+        if incident.exit.is_abnormal() { self.present().decide(incident) } else { Verdict::Stop }
     }
 
     fn intensity(&self) -> Intensity {
-        self.0.intensity()
+        self.present().intensity()
     }
 }

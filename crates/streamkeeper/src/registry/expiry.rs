@@ -31,7 +31,9 @@ impl Registry {
         loop {
             tokio::time::sleep(TICK).await;
             let registry = self.clone();
-            let due = self.deadlines.due(self.runtime.clock.now());
+            let mut due = self.deadlines.due(self.runtime.clock.now());
+            // These streams remain dormant, and are due again when the rules change.
+            due.retain(|name| !self.runtime.rules.suspend_expiry(name));
             // In a task, so that a panic of the storage does not count towards the restart limit of
             // the top supervisor. The scope reports it.
             let _ =

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use streamkeeper_protocol::StreamName;
-use streamkeeper_supervisor::{Intensity, RestartPolicy, StandardPolicy};
+use streamkeeper_supervisor::{Intensity, LONGEST_WAIT, RestartPolicy, StandardPolicy};
 
 use super::Registry;
 use crate::runtime::SystemConfig;
@@ -73,10 +73,22 @@ fn warn_of(prefix: &str, policy: &impl RestartPolicy) {
 }
 
 impl Registry {
+    /// Replaces the policies and the quarantine times of all prefixes.
+    pub(crate) fn set_prefix_policies(&self, by_prefix: Vec<(String, StandardPolicy, Duration)>) {
+        let mut policies = self.policies.write();
+        policies.by_prefix.clear();
+        policies.quarantine_times.clear();
+        for (prefix, policy, quarantine_time) in by_prefix {
+            policies.set(&prefix, policy);
+            policies.set_quarantine_time(&prefix, quarantine_time.min(LONGEST_WAIT));
+        }
+    }
+
     /// Describes the policy of a stream in one line. Names the length of a quarantine only if it
     /// differs from the default.
     pub(crate) fn describe_policy(&self, name: &StreamName) -> String {
-        let policy = self.policies.of(name).describe();
+        let policy = self.policies.read().of(name);
+        let policy = policy.describe();
         let time = self.quarantine_time(name);
         if !policy.ends_with("then quarantine") || time == SystemConfig::default().quarantine_time {
             policy
@@ -89,12 +101,13 @@ impl Registry {
 
     /// The period in which the policy of a stream counts its restarts.
     pub(super) fn restart_period(&self, name: &StreamName) -> Duration {
-        Intensity::of(&*self.policies.of(name)).period
+        let policy = self.policies.read().of(name);
+        Intensity::of(&*policy).period
     }
 
     /// The length of a stream's first quarantine; zero if it lasts until it is lifted.
     pub(super) fn quarantine_time(&self, name: &StreamName) -> Duration {
-        self.policies.quarantine_time(name).unwrap_or(self.runtime.config.quarantine_time)
+        self.policies.read().quarantine_time(name).unwrap_or(self.runtime.config.quarantine_time)
     }
 }
 

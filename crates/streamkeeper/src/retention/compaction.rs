@@ -1,88 +1,122 @@
-//! Compaction of one stream: request a plan, find the cut, truncate the stream there.
+//! Applies the limits of one stream: request a plan, find the cut, remove the data.
 //!
-//! Only the plan and the truncation go through the stream's actor. The messages in between are read
+//! Only the plan and the removal go through the stream's actor. The messages in between are read
 //! from storage, page by page, so that no append is delayed.
 
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{Compaction, Cut};
-use streamkeeper_storage::{Storage, StorageError};
+use streamkeeper_protocol::stream::{Compaction, Cut, RetentionPlan, StreamId};
 
-use super::RetentionSystem;
+use super::cut::find_cut;
+use super::scheduler::Message as SchedulerMessage;
+use super::{RetentionSystem, stats};
 use crate::registry::{CallError, Registry};
-use crate::stream::{Dropped, Live, Message, read_through};
+use crate::stream::{Dropped, Live, Message, Removal};
 
-/// The bytes read at once when searching for the cut.
-const PAGE_BYTES: u64 = 256 << 10;
+/// The time at which a removal is sent to the stream's actor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Timing {
+    Immediately,
+    /// Together with the removals of other workers, so that they share a sync.
+    InBatch,
+}
 
-/// Drops the messages that the stream's retention policy no longer keeps, if any.
+/// Removes the data that the stream's limits no longer keep, if any.
 pub(crate) async fn compact(
     retention: &RetentionSystem,
     name: &StreamName,
 ) -> Result<(), CallError> {
-    match try_compact(retention, name).await {
-        Err(CallError::NotFound) => {
-            retention.schedule.forget(name);
-            Ok(())
+    apply_limits(retention, name, Timing::Immediately).await
+}
+
+pub(super) async fn apply_limits(
+    retention: &RetentionSystem,
+    name: &StreamName,
+    timing: Timing,
+) -> Result<(), CallError> {
+    let rules = &retention.registry.runtime.rules;
+    loop {
+        let rules_version = rules.version();
+        match attempt(retention, name, timing, rules_version).await {
+            Err(CallError::NotFound) => {
+                retention.schedule.forget(name);
+                return Ok(());
+            }
+            // The actor refuses a cut that was planned by other rules.
+            Ok(()) if rules.version() != rules_version => {}
+            outcome => return outcome,
         }
-        other => other,
     }
 }
 
-async fn try_compact(retention: &RetentionSystem, name: &StreamName) -> Result<(), CallError> {
+async fn attempt(
+    retention: &RetentionSystem,
+    name: &StreamName,
+    timing: Timing,
+    rules_version: u64,
+) -> Result<(), CallError> {
     let registry = &retention.registry;
-    let plan = registry.call(name, |reply| Message::PlanCompaction { reply }).await?;
-    let Some(plan) = plan else { return Ok(()) };
-    // The plan is returned only after everything it covers is visible to readers.
-    let (_, view) = registry.find(name).await?;
-    let Some(live) = view.live().filter(|live| live.id == plan.id) else { return Ok(()) };
-    if let Some(dropped) = truncate(registry, name, live, plan).await? {
-        let messages = dropped.messages;
-        let bytes = dropped.bytes;
+    let Some((id, removal)) = prepare(registry, name, rules_version).await? else { return Ok(()) };
+    if timing == Timing::InBatch {
+        // If the scheduler has crashed, there is no batch to wait for.
+        retention.ask(|turn| SchedulerMessage::Ready(name.clone(), turn)).await;
+    }
+    if removal == Removal::IdleStream && retention.has_refused_writer(name) {
+        return Ok(());
+    }
+    let removed = registry.call(name, |reply| Message::Remove { id, removal, reply }).await?;
+    let Some(dropped @ Dropped { messages, bytes }) = removed else { return Ok(()) };
+    if removal == Removal::IdleStream {
+        tracing::debug!(stream = %name, messages, bytes, "deleted by a retention rule");
+        retention.stats.deleted();
+    } else {
         tracing::debug!(stream = %name, messages, bytes, "compacted");
         retention.stats.dropped(dropped);
     }
     Ok(())
 }
 
-/// Finds the cut of a plan, and truncates the stream there. `None` if the messages or the stream
-/// have been dropped meanwhile.
+/// Returns the removal that is due, and the incarnation that it is meant for.
+async fn prepare(
+    registry: &Registry,
+    name: &StreamName,
+    rules_version: u64,
+) -> Result<Option<(StreamId, Removal)>, CallError> {
+    let plan = registry.call(name, |reply| Message::PlanCompaction { reply }).await?;
+    let Some(plan) = plan else { return Ok(None) };
+    // The plan is returned only after everything it covers is visible to readers.
+    let (_, view) = registry.find(name).await?;
+    let Some(live) = view.live() else { return Ok(None) };
+    let removal = match plan {
+        RetentionPlan::Delete => Some(Removal::IdleStream),
+        RetentionPlan::Trim(plan) if plan.id == live.id => {
+            let cut = cut_of(registry, name, live, plan).await?;
+            cut.map(|cut| Removal::BeyondLimits { cut, rules_version })
+        }
+        RetentionPlan::Trim(_) => None,
+    };
+    Ok(removal.map(|removal| (live.id, removal)))
+}
+
+/// Finds the cut of a requested trim, and truncates the stream there. `None` if the messages or the
+/// stream have been dropped meanwhile.
 pub(crate) async fn truncate(
     registry: &Registry,
     name: &StreamName,
     live: &Live,
     plan: Compaction,
 ) -> Result<Option<Dropped>, CallError> {
-    let cut = find_cut(&*registry.runtime.storage, live, plan).await;
-    let Some(cut) = cut.map_err(|error| CallError::Unavailable(error.into()))? else {
-        return Ok(None);
-    };
-    registry.call(name, |reply| Message::Truncate { id: live.id, cut, reply }).await
+    let Some(cut) = cut_of(registry, name, live, plan).await? else { return Ok(None) };
+    let removal = Removal::Requested(cut);
+    let dropped = registry.call(name, |reply| Message::Remove { id: live.id, removal, reply });
+    Ok(dropped.await?.inspect(|dropped| stats::count_trim(*dropped)))
 }
 
-/// Finds the cut; `None` if the messages or the stream have been dropped meanwhile.
-async fn find_cut(
-    storage: &dyn Storage,
+async fn cut_of(
+    registry: &Registry,
+    name: &StreamName,
     live: &Live,
-    mut plan: Compaction,
-) -> Result<Option<Cut>, StorageError> {
-    let own = live.lineage.iter().flat_map(|lineage| lineage.last()).map(|last| last.until).next();
-    let own = own.unwrap_or(0);
-    let mut ends = Vec::new();
-    loop {
-        if let Some(cut) = plan.look(own, ends.drain(..)) {
-            return Ok(Some(cut));
-        }
-        let from = plan.from.position;
-        let chunks = match read_through(storage, live, from..live.tail, PAGE_BYTES).await {
-            Ok(chunks) => chunks,
-            Err(StorageError::NotFound) => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        if chunks.first().is_none_or(|first| first.position != from) {
-            return Ok(None);
-        }
-        ends.extend(chunks.iter().flat_map(|chunk| chunk.messages()).map(|(_, end)| end));
-        // Storage may never make this loop wait, so yield explicitly.
-        tokio::task::yield_now().await;
-    }
+    plan: Compaction,
+) -> Result<Option<Cut>, CallError> {
+    let cut = find_cut(&*registry.runtime.storage, name, live, plan).await;
+    cut.map_err(|error| CallError::Unavailable(error.into()))
 }

@@ -5,6 +5,13 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 use streamkeeper_protocol::StreamName;
 use tokio::sync::oneshot;
 
+/// Number of removals that are submitted together, so that they share a sync.
+const BATCH: usize = 256;
+
+/// Maximum number of workers that have finished their search: one batch forms while another one is
+/// written.
+const MAX_COMMITTING: usize = 2 * BATCH;
+
 /// The due streams, each once, in the order in which they were found.
 #[derive(Debug)]
 pub(super) struct Queue {
@@ -14,7 +21,11 @@ pub(super) struct Queue {
     /// Streams found due while their worker was running: it may have decided earlier, so they run
     /// again.
     rerun: HashSet<StreamName>,
-    /// The maximum number of running workers.
+    /// The running workers that have finished their search, and so do not count towards `limit`.
+    committing: HashSet<StreamName>,
+    /// Releases the workers that wait for the next batch.
+    batch: Vec<oneshot::Sender<()>>,
+    /// The maximum number of workers that search.
     limit: usize,
     checks: Vec<Check>,
 }
@@ -35,6 +46,8 @@ impl Queue {
             known,
             running,
             rerun: HashSet::new(),
+            committing: HashSet::new(),
+            batch: Vec::new(),
             limit,
             checks: Vec::new(),
         }
@@ -64,7 +77,8 @@ impl Queue {
 
     /// Returns the next stream to compact, unless all workers are busy.
     pub(super) fn next(&mut self) -> Option<StreamName> {
-        if self.running.len() >= self.limit {
+        let searching = self.running.len() - self.committing.len();
+        if searching >= self.limit || self.committing.len() >= MAX_COMMITTING {
             return None;
         }
         let name = self.waiting.pop_front()?;
@@ -72,9 +86,33 @@ impl Queue {
         Some(name)
     }
 
+    /// Adds a worker that has finished its search to the next batch. Returns whether it is the
+    /// first one in that batch.
+    pub(super) fn join_batch(&mut self, name: StreamName, turn: oneshot::Sender<()>) -> bool {
+        if self.running.contains(&name) {
+            self.committing.insert(name);
+        }
+        self.batch.push(turn);
+        self.batch.len() == 1
+    }
+
+    /// Whether the batch is full, or no further stream waits for a worker.
+    pub(super) fn is_batch_complete(&self) -> bool {
+        self.batch.len() >= BATCH || self.waiting.is_empty()
+    }
+
+    /// Lets the workers of the batch submit their removals.
+    pub(super) fn release_batch(&mut self) {
+        for turn in self.batch.drain(..) {
+            // The worker may have been killed.
+            let _ = turn.send(());
+        }
+    }
+
     /// Records that a worker has ended or could not be started.
     pub(super) fn ended(&mut self, name: &StreamName) {
         if self.running.remove(name) {
+            self.committing.remove(name);
             if self.rerun.remove(name) {
                 self.waiting.push_back(name.clone());
                 return;

@@ -1,4 +1,4 @@
-//! The schedule: the streams with a retention policy, and the time at which each is due.
+//! The schedule: the streams with a policy or a rule, and the time at which each is due.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use parking_lot::RwLock;
-use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_protocol::{StreamName, Timestamp};
 
 /// The number of streams checked before the scan yields to other tasks.
@@ -18,22 +17,30 @@ pub(crate) struct CompactionSchedule(RwLock<BTreeMap<StreamName, DueSlot>>);
 
 /// A stream's slot in the schedule. The running actor holds it and updates it without a lock.
 #[derive(Debug, Clone)]
-pub(crate) struct DueSlot(Arc<AtomicI64>);
+pub(crate) struct DueSlot(Arc<Times>);
+
+/// Times in milliseconds since 1970.
+#[derive(Debug)]
+struct Times {
+    due: AtomicI64,
+    /// The latest append that failed because the stream was unavailable.
+    refused_append: AtomicI64,
+}
 
 impl DueSlot {
     /// Sets the time at which the stream has data to drop; `None` if none is foreseeable.
     pub(crate) fn set(&self, due: Option<Timestamp>) {
-        self.0.store(due.map_or(i64::MAX, Timestamp::as_millis), Ordering::Relaxed);
+        self.0.due.store(due.map_or(i64::MAX, Timestamp::as_millis), Ordering::Relaxed);
     }
 
     fn due(&self) -> i64 {
-        self.0.load(Ordering::Relaxed)
+        self.0.due.load(Ordering::Relaxed)
     }
 }
 
 impl Default for DueSlot {
     fn default() -> Self {
-        Self(Arc::new(AtomicI64::new(i64::MAX)))
+        Self(Arc::new(Times { due: i64::MAX.into(), refused_append: i64::MIN.into() }))
     }
 }
 
@@ -51,14 +58,25 @@ impl CompactionSchedule {
         names.take(limit).cloned().collect()
     }
 
-    /// Adds a stream from storage. An existing slot stays, because an actor has set it from newer
-    /// state.
-    pub(crate) fn restore(&self, name: &StreamName, state: &StreamState) {
-        self.0.write().entry(name.clone()).or_insert_with(|| {
-            let slot = DueSlot::default();
-            slot.set(state.compaction_due());
-            slot
-        });
+    /// Adds a stream from storage. An existing slot only becomes due earlier, because an actor may
+    /// have set it from newer state.
+    pub(crate) fn restore(&self, name: &StreamName, due: Option<Timestamp>) {
+        let due = due.map_or(i64::MAX, Timestamp::as_millis);
+        self.0.write().entry(name.clone()).or_default().0.due.fetch_min(due, Ordering::Relaxed);
+    }
+
+    /// Records that an append has failed although its writer was not at fault.
+    pub(crate) fn note_refused_append(&self, name: &StreamName, at: Timestamp) {
+        if let Some(slot) = self.0.read().get(name) {
+            slot.0.refused_append.fetch_max(at.as_millis(), Ordering::Relaxed);
+        }
+    }
+
+    /// The time of the latest such append; the earliest possible time if there was none.
+    pub(super) fn last_refused_append(&self, name: &StreamName) -> Timestamp {
+        let millis =
+            self.0.read().get(name).map(|slot| slot.0.refused_append.load(Ordering::Relaxed));
+        millis.map_or(Timestamp::MIN, Timestamp::from_millis)
     }
 
     /// Removes a stream, unless an actor holds its slot: a new incarnation has then begun.

@@ -7,13 +7,18 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_supervisor::{ChildFailure, ChildSpec, ChildStartError, Shutdown, StandardPolicy};
 use tokio::sync::oneshot;
+use tokio::task::AbortHandle;
 
+use super::compaction::{Timing, apply_limits};
 use super::queue::Queue;
 use super::stats::Figures;
-use super::{RetentionStatus, RetentionSystem, compact};
+use super::{RetentionStatus, RetentionSystem};
 
 /// The minimum interval: below it the scheduler would be permanently busy.
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Maximum time for which a removal waits for others, whose searches may be slow.
+const MAX_BATCH_DELAY: Duration = Duration::from_secs(1);
 
 /// The messages of the scheduler.
 pub(crate) enum Message {
@@ -23,6 +28,10 @@ pub(crate) enum Message {
     Check(oneshot::Sender<()>),
     /// Return the status.
     Status(oneshot::Sender<RetentionStatus>),
+    /// The worker of this stream knows what to remove. Answered when its batch is submitted.
+    Ready(StreamName, oneshot::Sender<()>),
+    /// The first worker of a batch has waited for long enough.
+    BatchDue,
     /// The worker of this stream has ended, successfully or not.
     Ended(StreamName),
 }
@@ -34,6 +43,8 @@ pub(super) struct Scheduler;
 pub(super) struct State {
     retention: Arc<RetentionSystem>,
     queue: Queue,
+    /// The timer that sends [`Message::BatchDue`].
+    batch_timer: Option<AbortHandle>,
 }
 
 local_message!(Message);
@@ -60,7 +71,7 @@ impl Actor for Scheduler {
         plan_tick(&myself, &retention);
         let queue =
             Queue::new(retention.registry.runtime.config.compaction_workers.max(1), running);
-        Ok(State { retention, queue })
+        Ok(State { retention, queue, batch_timer: None })
     }
 
     async fn handle(
@@ -84,9 +95,19 @@ impl Actor for Scheduler {
             }
             // The caller may have dropped its receiver.
             Message::Status(reply) => drop(reply.send(state.status())),
+            Message::Ready(name, turn) => {
+                let is_first = state.queue.join_batch(name, turn);
+                if is_first && !state.queue.is_batch_complete() {
+                    state.plan_batch(&myself);
+                }
+            }
+            Message::BatchDue => state.release_batch(),
             Message::Ended(name) => state.queue.ended(&name),
         }
         state.start_workers().await;
+        if state.queue.is_batch_complete() {
+            state.release_batch();
+        }
         Ok(())
     }
 }
@@ -106,6 +127,18 @@ impl State {
         retention.schedule.due(now).await
     }
 
+    fn plan_batch(&mut self, scheduler: &ActorRef<Message>) {
+        let timer = scheduler.send_after(MAX_BATCH_DELAY, || Message::BatchDue);
+        self.batch_timer = Some(timer.abort_handle());
+    }
+
+    fn release_batch(&mut self) {
+        if let Some(timer) = self.batch_timer.take() {
+            timer.abort();
+        }
+        self.queue.release_batch();
+    }
+
     async fn start_workers(&mut self) {
         let Some(workers) = self.retention.workers() else { return };
         while let Some(name) = self.queue.next() {
@@ -120,7 +153,7 @@ impl State {
 
     fn status(&self) -> RetentionStatus {
         let retention = &self.retention;
-        let Figures { last_run, compactions, dropped, failures, last_failure } =
+        let Figures { last_run, compactions, dropped, deleted_streams, failures, last_failure } =
             retention.stats.figures();
         RetentionStatus {
             interval: retention.registry.runtime.config.retention_interval,
@@ -131,6 +164,7 @@ impl State {
             compactions,
             dropped_messages: dropped.messages,
             dropped_bytes: dropped.bytes,
+            deleted_streams,
             failures,
             last_failure,
         }
@@ -142,7 +176,7 @@ pub(crate) fn worker_policy() -> StandardPolicy {
     StandardPolicy::temporary()
 }
 
-/// A worker compacts one stream. It can be killed at any time, because the truncation is one atomic
+/// A worker compacts one stream. It can be killed at any time, because the removal is one atomic
 /// step in the stream's actor.
 fn worker_spec(retention: &Arc<RetentionSystem>, name: &StreamName) -> ChildSpec {
     let retention = retention.clone();
@@ -150,7 +184,9 @@ fn worker_spec(retention: &Arc<RetentionSystem>, name: &StreamName) -> ChildSpec
     let spec = ChildSpec::task(name.to_string(), worker_policy(), move |_| {
         let retention = retention.clone();
         let stream = stream.clone();
-        async move { compact(&retention, &stream).await.map_err(ChildFailure::new) }
+        async move {
+            apply_limits(&retention, &stream, Timing::InBatch).await.map_err(ChildFailure::new)
+        }
     });
     spec.shutdown(Shutdown::BrutalKill)
 }

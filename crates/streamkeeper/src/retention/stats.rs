@@ -32,8 +32,8 @@ pub struct RetentionStatus {
     pub interval: Duration,
     /// The time of the last check.
     pub last_run: Option<Timestamp>,
-    /// The number of known streams with a policy. After a start, they are collected in the
-    /// background.
+    /// The number of known streams with a policy or a rule. After a start, they are collected in
+    /// the background.
     pub streams: usize,
     /// The number of due streams that wait for a worker.
     pub due: usize,
@@ -45,6 +45,8 @@ pub struct RetentionStatus {
     pub dropped_messages: u64,
     /// The number of dropped bytes, in stored form. Forks may keep some of them.
     pub dropped_bytes: u64,
+    /// The number of streams that a rule has deleted.
+    pub deleted_streams: u64,
     /// The number of failed workers. Each such stream is tried again at the next check.
     pub failures: u64,
     /// The last failure.
@@ -63,6 +65,13 @@ pub struct RetentionFailure {
     pub at: Timestamp,
 }
 
+/// Counts a durable trim in the metrics, whether retention or a caller has asked for it.
+pub(super) fn count_trim(dropped: Dropped) {
+    metrics::counter!("streamkeeper_trims_total").increment(1);
+    metrics::counter!("streamkeeper_trimmed_messages_total").increment(dropped.messages);
+    metrics::counter!("streamkeeper_trimmed_bytes_total").increment(dropped.bytes);
+}
+
 /// The counters. They outlive a scheduler that crashes.
 #[derive(Debug, Default)]
 pub(super) struct RetentionStats(Mutex<Figures>);
@@ -72,6 +81,7 @@ pub(super) struct Figures {
     pub(super) last_run: Option<Timestamp>,
     pub(super) compactions: u64,
     pub(super) dropped: Dropped,
+    pub(super) deleted_streams: u64,
     pub(super) failures: u64,
     pub(super) last_failure: Option<RetentionFailure>,
 }
@@ -83,10 +93,17 @@ impl RetentionStats {
 
     /// Counts data whose removal is durable.
     pub(super) fn dropped(&self, dropped: Dropped) {
+        count_trim(dropped);
         let mut figures = self.0.lock();
         figures.compactions += 1;
         figures.dropped.messages += dropped.messages;
         figures.dropped.bytes += dropped.bytes;
+    }
+
+    /// Counts a stream whose deletion by a rule is durable.
+    pub(super) fn deleted(&self) {
+        metrics::counter!("streamkeeper_stream_deleted_by_rule_total").increment(1);
+        self.0.lock().deleted_streams += 1;
     }
 
     pub(super) fn failed(&self, stream: &StreamName, cause: &str, at: Timestamp) {

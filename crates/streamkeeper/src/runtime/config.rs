@@ -94,7 +94,8 @@ settings! {
         pub storage_patience: Duration = Duration::ZERO,
         /// Interval at which retention looks for streams with messages to drop. Default: 30 s.
         pub retention_interval: Duration = Duration::from_secs(30),
-        /// Maximum number of streams that retention compacts concurrently. Default: 5.
+        /// Maximum number of streams that retention searches concurrently for the messages to
+        /// drop. Default: 5.
         pub compaction_workers: usize = 5,
         /// Maximum number of concurrent webhook calls; further calls are queued. Default: 256.
         pub webhook_calls: usize = 256,

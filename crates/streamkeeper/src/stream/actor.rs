@@ -220,7 +220,7 @@ impl StreamActor {
             Message::Fork { fork, reply } => self.fork(&fork, reply)?,
             Message::Release { fork, reply } => self.release(fork, reply)?,
             Message::PlanCompaction { reply } => self.plan_compaction(reply)?,
-            Message::Truncate { id, cut, reply } => self.truncate(id, cut, reply)?,
+            Message::Remove { id, removal, reply } => self.remove(id, removal, reply)?,
             Message::RecordAccess => self.record_access()?,
             Message::Expire => self.expire()?,
             Message::Reloaded(state) => self.reloaded(*state)?,

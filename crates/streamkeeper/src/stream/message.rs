@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use streamkeeper_protocol::stream::{
-    Append, Compaction, Cut, ExtendedCreate, Fork, ForkGrant, ForkRejection, StreamId, StreamState,
+    Append, Cut, ExtendedCreate, Fork, ForkGrant, ForkRejection, RetentionPlan, StreamId,
+    StreamState,
 };
 use streamkeeper_storage::StorageError;
 
@@ -36,12 +37,11 @@ pub(crate) enum Message {
     Fork { fork: Box<Fork>, reply: Reply<Result<Box<ForkGrant>, ForkError>> },
     /// Releases a fork's reference.
     Release { fork: StreamId, reply: Reply<Result<(), CallError>> },
-    /// Plans a compaction, if one is due. Answered when all state that the plan is based on is
+    /// Plans a removal, if one is due. Answered when all state that the plan is based on is
     /// durable.
-    PlanCompaction { reply: Reply<Result<Option<Compaction>, CallError>> },
-    /// Drops the messages before a message boundary of this incarnation. Returns what was dropped,
-    /// if anything.
-    Truncate { id: StreamId, cut: Cut, reply: Reply<Result<Option<Dropped>, CallError>> },
+    PlanCompaction { reply: Reply<Result<Option<RetentionPlan>, CallError>> },
+    /// Removes data of this incarnation. Returns what was removed, if anything.
+    Remove { id: StreamId, removal: Removal, reply: Reply<Result<Option<Dropped>, CallError>> },
     /// Records the time of the last use.
     RecordAccess,
     /// Registers a long-poll reader.
@@ -70,7 +70,7 @@ impl Message {
             Self::Fork { reply, .. } => reply.taken(),
             Self::Release { reply, .. } => reply.taken(),
             Self::PlanCompaction { reply } => reply.taken(),
-            Self::Truncate { reply, .. } => reply.taken(),
+            Self::Remove { reply, .. } => reply.taken(),
             Self::Wait(waiter) => waiter.reply.taken(),
             Self::Follow { reply } => reply.taken(),
             Self::RecordAccess
@@ -89,7 +89,7 @@ impl Message {
             Self::Delete { .. } => Some(RequestKind::Delete),
             Self::Fork { .. } => Some(RequestKind::Fork),
             Self::Release { .. } => Some(RequestKind::ReleaseFork),
-            Self::PlanCompaction { .. } | Self::Truncate { .. } => Some(RequestKind::Trim),
+            Self::PlanCompaction { .. } | Self::Remove { .. } => Some(RequestKind::Trim),
             Self::RecordAccess | Self::Wait(_) | Self::Follow { .. } => Some(RequestKind::Read),
             Self::Expire => Some(RequestKind::Expire),
             Self::NotifyFollowers | Self::Reloaded(_) | Self::Passivate => None,
@@ -106,7 +106,7 @@ impl Message {
             | Self::Fork { .. }
             | Self::Release { .. }
             | Self::PlanCompaction { .. }
-            | Self::Truncate { .. }
+            | Self::Remove { .. }
             | Self::RecordAccess => true,
             Self::Wait(_)
             | Self::Follow { .. }
@@ -160,7 +160,7 @@ impl Message {
             Self::Fork { reply, .. } => reply.send(Err(why.into())),
             Self::Release { reply, .. } => reply.send(Err(why)),
             Self::PlanCompaction { reply } => reply.send(Err(why)),
-            Self::Truncate { reply, .. } => reply.send(Err(why)),
+            Self::Remove { reply, .. } => reply.send(Err(why)),
             Self::RecordAccess
             | Self::Wait(_)
             | Self::Follow { .. }
@@ -199,11 +199,37 @@ impl Permits {
     }
 }
 
-/// Number of messages and bytes that a truncation has dropped.
+/// The data that a [`Message::Remove`] removes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removal {
+    /// The messages before a cut that a caller has asked for.
+    Requested(Cut),
+    /// The messages before a cut, unless the retention rules have changed since it was planned.
+    BeyondLimits { cut: Cut, rules_version: u64 },
+    /// The whole stream, if its rule still deletes it.
+    IdleStream,
+}
+
+/// Number of messages and bytes that a removal has dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Dropped {
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
+}
+
+impl Dropped {
+    /// The messages of a stream before a cut.
+    pub(crate) fn before(cut: Cut, state: &StreamState) -> Self {
+        Self {
+            messages: cut.messages.saturating_sub(state.dropped),
+            bytes: cut.before.saturating_sub(state.earliest),
+        }
+    }
+
+    /// All messages of a stream.
+    pub(crate) fn all_of(state: &StreamState) -> Self {
+        Self::before(Cut { before: state.tail, messages: state.messages }, state)
+    }
 }
 
 /// The reason why no actor has processed a request.

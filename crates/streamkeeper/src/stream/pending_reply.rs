@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use streamkeeper_protocol::stream::{Compaction, ForkGrant};
+use streamkeeper_protocol::stream::{ForkGrant, RetentionPlan};
 
 use super::message::{CallError, Dropped, ForkError, Permits};
 use crate::crash::RequestKind;
@@ -15,6 +15,8 @@ use crate::trace_parent::TraceContext;
 pub(crate) enum PendingReply {
     /// No reply: the commit does not belong to a request.
     None,
+    /// No reply, but the expiry of a stream is counted once it is durable.
+    Expired,
     Create {
         reply: Reply<Result<Created, CreateError>>,
         answer: Result<Created, CreateError>,
@@ -28,21 +30,21 @@ pub(crate) enum PendingReply {
     Delete(Reply<Result<(), DeleteError>>, Result<(), DeleteError>),
     Fork(Reply<Result<Box<ForkGrant>, ForkError>>, Result<Box<ForkGrant>, ForkError>),
     Release(Reply<Result<(), CallError>>),
-    Plan(Reply<Result<Option<Compaction>, CallError>>, Option<Compaction>),
-    Truncate(Reply<Result<Option<Dropped>, CallError>>, Option<Dropped>),
+    Plan(Reply<Result<Option<RetentionPlan>, CallError>>, Option<RetentionPlan>),
+    Remove(Reply<Result<Option<Dropped>, CallError>>, Option<Dropped>),
 }
 
 impl PendingReply {
     /// The kind of the request that is answered.
     pub(crate) fn kind(&self) -> Option<RequestKind> {
         match self {
-            Self::None => None,
+            Self::None | Self::Expired => None,
             Self::Create { .. } => Some(RequestKind::Create),
             Self::Append { .. } => Some(RequestKind::Append),
             Self::Delete(..) => Some(RequestKind::Delete),
             Self::Fork(..) => Some(RequestKind::Fork),
             Self::Release(_) => Some(RequestKind::ReleaseFork),
-            Self::Plan(..) | Self::Truncate(..) => Some(RequestKind::Trim),
+            Self::Plan(..) | Self::Remove(..) => Some(RequestKind::Trim),
         }
     }
 
@@ -58,27 +60,28 @@ impl PendingReply {
     pub(crate) fn send(self) {
         match self {
             Self::None => {}
+            Self::Expired => metrics::counter!("streamkeeper_stream_expired_total").increment(1),
             Self::Create { reply, answer, .. } => reply.send(answer),
             Self::Append { reply, answer, .. } => reply.send(answer),
             Self::Delete(reply, answer) => reply.send(answer),
             Self::Fork(reply, answer) => reply.send(answer),
             Self::Release(reply) => reply.send(Ok(())),
             Self::Plan(reply, plan) => reply.send(Ok(plan)),
-            Self::Truncate(reply, dropped) => reply.send(Ok(dropped)),
+            Self::Remove(reply, dropped) => reply.send(Ok(dropped)),
         }
     }
 
     /// Sends an error instead of the answer.
     pub(crate) fn fail(self, why: Unavailable) {
         match self {
-            Self::None => {}
+            Self::None | Self::Expired => {}
             Self::Create { reply, .. } => fail(reply, why),
             Self::Append { reply, .. } => fail(reply, why),
             Self::Delete(reply, _) => fail(reply, why),
             Self::Fork(reply, _) => fail(reply, why),
             Self::Release(reply) => fail(reply, why),
             Self::Plan(reply, _) => fail(reply, why),
-            Self::Truncate(reply, _) => fail(reply, why),
+            Self::Remove(reply, _) => fail(reply, why),
         }
     }
 }

@@ -48,6 +48,7 @@ mod restart_limits;
 mod retention;
 mod retention_forks;
 mod retention_readers;
+mod retention_rules;
 mod retention_workers;
 mod shutdown;
 mod storages;

@@ -78,14 +78,14 @@ impl Streamkeeper {
     pub async fn details(&self, name: impl IntoStreamName) -> Result<StreamDetails, ReadError> {
         let name = &name.into_stream_name()?;
         let (_, live) = self.find_live(name).await?;
-        let Runtime { storage, attached, .. } = &*self.system.runtime;
+        let Runtime { storage, attached, rules, .. } = &*self.system.runtime;
         let state = attached.load_unsupervised(name).await?.ok_or(ReadError::NotFound)?;
         // Not every access is recorded, so the stored time may be older.
         let used = live.access.latest().max(state.touched_at);
         let producers = state.producers.iter().rev().take(MAX_DETAILS);
         let forks = state.forks.keys().take(MAX_DETAILS);
         Ok(StreamDetails {
-            expires_at: state.config.expiry.deadline(used),
+            expires_at: rules.limits(name, &state.config).expiry.deadline(used),
             producer_count: state.producers.len(),
             producers: producers
                 .map(|(id, known, last_seen)| ProducerInfo {

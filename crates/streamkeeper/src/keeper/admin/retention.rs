@@ -16,7 +16,7 @@ use crate::{
     Unavailable,
 };
 
-/// Handle to the process that applies the streams' retention policies
+/// Handle to the process that applies the streams' retention policies and the retention rules
 /// ([`Streamkeeper::retention`]). Cheap to clone.
 ///
 /// ```
@@ -41,7 +41,7 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct RetentionScheduler {
-    retention: Arc<RetentionSystem>,
+    pub(super) retention: Arc<RetentionSystem>,
     _run: Option<Arc<Run>>,
 }
 
@@ -169,15 +169,17 @@ impl Streamkeeper {
 
 impl RetentionScheduler {
     /// Checks all streams for data to drop now. Returns once each due stream has dropped its data
-    /// or failed to; [`status`](Self::status) reports the failures.
+    /// or failed to; [`status`](Self::status) reports the failures. If the retention rules have
+    /// changed, it first waits until the system has found the streams that they affect.
     ///
     /// Fails with [`Unavailable::Restarting`] if the scheduler crashes meanwhile, and with
     /// [`Unavailable::ShuttingDown`].
     pub async fn check_now(&self) -> Result<(), Unavailable> {
+        self.retention.registry.wait_for_rule_scan().await?;
         self.ask(Message::Check).await
     }
 
-    /// Applies the retention policy of one stream now, without waiting for the scheduler. Does
+    /// Applies the policy and the rule of one stream now, without waiting for the scheduler. Does
     /// nothing if no data is due or the stream does not exist.
     ///
     /// Cancel safe: a dropped call has dropped all data that is due, or none.
@@ -203,7 +205,7 @@ impl RetentionScheduler {
         }
     }
 
-    /// Whether a stream has messages that its retention policy no longer keeps. They are dropped
+    /// Whether a stream has data that its policy or its rule no longer keeps. That data is removed
     /// when the scheduler looks, or by [`compact`](Self::compact).
     ///
     /// ```
@@ -226,12 +228,14 @@ impl RetentionScheduler {
         runtime.check_running()?;
         let state = runtime.storage.load_without_producers(name).await?;
         let state = state.ok_or(ReadError::NotFound)?;
-        Ok(state.compaction_due().is_some_and(|due| due <= runtime.clock.now()))
+        let due = runtime.rules.limits(name, &state.config).due(&state);
+        Ok(due.is_some_and(|due| due <= runtime.clock.now()))
     }
 
-    /// Returns the names of the streams that have a retention policy, sorted, after `after`, at
+    /// Returns the names of the streams that have a policy or a rule, sorted, after `after`, at
     /// most `limit` of them (at least one). Start with `None` and continue with [`Listing::next`].
-    /// After a start, the names are collected in the background.
+    /// After a start, the names are collected in the background. A dormant stream whose rule was
+    /// removed remains listed until its next use.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

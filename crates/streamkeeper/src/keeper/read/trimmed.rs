@@ -7,7 +7,7 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Cut, Trimmed};
 use streamkeeper_storage::StorageError;
 
-use crate::stream::{Live, Message};
+use crate::stream::{Live, Message, Removal};
 use crate::{ReadError, Streamkeeper};
 
 impl Streamkeeper {
@@ -22,8 +22,8 @@ impl Streamkeeper {
         let (_, mut current) = self.find_live(name).await?;
         if current.earliest < earliest {
             // It drops nothing, and is answered after all earlier records are published.
-            let cut = Cut { before: 0, messages: 0 };
-            let barrier = |reply| Message::Truncate { id: live.id, cut, reply };
+            let removal = Removal::Requested(Cut { before: 0, messages: 0 });
+            let barrier = |reply| Message::Remove { id: live.id, removal, reply };
             self.system.registry.call(name, barrier).await?;
             (_, current) = self.find_live(name).await?;
         }

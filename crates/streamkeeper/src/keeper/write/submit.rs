@@ -14,6 +14,7 @@ use streamkeeper_protocol::{Batch, ContentType, Producer, StreamName, json};
 
 use super::framing;
 use crate::registry::{CallError, PendingCall};
+use crate::retention::RetentionSystem;
 use crate::runtime::Permit;
 use crate::stream::{Message, Permits, View};
 use crate::{AppendError, AppendRequest, Appended, Streamkeeper, TraceContext};
@@ -21,12 +22,16 @@ use crate::{AppendError, AppendRequest, Appended, Streamkeeper, TraceContext};
 /// An append that has its place in the order of its stream. It completes when the append is
 /// durable or has failed. Dropping it does not withdraw the append.
 #[must_use = "the append may fail"]
-pub struct PendingAppend<'a>(PendingCall<'a, Appended, AppendError>);
+pub struct PendingAppend<'a> {
+    call: PendingCall<'a, Appended, AppendError>,
+    /// The receiver of a refusal, and the stream. `None` in a system that never had a rule.
+    retention: Option<(&'a RetentionSystem, StreamName)>,
+}
 
 impl PendingAppend<'_> {
     /// Whether the outcome is known already, as it is after a refusal by the stream's limits.
     pub fn is_answered(&self) -> bool {
-        self.0.is_answered()
+        self.call.is_answered()
     }
 }
 
@@ -34,7 +39,13 @@ impl Future for PendingAppend<'_> {
     type Output = Result<Appended, AppendError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        self.0.poll_unpin(context)
+        let polled = self.call.poll_unpin(context);
+        if let Poll::Ready(Err(AppendError::Unavailable(_))) = &polled
+            && let Some((retention, name)) = &self.retention
+        {
+            retention.note_refused_append(name);
+        }
+        polled
     }
 }
 
@@ -64,8 +75,11 @@ impl Streamkeeper {
         match try_frame(request) {
             Ok(append) => Either::Left(ready(self.submit_framed(name, append, bound, permits))),
             Err(request) => Either::Right(Box::pin(async move {
-                let append = self.frame_for_stream(name, request, bound).await?;
-                self.submit_framed(name, append, bound, permits)
+                let append = self.frame_for_stream(name, request, bound).await;
+                if let Err(AppendError::Unavailable(_)) = append {
+                    self.system.retention.note_refused_append(name);
+                }
+                self.submit_framed(name, append?, bound, permits)
             })),
         }
     }
@@ -91,7 +105,9 @@ impl Streamkeeper {
     ) -> Result<PendingAppend<'_>, AppendError> {
         permits.cover(memory_of(&append))?;
         let request = |reply| Message::Append { append, bound, permits, reply };
-        Ok(PendingAppend(self.system.registry.call(name, request)))
+        let has_rules = self.system.runtime.rules.version() > 0;
+        let retention = has_rules.then(|| (&*self.system.retention, name.clone()));
+        Ok(PendingAppend { call: self.system.registry.call(name, request), retention })
     }
 
     /// Frames a request that [`try_frame`] has returned.

@@ -107,6 +107,13 @@ impl Deadlines {
             index.by_time.insert((at, name.clone()));
         }
     }
+
+    /// Makes all streams whose deadline has passed due again at the next tick.
+    pub(crate) fn requeue_overdue(&self, now: Timestamp) {
+        let DeadlineIndex { by_time, by_name, .. } = &mut *self.index.lock();
+        let overdue = by_name.iter().filter(|(_, deadline)| deadline.at <= now);
+        by_time.extend(overdue.map(|(name, deadline)| (deadline.at, name.clone())));
+    }
 }
 
 impl DeadlineIndex {

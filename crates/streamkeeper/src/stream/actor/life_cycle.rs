@@ -1,24 +1,42 @@
 //! The ways in which an actor ends by itself: its stream expires, is deleted, or is idle.
 
+use std::time::Duration;
+
 use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::stream::{Record, decide_expire};
 
 use super::{Phase, Step, StreamActor};
 use crate::stream::pending_reply::PendingReply;
 
+/// Interval at which an actor checks whether a retention rule still keeps its expired stream.
+const RULE_CHECK: Duration = Duration::from_secs(10);
+
 impl StreamActor {
     pub(super) fn now(&self) -> Timestamp {
         self.environment.runtime.clock.now()
     }
 
+    /// Whether the stream would have expired by `now`, if a retention rule did not keep it.
+    pub(super) fn is_kept_by_rule(&self, now: Timestamp) -> bool {
+        self.pending.get().is_some_and(|state| state.is_expired(now))
+            && self.environment.runtime.rules.suspend_expiry(&self.environment.name)
+    }
+
+    /// The time with which decisions compare the stream's deadline: now, or the earliest time if a
+    /// rule keeps the stream.
+    pub(super) fn expiry_time(&self) -> Timestamp {
+        let now = self.now();
+        if self.is_kept_by_rule(now) { Timestamp::MIN } else { now }
+    }
+
     /// Ends the stream if it has expired. Otherwise makes sure that the timer is running.
     pub(super) fn expire(&mut self) -> Step {
-        let Some(record) = decide_expire(self.pending.get(), self.now()) else {
+        let Some(record) = decide_expire(self.pending.get(), self.expiry_time()) else {
             self.start_timer();
             return Ok(());
         };
         self.timer.stop();
-        self.submit(record, PendingReply::None)
+        self.submit(record, PendingReply::Expired)
     }
 
     /// Starts the TTL timer if the stream has a deadline and the timer is not running.
@@ -26,7 +44,10 @@ impl StreamActor {
         if !self.timer.is_running()
             && let Some(deadline) = self.pending.deadline()
         {
-            self.timer.start(deadline.since(self.now()));
+            let now = self.now();
+            // The rule may be removed, so the actor checks again from time to time.
+            let wait = if self.is_kept_by_rule(now) { RULE_CHECK } else { deadline.since(now) };
+            self.timer.start(wait);
         }
     }
 

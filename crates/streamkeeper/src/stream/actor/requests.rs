@@ -4,7 +4,7 @@ use streamkeeper_protocol::Batch;
 use streamkeeper_protocol::stream::{
     Append, AppendDecision, AppendRejection, CreateDecision, CreateRejection, ExtendedCreate, Fork,
     ForkGrant, ProducerState, Record, StreamId, StreamState, decide_append, decide_delete,
-    decide_extended_create, decide_fork, decide_release,
+    decide_extended_create, decide_fork, decide_release, decide_unexpired_append,
 };
 use streamkeeper_supervisor::ChildFailure;
 use tokio::time::Instant;
@@ -73,7 +73,13 @@ impl StreamActor {
     fn append(&mut self, call: AppendCall, may_wait: bool) -> Result<bool, ChildFailure> {
         // The decision consumes a copy, because the append may have to wait.
         let append = Append::clone(&call.append);
-        let decision = decide_append(self.pending.seen_by(call.bound), append, self.now());
+        let now = self.now();
+        let state = self.pending.seen_by(call.bound);
+        let decision = if self.is_kept_by_rule(now) {
+            decide_unexpired_append(state, append, now)
+        } else {
+            decide_append(state, append, now)
+        };
         let runtime = &self.environment.runtime;
         if may_wait && decision.as_ref().is_err_and(is_gap) && self.early.admits(&call, runtime) {
             self.early.add(call);
@@ -175,7 +181,7 @@ impl StreamActor {
         bound: Option<StreamId>,
         reply: Reply<Result<(), DeleteError>>,
     ) -> Step {
-        match decide_delete(self.pending.seen_by(bound), self.now()) {
+        match decide_delete(self.pending.seen_by(bound), self.expiry_time()) {
             Ok(record) => self.submit(record, PendingReply::Delete(reply, Ok(()))),
             Err(rejection) => {
                 self.commits.reply_in_order(PendingReply::Delete(reply, Err(rejection.into())));
@@ -189,7 +195,7 @@ impl StreamActor {
         fork: &Fork,
         reply: Reply<Result<Box<ForkGrant>, ForkError>>,
     ) -> Step {
-        match decide_fork(self.pending.get(), fork, self.now()) {
+        match decide_fork(self.pending.get(), fork, self.expiry_time()) {
             Ok(grant) => {
                 self.submit(grant.record.clone(), PendingReply::Fork(reply, Ok(Box::new(grant))))
             }

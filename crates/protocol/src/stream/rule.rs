@@ -1,0 +1,234 @@
+//! Retention rules: the limits that an operator sets for the streams below a prefix.
+//!
+//! Rules are configuration. They are never stored, and never change a stream's own settings.
+//! [`Limits`](super::Limits) combines both.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Bound;
+use std::time::Duration;
+
+use super::Retention;
+use crate::{InvalidName, MaxAge, StreamName};
+
+/// Limits for all streams whose names begin with a prefix, including existing ones.
+///
+/// By default a rule supplies only the limits that a stream lacks. It never trims a folded table.
+///
+/// ```
+/// use std::time::Duration;
+/// use streamkeeper_protocol::stream::{Retention, RetentionRule};
+///
+/// let month = Duration::from_secs(30 * 24 * 60 * 60);
+/// let rule = RetentionRule::for_prefix("logs/")?.retention(Retention::max_age(month));
+/// assert_eq!(rule.to_string(), "max-age=30d:logs/");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RetentionRule {
+    /// Private, so that an empty prefix is always on purpose.
+    prefix: String,
+    /// The limits above which the oldest messages are dropped.
+    pub retention: Retention,
+    /// The time after its newest message, or after its creation, at which a stream is deleted.
+    pub delete_after: Option<MaxAge>,
+    /// Whether the streams' own retention limits and their expiry are ignored.
+    pub replaces_own_limits: bool,
+}
+
+/// Error for a prefix that a [`RetentionRule`] cannot have.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidRulePrefix {
+    /// The prefix is empty.
+    #[error("the prefix is empty; use `RetentionRule::for_all_streams` for a rule without one")]
+    Empty,
+    /// No name of a stream begins with the prefix.
+    #[error("no stream can have this prefix: {0}")]
+    Name(#[from] InvalidName),
+}
+
+impl RetentionRule {
+    /// Creates a rule without limits for the streams whose names begin with `prefix`. The prefix is
+    /// plain text: `log` also matches `login/1`, and `*` is no wildcard.
+    ///
+    /// # Errors
+    ///
+    /// The prefix is empty, or is not the beginning of a valid name.
+    pub fn for_prefix(prefix: &str) -> Result<Self, InvalidRulePrefix> {
+        if prefix.is_empty() {
+            return Err(InvalidRulePrefix::Empty);
+        }
+        StreamName::new(prefix)?;
+        Ok(Self { prefix: prefix.to_owned(), ..Self::for_all_streams() })
+    }
+
+    /// Creates a rule without limits for all streams.
+    pub fn for_all_streams() -> Self {
+        Self {
+            prefix: String::new(),
+            retention: Retention::default(),
+            delete_after: None,
+            replaces_own_limits: false,
+        }
+    }
+
+    /// Sets the limits above which the oldest messages are dropped.
+    #[must_use]
+    pub fn retention(self, retention: Retention) -> Self {
+        Self { retention, ..self }
+    }
+
+    /// Deletes a stream once no message has been appended to it for this time, from one millisecond
+    /// to a hundred years. Reads do not postpone that. A stream with an expiry of its own is
+    /// exempt, unless the rule [replaces](Self::replace_own_limits) it.
+    #[must_use]
+    pub fn delete_after(self, time: Duration) -> Self {
+        Self { delete_after: Some(MaxAge::saturating(time)), ..self }
+    }
+
+    /// Ignores the streams' own retention limits and their expiry, so that only this rule removes
+    /// data. When the rule is removed, they apply again.
+    #[must_use]
+    pub fn replace_own_limits(self) -> Self {
+        Self { replaces_own_limits: true, ..self }
+    }
+
+    /// The prefix; empty for all streams.
+    pub fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
+    /// Whether the rule can remove data.
+    pub fn has_limits(&self) -> bool {
+        !self.retention.is_unlimited() || self.delete_after.is_some()
+    }
+}
+
+impl fmt::Display for RetentionRule {
+    /// Writes the rule as a value of the server's flag `--retention-rule`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let settings = settings(self.retention, self.delete_after, self.replaces_own_limits);
+        let settings = settings.as_deref().unwrap_or("own-limits=keep");
+        let prefix = if self.prefix.is_empty() { "*" } else { &self.prefix };
+        write!(f, "{settings}:{prefix}")
+    }
+}
+
+/// The units of times in milliseconds, largest first.
+const TIME_UNITS: [(u64, &str); 5] =
+    [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s"), (1, "ms")];
+
+/// The units of sizes in bytes, largest first.
+const SIZE_UNITS: [(u64, &str); 5] =
+    [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB"), (1, "")];
+
+/// Writes the settings of a rule, such as `max-age=30d,max-bytes=1GiB`; `None` if it has none.
+pub(super) fn settings(
+    retention: Retention,
+    delete_after: Option<MaxAge>,
+    replaces_own_limits: bool,
+) -> Option<String> {
+    let values = [
+        ("max-age", retention.max_age.map(MaxAge::with_unit)),
+        ("max-messages", retention.max_messages.map(|count| count.to_string())),
+        ("max-bytes", retention.max_bytes.map(|bytes| with_unit(bytes.get(), &SIZE_UNITS))),
+        ("delete-after", delete_after.map(MaxAge::with_unit)),
+        ("own-limits", replaces_own_limits.then(|| "replace".to_owned())),
+    ];
+    let given = values.into_iter().filter_map(|(key, value)| Some(format!("{key}={}", value?)));
+    let given: Vec<String> = given.collect();
+    (!given.is_empty()).then(|| given.join(","))
+}
+
+impl MaxAge {
+    /// Writes the time as in a rule, such as `30d` or `90s`.
+    #[doc(hidden)]
+    pub fn with_unit(self) -> String {
+        with_unit(self.as_millis(), &TIME_UNITS)
+    }
+}
+
+/// Writes a number in the largest unit that divides it.
+fn with_unit(number: u64, units: &[(u64, &str)]) -> String {
+    let exact = units.iter().find(|(size, _)| number.is_multiple_of(*size));
+    exact.map_or_else(|| number.to_string(), |(size, unit)| format!("{}{unit}", number / size))
+}
+
+/// A set of rules, at most one for each prefix. A later rule replaces an earlier one.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct RetentionRules(BTreeMap<String, RetentionRule>);
+
+impl RetentionRules {
+    /// Adds a rule. Returns the rule with the same prefix that it replaces, if there was one.
+    pub fn insert(&mut self, rule: RetentionRule) -> Option<RetentionRule> {
+        self.0.insert(rule.prefix.clone(), rule)
+    }
+
+    /// The rules, sorted by prefix.
+    pub fn iter(&self) -> impl Iterator<Item = &RetentionRule> {
+        self.0.values()
+    }
+
+    /// The rule of a stream: the one with the longest prefix of its name. It inherits nothing from
+    /// rules with shorter prefixes. The server's own streams have no rule.
+    pub fn of(&self, name: &StreamName) -> Option<&RetentionRule> {
+        if name.is_reserved() {
+            return None;
+        }
+        let mut begin = name.as_str();
+        loop {
+            let mut before = self.0.range::<str, _>((Bound::Unbounded, Bound::Included(begin)));
+            let (prefix, rule) = before.next_back()?;
+            if begin.starts_with(prefix) {
+                return Some(rule);
+            }
+            // A matching prefix sorts before this one, so it is a prefix of both.
+            let shared = begin.chars().zip(prefix.chars()).take_while(|(a, b)| a == b);
+            begin = &begin[..shared.map(|(letter, _)| letter.len_utf8()).sum()];
+        }
+    }
+}
+
+impl FromIterator<RetentionRule> for RetentionRules {
+    fn from_iter<I: IntoIterator<Item = RetentionRule>>(rules: I) -> Self {
+        Self(rules.into_iter().map(|rule| (rule.prefix.clone(), rule)).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_rule_of_a_stream_has_the_longest_matching_prefix(
+            prefixes in prop::collection::vec("[aäö]{0,3}", 0..8),
+            name in "[aäö]{1,4}",
+        ) {
+            let rule = |prefix: &String| {
+                RetentionRule::for_prefix(prefix).unwrap_or(RetentionRule::for_all_streams())
+            };
+            let rules: RetentionRules = prefixes.iter().map(rule).collect();
+            let matching = prefixes.iter().filter(|prefix| name.starts_with(*prefix));
+            let longest = matching.max_by_key(|prefix| prefix.len()).map(String::as_str);
+            let found = rules.of(&StreamName::new(&name).unwrap());
+            prop_assert_eq!(found.map(RetentionRule::prefix), longest);
+        }
+    }
+
+    #[test]
+    fn the_servers_own_streams_have_no_rule() {
+        let rules = [RetentionRule::for_all_streams(), RetentionRule::for_prefix("_").unwrap()];
+        let rules = RetentionRules::from_iter(rules);
+        assert_eq!(rules.of(&StreamName::stored("__ds/subscriptions/a").unwrap()), None);
+        assert_eq!(RetentionRule::for_prefix("__ds/"), Err(InvalidName::Reserved.into()));
+    }
+
+    #[test]
+    fn an_empty_prefix_is_refused() {
+        assert_eq!(RetentionRule::for_prefix(""), Err(InvalidRulePrefix::Empty));
+    }
+}
