@@ -3,6 +3,7 @@
 mod du;
 mod events;
 mod ps;
+mod retention;
 mod text;
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -22,6 +23,7 @@ pub(crate) enum ActorCommand {
     Kill(Kill),
     Release(Release),
     Events(events::Events),
+    Retention(retention::Retention),
 }
 
 impl ActorCommand {
@@ -33,6 +35,7 @@ impl ActorCommand {
                 Self::Kill(kill) => kill.run().await,
                 Self::Release(release) => release.run().await,
                 Self::Events(events) => events.run().await,
+                Self::Retention(retention) => retention.run().await,
             }
         })
     }

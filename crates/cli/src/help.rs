@@ -38,6 +38,12 @@ const EXAMPLES: &[(&str, [&str; 2])] = &[
     ("kill", ["kill orders", "kill --node retention_supervisor/scheduler"]),
     ("release", ["release orders", "release orders --admin-url localhost:9000"]),
     ("events", ["events -f", "events --output json | jq .report.cause"]),
+    ("retention rules", ["retention rules", "retention rules --admin-url node2:4438"]),
+    ("retention show", ["retention show logs/1", "retention show logs/1 --output json"]),
+    (
+        "retention preview",
+        ["retention preview max-age=30d:logs/", "retention preview delete-after=90d:builds/"],
+    ),
     ("ping", ["ping", "ping --url https://streams.example"]),
     ("bench", ["bench --duration 5s", "bench --rate 100"]),
     (

@@ -274,6 +274,15 @@ impl Cluster {
         self.node.usage_of_others(question).await.ok()
     }
 
+    /// A warning if the live nodes have different retention rules.
+    #[doc(hidden)]
+    pub fn rule_difference(&self) -> Option<String> {
+        self.node.state(|state, now| {
+            let live = state.roster.live(now).map(|(node, _)| node);
+            membership::rules::difference(&state.roster.rules, live)
+        })
+    }
+
     /// The cluster as this node sees it now.
     pub fn status(&self) -> ClusterStatus {
         let count = self.node.storage.shard_count();

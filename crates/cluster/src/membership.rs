@@ -6,4 +6,5 @@ pub(crate) mod clock;
 pub(crate) mod crashes;
 pub(crate) mod markers;
 pub(crate) mod roster;
+pub(crate) mod rules;
 pub(crate) mod state;

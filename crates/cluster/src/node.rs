@@ -21,6 +21,7 @@ use crate::membership::bucket::{BucketError, ClusterBucket, Contents};
 use crate::membership::clock::LeaseClock;
 use crate::membership::crashes::Crashes;
 use crate::membership::markers::Markers;
+use crate::membership::rules::digest_of;
 use crate::membership::state::{OwnedShard, Route, State, Steps};
 use crate::peers::relay::Relay;
 use crate::peers::wire::Unanswered;
@@ -293,11 +294,12 @@ impl Node {
         markers: &mut Markers,
     ) -> Result<(), BucketError> {
         let member = self.state(|state, now| state.next_heartbeat(now));
-        let revision = self.bucket.write_heartbeat(&self.name, &member).await?;
+        let rules_digest = digest_of(&self.keeper.retention().rules());
+        let revision = self.bucket.write_heartbeat(&self.name, &member, rules_digest).await?;
         if notifies {
             self.bucket.notify().await;
         }
-        let Contents { members, versions, unreadable, drained, markers: found } =
+        let Contents { members, versions, rules, unreadable, drained, markers: found } =
             self.bucket.read(revision).await?;
         self.state(|state, now| {
             // The format may change while this node is paused.
@@ -305,6 +307,7 @@ impl Node {
                 tracing::error!("this node serves no shards any more: {reason}");
             }
             state.roster.versions = versions;
+            state.roster.rules = rules;
             state.roster.drain(drained);
             members
                 .into_iter()

@@ -52,7 +52,7 @@ mod subscriptions;
 mod tests;
 mod write;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use axum::response::Response;
@@ -98,11 +98,17 @@ pub(crate) struct Api {
     pub(crate) arriving: Arc<ArrivingPool>,
     pub(crate) live_readers: LiveReaderLimits,
     pub(crate) live_appends: Arc<LiveAppends>,
-    pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
+    authorizer: Option<Arc<dyn Authorizer>>,
+    /// An authorizer that was added while the service ran without one.
+    late_authorizer: Arc<OnceLock<Arc<dyn Authorizer>>>,
     pub(crate) names: Option<NamePrefix>,
 }
 
 impl Api {
+    pub(crate) fn authorizer(&self) -> Option<&Arc<dyn Authorizer>> {
+        self.authorizer.as_ref().or_else(|| self.late_authorizer.get())
+    }
+
     /// Whether the embedding program treats senders differently, in a way that the service cannot
     /// see: with a layer in front, or with the prefix of their names.
     pub(crate) fn has_own_login(&self) -> bool {

@@ -48,7 +48,7 @@ impl Caching {
             Expiry::Ttl(ttl) => ttl.seconds(),
             Expiry::At(at) => at.since(api.keeper.now()).as_secs(),
         };
-        let varies = || api.authorizer.as_ref().is_some_and(|one| one.has_name_prefixes());
+        let varies = || api.authorizer().is_some_and(|one| one.has_name_prefixes());
         match authorization.cache(name, &api.options) {
             _ if seconds == 0 => Self::NoStore,
             // `Vary` keeps a browser from showing the page to the next user who logs in.

@@ -119,6 +119,7 @@ impl StreamService {
             live_readers: LiveReaderLimits::new(&options),
             live_appends: Arc::new(LiveAppends::new(&options)),
             authorizer: None,
+            late_authorizer: Arc::default(),
             names: None,
             keeper,
             options,
@@ -142,6 +143,12 @@ impl StreamService {
     pub fn authorizer(mut self, authorizer: impl Authorizer) -> Self {
         Arc::make_mut(&mut self.api).authorizer = Some(Arc::new(authorizer));
         self
+    }
+
+    /// Gives a running service and all of its clones an authorizer, unless they have one.
+    #[doc(hidden)]
+    pub fn ensure_authorizer(&self, authorizer: impl Authorizer) {
+        self.api.late_authorizer.get_or_init(|| Arc::new(authorizer));
     }
 
     /// Adds a prefix to each stream name in a request. The prefix is computed from the request, so
@@ -289,7 +296,7 @@ impl StreamService {
     pub fn cors(&self, request: &Parts) -> CorsPolicy {
         let origin = request.headers.get(ORIGIN);
         let allowed = &self.api.options.allowed_origins;
-        let policy = CorsPolicy::of(request, origin, allowed, self.api.authorizer.is_some());
+        let policy = CorsPolicy::of(request, origin, allowed, self.api.authorizer().is_some());
         policy.unwrap_or(CorsPolicy::NoOrigin)
     }
 
@@ -304,7 +311,7 @@ impl StreamService {
     }
 
     async fn sender(&self, request: &Parts) -> Result<Authorization, Problem> {
-        match (request.extensions.get::<Authorization>(), &self.api.authorizer) {
+        match (request.extensions.get::<Authorization>(), self.api.authorizer()) {
             (None, Some(asked)) => Authorization::authenticate(asked.clone(), request).await,
             (known, _) => Ok(known.cloned().unwrap_or_default()),
         }

@@ -26,13 +26,12 @@ use streamkeeper_storage::Storage;
 pub(crate) use self::credential::COOKIE_NAME;
 use self::credential::Credential;
 use self::keys::Keys;
-use self::quota::Quotas;
+use self::quota::CurrentQuotas;
 use self::rate::RateLimit;
 pub(crate) use self::rate::network;
 use self::sender::{Proof, Sender};
 use self::token_cache::TokenCache;
 use self::tokens::{NoPrincipal, Tokens};
-use crate::cluster::ClusterNode;
 use crate::config::{LimitConfig, ServerConfig};
 use crate::error::AuthError;
 use crate::peer::{ClientCertificate, Peer};
@@ -57,7 +56,9 @@ struct Inner {
     byte_rate: RwLock<Option<Arc<RateLimit>>>,
     /// Whether a rate limit is set, so that client addresses are needed.
     is_limiting: Arc<AtomicBool>,
-    quotas: Option<Arc<Quotas>>,
+    quotas: Arc<CurrentQuotas>,
+    /// Whether access depends on credentials or grants.
+    restricts_access: bool,
     anonymous: Arc<Principal>,
     conceal: bool,
     /// Whether a URL that is signed for a stream or its web page is valid for both.
@@ -66,16 +67,13 @@ struct Inner {
 }
 
 impl Gatekeeper {
-    /// Creates the gatekeeper for a configuration. `None` if it restricts neither access nor rates.
-    pub(crate) fn open(config: &ServerConfig) -> Result<Option<Self>, AuthError> {
+    /// Creates the gatekeeper for a configuration.
+    pub(crate) fn open(config: &ServerConfig) -> Result<Self, AuthError> {
         let ServerConfig { auth: config, limits, routes, .. } = config;
         let rate = request_rate(limits);
         let byte_rate = byte_rate(limits);
-        let quotas = Quotas::new(&limits.quota);
-        let is_limited = rate.is_some() || byte_rate.is_some() || quotas.is_some();
-        if !config.is_on() && !is_limited {
-            return Ok(None);
-        }
+        let quotas = Arc::<CurrentQuotas>::default();
+        quotas.set(&limits.quota);
         let token_cache = Arc::new(TokenCache::new());
         let keys = config.keys.as_deref().map(|path| Keys::open(path, token_cache.clone()));
         let keys = keys.transpose()?;
@@ -85,7 +83,7 @@ impl Gatekeeper {
         let grants = if config.is_on() {
             config.anonymous_grants()
         } else {
-            // Only rates or quotas are configured, so everything is allowed.
+            // At most rates or quotas are configured, so everything is allowed.
             [everything()].into_iter().collect()
         };
         let anonymous = Arc::new(Principal::anonymous(grants));
@@ -94,7 +92,7 @@ impl Gatekeeper {
         let is_limiting = Arc::new(AtomicBool::new(rate.is_some() || byte_rate.is_some()));
         let rate = RwLock::new(rate);
         let byte_rate = RwLock::new(byte_rate);
-        Ok(Some(Self {
+        Ok(Self {
             inner: Arc::new(Inner {
                 keys,
                 tokens,
@@ -103,12 +101,23 @@ impl Gatekeeper {
                 byte_rate,
                 is_limiting,
                 quotas,
+                restricts_access: config.is_on(),
                 anonymous,
                 conceal,
                 links_pages: signed::has_page_paths(&routes.base_path),
                 clock,
             }),
-        }))
+        })
+    }
+
+    /// Whether it restricts access, rates or usage. Otherwise requests need not pass it.
+    pub(crate) fn is_needed(&self) -> bool {
+        let Inner { restricts_access, is_limiting, quotas, .. } = &*self.inner;
+        *restricts_access || is_limiting.load(Ordering::Relaxed) || quotas.is_limiting()
+    }
+
+    pub(crate) fn quotas(&self) -> &Arc<CurrentQuotas> {
+        &self.inner.quotas
     }
 
     /// Reloads its files: all of them, or only those that have changed. If a file is invalid, the
@@ -147,16 +156,7 @@ impl Gatekeeper {
 
     /// Sets the storage and the subscriptions that quotas count.
     pub(crate) fn count_in(&self, storage: &Arc<dyn Storage>, keeper: &Streamkeeper) {
-        if let Some(quotas) = &self.inner.quotas {
-            quotas.count_in(storage.clone(), keeper.clone());
-        }
-    }
-
-    /// Makes the quotas hold for all nodes of a cluster together.
-    pub(crate) fn share_quotas(&self, node: &Arc<dyn ClusterNode>) {
-        if let Some(quotas) = &self.inner.quotas {
-            quotas.share(node);
-        }
+        self.inner.quotas.get().count_in(storage.clone(), keeper.clone());
     }
 
     /// Admits an operator and returns its id and its caller. An operator needs the grant `admin:*`,
@@ -200,13 +200,7 @@ impl Gatekeeper {
                 None => std::future::pending().await,
             }
         };
-        let quotas = async {
-            match &self.inner.quotas {
-                Some(quotas) => quotas.run().await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::join!(tokens, quotas);
+        tokio::join!(tokens, self.inner.quotas.run());
     }
 }
 
@@ -412,12 +406,14 @@ impl Authorizer for Gatekeeper {
     }
 
     async fn reserve(&self, access: Access<'_>, bytes: usize) -> Result<Reservation, Denied> {
-        let Some(quotas) = &self.inner.quotas else { return Ok(None) };
-        quotas.reserve(access, bytes).await
+        if !self.reserves() {
+            return Ok(None);
+        }
+        self.inner.quotas.get().reserve(access, bytes).await
     }
 
     fn reserves(&self) -> bool {
-        self.inner.quotas.is_some()
+        self.inner.quotas.is_limiting()
     }
 
     /// Only signed URLs are checked against the head, and they cannot send a batch.

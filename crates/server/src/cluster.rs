@@ -79,7 +79,7 @@ pub(crate) struct SharedValue {
     pub(crate) revision: u64,
 }
 
-/// Answers a question about the usage of quotas.
+/// Answers a question about the usage of quotas, or about retention rules.
 pub(crate) type UsageAnswerer = Box<dyn Fn(Value) -> BoxFuture<'static, Value> + Send + Sync>;
 
 /// This server as a node of its cluster.
@@ -107,10 +107,10 @@ pub(crate) trait ClusterNode: Send + Sync {
     /// Answers an internal request.
     fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response>;
 
-    /// Sets the function that answers the questions of other nodes about the usage of quotas.
+    /// Sets the function that answers the questions of other nodes about their streams.
     fn answer_usage(&self, answer: UsageAnswerer);
 
-    /// Asks the other nodes about the usage of quotas; `None` unless all of them answer.
+    /// Asks the other nodes about their streams; `None` unless all of them answer.
     fn usage_of_others(&self, question: Value) -> BoxFuture<'_, Option<Vec<Value>>>;
 
     /// Sums up the streams of all nodes, see [`Streamkeeper::disk_usage`].
@@ -122,6 +122,9 @@ pub(crate) trait ClusterNode: Send + Sync {
 
     /// The cluster as this node sees it now.
     fn status(&self) -> ClusterReport;
+
+    /// A warning if the live nodes have different retention rules.
+    fn rule_difference(&self) -> Option<String>;
 
     /// Reloads the certificates of `--cluster-ca` if the file has changed, or if `always` is set.
     /// Returns whether they were reloaded.

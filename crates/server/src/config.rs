@@ -21,6 +21,7 @@ mod prefix;
 pub mod quota;
 pub mod reads;
 pub mod restart_rule;
+pub mod retention_rule;
 pub mod routes;
 pub mod settings;
 pub mod storage;
@@ -51,6 +52,7 @@ pub use operation::OperationConfig;
 pub use quota::StreamQuota;
 pub use reads::{Cache, ReadConfig};
 pub use restart_rule::RestartRule;
+pub use retention_rule::RetentionRuleList;
 pub use routes::RouteConfig;
 pub use settings::Settings;
 pub use storage::{StorageConfig, StorageKind};
@@ -147,6 +149,7 @@ impl ServerConfig {
             .next()
             .map(str::to_owned)
             .or_else(|| self.too_small_for_a_body())
+            .or_else(|| retention_rule::contradiction(&self.routes.retention_rule))
     }
 
     /// Checks that the limits of memory have room for the largest body.

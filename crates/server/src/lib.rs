@@ -42,6 +42,7 @@ mod peer;
 mod platform;
 mod reload;
 mod reload_report;
+mod retention;
 mod server;
 mod settings;
 pub mod shutdown;
@@ -59,6 +60,8 @@ pub use platform::available_memory;
 pub use reload::Reload;
 pub use server::{Server, run};
 pub use streamkeeper::{Clock, SystemClock, Timestamp};
+#[doc(hidden)]
+pub use streamkeeper::{RuleEffect, RulePreview, StreamPreview};
 pub use streamkeeper_webhook::KeyringError;
 pub use telemetry::logging;
 pub use tls::{ServerTls, TlsError};

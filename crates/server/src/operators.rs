@@ -63,14 +63,14 @@ pub(crate) struct Operators {
 impl Operators {
     pub(crate) fn new(
         config: &ServerConfig,
-        gatekeeper: &Option<Gatekeeper>,
+        gatekeeper: &Gatekeeper,
         http: &HttpConfig,
         health: &Health,
         traffic: &Arc<Traffic>,
         addresses: &[SocketAddr],
     ) -> Self {
         // A gatekeeper that only limits rates knows no credentials.
-        let gatekeeper = gatekeeper.clone().filter(|_| config.auth.has_credentials());
+        let gatekeeper = config.auth.has_credentials().then(|| gatekeeper.clone());
         let gate = OperatorGate::new(gatekeeper, config.reads.sse_lifetime);
         Self {
             observer: observed::observer(config, gate.clone(), health.clone(), traffic, addresses),

@@ -5,15 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use streamkeeper_http::LiveReaderLimits;
+use streamkeeper::Streamkeeper;
+use streamkeeper_http::StreamService;
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 
 use crate::auth::Gatekeeper;
 use crate::cluster::ClusterNode;
 use crate::config::settings::Settings;
+use crate::config::{ServerConfig, retention_rule};
 use crate::connection::{ConnectionCaps, ConnectionLimits};
 use crate::reload_report::ReloadReport;
+use crate::settings::set_restart_policies;
 use crate::telemetry::logging;
 use crate::tls::ServerTls;
 
@@ -41,11 +44,11 @@ pub(crate) struct Reloader {
     inner: Arc<Inner>,
 }
 
-/// Limits that can change while the server runs.
-#[derive(Debug, Clone)]
-pub(crate) struct RunningLimits {
+/// The parts whose settings can change while the server runs.
+pub(crate) struct RunningParts {
     pub(crate) connections: ConnectionCaps,
-    pub(crate) live_readers: LiveReaderLimits,
+    pub(crate) streams: StreamService,
+    pub(crate) keeper: Streamkeeper,
 }
 
 /// The certificates that can be reloaded.
@@ -57,8 +60,8 @@ pub(crate) struct Certificates {
 }
 
 struct Inner {
-    limits: RunningLimits,
-    gatekeeper: Option<Gatekeeper>,
+    parts: RunningParts,
+    gatekeeper: Gatekeeper,
     certificates: Certificates,
     source: Option<SettingsSource>,
     /// The settings in effect.
@@ -75,8 +78,8 @@ impl fmt::Debug for Reloader {
 
 impl Reloader {
     pub(crate) fn new(
-        limits: RunningLimits,
-        gatekeeper: Option<Gatekeeper>,
+        parts: RunningParts,
+        gatekeeper: Gatekeeper,
         certificates: Certificates,
         source: Option<(Settings, SettingsSource)>,
     ) -> Self {
@@ -84,14 +87,7 @@ impl Reloader {
         let settings = Mutex::new(settings);
         let reloading = tokio::sync::Mutex::default();
         Self {
-            inner: Arc::new(Inner {
-                limits,
-                gatekeeper,
-                certificates,
-                source,
-                settings,
-                reloading,
-            }),
+            inner: Arc::new(Inner { parts, gatekeeper, certificates, source, settings, reloading }),
         }
     }
 
@@ -113,6 +109,7 @@ impl Reloader {
                 }
             }
         }
+        self.inner.gatekeeper.quotas().first_count().await;
         drop(reloading);
         self.reload_files(true, &mut report).await;
         report
@@ -120,16 +117,12 @@ impl Reloader {
 
     /// Reloads the API keys after this process has changed them.
     pub(crate) async fn read_keys(&self) {
-        if let Some(gatekeeper) = &self.inner.gatekeeper {
-            gatekeeper.refresh(true, &mut ReloadReport::default()).await;
-        }
+        self.inner.gatekeeper.refresh(true, &mut ReloadReport::default()).await;
     }
 
     /// Reloads files: all of them, or only those that have changed.
     async fn reload_files(&self, all: bool, report: &mut ReloadReport) {
-        if let Some(gatekeeper) = &self.inner.gatekeeper {
-            gatekeeper.refresh(all, report).await;
-        }
+        self.inner.gatekeeper.refresh(all, report).await;
         let Certificates { server, node } = &self.inner.certificates;
         if let Some(tls) = server {
             report.note("certificates", tls.refresh(all).await);
@@ -151,36 +144,8 @@ impl Reloader {
     fn apply(&self, new: Settings, report: &mut ReloadReport) {
         let mut current = self.inner.settings.lock();
         let Some(current) = current.as_mut() else { return };
-        let RunningLimits { connections, live_readers } = &self.inner.limits;
         for name in current.differences(&new) {
-            let applied = match name.as_str() {
-                "max-connections" | "max-connections-per-address" | "max-connection-rate" => {
-                    connections.set(&ConnectionLimits::of(&new.config, Duration::ZERO));
-                    true
-                }
-                "max-live-readers" => {
-                    live_readers.set_max_live_readers(new.config.limits.max_live_readers);
-                    true
-                }
-                "max-stream-readers" => {
-                    live_readers.set_max_stream_readers(new.config.limits.max_stream_readers);
-                    true
-                }
-                "log-level" => logging::set_level(&new.config.logging.log_level),
-                "max-request-rate" | "max-append-rate" => match &self.inner.gatekeeper {
-                    Some(gatekeeper) if name == "max-request-rate" => {
-                        gatekeeper.set_request_rate(&new.config.limits);
-                        true
-                    }
-                    Some(gatekeeper) => {
-                        gatekeeper.set_append_rate(&new.config.limits);
-                        true
-                    }
-                    None => false,
-                },
-                _ => false,
-            };
-            if applied {
+            if self.change(&name, &new.config) {
                 tracing::info!(setting = name, "setting changed");
                 current.take_over(&name, &new);
                 report.reloaded.push(name);
@@ -189,18 +154,44 @@ impl Reloader {
                 report.needs_restart.push(name);
             }
         }
+        // A server that has started without any restriction has no authorizer yet.
+        if self.inner.gatekeeper.is_needed() {
+            self.inner.parts.streams.ensure_authorizer(self.inner.gatekeeper.clone());
+        }
+    }
+
+    /// Applies the new value of one flag. Returns `false` if that needs a restart.
+    fn change(&self, flag: &str, config: &ServerConfig) -> bool {
+        let RunningParts { connections, streams, keeper } = &self.inner.parts;
+        let gatekeeper = &self.inner.gatekeeper;
+        let ServerConfig { limits, routes, .. } = config;
+        match flag {
+            "max-connections" | "max-connections-per-address" | "max-connection-rate" => {
+                connections.set(&ConnectionLimits::of(config, Duration::ZERO));
+            }
+            "max-live-readers" => {
+                streams.live_reader_limits().set_max_live_readers(limits.max_live_readers);
+            }
+            "max-stream-readers" => {
+                streams.live_reader_limits().set_max_stream_readers(limits.max_stream_readers);
+            }
+            "max-request-rate" => gatekeeper.set_request_rate(limits),
+            "max-append-rate" => gatekeeper.set_append_rate(limits),
+            "quota" => gatekeeper.quotas().set(&limits.quota),
+            "restart-policy" => set_restart_policies(keeper, config),
+            "retention-rule" => {
+                keeper.retention().set_rules(retention_rule::all(&routes.retention_rule));
+            }
+            "log-level" => return logging::set_level(&config.logging.log_level),
+            _ => return false,
+        }
+        true
     }
 }
 
 /// Reloads files when they change, and everything on request. Never returns.
 pub(crate) async fn keep_fresh(reloader: Reloader, reload: Reload) {
-    let fetch = async {
-        match &reloader.inner.gatekeeper {
-            Some(gatekeeper) => gatekeeper.run().await,
-            None => std::future::pending().await,
-        }
-    };
-    tokio::join!(fetch, watch_files(&reloader, &reload));
+    tokio::join!(reloader.inner.gatekeeper.run(), watch_files(&reloader, &reload));
 }
 
 async fn watch_files(reloader: &Reloader, reload: &Reload) {

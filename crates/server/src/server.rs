@@ -29,7 +29,7 @@ use crate::config::{ServerConfig, Settings};
 use crate::connection::ConnectionLimits;
 use crate::error::{RunError, ServerStartError};
 use crate::operators::Operators;
-use crate::reload::{Certificates, Reload, Reloader, RunningLimits};
+use crate::reload::{Certificates, Reload, Reloader, RunningParts};
 use crate::settings::{http_options, longest_live, system_builder};
 use crate::shutdown::Shutdown;
 use crate::telemetry::health::Health;
@@ -96,9 +96,7 @@ impl Server {
             let keeper = streams.webhooks(webhooks).start().await;
             let keeper =
                 keeper.map_err(|error| ServerStartError::System { reason: error.to_string() })?;
-            if let Some(gatekeeper) = &gatekeeper {
-                gatekeeper.count_in(&opened.storage, &keeper);
-            }
+            gatekeeper.count_in(&opened.storage, &keeper);
 
             let joined = async {
                 let sockets = match sockets {
@@ -161,7 +159,8 @@ impl Server {
     }
 
     /// Sets the configuration as texts, and a source to reload it from, which may block. A reload
-    /// applies `--log-level`, rates, and limits of connections and live readers.
+    /// applies `--log-level`, rates, quotas, restart policies, retention rules, and limits of
+    /// connections and live readers.
     #[must_use]
     pub fn with_settings(
         mut self,
@@ -227,9 +226,10 @@ impl Server {
             let tls = listeners.tls.clone();
             let limits = listeners.limits.clone();
             let reloader = Reloader::new(
-                RunningLimits {
+                RunningParts {
                     connections: listeners.caps.clone(),
-                    live_readers: streams.live_reader_limits(),
+                    streams: streams.clone(),
+                    keeper: keeper.clone(),
                 },
                 routes.gatekeeper.clone(),
                 Certificates { server: tls.clone(), node: node.clone() },

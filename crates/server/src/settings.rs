@@ -7,7 +7,7 @@ use streamkeeper::{Builder, Streamkeeper, SystemConfig};
 use streamkeeper_http::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
 
 use crate::config::restart_rule::{self, PrefixPolicy};
-use crate::config::{AuthConfig, Cache, ServerConfig};
+use crate::config::{AuthConfig, Cache, ServerConfig, retention_rule};
 
 /// The longest that a live read takes if its client reads, jitter included.
 pub(crate) fn longest_live(config: &ServerConfig) -> Duration {
@@ -15,14 +15,21 @@ pub(crate) fn longest_live(config: &ServerConfig) -> Duration {
     sse.max(config.reads.long_poll_timeout)
 }
 
-/// A builder of the stream system with its limits and restart policies.
+/// A builder of the stream system with its limits, restart policies and retention rules.
 pub(crate) fn system_builder(config: &ServerConfig) -> Builder {
     let mut builder = Streamkeeper::builder().config(system_config(config));
     let policies = restart_rule::resolve(&config.routes.restart_policy);
     for PrefixPolicy { prefix, policy, quarantine_time } in policies {
         builder = builder.policy_for(&prefix, policy).quarantine_time_for(&prefix, quarantine_time);
     }
-    builder
+    retention_rule::all(&config.routes.retention_rule).fold(builder, Builder::retention_rule)
+}
+
+/// Replaces the restart policies of a running stream system.
+pub(crate) fn set_restart_policies(keeper: &Streamkeeper, config: &ServerConfig) {
+    let policies = restart_rule::resolve(&config.routes.restart_policy).into_iter();
+    let policies = policies.map(|it| (it.prefix, it.policy, it.quarantine_time));
+    keeper.set_prefix_policies(policies.collect());
 }
 
 fn system_config(config: &ServerConfig) -> SystemConfig {

@@ -103,3 +103,33 @@ async fn requests_are_refused_while_jetstream_is_away() {
     let refused = refused.await.to_string();
     assert!(refused.contains("no node of the cluster serves this stream"), "{refused}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_are_previewed_for_all_nodes_and_doctor_reports_different_ones() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let first = world.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
+    let _second = world.node_with("n2", &["--retention-rule", "max-age=1d:logs/"]);
+    first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
+    let names: Vec<String> = (0..20).map(|number| format!("logs/{number}")).collect();
+    let mut connection = Connection::open(first.address()).await;
+    for name in &names {
+        connection.send(&Request::new("PUT", format!("/v1/stream/{name}"))).await.expect(201);
+    }
+    let admin = first.operators_address().await.to_string();
+    let run = |words: &[&str]| {
+        let mut command = Command::new(binary::path().unwrap());
+        let output = command.env("STREAM_ADMIN_URL", &admin).args(words).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let preview = run(&["retention", "preview", "max-age=1d:logs/"]);
+    assert!(preview.contains("applies to 20 streams"), "{preview}");
+    let has_rule = |name: &String| run(&["retention", "show", name]).contains("max-age=1d:logs/");
+    assert!(names.iter().any(has_rule), "the owner of a stream answers");
+
+    let of_node = run(&["doctor", first.server.url()]);
+    let of_cluster = String::from_utf8(cluster(&world, &["doctor"]).stdout).unwrap();
+    for said in [of_node, of_cluster] {
+        assert!(said.contains("different retention rules (n1: none, n2: "), "{said}");
+    }
+}

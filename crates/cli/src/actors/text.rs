@@ -207,7 +207,7 @@ fn utc(time: Timestamp) -> String {
 }
 
 /// Aligns cells in columns.
-fn table<const N: usize>(
+pub(super) fn table<const N: usize>(
     headings: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> Vec<String> {

@@ -93,6 +93,11 @@ async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
             findings.report(Severity::Warning, &text);
         }
     }
+    let live = nodes.iter().filter(|(_, sighting)| sighting.lives);
+    let live: Vec<&str> = live.map(|(node, _)| node.as_str()).collect();
+    if let Some(warning) = bucket.rule_difference(&live).await.map_err(Failure::general)? {
+        findings.report(Severity::Warning, &warning);
+    }
     let shards = bucket.replicas().await;
     let shards = shards.ok_or_else(|| Failure::general("JetStream does not answer"))?;
     let lost = bucket.lost_shards(shards.len() as u32).await.map_err(Failure::general)?;

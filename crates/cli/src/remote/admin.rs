@@ -132,15 +132,18 @@ impl Admin {
         })
     }
 
+    /// Returns the JSON of a route that ends with the name of a stream.
+    pub(crate) async fn get_of<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        name: &str,
+    ) -> Result<T, Failure> {
+        let found = self.get(&named_route(route, name)?).await;
+        found.map_err(|failure| failure.after(name.escape_debug()))
+    }
+
     async fn delete(&self, route: &str, name: &str) -> Result<(), Failure> {
-        // A URL cannot contain these segments: they would select another route.
-        if name.is_empty() || name.split('/').any(|segment| [".", ".."].contains(&segment)) {
-            let name = name.escape_debug();
-            return Err(Failure::usage(format!(
-                "`{name}`: expected a name that is not empty, and has no `.` or `..` between slashes"
-            )));
-        }
-        let done = self.send(Method::DELETE, &format!("{route}/{}", escape(name))).await;
+        let done = self.send(Method::DELETE, &named_route(route, name)?).await;
         done.map(drop).map_err(|failure| failure.after(name.escape_debug()))
     }
 
@@ -190,6 +193,7 @@ impl Admin {
             403 if problem["code"] == "acts_off" => Failure::new(Code::Unauthorized, detail),
             401 | 403 => Failure::new(Code::Unauthorized, detail)
                 .then("--token-file names a file with a token that has the grant admin:*"),
+            404 if problem["code"] == "stream_not_found" => Failure::new(Code::NotFound, detail),
             404 => Failure::general(format!("{} has no such route of the admin API", self.base))
                 .then(WRONG_ADDRESS),
             409 => Failure::new(Code::Conflict, detail),
@@ -197,6 +201,18 @@ impl Admin {
             _ => Failure::general(detail).after(&self.base),
         }
     }
+}
+
+/// Appends a name to a route.
+fn named_route(route: &str, name: &str) -> Result<String, Failure> {
+    // A URL cannot contain these segments: they would select another route.
+    if name.is_empty() || name.split('/').any(|segment| [".", ".."].contains(&segment)) {
+        let name = name.escape_debug();
+        return Err(Failure::usage(format!(
+            "`{name}`: expected a name that is not empty, and has no `.` or `..` between slashes"
+        )));
+    }
+    Ok(format!("{route}/{}", escape(name)))
 }
 
 /// Escapes a name for the path or the query of a URL.

@@ -13,6 +13,7 @@ mod newcomer;
 mod operators;
 mod ordinary;
 mod producers;
+mod reloads;
 mod replaced;
 mod servers;
 mod supervision;

@@ -19,7 +19,7 @@ fn command(arguments: &[&str]) -> Command {
 }
 
 /// Repeats an attempt for up to a minute.
-fn eventually(what: &str, mut attempt: impl FnMut() -> bool) {
+pub(crate) fn eventually(what: &str, mut attempt: impl FnMut() -> bool) {
     for _ in 0..1200 {
         if attempt() {
             return;
@@ -30,13 +30,13 @@ fn eventually(what: &str, mut attempt: impl FnMut() -> bool) {
 }
 
 /// A server with a listener for operators.
-struct Site {
-    server: Server,
-    admin: String,
+pub(crate) struct Site {
+    pub(crate) server: Server,
+    pub(crate) admin: String,
 }
 
 impl Site {
-    fn start(flags: &[&str], streams: &[&str]) -> Self {
+    pub(crate) fn start(flags: &[&str], streams: &[&str]) -> Self {
         let mut server = Server::in_memory(&[&["--admin-listen", "127.0.0.1:0"], flags].concat());
         let admin = server.admin();
         for stream in streams {
@@ -51,15 +51,15 @@ impl Site {
         command
     }
 
-    fn run(&self, arguments: &[&str]) -> Output {
+    pub(crate) fn run(&self, arguments: &[&str]) -> Output {
         self.command(arguments).output().unwrap()
     }
 
-    fn does(&self, arguments: &[&str]) -> String {
+    pub(crate) fn does(&self, arguments: &[&str]) -> String {
         succeeded(&mut self.command(arguments))
     }
 
-    fn json(&self, arguments: &[&str]) -> Value {
+    pub(crate) fn json(&self, arguments: &[&str]) -> Value {
         serde_json::from_str(&self.does(&[arguments, &["--output", "json"]].concat())).unwrap()
     }
 
@@ -68,7 +68,7 @@ impl Site {
     }
 }
 
-fn assert_fails(output: &Output, code: i32, message: &str) {
+pub(crate) fn assert_fails(output: &Output, code: i32, message: &str) {
     let said = text(&output.stderr);
     assert!(output.status.code() == Some(code) && said.contains(message), "{output:?}");
 }

@@ -28,6 +28,7 @@ use streamkeeper_storage_jetstream::{
 use tokio::time::sleep;
 
 use crate::membership::roster::{Member, VERSION};
+use crate::membership::rules;
 
 /// Prefixes of the keys that change while the cluster runs.
 const NODE: &str = "node.";
@@ -105,6 +106,8 @@ pub(crate) struct Contents {
     pub(crate) members: Vec<(String, Option<Member>)>,
     /// The version of each node.
     pub(crate) versions: BTreeMap<String, u64>,
+    /// The digest of each node's retention rules.
+    pub(crate) rules: BTreeMap<String, String>,
     /// The reason why this node must not serve the stored data.
     pub(crate) unreadable: Option<String>,
     /// The nodes that an operator has drained.
@@ -203,6 +206,13 @@ impl ClusterBucket {
         Ok(patiently(TIMEOUT, || self.read(0), |_| true).await?.unreadable)
     }
 
+    /// A warning if these nodes have different retention rules.
+    #[doc(hidden)]
+    pub async fn rule_difference(&self, nodes: &[&str]) -> Result<Option<String>, BucketError> {
+        let digests = patiently(TIMEOUT, || self.read(0), |_| true).await?.rules;
+        Ok(rules::difference(&digests, nodes.iter().copied()))
+    }
+
     /// Removes a node that was killed and does not come back.
     ///
     /// # Errors
@@ -277,9 +287,11 @@ impl ClusterBucket {
         &self,
         node: &str,
         member: &Member,
+        rules_digest: String,
     ) -> Result<u64, BucketError> {
         let mut heartbeat = json!(member);
         heartbeat["version"] = VERSION.into();
+        heartbeat["retention_rules"] = rules_digest.into();
         let put = self.store.put(format!("{NODE}{node}"), heartbeat.to_string().into()).await;
         put.map_err(failed("a heartbeat"))
     }
@@ -421,6 +433,8 @@ impl Contents {
             // The marker of a deletion is empty.
             let heartbeat: Value = serde_json::from_slice(&message.payload).unwrap_or_default();
             self.versions.insert(node.to_owned(), heartbeat["version"].as_u64().unwrap_or(1));
+            let digest = heartbeat["retention_rules"].as_str().unwrap_or(rules::NO_RULES);
+            self.rules.insert(node.to_owned(), digest.to_owned());
             self.members.push((node.to_owned(), serde_json::from_value(heartbeat).ok()));
         } else if key == FORMAT_KEY && is_there {
             self.unreadable = check_format(&message.payload).err();

@@ -31,6 +31,8 @@ pub(crate) async fn handle(
     add(headers, header::STREAM_RETENTION_MAX_AGE, stream.retention.max_age);
     add(headers, header::STREAM_RETENTION_MAX_MESSAGES, stream.retention.max_messages);
     add(headers, header::STREAM_RETENTION_MAX_BYTES, stream.retention.max_bytes);
+    let limits = api.keeper.retention().limits_of(name, &stream);
+    add(headers, header::STREAM_RETENTION_RULE, limits.rule_settings());
     add(headers, header::STREAM_CREATED_AT, Some(stream.created_at.to_rfc3339()));
     // The holder of a signed URL with a filter may not know how much others write.
     let counts = query.projection.filter.is_none();

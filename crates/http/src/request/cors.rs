@@ -33,7 +33,7 @@ const EXPOSED: HeaderValue = HeaderValue::from_static(
      stream-next-offset, stream-start-offset, stream-up-to-date, stream-closed, stream-cursor, \
      stream-ttl, stream-expires-at, stream-earliest-offset, stream-sse-data-encoding, \
      stream-retention-max-age, stream-retention-max-messages, stream-retention-max-bytes, stream-max-bytes, \
-     stream-created-at, stream-message-count, stream-bytes, stream-fork-count, stream-extensions, \
+     stream-retention-rule, stream-created-at, stream-message-count, stream-bytes, stream-fork-count, stream-extensions, \
      stream-next-message, stream-earliest-message, stream-fold, stream-incarnation, stream-batch-name, \
      stream-live, stream-append, content-range, accept-ranges, www-authenticate, ratelimit, ratelimit-policy, \
      producer-epoch, producer-seq, producer-expected-seq, producer-received-seq",

@@ -68,7 +68,7 @@ fn serve<B: RequestBody>(api: Arc<Api>, mount: usize, request: http::Request<B>)
     let known = parts.extensions.remove::<Authorization>();
     let given = Addressing::of(&parts.headers);
     let origins = &api.options.allowed_origins;
-    let call = match CorsPolicy::of(&parts, given.origin, origins, api.authorizer.is_some()) {
+    let call = match CorsPolicy::of(&parts, given.origin, origins, api.authorizer().is_some()) {
         Ok(cors) => Call { api, cors },
         Err(problem) => {
             return Call { api, cors: CorsPolicy::NoOrigin }.refuse(parts, body, problem);
@@ -81,7 +81,7 @@ fn serve<B: RequestBody>(api: Arc<Api>, mount: usize, request: http::Request<B>)
         let preflight = cors::preflight(&parts.headers, &call.api.options);
         return call.now(Ok(preflight));
     }
-    let authorizer = call.api.authorizer.as_ref();
+    let authorizer = call.api.authorizer();
     match known.map_or_else(|| Authorization::try_authenticate(authorizer, &parts), Ok) {
         Ok(authorization) => call.enter(mount, parts, body, authorization),
         Err(authorizer) => ResponseFuture::later(async move {

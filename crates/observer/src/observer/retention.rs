@@ -26,9 +26,10 @@ async fn content(state: &ObserverState, status: &RetentionStatus) -> Markup {
     let mut rows = Vec::with_capacity(listing.names.len());
     for name in &listing.names {
         let stream = state.keeper.metadata(name).await.ok();
+        let limits = stream.as_ref().map(|it| state.keeper.retention().limits_of(name, it));
         rows.push(vec![
             html! { a href={ "streams/" (format::path(name)) } { (name) } },
-            html! { @if let Some(stream) = &stream { (stream::keeps(&stream.retention)) } },
+            html! { @if let Some(limits) = &limits { (stream::keeps(&limits.retention())) } },
             html! { @if let Some(stream) = &stream { (format::bytes(stream.bytes)) } },
         ]);
     }

@@ -8,8 +8,8 @@ use http::request::Parts;
 use http::uri::Authority;
 use maud::{Markup, html};
 use streamkeeper::{
-    Expiry, Message, Metadata, Offset, ReadError, ReadFrom, Retention, StreamDetails, StreamName,
-    StreamProcess,
+    Expiry, Limits, Message, Metadata, Offset, ReadError, ReadFrom, Retention, StreamDetails,
+    StreamName, StreamProcess,
 };
 
 use super::{Mounted, ObserverState, crashes, details, events, parameter, tree, unavailable};
@@ -50,6 +50,7 @@ async fn content(
         _ => unavailable(),
     })?;
     let details = state.keeper.details(name).await.map_err(|_| unavailable())?;
+    let limits = state.keeper.retention().limits_of(name, &stream);
     let process = state.keeper.process(name);
     let quarantined = state.keeper.quarantined().into_iter().find(|stream| stream.name == *name);
     let reports = state.keeper.crash_reports_of(name);
@@ -65,7 +66,7 @@ async fn content(
         @if let Some(stream) = &quarantined {
             p.notice.bad { "Quarantined" (events::quarantine_end(state, stream)) ". Appends fail with 503; reading and deleting work." }
         }
-        (facts(state, &stream, &details, quarantined.is_some()))
+        (facts(state, &stream, &limits, &details, quarantined.is_some()))
         @if let Some(process) = &process { (process_facts(state, process)) }
         (identifiers(&stream))
         div.row.acts {
@@ -74,7 +75,7 @@ async fn content(
             } @else {
                 (state.button(root, "kill", name.as_str(), "Kill and restart", "Ends the actor of the stream as a crash does. Its restart policy decides what follows."))
             }
-            @if !stream.retention.is_unlimited() {
+            @if limits.removes_data() {
                 (state.button(root, "compact", name.as_str(), "Apply retention now", "Remove the messages that its retention policy does not keep?"))
             }
             (state.button(root, "delete", name.as_str(), "Delete", "The stream and its messages cannot be restored."))
@@ -105,6 +106,7 @@ fn host_of(request: &Parts) -> Option<String> {
 fn facts(
     state: &ObserverState,
     stream: &Metadata,
+    limits: &Limits,
     details: &StreamDetails,
     is_quarantined: bool,
 ) -> Markup {
@@ -123,7 +125,8 @@ fn facts(
             div { dt { "Size" } dd { (format::bytes(stream.bytes)) @if let Some(limit) = stream.size_limit { " of at most " (format::bytes(limit.get())) } } }
             div { dt { "Messages" } dd { (layout::message_count(stream.message_count)) @if stream.folded { " written" } } }
             div { dt { "Accepts messages" } dd { @if stream.closed { "no, it is closed" } @else if is_quarantined { "no, it is quarantined" } @else { "yes" } } }
-            div { dt { "Keeps" } dd { @if stream.folded { "the newest changes of each row" } @else { (keeps(&stream.retention)) } } }
+            div { dt { "Keeps" } dd { @if stream.folded { "the newest changes of each row" } @else { (keeps(&limits.retention())) } } }
+            @if let Some(settings) = limits.rule_settings() { div { dt { "Retention rule" } dd { (settings) } } }
             div { dt { "Expires" } dd { (ends) } }
             div { dt { "Created" } dd { time datetime=(stream.created_at.to_rfc3339()) { (format::duration(now.since(stream.created_at))) " ago" } } }
         }

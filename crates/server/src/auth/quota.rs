@@ -6,6 +6,7 @@
 //! does not fit beside the stored data.
 
 mod cluster;
+mod current;
 mod usage;
 
 use std::sync::{Arc, OnceLock};
@@ -21,6 +22,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::cluster::Elsewhere;
+pub(crate) use self::current::CurrentQuotas;
 use self::usage::{KINDS, Totals, Usage, key};
 use crate::cluster::ClusterNode;
 use crate::config::StreamQuota;
@@ -34,13 +36,13 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time that a count waits, for running writes or after the previous count.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// The quotas of a server.
+/// One set of quotas.
 #[derive(Default)]
 pub(crate) struct Quotas {
     quotas: Vec<Quota>,
-    counted: OnceLock<Counted>,
+    counted: Arc<OnceLock<Counted>>,
     /// This server as a node, if the quotas hold for a cluster.
-    node: OnceLock<Arc<dyn ClusterNode>>,
+    node: Arc<OnceLock<Arc<dyn ClusterNode>>>,
     /// Notified when a request waits for a count.
     wanted: Notify,
     /// The time at which the last finished count began.
@@ -81,14 +83,6 @@ struct Quota {
 }
 
 impl Quotas {
-    /// `None` if nothing is limited.
-    pub(crate) fn new(limits: &[StreamQuota]) -> Option<Arc<Self>> {
-        let quota = |limit: &StreamQuota| Quota { limit: limit.clone(), ..Quota::default() };
-        let is_limiting = |limit: &&StreamQuota| **limit != StreamQuota::default();
-        let quotas: Vec<Quota> = limits.iter().filter(is_limiting).map(quota).collect();
-        (!quotas.is_empty()).then(|| Arc::new(Self { quotas, ..Self::default() }))
-    }
-
     /// Sets the storage and the system to count.
     pub(crate) fn count_in(&self, storage: Arc<dyn Storage>, keeper: Streamkeeper) {
         // A server has one storage.

@@ -287,6 +287,10 @@ impl ClusterNode for Node {
         ClusterReport { node, serves, nodes: nodes.collect(), without_owner }
     }
 
+    fn rule_difference(&self) -> Option<String> {
+        self.cluster.rule_difference()
+    }
+
     fn refresh_certificates(&self, always: bool) -> BoxFuture<'_, Result<bool, String>> {
         Box::pin(async move {
             if !self.ca.changed().await && !always {

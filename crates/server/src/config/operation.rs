@@ -30,7 +30,7 @@ pub struct OperationConfig {
     )]
     pub retention_interval: Duration,
 
-    /// Number of streams that retention processes concurrently
+    /// Number of streams that retention searches concurrently for the messages to drop
     #[arg(long, default_value = "5", value_name = "NUMBER", value_parser = value::count(1, 1024))]
     pub compaction_workers: usize,
 

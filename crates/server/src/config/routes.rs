@@ -7,7 +7,7 @@ use streamkeeper_auth::AccessGrant;
 
 use super::path::bare;
 use super::variable::variables;
-use super::{RestartRule, value};
+use super::{RestartRule, RetentionRuleList, value};
 
 /// The default of `--base-path`.
 pub(crate) const DEFAULT_BASE_PATHS: [&str; 2] = ["/v1/stream", "/streams"];
@@ -64,6 +64,16 @@ pub struct RouteConfig {
     // Not in `OperationConfig`, for the same reason as `jwt_grant`.
     #[arg(long, value_name = "SETTINGS:PREFIX", value_delimiter = ' ')]
     pub restart_policy: Vec<RestartRule>,
+
+    /// Retention for all existing and future streams below a prefix, such as
+    /// `max-age=30d,max-bytes=1GiB:logs/`. The prefix * means all streams, and the longest prefix
+    /// wins. The settings: max-age, max-messages and max-bytes drop the oldest messages;
+    /// delete-after deletes a stream that has had no append for that time; own-limits=keep (the
+    /// default) or replace decides about a stream's own retention and expiry. `streamkeeper
+    /// retention preview` shows what a rule would remove. May be repeated, or be a list with spaces
+    // Not in `OperationConfig`, for the same reason as `jwt_grant`.
+    #[arg(long, value_name = "SETTINGS:PREFIX")]
+    pub retention_rule: Vec<RetentionRuleList>,
 }
 
 /// Parses a grant that may contain `{sub}`.

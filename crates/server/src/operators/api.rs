@@ -6,6 +6,7 @@ mod disk_usage;
 mod keys;
 mod refusal;
 mod request;
+mod rules;
 mod settings;
 mod streams;
 
@@ -71,6 +72,9 @@ fn table() -> Vec<(&'static str, &'static str, MethodRouter<Arc<AdminApi>>)> {
         ("get", "/retention", get(streams::retention)),
         ("post", "/retention", post(streams::check_retention)),
         ("post", "/retention/{*name}", post(streams::compact)),
+        ("get", "/retention/{*name}", get(rules::limits)),
+        ("get", "/retention-rules", get(rules::list)),
+        ("get", "/retention-preview", get(rules::preview)),
         ("get", "/keys", get(keys::list)),
         ("post", "/keys", post(keys::create)),
         ("delete", "/keys/{id}", delete(keys::revoke)),

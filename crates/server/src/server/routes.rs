@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use axum::{Router, middleware};
+use serde::Deserialize;
 use streamkeeper::Streamkeeper;
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_observer::Pages;
@@ -12,11 +13,12 @@ use streamkeeper_observer::Pages;
 use crate::app::{App, BasePath, SharedRoutes};
 use crate::auth::Gatekeeper;
 use crate::backend::Backend;
-use crate::cluster::page_of_owner;
+use crate::cluster::{ClusterNode, page_of_owner};
 use crate::config::ServerConfig;
 use crate::config::routes::DEFAULT_BASE_PATHS;
 use crate::memory::MemoryGuard;
 use crate::operators::{StreamGate, method_not_allowed, not_found_for_clients};
+use crate::retention::RuleQuestion;
 use crate::telemetry::health::{self, Health};
 
 /// The base path that the scripts of the pages use.
@@ -31,7 +33,7 @@ const HEALTH: &[&str] = &["/healthz", "/readyz"];
 /// The configuration of the routes.
 pub(super) struct ClientRoutes {
     pub(super) http: HttpConfig,
-    pub(super) gatekeeper: Option<Gatekeeper>,
+    pub(super) gatekeeper: Gatekeeper,
     /// Routes of the program around the server.
     pub(super) added: Router,
     /// The paths below which streams live, longest first.
@@ -46,7 +48,7 @@ impl ClientRoutes {
     pub(super) fn new(
         config: &ServerConfig,
         http: HttpConfig,
-        gatekeeper: Option<Gatekeeper>,
+        gatekeeper: Gatekeeper,
         backend: &Backend,
     ) -> Self {
         let mut base_paths = config.routes.base_path.clone();
@@ -54,8 +56,8 @@ impl ClientRoutes {
         base_paths.sort_by_key(|path| Reverse(path.len()));
         base_paths.dedup();
         let has = |wanted: &str| base_paths.iter().any(|path| path == wanted);
-        if let Some((gatekeeper, node)) = gatekeeper.as_ref().zip(backend.node.as_ref()) {
-            gatekeeper.share_quotas(node);
+        if let Some(node) = &backend.node {
+            cooperate(node, &gatekeeper, &backend.keeper);
         }
         let has_pages = !config.web.no_pages && has(PAGE_STREAMS) && !has("");
         let added = Router::new();
@@ -67,20 +69,20 @@ impl ClientRoutes {
     pub(super) fn streams(&self, keeper: &Streamkeeper) -> StreamService {
         let http = self.http.clone().base_paths(self.base_paths.clone());
         let streams = StreamService::new(keeper.clone(), http);
-        match &self.gatekeeper {
-            Some(gatekeeper) => streams.authorizer(gatekeeper.clone()),
-            None => streams,
+        if self.gatekeeper.is_needed() {
+            streams.authorizer(self.gatekeeper.clone())
+        } else {
+            streams
         }
     }
 
     /// Whether requests need the address of their client. It can change while the server runs.
     pub(super) fn needs_peers(&self, backend: &Backend) -> Arc<AtomicBool> {
-        match &self.gatekeeper {
-            // Other nodes apply limits to it.
-            Some(_) if backend.node.is_some() => Arc::new(AtomicBool::new(true)),
-            Some(gatekeeper) => gatekeeper.counts_peers(),
-            None => Arc::default(),
+        // Other nodes apply limits to it.
+        if backend.node.is_some() && self.gatekeeper.is_needed() {
+            return Arc::new(AtomicBool::new(true));
         }
+        self.gatekeeper.counts_peers()
     }
 
     /// Creates the service for all routes.
@@ -119,4 +121,25 @@ impl ClientRoutes {
         };
         App::new(base_paths, node, routes, readiness)
     }
+}
+
+/// Makes the quotas hold for all nodes together, and answers the other nodes' questions about
+/// quotas and retention rules.
+fn cooperate(node: &Arc<dyn ClusterNode>, gatekeeper: &Gatekeeper, keeper: &Streamkeeper) {
+    gatekeeper.quotas().get().share(node);
+    // Weak, because the quotas refer to the node.
+    let quotas = Arc::downgrade(gatekeeper.quotas());
+    let keeper = keeper.clone();
+    node.answer_usage(Box::new(move |question| {
+        let quotas = quotas.upgrade().map(|quotas| quotas.get());
+        let keeper = keeper.clone();
+        Box::pin(async move {
+            let answer = match (RuleQuestion::deserialize(&question), quotas) {
+                (Ok(question), _) => question.answer(&keeper).await,
+                (Err(_), Some(quotas)) => quotas.answer(question).await,
+                (Err(_), None) => None,
+            };
+            answer.unwrap_or_default()
+        })
+    }));
 }

@@ -140,6 +140,8 @@ impl Health {
         warnings.extend(quarantined(self.backend.keeper.quarantined_count()));
         warnings.extend(delayed(self.backend.keeper.delayed().len()));
         warnings.extend(many_producers(&self.backend.keeper.high_producer_counts()));
+        let difference = self.backend.node.as_ref().and_then(|node| node.rule_difference());
+        warnings.extend(difference.map(|detail| Reason { code: "retention_rules_differ", detail }));
         if logging::is_failing() {
             let detail = "log events cannot be written to standard error".to_owned();
             warnings.push(Reason { code: "log_unwritable", detail });

@@ -64,6 +64,11 @@ const ROWS: &[Row] = &[
         &["", "restarts=0", "then=stop:*", "restarts=1000000,period=1ms:a  quarantine=9000d:b "],
         &["0", "a/", "restarts=1000001", "restarts=1:", "period=0s", "then=retry", "retries=1"],
     ),
+    (
+        "--retention-rule",
+        &["", "max-age=1ms:*", "max-messages=1,max-bytes=1:a  delete-after=100y:b "],
+        &["0", "a/", "max-age=1d", "max-age=1d:/", "max-age=101y:a", "max-bytes=0:a", "rows=1:a"],
+    ),
     ("--max-request-rate", &["1", "10000000"], &["", "0", "10000001", HUGE, "-1", "some"]),
     (
         "--max-connections-per-address",

@@ -212,7 +212,8 @@ async fn served_document(server: &Server) -> Value {
 
 #[tokio::test]
 async fn the_description_and_the_server_agree() {
-    let server = start(&["--admin-listen", "127.0.0.1:0", "--webhook-allow-localhost"]);
+    let rule = "--retention-rule=max-age=1d,delete-after=1d:*";
+    let server = start(&["--admin-listen", "127.0.0.1:0", "--webhook-allow-localhost", rule]);
     let document = Document::new(served_document(&server).await);
     let mut tour = Tour { address: server.address(), document };
     tour.writes().await;

@@ -47,23 +47,25 @@ impl Elsewhere {
 }
 
 impl Quotas {
-    /// Answers the other nodes, and includes their usage from now on.
-    pub(crate) fn share(self: &Arc<Self>, node: &Arc<dyn ClusterNode>) {
+    /// Includes the usage of the other nodes from now on.
+    pub(crate) fn share(&self, node: &Arc<dyn ClusterNode>) {
         self.node.get_or_init(|| node.clone());
-        let quotas = Arc::downgrade(self);
-        node.answer_usage(Box::new(move |question| {
-            let asked = quotas.upgrade().zip(from_value::<(String, bool)>(question).ok());
-            Box::pin(async move {
-                let Some((quotas, (name, recounts))) = asked else { return Value::Null };
-                if recounts || !quotas.is_counted(&name) {
-                    quotas.recount(&name).await;
-                }
-                let used = |it: &Quota| (it.limit.to_string(), json!(it.used.lock().totals()));
-                let mark = (!quotas.is_counted(&name))
-                    .then(|| (INCOMPLETE.to_owned(), json!(Totals::default())));
-                quotas.of(&name).map(used).chain(mark).collect()
-            })
-        }));
+    }
+
+    /// Answers another node's question about the usage; `None` if it is no such question.
+    pub(crate) async fn answer(&self, question: Value) -> Option<Value> {
+        let (name, recounts) = from_value::<(String, bool)>(question).ok()?;
+        // Without quotas, no count runs.
+        if self.quotas.is_empty() {
+            return None;
+        }
+        if recounts || !self.is_counted(&name) {
+            self.recount(&name).await;
+        }
+        let used = |it: &Quota| (it.limit.to_string(), json!(it.used.lock().totals()));
+        let mark =
+            (!self.is_counted(&name)).then(|| (INCOMPLETE.to_owned(), json!(Totals::default())));
+        Some(self.of(&name).map(used).chain(mark).collect())
     }
 
     /// The shards of this node.

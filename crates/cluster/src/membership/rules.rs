@@ -1,0 +1,44 @@
+//! A digest of a node's retention rules, which its heartbeats contain. Each node applies its own
+//! rules to the shards that it owns, so all nodes should have the same.
+
+use std::collections::BTreeMap;
+
+use ring::digest::{SHA256, digest};
+use streamkeeper::RetentionRule;
+
+/// Number of bytes of the hash that a digest contains.
+const DIGEST_BYTES: usize = 4;
+
+/// The digest of no rules, which is also that of a node whose version has none.
+pub(crate) const NO_RULES: &str = "none";
+
+/// Returns the digest of rules that are sorted by prefix.
+pub(crate) fn digest_of(rules: &[RetentionRule]) -> String {
+    if rules.is_empty() {
+        return NO_RULES.to_owned();
+    }
+    let lines: Vec<String> = rules.iter().map(ToString::to_string).collect();
+    let hash = digest(&SHA256, lines.join("\n").as_bytes());
+    let digits: Vec<String> =
+        hash.as_ref().iter().take(DIGEST_BYTES).map(|byte| format!("{byte:02x}")).collect();
+    digits.concat()
+}
+
+/// Returns a warning for operators if the digests of these nodes differ.
+pub(crate) fn difference<'a>(
+    digests: &BTreeMap<String, String>,
+    nodes: impl Iterator<Item = &'a str>,
+) -> Option<String> {
+    let nodes: Vec<_> = nodes.filter_map(|node| digests.get_key_value(node)).collect();
+    let (_, first) = nodes.first()?;
+    if nodes.iter().all(|(_, digest)| digest == first) {
+        return None;
+    }
+    let nodes: Vec<String> =
+        nodes.iter().map(|(node, digest)| format!("{node}: {digest}")).collect();
+    Some(format!(
+        "the nodes have different retention rules ({}), so a stream's limits depend on its owner; \
+         `streamkeeper retention rules` lists those of one node",
+        nodes.join(", ")
+    ))
+}

@@ -1,0 +1,36 @@
+//! Retention rules: those in effect, the limits of one stream, and the preview of a new rule.
+
+use axum::extract::{Path, RawQuery, State};
+use axum::response::Response;
+use http::StatusCode;
+use serde_json::json as value;
+use streamkeeper::StreamName;
+
+use super::refusal::Refusal;
+use super::request::{Parameters, stream};
+use super::{ApiResult, Shared, json};
+use crate::config::retention_rule;
+use crate::retention;
+
+pub(super) async fn list(State(api): Shared) -> Response {
+    let rules = api.keeper.retention().rules();
+    let rules: Vec<String> = rules.iter().map(ToString::to_string).collect();
+    json(StatusCode::OK, &value!({ "rules": rules }))
+}
+
+pub(super) async fn limits(State(api): Shared, Path(name): Path<String>) -> ApiResult {
+    let limits = retention::limits(&api.keeper, api.node.as_deref(), &stream(&name)?).await;
+    Ok(json(StatusCode::OK, &limits.map_err(|error| Refusal::Other(error.into()))?))
+}
+
+pub(super) async fn preview(State(api): Shared, RawQuery(query): RawQuery) -> ApiResult {
+    let parameters = Parameters::of(query.as_deref(), &["rule", "after"])?;
+    let rule = retention_rule::parse(parameters.text("rule").unwrap_or_default());
+    let rule = rule.map_err(|error| Refusal::Invalid(format!("`rule`: {error}")))?;
+    let after = parameters.text("after");
+    if let Some(Err(error)) = after.map(StreamName::stored) {
+        return Err(Refusal::Invalid(format!("`after`: {error}")));
+    }
+    let page = retention::preview(&api.keeper, api.node.as_deref(), &rule, after).await;
+    Ok(json(StatusCode::OK, &page.map_err(|error| Refusal::Other(error.into()))?))
+}
