@@ -28,8 +28,8 @@ use parking_lot::Mutex;
 use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_storage::{
-    Chunk, Commit, Entry, Eraser, FilePart, Range, Revision, SharedRevision, Storage, StorageError,
-    StorageHealth, StorageProblemKind, StorageStats, StreamSize,
+    Chunk, Commit, DataSizes, Entry, Eraser, FilePart, Range, Revision, SharedRevision, Storage,
+    StorageError, StorageHealth, StorageProblemKind, StorageStats, StreamSize,
 };
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
@@ -429,6 +429,14 @@ impl Storage for LogStorage {
 
     fn stats(&self) -> Option<StorageStats> {
         Some(self.engine.stats())
+    }
+
+    fn data_sizes(&self) -> Option<DataSizes> {
+        Some(self.engine.data_sizes())
+    }
+
+    fn unread_ranges(&self, id: StreamId) -> Vec<std::ops::Range<u64>> {
+        self.engine.unread_ranges(id)
     }
 
     fn set_cache_bytes(&self, most: u64) {

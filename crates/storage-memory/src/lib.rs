@@ -16,6 +16,7 @@ use streamkeeper_protocol::stream::{Numbered, Record, StreamId, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
 
 use self::log::Log;
+use streamkeeper_storage::forks::{self, ForkFacts};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, EraseProgress, Eraser, Range, Revision, SharedRevision, Storage,
     StorageError, StorageHealth, StorageProblemKind,
@@ -97,9 +98,11 @@ impl MemoryStorage {
         let named = name.key().clone();
         let mut stream = Stream { name: named, state: None, log: Log::default() };
         stream.apply(entry.record);
+        let sources = stream.sources();
         self.streams.insert(entry.id, Arc::new(Mutex::new(stream)));
         self.sorted.write().insert(Ordered(name.key().clone()));
         name.insert(entry.id);
+        self.drop_unread(sources);
         Ok(())
     }
 
@@ -111,6 +114,7 @@ impl MemoryStorage {
             return Err(version.map_or(StorageError::NotFound, |_| StorageError::Conflict));
         }
         self.reserve(&entry.record)?;
+        let frees_space = entry.frees_space();
         let released = stream.apply(entry.record);
         // All cores share the counter, and most appends release nothing.
         if released > 0 {
@@ -124,8 +128,24 @@ impl MemoryStorage {
                 self.sorted.write().remove(name.key().as_str());
                 name.remove();
             }
+        } else if frees_space {
+            let sources = stream.sources();
+            drop(stream);
+            self.drop_unread(sources);
         }
         Ok(())
+    }
+
+    /// Drops the messages that sources keep although no fork can read them. Call it while no stream
+    /// is locked.
+    fn drop_unread(&self, sources: Vec<StreamId>) {
+        for id in sources {
+            let unread = self.unread_ranges(id);
+            let Some(stream) = self.stream(id) else { continue };
+            let log = &mut stream.lock().log;
+            let dropped = unread.iter().map(|range| log.drop_unread(range)).sum();
+            self.used.fetch_sub(dropped, Ordering::Relaxed);
+        }
     }
 
     /// Returns at most `limit` names that begin with `prefix` and come after `after`, sorted.
@@ -175,6 +195,15 @@ impl Default for MemoryStorage {
 }
 
 impl Stream {
+    /// The streams whose messages a change of this one may leave unread: its ancestors, and itself
+    /// if it has forks.
+    fn sources(&self) -> Vec<StreamId> {
+        let Some(state) = &self.state else { return Vec::new() };
+        let lineage = state.origin.iter().flat_map(|origin| origin.lineage.iter());
+        let own = (!state.forks.is_empty()).then_some(state.id);
+        lineage.map(|ancestor| ancestor.id).chain(own).collect()
+    }
+
     /// Folds the record in. Returns the number of bytes freed.
     fn apply(&mut self, record: Record) -> u64 {
         let position = match (&self.state, &record) {
@@ -333,6 +362,10 @@ impl Storage for MemoryStorage {
         Ok(scheduled)
     }
 
+    fn unread_ranges(&self, id: StreamId) -> Vec<ops::Range<u64>> {
+        forks::unread(id, |id| self.stream(id)?.lock().state.as_ref().map(ForkFacts::from))
+    }
+
     fn name_of(&self, id: StreamId) -> Option<StreamName> {
         self.stream(id).map(|stream| stream.lock().name.clone())
     }
@@ -349,5 +382,13 @@ mod tests {
         let storage = MemoryStorage::with_limit(10);
         streamkeeper_storage::contract::full_storage_refuses_appends_and_recovers(&storage, 10)
             .await;
+    }
+
+    #[tokio::test]
+    async fn a_fork_does_not_keep_what_its_source_receives_later() {
+        let storage = MemoryStorage::with_limit(64 << 10);
+        streamkeeper_storage::contract::forks_read_and_number_what_they_inherit(&storage).await;
+        let used = storage.used.load(Ordering::Relaxed);
+        assert!(used < 16 << 10, "{used} bytes are used");
     }
 }

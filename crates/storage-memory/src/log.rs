@@ -1,5 +1,6 @@
 //! The messages of one stream in memory.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use streamkeeper_protocol::stream::Numbered;
@@ -14,7 +15,7 @@ const BLOCK_BYTES: u64 = 64 * 1024;
 /// copy, and its memory can be reused while it is still in the processor's cache.
 const MANY_CHUNKS: usize = 16;
 
-/// Chunks in order of position, without gaps.
+/// Chunks in order of position. There are gaps only where no fork can read.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     chunks: Vec<Chunk>,
@@ -26,6 +27,9 @@ pub(super) struct Log {
     loose: (usize, u64),
     /// Number of loose chunks at the end that were never merged.
     fresh: usize,
+    /// Number of messages before each position at which an unread range begins or ends, if the
+    /// messages there are dropped. A fork may count from there.
+    edges: BTreeMap<u64, u64>,
 }
 
 impl Log {
@@ -54,12 +58,19 @@ impl Log {
         if self.loose.0 >= MANY_CHUNKS {
             self.merge_last(self.loose.0);
         }
-        Chunk::page(&self.chunks, from, until, max_bytes)
+        let mut page = Chunk::page(&self.chunks, from, until, max_bytes);
+        if let Some(last) = page.windows(2).position(|pair| pair[0].end() != pair[1].position) {
+            page.truncate(last + 1);
+        }
+        page
     }
 
     /// The boundary before the message at a position, with its number. `None` if the messages there
     /// were dropped.
     pub(super) fn numbered_before(&self, position: u64) -> Option<Numbered> {
+        if let Some(messages) = self.edges.get(&position) {
+            return Some(Numbered::new(position, *messages));
+        }
         let after = self.chunks.partition_point(|chunk| chunk.position <= position);
         let at = after.checked_sub(1)?;
         let (chunk, number) = self.chunks.get(at).zip(self.numbers.get(at))?;
@@ -100,11 +111,46 @@ impl Log {
         let dropped = self.chunks.partition_point(|chunk| chunk.end() <= position);
         let bytes = self.chunks.drain(..dropped).map(|chunk| chunk.batch.size()).sum();
         self.numbers.drain(..dropped);
+        self.edges.retain(|edge, _| *edge >= position);
         let loose = self.loose.0.min(self.chunks.len());
         let left = &self.chunks[self.chunks.len() - loose..];
         self.loose = (loose, left.iter().map(|chunk| chunk.batch.size()).sum());
         self.fresh = self.fresh.min(loose);
         bytes
+    }
+
+    /// Drops the messages that lie completely in a range. Returns their size in bytes.
+    pub(super) fn drop_unread(&mut self, range: &Range<u64>) -> u64 {
+        let first = self.chunks.partition_point(|chunk| chunk.end() <= range.start);
+        let end = self.chunks.partition_point(|chunk| chunk.position < range.end);
+        let mut left = Vec::new();
+        let mut dropped = 0;
+        for (chunk, number) in self.chunks[first..end].iter().zip(&self.numbers[first..end]) {
+            let Some((from, until)) = unread_part(chunk, *number, range) else {
+                left.push((chunk.clone(), *number));
+                continue;
+            };
+            left.extend(copy(chunk, 0..from.position).map(|head| (head, *number)));
+            left.extend(copy(chunk, until.position..u64::MAX).map(|rest| (rest, until.messages)));
+            dropped += until.position - from.position;
+            for edge in [from, until] {
+                if edge.position == range.start || edge.position == range.end {
+                    self.edges.insert(edge.position, edge.messages);
+                }
+            }
+        }
+        if dropped == 0 {
+            return 0;
+        }
+        // Only chunks without a gap between them can be merged.
+        if end + self.loose.0 > self.chunks.len() {
+            self.loose = (0, 0);
+            self.fresh = 0;
+        }
+        self.numbers.splice(first..end, left.iter().map(|(_, number)| *number));
+        self.chunks.splice(first..end, left.into_iter().map(|(chunk, _)| chunk));
+        self.edges.retain(|edge, _| *edge <= range.start || *edge >= range.end);
+        dropped
     }
 
     /// Merges the last loose chunks into one.
@@ -118,6 +164,26 @@ impl Log {
             self.fresh = 0;
         }
     }
+}
+
+/// The boundaries of the messages of a chunk that lie completely in a range. `None` if the range
+/// has less than half of the chunk, because dropping them copies the rest. `number` is the number
+/// of the chunk's first message.
+fn unread_part(chunk: &Chunk, number: u64, range: &Range<u64>) -> Option<(Numbered, Numbered)> {
+    let shared = range.end.min(chunk.end()) - range.start.max(chunk.position);
+    if 2 * shared < chunk.batch.size() {
+        return None;
+    }
+    let positions = [chunk.position].into_iter().chain(chunk.messages().map(|(_, end)| end));
+    let boundaries = positions.zip(number..).map(|(at, number)| Numbered::new(at, number));
+    let mut inside = boundaries.filter(|at| (range.start..=range.end).contains(&at.position));
+    Some((inside.next()?, inside.last()?))
+}
+
+/// A part of a chunk that does not keep the rest in memory; `None` if it is empty.
+fn copy(chunk: &Chunk, part: Range<u64>) -> Option<Chunk> {
+    let Chunk { position, batch } = chunk.slice(part.start, part.end, u64::MAX)?;
+    Some(Chunk { position, batch: batch.detached() })
 }
 
 #[cfg(test)]

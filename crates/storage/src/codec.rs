@@ -11,7 +11,7 @@ mod wire;
 
 pub use record::{decode_lengths, decode_record, encode_record, read_name};
 pub use state::{
-    bounds, decode_state, earliest, encode_state, is_folded, is_scheduled, mark_corrupt,
+    Extent, bounds, decode_state, earliest, encode_state, is_folded, is_scheduled, mark_corrupt,
     unknown_format, unmark, with_id, without_id, without_producers,
 };
 pub use wire::{Malformed, Reader, Writer};

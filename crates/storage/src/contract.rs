@@ -9,6 +9,7 @@
 
 mod commits;
 mod erasing;
+mod forks;
 mod listing;
 mod numbers;
 mod reads;
@@ -17,6 +18,7 @@ mod writer;
 
 pub use self::commits::*;
 pub use self::erasing::*;
+pub use self::forks::*;
 pub use self::listing::*;
 pub use self::numbers::*;
 pub use self::reads::*;
@@ -44,6 +46,7 @@ macro_rules! storage_contract {
             a_fork_holds_its_own_data_from_its_point_on
             truncation_drops_the_beginning
             truncation_leaves_to_forks_what_they_keep
+            forks_read_and_number_what_they_inherit
             scheduled_streams_are_listed
             names_are_listed_sorted_in_pages
             sizes_are_listed_like_names

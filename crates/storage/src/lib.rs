@@ -28,6 +28,8 @@ mod durations;
 mod erase;
 mod error;
 mod file_part;
+#[doc(hidden)]
+pub mod forks;
 mod health;
 mod io_failure;
 mod size;
@@ -45,5 +47,5 @@ pub use file_part::FilePart;
 pub use health::{StorageHealth, StorageProblem, StorageProblemKind};
 pub use io_failure::IoFailure;
 pub use size::StreamSize;
-pub use stats::{CacheStats, FileStats, StorageStats};
+pub use stats::{CacheStats, DataSizes, FileStats, StorageStats};
 pub use storage::{Entry, Range, Storage};

@@ -15,12 +15,24 @@ pub struct StorageStats {
     pub uncompacted: FileStats,
     /// Segments, in which messages are sorted by stream.
     pub segments: FileStats,
-    /// Bytes in segments that no stream needs any more. Merging reclaims them.
+    /// Bytes in segments that no stream needs any more: unreadable messages, and the
+    /// names, states and tombstones of ended streams. Merging reclaims them.
     pub garbage_bytes: u64,
     /// The cache of segment blocks.
     pub cache: CacheStats,
     /// Time to write and sync a batch of commits.
     pub commits: DurationCounts,
+}
+
+/// The size of the messages that a backend has to keep, in bytes. Each message counts once, however
+/// many forks read it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct DataSizes {
+    /// Messages that can be read in the stream that stores them.
+    pub readable_bytes: u64,
+    /// Messages that their stream has trimmed or deleted, and that remain for its forks.
+    pub fork_bytes: u64,
 }
 
 /// Number and size of files of one kind.

@@ -5,7 +5,8 @@ use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, Strea
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 
 use crate::{
-    Chunk, Commit, Eraser, FilePart, StorageError, StorageHealth, StorageStats, StreamSize,
+    Chunk, Commit, DataSizes, Eraser, FilePart, StorageError, StorageHealth, StorageStats,
+    StreamSize,
 };
 
 /// A record to be written to a stream.
@@ -73,6 +74,8 @@ pub struct Range {
 ///   its predecessor had in flight.
 /// * [`Record::Deleted`], or the last [`Record::ForkReleased`] of a soft-deleted stream, frees the
 ///   name and the data. Soft-deleted data stays readable by its id.
+/// * A backend may drop the messages before [`StreamState::kept`], and those in its
+///   [`unread_ranges`](Self::unread_ranges). It keeps all others.
 /// * After a failed sync, a backend rejects commits until it is reopened. Commits that it never
 ///   started fail with [`StorageError::NotReady`], and nothing of them was written. A temporary
 ///   shortage is different: its commits also fail with [`StorageError::NotReady`], but later ones
@@ -138,7 +141,7 @@ pub trait Storage: Send + Sync + 'static {
     /// Reads a bounded page of messages, in order and without gaps; empty if there are none.
     ///
     /// Each chunk ends with a whole message. If retention has dropped the beginning of the range,
-    /// the first chunk begins later than requested.
+    /// the first chunk begins later than requested. A page ends before dropped messages.
     async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError>;
 
     /// Finds the messages that [`read`](Self::read) would return in files, so that they can be sent
@@ -264,6 +267,19 @@ pub trait Storage: Send + Sync + 'static {
     /// Figures for operators, if the backend has any. Cheap; does not block on a disk or a network.
     fn stats(&self) -> Option<StorageStats> {
         self.wrapped()?.stats()
+    }
+
+    /// The size of all messages, if the backend knows it. Cheap; does not block on a disk or a
+    /// network.
+    fn data_sizes(&self) -> Option<DataSizes> {
+        self.wrapped()?.data_sizes()
+    }
+
+    /// The sorted positions from [`StreamState::kept`] on whose space the backend reclaims, because
+    /// neither the stream nor any of its forks can read them. Quotas do not count them. Does not
+    /// block on a disk or a network. Default: none.
+    fn unread_ranges(&self, id: StreamId) -> Vec<std::ops::Range<u64>> {
+        self.wrapped().map(|wrapped| wrapped.unread_ranges(id)).unwrap_or_default()
     }
 
     /// Changes the maximum size of the read cache in bytes. Does not block on a disk or a network.

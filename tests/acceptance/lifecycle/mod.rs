@@ -4,6 +4,7 @@ mod deleting;
 mod expiry;
 mod folded_tables;
 mod fork_lifecycle;
+mod fork_space;
 mod forks;
 mod incarnations;
 mod retention;

@@ -176,7 +176,13 @@ async fn write(
     while let Some((outline, state, mut chunks)) = ahead.try_next().await? {
         let id = state.id;
         let name = outline.name.clone();
-        writer.stream(&Exported { name, state, damaged: None, gaps: Vec::new() })?;
+        writer.stream(&Exported {
+            name,
+            state,
+            damaged: None,
+            gaps: Vec::new(),
+            omitted: Vec::new(),
+        })?;
         while let Some(end) = chunks.last().map(Chunk::end) {
             for chunk in &chunks {
                 writer.messages(chunk)?;

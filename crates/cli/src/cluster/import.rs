@@ -58,7 +58,7 @@ fn check(input: impl BufRead) -> Result<Checked, ImportError> {
     let mut checked = Checked::default();
     let bar = progress::bytes();
     while let Some(stream) = reader.next_stream()? {
-        let Exported { name, state, damaged, gaps } = &*stream;
+        let Exported { name, state, damaged, gaps, .. } = &*stream;
         if damaged.is_some() || !gaps.is_empty() {
             let why = format!("a repair has found `{name}` damaged: delete it and its forks first");
             return Err(ImportError::Unsound(why));

@@ -74,6 +74,8 @@ enum Older {
     V0_1_0,
     #[value(name = "0.1.1")]
     V0_1_1,
+    #[value(name = "0.1.4", aliases = ["0.1.2", "0.1.3"])]
+    V0_1_4,
 }
 
 /// The numbers of exported or imported items.
@@ -146,6 +148,7 @@ impl Export {
         let release = match self.release {
             Some(Older::V0_1_0) => ExportTarget::V0_1_0,
             Some(Older::V0_1_1) => ExportTarget::V0_1_1,
+            Some(Older::V0_1_4) => ExportTarget::V0_1_4,
             None => ExportTarget::Current,
         };
         match (self.nats.of(&self.source), Location::of(&self.source)) {

@@ -5,6 +5,7 @@
 //! access to the storage. One that does not fit waits for a new count, and is refused only if it
 //! does not fit beside the stored data.
 
+mod bytes;
 mod cluster;
 mod current;
 mod usage;

@@ -135,6 +135,11 @@ impl Scraped {
         }
         if let Some(stats) = storage.stats() {
             metrics::gauge!("streamkeeper_streams_stored").set(stats.streams as f64);
+            metrics::gauge!("streamkeeper_storage_garbage_bytes").set(stats.garbage_bytes as f64);
+        }
+        if let Some(sizes) = storage.data_sizes() {
+            metrics::gauge!("streamkeeper_storage_readable_bytes").set(sizes.readable_bytes as f64);
+            metrics::gauge!("streamkeeper_storage_fork_bytes").set(sizes.fork_bytes as f64);
         }
         let health = storage.health();
         metrics::gauge!("streamkeeper_storage_problems").set(health.problems().len() as f64);

@@ -6,9 +6,11 @@
 
 pub(super) mod erase;
 mod folding;
+mod forks;
 mod merge;
 mod merge_choice;
 mod segment_writer;
+mod stream_writer;
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -41,6 +43,7 @@ impl Engine {
     /// Compaction proceeds in order only, because a compacted segment is assumed to contain
     /// everything before it. On a full disk, this borrows the reserve.
     pub(crate) fn compact_oldest(&self) -> Result<bool, StorageError> {
+        self.review_forks();
         let compacted = self.with_reserve(|| self.compact_next());
         // Also lists segments that were sealed but not compacted.
         self.list_files(false);

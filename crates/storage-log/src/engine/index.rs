@@ -4,8 +4,10 @@
 //! fit into memory.
 
 pub(super) mod large_state;
+pub(super) mod ledger;
 pub(super) mod slot;
 pub(super) mod stream;
+pub(super) mod usage;
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;

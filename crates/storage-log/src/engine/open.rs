@@ -105,6 +105,7 @@ impl Engine {
             journal_dir,
             compacted_dir,
             index: recovery.index,
+            ledger: recovery.ledger,
             segments: RwLock::new(segments),
             unreadable_segment: recovery.unreadable_segment,
             compacted: RwLock::new(compacted),
@@ -126,7 +127,7 @@ impl Engine {
             merging_stopped: AtomicBool::new(is_unproven),
             lock: RwLock::new(Some(lock.into())),
         };
-        engine.count(&recovery.garbage);
+        engine.review_forks();
         engine.list_files(false);
         Ok((engine, report))
     }

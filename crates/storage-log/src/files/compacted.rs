@@ -22,6 +22,7 @@ mod cache;
 mod checked;
 mod counts;
 mod entry;
+mod gap;
 mod reader;
 mod salvage;
 mod writer;
@@ -31,7 +32,8 @@ use std::path::{Path, PathBuf};
 pub(crate) use self::cache::{BlockCache, Source};
 pub(crate) use self::checked::{CheckedBlocks, InFile};
 pub(crate) use self::counts::BlockCounts;
-pub(crate) use self::entry::{FooterEntry, entries, unknown_version};
+pub(crate) use self::entry::{FooterEntry, TOMBSTONE_BYTES, entries, entry_bytes, unknown_version};
+pub use self::gap::Gap;
 pub(crate) use self::reader::CompactedReader;
 pub(crate) use self::salvage::{Damage, identity, read_footer, walk};
 pub(crate) use self::writer::{CompactedWriter, discard};
@@ -94,14 +96,14 @@ impl Cover {
     }
 }
 
-/// Consecutive messages of one stream in a compacted segment.
+/// Consecutive messages of one stream in a compacted segment. A run without blocks is a [`Gap`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Run {
     /// The position of the first message.
     pub(crate) first: u64,
     /// The position after the last message.
     pub(crate) end: u64,
-    /// File offset of the first block.
+    /// File offset of the first block. In a gap: the number of its messages.
     pub(crate) offset: u64,
     /// Size of the blocks in bytes.
     pub(crate) size: u32,

@@ -20,6 +20,7 @@ mod busy;
 mod chance;
 mod check;
 mod draw;
+mod garbage;
 mod hunt;
 mod missing;
 mod model;

@@ -37,6 +37,7 @@ use streamkeeper_protocol::stream::StreamId;
 
 pub(crate) use self::catalog::{Catalog, Depth};
 pub(crate) use self::coverage::{Coverage, holes, start};
+pub(crate) use self::fold::Stream;
 pub(crate) use self::repair::QUARANTINE;
 pub use self::report::{CheckReport, Finding, Repair, Repaired};
 use crate::OpenError;
@@ -97,7 +98,11 @@ pub(crate) fn check_loaded(catalog: &mut Catalog) -> (BTreeMap<StreamId, Coverag
 
 fn report(catalog: &Catalog) -> CheckReport {
     let streams = &catalog.fold.streams;
-    let states = || streams.values().filter_map(|stream| stream.state.as_ref());
+    let message_bytes = |stream: &fold::Stream| {
+        let state = stream.state.as_ref()?;
+        let omitted: u64 = stream.gaps_from(start(state)).map(|gap| gap.until - gap.from).sum();
+        Some(state.tail.saturating_sub(start(state)).saturating_sub(omitted))
+    };
     let ranges = streams.values().flat_map(|stream| &stream.ranges);
     let used: u64 = ranges.map(fold::StoredRange::compacted_bytes).sum();
     let count =
@@ -107,11 +112,11 @@ fn report(catalog: &Catalog) -> CheckReport {
     CheckReport {
         streams: streams.len() as u64,
         messages: journaled + compacted,
-        message_bytes: states().map(|state| state.tail.saturating_sub(start(state))).sum(),
+        message_bytes: streams.values().filter_map(message_bytes).sum(),
         journal_segments: catalog.journals.len() as u64,
         filed_segments: (catalog.compacted.len()) as u64,
         file_bytes: catalog.file_bytes,
-        garbage_bytes: catalog.run_bytes.saturating_sub(used),
+        garbage_bytes: catalog.run_bytes.saturating_sub(used) + catalog.fold.dead_entry_bytes,
         findings: catalog.fold.findings.clone(),
         marked: {
             let marked = streams.iter().filter_map(|(id, stream)| {

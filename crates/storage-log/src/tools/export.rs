@@ -41,6 +41,7 @@
 //! | `restore_points` | ids of the restores that gave its later offsets another epoch, if any |
 //! | `damaged` | the reason why it is not served, if a repair has marked it |
 //! | `gaps` | list of `from`, `until`: missing messages, only in a stream that is not served |
+//! | `omitted` | list of `from`, `until`, `messages`: messages that no fork reads; version 3 |
 //!
 //! In a stream with a retention policy, each mark gives the position after a message, the number of
 //! messages before it, and the time when the last of them was appended. `origin` has the keys
@@ -52,8 +53,9 @@
 //! first message, `lengths` of all, and `bytes` in base64. The messages are in stored form: those
 //! of JSON streams end with a comma.
 //!
-//! The same streams always produce the same bytes, regardless of how they are stored. Only the
-//! export of a backup differs each time, because it adds a restore point to each stream.
+//! The same streams always produce the same bytes, regardless of how they are stored, except
+//! that messages are omitted only once compaction has dropped them. The export of a backup differs
+//! each time, because it adds a restore point to each stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -61,13 +63,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use streamkeeper_protocol::stream::{RestoreId, StreamId, StreamState};
-use streamkeeper_storage::StorageError;
+use streamkeeper_storage::{Chunk, StorageError};
 
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
 use crate::files::history::History;
-use crate::tools::check::{Catalog, CheckReport, Coverage, Depth, check_loaded, holes, start};
-use crate::tools::lines::{ExportWriter, Exported};
+use crate::tools::check::{
+    Catalog, CheckReport, Coverage, Depth, Stream, check_loaded, holes, start,
+};
+use crate::tools::lines::{ExportWriter, Exported, Gap, WITH_OMITTED, take_blanks};
 
 /// The oldest release that must be able to import an export.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -80,6 +84,9 @@ pub enum ExportTarget {
     /// This release.
     #[default]
     Current,
+    /// 0.1.2 to 0.1.4. Like the older ones, they need blanks in the place of the messages that a
+    /// source has dropped between the ranges of its forks.
+    V0_1_4,
 }
 
 /// The totals of an export.
@@ -168,30 +175,36 @@ fn write(
         return Err(ExportError::Damaged { count: findings.len(), first: first.to_string() });
     }
     let (chosen, ancestors) = choose(&catalog, prefix);
-    let bytes = chosen.iter().map(|id| size(&catalog, &coverage, *id)).sum();
+    let streams = || chosen.iter().filter_map(|id| catalog.stream(*id));
+    let omitted_bytes: u64 = streams().flat_map(omitted).map(|gap| gap.until - gap.from).sum();
+    let may_omit = release == ExportTarget::Current;
+    let stored_bytes: u64 = chosen.iter().map(|id| size(&catalog, &coverage, *id)).sum();
+    let bytes = stored_bytes + if may_omit { 0 } else { omitted_bytes };
+    let has_version_2 = matches!(release, ExportTarget::Current | ExportTarget::V0_1_4);
     // An import has no history, so streams without an append since the last restore note it here.
     let history = History::for_use(&*catalog.env, &catalog.dir).map_err(OpenError::from)?;
     let restore = history.restore.map(RestoreId::new);
     let mut states = chosen.iter().filter_map(|id| catalog.stream(*id)?.state.as_ref());
     let is_newer = restore.is_some()
         || states.any(|state| state.config.folded || state.restore_points().next().is_some());
-    let version = if is_newer && release == ExportTarget::Current { 2 } else { 1 };
+    let version = if is_newer && has_version_2 { 2 } else { 1 };
+    let version = if may_omit && omitted_bytes > 0 { WITH_OMITTED } else { version };
     let mut writer = ExportWriter::new(output, version, chosen.len() as u64, bytes)?;
     let mut done = 0;
-    for stream in chosen.iter().filter_map(|id| catalog.stream(*id)) {
+    for stream in streams() {
         let (Some(name), Some(stored)) = (&stream.name, &stream.state) else { continue };
         let mut state = stored.clone();
-        let gaps = gaps(&coverage, stored);
+        let gaps = gaps(&coverage, stream, stored);
         state.config.folded &= release != ExportTarget::V0_1_0;
-        if release != ExportTarget::Current {
+        if !has_version_2 {
             state.forget_restores();
         } else if let Some(restore) = restore {
             state.note_restore(restore);
         }
         let damaged = stream.marked.clone();
-        writer.stream(&Exported { name: name.clone(), state, damaged, gaps })?;
-        let span = (start(stored), stored.tail);
-        let read = catalog.read(stream.ranges.iter().copied(), span, |chunk| {
+        let omitted = if may_omit { omitted(stream) } else { Vec::new() };
+        writer.stream(&Exported { name: name.clone(), state, damaged, gaps, omitted })?;
+        let read = read(&catalog, stream, stored, !may_omit, |chunk| {
             done += chunk.batch.size();
             progress(done, bytes);
             writer.messages(&chunk).map_err(Stopped::Write)
@@ -207,8 +220,38 @@ fn write(
 
 type AllCoverage = BTreeMap<StreamId, Coverage>;
 
+/// Reads the messages of a stream, with or without blanks for those that it omits.
+fn read(
+    catalog: &Catalog,
+    stream: &Stream,
+    state: &StreamState,
+    with_blanks: bool,
+    mut take: impl FnMut(Chunk) -> Result<(), Stopped>,
+) -> Result<(), Stopped> {
+    let ranges = || stream.ranges.iter().copied();
+    let mut at = start(state);
+    for mut gap in omitted(stream).into_iter().filter(|_| with_blanks) {
+        catalog.read(ranges(), (at, gap.from), &mut take)?;
+        at = gap.until;
+        std::iter::from_fn(|| take_blanks(&mut gap)).try_for_each(&mut take)?;
+    }
+    catalog.read(ranges(), (at, state.tail), take)
+}
+
+/// The messages that a stream omits, from its first kept one on.
+fn omitted(stream: &Stream) -> Vec<Gap> {
+    let Some(state) = &stream.state else { return Vec::new() };
+    stream.gaps_from(start(state)).filter(|gap| gap.until <= state.tail).collect()
+}
+
 /// The missing ranges of a stream.
-fn gaps(coverage: &AllCoverage, state: &StreamState) -> Vec<(u64, u64)> {
+fn gaps(coverage: &AllCoverage, stream: &Stream, state: &StreamState) -> Vec<(u64, u64)> {
+    let omitted: Vec<_> = omitted(stream).iter().map(|gap| (gap.from, gap.until)).collect();
+    absent(coverage, state).into_iter().flat_map(|range| holes(&omitted, range)).collect()
+}
+
+/// The ranges of a stream that are missing or omitted.
+fn absent(coverage: &AllCoverage, state: &StreamState) -> Vec<(u64, u64)> {
     let intact = coverage.get(&state.id).map_or(&[][..], |coverage| &coverage.intact);
     holes(intact, (start(state), state.tail))
 }
@@ -217,7 +260,7 @@ fn gaps(coverage: &AllCoverage, state: &StreamState) -> Vec<(u64, u64)> {
 fn size(catalog: &Catalog, coverage: &AllCoverage, id: StreamId) -> u64 {
     let state = catalog.stream(id).and_then(|stream| stream.state.as_ref());
     state.map_or(0, |state| {
-        let missing: u64 = gaps(coverage, state).iter().map(|(from, until)| until - from).sum();
+        let missing: u64 = absent(coverage, state).iter().map(|(from, until)| until - from).sum();
         state.tail.saturating_sub(start(state)) - missing
     })
 }

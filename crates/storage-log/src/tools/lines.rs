@@ -4,6 +4,7 @@
 //! [`LineWriter`] and [`LineReader`] work for both. [`ExportWriter`] and [`ExportReader`] add the
 //! rules of a log's export, and do not depend on how the streams are stored.
 
+mod blanks;
 mod reader;
 mod stream;
 #[cfg(test)]
@@ -17,10 +18,13 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub(crate) use self::blanks::take_blanks;
 pub use self::reader::ExportReader;
+pub(crate) use self::reader::Piece;
 pub use self::stream::Exported;
 pub use self::writer::ExportWriter;
 use crate::ImportError;
+pub use crate::files::compacted::Gap;
 use crate::files::crc32c;
 
 /// Format name in the first line of a log's export.
@@ -29,6 +33,9 @@ pub const OF_LOG: &str = "streamkeeper-export";
 pub const OF_SERVER: &str = "durable-streams-export";
 /// Maximum size in bytes of the messages in a line, unless a single message is larger.
 pub const LINE_BYTES: usize = 1 << 20;
+
+/// The version of a log's export in which streams may omit messages.
+pub(crate) const WITH_OMITTED: u64 = 3;
 
 /// The first line. A newer version may have other keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,7 +154,7 @@ impl<R: BufRead> LineReader<R> {
         let line = reader.line()?;
         reader.header = serde_json::from_str(&line).unwrap_or_default();
         let latest = match reader.header.format.as_str() {
-            OF_LOG => 2,
+            OF_LOG => WITH_OMITTED,
             OF_SERVER => 1,
             _ => return Err(reader.wrong("the file does not begin as an export")),
         };

@@ -164,31 +164,62 @@ pub fn decode_state(bytes: &[u8]) -> Result<StreamState, Malformed> {
     Ok(state)
 }
 
-/// The earliest position of an encoded state.
-pub fn earliest(bytes: &[u8]) -> Result<u64, Malformed> {
-    read_earliest(&mut Reader(bytes)).map(|(_, earliest)| earliest)
+/// The positions that divide the messages of a stream.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Extent {
+    /// See [`StreamState::kept`].
+    pub kept: u64,
+    /// See [`StreamState::own_start`].
+    pub own_start: u64,
+    /// The position from which the stream itself can be read: its tail if it is deleted.
+    pub readable_from: u64,
+    /// The position after the last message.
+    pub tail: u64,
 }
 
-/// The position that is [kept](StreamState::kept) and the tail of an encoded state. Takes much less
-/// time than decoding the state of a stream with very many producers.
-pub fn bounds(bytes: &[u8]) -> Result<(u64, u64), Malformed> {
-    let mut r = Reader(bytes);
-    let (format, earliest) = read_earliest(&mut r)?;
-    let tail = skip_to_producers(&mut r)?;
-    skip_producers(&mut r, format)?;
-    r.option(Reader::bytes)?;
-    let mut kept = earliest;
-    for _ in 0..r.count()? {
-        r.id()?;
-        kept = kept.min(r.varint()?);
+impl Extent {
+    /// The extent of a state.
+    pub fn of(state: &StreamState) -> Self {
+        Self {
+            kept: state.kept(),
+            own_start: state.own_start(),
+            readable_from: if state.soft_deleted { state.tail } else { state.earliest },
+            tail: state.tail,
+        }
     }
-    Ok((kept, tail))
+
+    /// The extent of an encoded state. Takes much less time than decoding the state of a stream
+    /// with very many producers.
+    pub fn read(bytes: &[u8]) -> Result<Self, Malformed> {
+        let mut r = Reader(bytes);
+        let Head { format, own_start, earliest } = read_head(&mut r)?;
+        let tail = skip_to_producers(&mut r)?;
+        skip_producers(&mut r, format)?;
+        r.option(Reader::bytes)?;
+        let mut kept = earliest;
+        for _ in 0..r.count()? {
+            r.id()?;
+            kept = kept.min(r.varint()?);
+        }
+        let readable_from = if r.bool()? { tail } else { earliest };
+        Ok(Self { kept, own_start, readable_from, tail })
+    }
+}
+
+/// The earliest position of an encoded state.
+pub fn earliest(bytes: &[u8]) -> Result<u64, Malformed> {
+    read_head(&mut Reader(bytes)).map(|head| head.earliest)
+}
+
+/// The position that is [kept](StreamState::kept) and the tail of an encoded state.
+pub fn bounds(bytes: &[u8]) -> Result<(u64, u64), Malformed> {
+    Extent::read(bytes).map(|extent| (extent.kept, extent.tail))
 }
 
 /// An encoded state as if the stream had no producers. Fails for a state that is marked as damaged.
 pub fn without_producers(bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
     let mut r = Reader(bytes);
-    let (format, _) = read_earliest(&mut r)?;
+    let format = read_head(&mut r)?.format;
     skip_to_producers(&mut r)?;
     let before = &bytes[..bytes.len() - r.0.len()];
     skip_producers(&mut r, format)?;
@@ -218,8 +249,15 @@ fn skip_producers(r: &mut Reader<'_>, format: u8) -> Result<(), Malformed> {
     Ok(())
 }
 
-/// Reads a state up to its earliest position. Returns the format of the state, and that position.
-fn read_earliest(r: &mut Reader<'_>) -> Result<(u8, u64), Malformed> {
+/// Facts from the beginning of an encoded state.
+struct Head {
+    format: u8,
+    own_start: u64,
+    earliest: u64,
+}
+
+/// Reads a state up to its earliest position.
+fn read_head(r: &mut Reader<'_>) -> Result<Head, Malformed> {
     let format = r.u8()?;
     if !matches!(format, FORMAT_1 | FORMAT | RESTORED) {
         return Err(Malformed("not a state of this format"));
@@ -228,10 +266,10 @@ fn read_earliest(r: &mut Reader<'_>) -> Result<(u8, u64), Malformed> {
     r.id()?;
     r.varint()?;
     read_config(r)?;
-    r.option(read_origin)?;
+    let own_start = r.option(read_origin)?.map_or(0, |origin| origin.point());
     r.time()?;
     r.time()?;
-    Ok((format, r.varint()?))
+    Ok(Head { format, own_start, earliest: r.varint()? })
 }
 
 fn marks(w: &mut Writer<'_>, marks: &Marks) {

@@ -281,6 +281,14 @@ impl Storage for AttachedStorage {
         self.ask("stats", |storage| storage.stats()).ok()?
     }
 
+    fn data_sizes(&self) -> Option<streamkeeper_storage::DataSizes> {
+        self.ask("data_sizes", |storage| storage.data_sizes()).ok()?
+    }
+
+    fn unread_ranges(&self, id: StreamId) -> Vec<std::ops::Range<u64>> {
+        self.ask("unread_ranges", |storage| storage.unread_ranges(id)).unwrap_or_default()
+    }
+
     fn set_cache_bytes(&self, most: u64) {
         let _ = self.ask("set_cache_bytes", |storage| storage.set_cache_bytes(most));
     }

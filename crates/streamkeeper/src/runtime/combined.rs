@@ -21,7 +21,7 @@ use futures::future::{join_all, try_join_all};
 use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::{
-    Chunk, Commit, Entry, Eraser, FilePart, Range, Storage, StorageError, StorageHealth,
+    Chunk, Commit, DataSizes, Entry, Eraser, FilePart, Range, Storage, StorageError, StorageHealth,
     StorageStats, StreamSize,
 };
 use tokio::runtime::Handle;
@@ -252,6 +252,18 @@ impl Storage for CombinedStorage {
 
     fn stats(&self) -> Option<StorageStats> {
         self.all().filter_map(Storage::stats).reduce(|sum, stats| sum.plus(&stats))
+    }
+
+    fn data_sizes(&self) -> Option<DataSizes> {
+        self.all().filter_map(Storage::data_sizes).reduce(|mut sum, sizes| {
+            sum.readable_bytes += sizes.readable_bytes;
+            sum.fork_bytes += sizes.fork_bytes;
+            sum
+        })
+    }
+
+    fn unread_ranges(&self, id: StreamId) -> Vec<std::ops::Range<u64>> {
+        self.all().flat_map(|storage| storage.unread_ranges(id)).collect()
     }
 
     fn set_cache_bytes(&self, most: u64) {

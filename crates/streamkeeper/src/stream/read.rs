@@ -25,7 +25,12 @@ pub(crate) async fn read_through(
             continue;
         }
         let range = Range { name: None, id, from: at, until, max_bytes: remaining };
-        for chunk in storage.read(range).await? {
+        let chunks = storage.read(range).await?;
+        if page.is_empty() && chunks.is_empty() {
+            // The fork has dropped all messages of this ancestor meanwhile.
+            at = until;
+        }
+        for chunk in chunks {
             // Only the first message of a page may be larger than the page.
             let is_too_large = chunk.batch.size() > remaining;
             // A trim of a fork leaves a gap after the messages that its source still has.

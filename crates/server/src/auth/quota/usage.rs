@@ -8,6 +8,7 @@ use streamkeeper::protocol::subscription::{LinkPage, SubscriptionConfig};
 use streamkeeper::{SubscriptionError, Subscriptions, Timestamp};
 use streamkeeper_storage::{Storage, StorageError};
 
+use super::bytes::ByteCount;
 use crate::config::StreamQuota;
 
 /// Number of names per storage request.
@@ -102,6 +103,7 @@ pub(super) async fn of_streams(
 ) -> Result<Usage, StorageError> {
     let is_inside_needed = limit.bytes.or(limit.forks).or(limit.producers).is_some();
     let mut found = Usage::default();
+    let mut bytes = ByteCount::default();
     let mut after = None;
     loop {
         let names = storage.list(&limit.prefix, after.as_ref(), PAGE).await?;
@@ -117,7 +119,7 @@ pub(super) async fn of_streams(
                 state => state?,
             };
             let Some(state) = state else { continue };
-            found.bytes = found.bytes.saturating_add(state.stored_bytes());
+            bytes.add(&state, || storage.unread_ranges(state.id));
             found.forks += u64::from(state.origin.is_some());
             if limit.producers.is_some() {
                 let producers = state.producers.in_use(now);
@@ -125,7 +127,7 @@ pub(super) async fn of_streams(
             }
         }
         if names.len() < PAGE {
-            return Ok(found);
+            return Ok(Usage { bytes: bytes.total(), ..found });
         }
         after = names.into_iter().next_back();
     }

@@ -13,7 +13,7 @@ use streamkeeper_protocol::stream::{StreamConfig, StreamId, StreamState};
 use streamkeeper_storage::{Chunk, IoFailure, StorageError};
 
 use crate::engine::{CompactedSegment, Engine};
-use crate::files::compacted::{CompactedReader, Cover, FooterEntry};
+use crate::files::compacted::{CompactedReader, Cover, FooterEntry, Run};
 
 /// The messages to erase in one pass.
 #[derive(Default)]
@@ -82,6 +82,11 @@ impl Erasure {
     }
 }
 
+/// Whether runs store a message that begins before a position.
+fn begins_before(runs: &[Run], position: u64) -> bool {
+    runs.iter().find(|run| !run.is_gap()).is_some_and(|run| run.first < position)
+}
+
 impl Engine {
     /// Number of erasures that have changed the files.
     pub(crate) fn erasures(&self) -> u64 {
@@ -116,6 +121,7 @@ impl Engine {
             let why = "no segment can be rewritten until the log is reopened";
             return Err(StorageError::NotReady(why.into()));
         }
+        self.review_forks();
         erasures.number = self.erasures() + 1;
         let _erasing = self.condition.begin_erasing();
         let has_compacted = self.clear_journal(&erasures)?;
@@ -168,8 +174,10 @@ impl Engine {
         for (id, erasure) in &erasures.streams {
             let Some(stream) = self.index.get(*id) else { continue };
             stream.peek(|slot| {
-                let runs =
-                    slot.compacted.iter().filter(|(_, run)| erasure.touches(run.first, run.end));
+                let runs = slot
+                    .compacted
+                    .iter()
+                    .filter(|(_, run)| !run.is_gap() && erasure.touches(run.first, run.end));
                 covers.extend(runs.map(|(cover, _)| *cover));
             });
         }
@@ -185,7 +193,7 @@ impl Engine {
         }
         let is_thorough = erasures.is_thorough();
         let has_garbage =
-            |segment: &&CompactedSegment| is_thorough || segment.dead.load(Ordering::Relaxed) > 0;
+            |segment: &&CompactedSegment| is_thorough || self.garbage_of(segment).runs > 0;
         let readers: Vec<CompactedReader> = self
             .compacted
             .read()
@@ -196,7 +204,7 @@ impl Engine {
         let has_dropped = |FooterEntry { id, live }: FooterEntry| {
             let Some((name, _, runs)) = live else { return false };
             let kept = erasures.of(id).map_or(0, |erasure| erasure.kept);
-            runs.first().is_some_and(|run| run.first < kept)
+            begins_before(&runs, kept)
                 || (erasures.ended.contains(&name) && self.index.get(id).is_none())
         };
         for reader in readers {
@@ -219,7 +227,7 @@ impl Engine {
             let Some((_, _, runs)) = live else { return false };
             let Some(stream) = self.index.get(id) else { return true };
             let kept = stream.peek(|slot| slot.state().map_or(0, |state| state.kept()));
-            runs.first().is_some_and(|run| run.first < kept)
+            begins_before(&runs, kept)
         };
         let segments: Vec<(CompactedReader, u64)> = self
             .compacted

@@ -48,10 +48,11 @@ impl Engine {
             ids.extend(streams.inspect_err(|error| self.mark_damaged(reader.cover, error))?);
         }
         // Segments before the merged ones may still contain a stream that has ended.
-        let needs_tombstone = self.compacted.read().keys().next() != covers.first();
-        let streams = ids.into_iter().map(|id| (id, needs_tombstone, []));
+        let has_older = self.compacted.read().keys().next() != covers.first();
+        let streams = ids.into_iter().map(|id| (id, has_older, []));
         self.write_segment(merged, &readers, streams, erasures, Self::merging_rate)?;
         self.compacted.write().retain(|cover, _| !covers.contains(cover));
+        self.ledger.close(covers);
         for cover in covers {
             // If a crash undoes the removal, the next opening repeats it.
             if let Err(error) = self.env.remove(&cover.path(&self.compacted_dir)) {

@@ -12,8 +12,10 @@ const LIKE_SIZE_FACTOR: u64 = 8;
 const LONG_RUN_BYTES: u64 = 1 << 20;
 /// A merge of segments with such long runs takes this many times more segments.
 const LONG_WIDTH_FACTOR: usize = 4;
-/// Minimum garbage in bytes that is worth a rewrite.
-const MIN_GARBAGE_BYTES: u64 = 64 * 1024;
+/// Up to this many bytes are small.
+const MAX_SMALL_BYTES: u64 = 64 * 1024;
+/// In a log with small journal segments, only this fraction (1/64) of one is small.
+const SMALL_PART: u64 = 64;
 /// On a full disk, a quarter of a segment is enough, because there may be only small segments.
 const MIN_GARBAGE_PART: u64 = 4;
 
@@ -26,31 +28,49 @@ impl CompactedSegment {
     fn is_local(&self) -> bool {
         self.reader.file.offloaded().is_none()
     }
+}
 
-    fn is_mostly_garbage(&self) -> bool {
-        let dead = self.dead.load(Ordering::Relaxed);
-        !self.is_damaged() && dead > self.runs.bytes / 2 && self.frees() > MIN_GARBAGE_BYTES
-    }
-
-    /// Number of bytes that a rewrite would save.
-    fn frees(&self) -> u64 {
-        let dead = self.dead.load(Ordering::Relaxed);
-        if dead < self.runs.bytes {
-            dead.saturating_sub(self.runs.uncut)
-        } else {
-            // All of it is garbage.
-            dead
-        }
-    }
+/// The garbage in a segment, in bytes.
+pub(crate) struct Garbage {
+    /// Messages that no stream can read.
+    pub(crate) runs: u64,
+    /// Entries of ended streams, and tombstones that are not needed.
+    pub(crate) entries: u64,
 }
 
 impl Engine {
+    pub(crate) fn garbage_of(&self, segment: &CompactedSegment) -> Garbage {
+        let balance = self.ledger.balance(segment.reader.cover);
+        let runs = segment.runs.bytes.saturating_sub(balance.needed_runs);
+        Garbage { runs, entries: balance.dead_entries }
+    }
+
+    /// Number of bytes that a rewrite of a segment would save.
+    fn frees(&self, segment: &CompactedSegment) -> u64 {
+        let Garbage { runs, entries } = self.garbage_of(segment);
+        let uncut = if runs < segment.runs.bytes { segment.runs.uncut } else { 0 };
+        runs.saturating_sub(uncut) + entries
+    }
+
+    /// Whether more than half of a segment, or of its messages, is garbage.
+    fn is_mostly_garbage(&self, segment: &CompactedSegment) -> bool {
+        let Garbage { runs, entries } = self.garbage_of(segment);
+        let is_most = runs > segment.runs.bytes / 2 || runs + entries > segment.size / 2;
+        is_most && !segment.is_damaged() && self.frees(segment) > self.small_bytes()
+    }
+
+    /// The size in bytes up to which garbage is not worth a rewrite, and segments count as equal.
+    fn small_bytes(&self) -> u64 {
+        (self.options.segment_bytes / SMALL_PART).min(MAX_SMALL_BYTES)
+    }
+
     /// The next compacted segments to merge, if any: neighbours of a similar size, or one that is
     /// mostly garbage. On a full disk, see [`most_reclaimable`](Self::most_reclaimable).
     pub(crate) fn merge_candidates(&self) -> Option<Vec<Cover>> {
         if self.is_short_of_space() {
             return self.most_reclaimable();
         }
+        self.review_forks();
         if self.merging_stopped.load(Ordering::Relaxed) {
             return None;
         }
@@ -63,7 +83,7 @@ impl Engine {
         let group = alike(width).find(|group| !has_long_runs(group));
         let group = group.or_else(|| alike(width * LONG_WIDTH_FACTOR).next());
         let is_due =
-            |segment: &CompactedSegment| segment.is_mostly_garbage() && self.can_fetch(segment);
+            |segment: &CompactedSegment| self.is_mostly_garbage(segment) && self.can_fetch(segment);
         let group = group.or_else(|| all.chunks(1).find(|alone| is_due(alone[0].1)));
         group.map(|group| group.iter().map(|(cover, _)| *cover).collect())
     }
@@ -75,13 +95,15 @@ impl Engine {
         if self.merging_stopped.load(Ordering::Relaxed) {
             return None;
         }
+        self.review_forks();
         let free = self.env.space(&self.dir).map_or(0, |disk| disk.free);
         let room = self.reserve.lendable().saturating_add(free);
         let live = |segment: &CompactedSegment| {
-            let worth = MIN_GARBAGE_BYTES.min(segment.size / MIN_GARBAGE_PART);
-            let frees = segment.is_local() && !segment.is_damaged() && segment.frees() > worth;
-            let live = segment.size.saturating_sub(segment.frees());
-            (frees && live <= room).then_some(live)
+            let freed = self.frees(segment);
+            let is_worth = freed > MAX_SMALL_BYTES.min(segment.size / MIN_GARBAGE_PART);
+            let live = segment.size.saturating_sub(freed);
+            let can_rewrite = segment.is_local() && !segment.is_damaged() && live <= room;
+            (is_worth && can_rewrite).then_some(live)
         };
         let compacted = self.compacted.read();
         let candidates =
@@ -94,7 +116,7 @@ impl Engine {
     fn can_fetch(&self, segment: &CompactedSegment) -> bool {
         let Some(offloaded) = segment.reader.file.offloaded() else { return true };
         let free = self.env.space(&self.dir).map_or(u64::MAX, |disk| disk.free);
-        !offloaded.is_failing && segment.size.saturating_sub(segment.frees()) <= free / 2
+        !offloaded.is_failing && segment.size.saturating_sub(self.frees(segment)) <= free / 2
     }
 
     /// Whether segments are local and undamaged, have a similar size, and are not too large
@@ -108,8 +130,10 @@ impl Engine {
         }
         let largest = group.iter().map(|(_, segment)| segment.size).max().unwrap_or(0);
         let total: u64 = group.iter().map(|(_, segment)| segment.size).sum();
-        let alike =
-            |segment: &CompactedSegment| segment.size.saturating_mul(LIKE_SIZE_FACTOR) >= largest;
+        // Rewrites leave tiny segments of any size, which would otherwise never be merged.
+        let alike = |segment: &CompactedSegment| {
+            segment.size.max(self.small_bytes()).saturating_mul(LIKE_SIZE_FACTOR) >= largest
+        };
         total <= self.options.max_filed_bytes
             && group
                 .iter()

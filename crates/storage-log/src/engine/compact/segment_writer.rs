@@ -7,18 +7,19 @@ use std::io;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-use streamkeeper_protocol::blank;
 use streamkeeper_protocol::stream::{Producers, StreamId};
 use streamkeeper_storage::{Chunk, StorageError};
 
 use super::erase::Erasures;
 use super::folding::Folding;
+use super::stream_writer::StreamWriter;
 use crate::engine::index::large_state::StateToCompact;
-use crate::engine::index::slot::all_of;
+use crate::engine::index::slot::Slot;
 use crate::engine::index::stream::Stream;
+use crate::engine::index::usage::{containing, needed_bytes};
 use crate::engine::{CompactedSegment, Engine, Runs};
 use crate::files::compacted::{
-    BlockCache, CompactedReader, CompactedState, CompactedWriter, Cover, Run,
+    BlockCache, CompactedReader, CompactedState, CompactedWriter, Cover, Gap, Run, entry_bytes,
 };
 
 /// Number of bytes of a run that are copied at once.
@@ -28,13 +29,15 @@ const COPY_BYTES: u64 = 1 << 20;
 struct Part {
     id: StreamId,
     runs: Vec<Run>,
+    /// The space of its entry.
+    entry_bytes: u32,
     /// The location of the state if it is large, and the producers that memory held then.
     state: Option<(CompactedState, Producers)>,
 }
 
 impl Engine {
-    /// Writes and installs a segment. Each stream comes with whether it needs a tombstone if it has
-    /// ended, and with its chunks. `rate` gives the bytes per second after a write.
+    /// Writes and installs a segment. Each stream comes with whether an older segment may have an
+    /// entry of it, and with its chunks. `rate` gives the bytes per second after a write.
     pub(crate) fn write_segment(
         &self,
         cover: Cover,
@@ -49,45 +52,47 @@ impl Engine {
             CompactedWriter::create(&*self.env, &self.compacted_dir, cover, Some(&pace))
                 .map_err(failed)?;
         let mut parts = Vec::new();
+        let mut tombstones = Vec::new();
         let mut all_runs = Runs::default();
-        for (id, needs_tombstone, chunks) in streams {
+        for (id, may_have_entries, chunks) in streams {
             let Some(stream) = self.index.get(id) else {
-                if needs_tombstone {
+                if may_have_entries && self.ledger.needs_tombstone(cover, id) {
                     writer.tombstone(id).map_err(failed)?;
+                    tombstones.push(id);
                 }
                 continue;
             };
             // The runs come first: those that are dropped in between end before the kept position.
             let runs = runs_in(replaced, &stream);
-            let StateToCompact { encoded, kept, producers } = self.state_to_compact(&stream)?;
+            let StateToCompact { encoded, kept, unread, producers } =
+                self.state_to_compact(&stream)?;
             let chunks: Vec<Chunk> = chunks.into_iter().collect();
-            let left_out = self.left_out(&encoded, &runs, &chunks)?;
-            let mut add = |chunk: Chunk| {
-                let Some(chunk) = chunk.slice(kept, u64::MAX, u64::MAX) else { return Ok(()) };
-                let chunk = chunk.overwritten(&left_out, blank::leave_out).unwrap_or(chunk);
-                let erased = erasures.of(id).and_then(|erasure| erasure.apply(&chunk));
-                writer.add(&erased.unwrap_or(chunk)).map_err(failed)
+            let mut messages = StreamWriter {
+                segment: &mut writer,
+                kept,
+                unread: &unread,
+                left_out: &self.left_out(&encoded, &runs, &chunks)?,
+                erasure: erasures.of(id),
             };
             for (reader, run) in runs {
-                let mut from = run.first.max(kept);
-                while from < run.end {
-                    let read = reader.read(&run, from, COPY_BYTES, &BlockCache::NONE);
-                    let read = read.inspect_err(|error| self.mark_damaged(reader.cover, error))?;
-                    from = read.last().map_or(run.end, Chunk::end);
-                    read.into_iter().try_for_each(&mut add)?;
-                }
+                self.copy_run(reader, &run, &mut messages)?;
             }
-            chunks.into_iter().try_for_each(add)?;
+            chunks.iter().try_for_each(|chunk| messages.add(chunk)).map_err(failed)?;
             let (runs, state) = writer.end_stream(id, &stream.name, &encoded).map_err(failed)?;
-            all_runs.add(&runs, kept);
-            parts.push(Part { id, runs, state: producers.map(|producers| (state, producers)) });
+            all_runs.add(&runs, runs.iter().map(|run| needed_bytes(run, kept, &unread)).sum());
+            let entry_bytes = entry_bytes(&stream.name, &encoded, &runs);
+            let state = producers.map(|producers| (state, producers));
+            parts.push(Part { id, runs, entry_bytes, state });
         }
         let is_damaged =
             |cover| self.compacted.read().get(cover).is_some_and(CompactedSegment::is_damaged);
         if replaced.iter().any(|reader| is_damaged(&reader.cover)) {
             return Err(StorageError::Corrupt("a state is damaged, so nothing is merged".into()));
         }
+        // From its rename to its installation, the ledger does not know the entries of the file.
+        let was_incomplete = self.ledger.set_incomplete(true);
         let file = writer.finish().map_err(|unfinished| {
+            self.ledger.set_incomplete(was_incomplete || unfinished.is_named);
             // The merged segment may or may not exist when the log is opened again, and no other
             // merge may run in between.
             if unfinished.is_named && !replaced.is_empty() {
@@ -97,10 +102,36 @@ impl Engine {
             failed(unfinished.error)
         })?;
         let size = file.len().unwrap_or(0);
+        self.ledger.open(cover, tombstones);
         self.compacted
             .write()
             .insert(cover, CompactedSegment::new(CompactedReader { cover, file }, size, all_runs));
         parts.into_iter().for_each(|part| self.install(cover, replaced, part));
+        self.ledger.set_incomplete(was_incomplete);
+        Ok(())
+    }
+
+    /// Copies a run of a replaced segment. Does not read one that becomes a gap.
+    fn copy_run(
+        &self,
+        reader: &CompactedReader,
+        run: &Run,
+        to: &mut StreamWriter<'_, '_>,
+    ) -> Result<(), StorageError> {
+        let failed = |error: io::Error| self.compaction_failed(&error);
+        let damaged = |error: &StorageError| self.mark_damaged(reader.cover, error);
+        if run.is_gap() || containing(to.unread, run.first..run.end).is_some() {
+            let messages = self.counts.before(reader, run, run.end, &BlockCache::NONE);
+            let messages = messages.inspect_err(damaged)?;
+            return to.add_gap(Gap { from: run.first, until: run.end, messages }).map_err(failed);
+        }
+        let mut from = run.first.max(to.kept);
+        while from < run.end {
+            let read =
+                reader.read(run, from, COPY_BYTES, &BlockCache::NONE).inspect_err(damaged)?;
+            from = read.last().map_or(run.end, Chunk::end);
+            read.iter().try_for_each(|chunk| to.add(chunk)).map_err(failed)?;
+        }
         Ok(())
     }
 
@@ -113,7 +144,7 @@ impl Engine {
     ) -> Result<Vec<Range<u64>>, StorageError> {
         let Some(mut folding) = Folding::of(state) else { return Ok(Vec::new()) };
         chunks.iter().rev().for_each(|chunk| folding.examine(chunk));
-        for (reader, run) in runs.iter().rev() {
+        for (reader, run) in runs.iter().rev().filter(|(_, run)| !run.is_gap()) {
             let damaged = |error: &StorageError| self.mark_damaged(reader.cover, error);
             let blocks = reader.blocks_from(run, run.first, u64::MAX).inspect_err(damaged)?;
             for (offset, size) in blocks.into_iter().rev() {
@@ -126,11 +157,12 @@ impl Engine {
     }
 
     /// Makes the reads of a stream use the new segment.
-    fn install(&self, cover: Cover, replaced: &[CompactedReader], Part { id, runs, state }: Part) {
-        // The stream may have ended in the meantime.
-        let Some(stream) = self.index.get(id) else { return self.count(&all_of(cover, &runs)) };
-        let is_replaced = |at: &Cover| replaced.iter().any(|reader| reader.cover == *at);
-        self.count(&stream.edit(|slot| {
+    fn install(&self, cover: Cover, replaced: &[CompactedReader], part: Part) {
+        let Part { id, runs, entry_bytes, state } = part;
+        // An interrupted compaction has left runs with the same cover.
+        let is_replaced =
+            |at: &Cover| *at == cover || replaced.iter().any(|reader| reader.cover == *at);
+        let install = |slot: &mut Slot| {
             if let Some((state, producers)) = &state {
                 slot.leave_producers((cover, *state), producers);
             }
@@ -138,10 +170,19 @@ impl Engine {
                 slot.drop_journal_refs(|segment| (cover.first..=cover.last).contains(&segment));
             }
             let at = slot.compacted.iter().position(|(at, _)| is_replaced(at));
-            // An interrupted compaction has left runs with the same cover.
-            slot.compacted.retain(|(at, _)| *at != cover && !is_replaced(at));
-            slot.insert_runs(at.unwrap_or(usize::MAX).min(slot.compacted.len()), cover, &runs)
-        }));
+            slot.compacted.retain(|(at, _)| !is_replaced(at));
+            slot.insert_runs(at.unwrap_or(slot.compacted.len()), cover, &runs);
+            slot.entries.retain(|(at, _)| !is_replaced(at));
+            slot.entries.reserve_exact(1);
+            slot.entries.push((cover, entry_bytes));
+        };
+        // The stream may have ended in the meantime.
+        let installed = self.index.get(id).and_then(|stream| {
+            stream.edit(|slot| (!slot.ended).then(|| self.ledger.track(id, slot, install)))
+        });
+        if installed.is_none() {
+            self.ledger.add_dead_entry(id, (cover, entry_bytes));
+        }
     }
 }
 

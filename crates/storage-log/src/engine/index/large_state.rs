@@ -3,6 +3,8 @@
 //! read from the compacted segment when the stream is loaded or compacted again; commits do not
 //! need them.
 
+use std::ops::Range;
+
 use streamkeeper_protocol::stream::{Producers, StreamState};
 use streamkeeper_storage::StorageError;
 
@@ -23,6 +25,8 @@ pub(crate) struct StateToCompact {
     pub(crate) encoded: Vec<u8>,
     /// The earliest kept position.
     pub(crate) kept: u64,
+    /// Later positions that no fork can read.
+    pub(crate) unread: Vec<Range<u64>>,
     /// The producers that memory held, if it does not need them once the state is compacted.
     pub(crate) producers: Option<Producers>,
 }
@@ -77,7 +81,7 @@ impl Engine {
             Ok(large) => large,
             Err(small) => return Ok(small),
         };
-        let kept = slot.kept();
+        let kept = slot.extent().kept;
         let in_memory = slot.decoded()?.clone();
         let producers = Some(in_memory.producers.clone());
         match self.with_location(in_memory, Some(compacted)).and_then(FoundState::read) {
@@ -90,16 +94,16 @@ impl Engine {
             }
             Err(error) => return Err(error),
         }
-        Ok(StateToCompact { encoded: slot.compacted_state(), kept, producers })
+        Ok(StateToCompact { encoded: slot.compacted_state(), kept, unread: slot.unread, producers })
     }
 }
 
 /// The state of a stream whose producers are all in memory. If it is large, they need not stay.
 fn small_state(slot: &mut Slot, large_bytes: usize) -> StateToCompact {
     let encoded = slot.compacted_state();
-    let kept = slot.kept();
+    let kept = slot.extent().kept;
     let is_large = encoded.len() >= large_bytes;
     let producers = is_large.then(|| slot.state().ok().map(|state| state.producers.clone()));
     let producers = producers.flatten().filter(|producers| !producers.is_empty());
-    StateToCompact { encoded, kept, producers }
+    StateToCompact { encoded, kept, unread: slot.unread.clone(), producers }
 }

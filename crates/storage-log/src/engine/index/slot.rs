@@ -1,9 +1,13 @@
 //! The in-memory data of one stream: its state and the location of its messages.
 
-use streamkeeper_protocol::stream::{Numbered, Producers, Record, StreamId, StreamState};
+mod encoding;
+
+use std::ops::Range;
+
+use streamkeeper_protocol::stream::{Numbered, Producers, Record, StreamState};
 use streamkeeper_storage::StorageError;
 
-use crate::codec::{self, Malformed, Reader, Writer};
+use crate::codec::{self, Extent};
 use crate::files::compacted::{CompactedState, Cover, Run};
 
 /// A journal record of this size in bytes is read alone. If it does not fit into a page as a whole,
@@ -32,18 +36,10 @@ impl JournalRef {
     }
 }
 
-/// Unneeded bytes in compacted segments, by segment.
-pub(crate) type Garbage = Vec<(Cover, u64)>;
-
-/// All bytes of the runs, for a stream that no longer exists.
-pub(crate) fn all_of(cover: Cover, runs: &[Run]) -> Garbage {
-    runs.iter().map(|run| (cover, u64::from(run.size))).collect()
-}
-
 /// The in-memory data of a stream that is active.
 ///
-/// Bytes of its runs before the earliest kept position are already reported as [`Garbage`]. The
-/// rest of such a run may be needed for a long time.
+/// Change its state, its runs and its entries only through the [`Ledger`](super::ledger::Ledger),
+/// which counts the garbage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Slot {
     state: State,
@@ -52,6 +48,10 @@ pub(crate) struct Slot {
     pub(crate) producers: Option<(Cover, CompactedState)>,
     /// The runs of its messages in compacted segments, in order.
     pub(crate) compacted: Vec<(Cover, Run)>,
+    /// The compacted segments whose footers name the stream, each with the space of that entry.
+    pub(crate) entries: Vec<(Cover, u32)>,
+    /// Kept positions that no fork can read, as far as is known. Sorted.
+    pub(crate) unread: Vec<Range<u64>>,
     /// The records of its latest messages in the journal, in order.
     pub(crate) journal: Vec<JournalRef>,
     /// Some boundaries between these messages, with their numbers.
@@ -87,6 +87,8 @@ impl Slot {
             state,
             producers: None,
             compacted: Vec::new(),
+            entries: Vec::new(),
+            unread: Vec::new(),
             journal: Vec::new(),
             numbers: Vec::new(),
             corrupt: None,
@@ -141,27 +143,26 @@ impl Slot {
         self.numbers.shrink_to_fit();
     }
 
-    /// Adds the state and the runs of a later segment. Returns the bytes of older runs that become
-    /// garbage.
-    pub(crate) fn merge_newer(&mut self, mut newer: Self) -> Garbage {
+    /// Adds the state and the runs of a later segment.
+    pub(crate) fn merge_newer(&mut self, mut newer: Self) {
         let before = self.kept_when_compacted();
         let kept = newer.kept_when_compacted();
+        self.entries.append(&mut newer.entries);
         if kept < before && newer.state().is_ok() {
             // The earlier segment was merged since, so its state is newer.
-            let garbage = newer.truncate(kept, before);
+            newer.truncate(before);
             self.compacted.extend(newer.compacted);
-            return garbage;
+            return;
         }
-        let garbage = self.truncate(before, kept);
+        self.truncate(kept);
         self.state = newer.state;
         self.producers = newer.producers;
         self.compacted.extend(newer.compacted);
-        garbage
     }
 
     /// Like [`kept`](Self::kept), but avoids decoding the state of streams that have dropped
     /// nothing, which are nearly all.
-    pub(crate) fn kept_when_compacted(&self) -> u64 {
+    fn kept_when_compacted(&self) -> u64 {
         match &self.state {
             State::Hot(state) => state.kept(),
             State::Cold(bytes) => match codec::earliest(bytes) {
@@ -223,12 +224,23 @@ impl Slot {
         }
     }
 
+    /// The extent of the last known state, also of a damaged stream. Empty if it is unreadable.
+    pub(crate) fn extent(&self) -> Extent {
+        match &self.state {
+            State::Hot(state) => Extent::of(state),
+            State::Cold(bytes) => {
+                codec::unmark(bytes).and_then(|(_, state)| Extent::read(state)).unwrap_or_default()
+            }
+        }
+    }
+
     /// A copy of everything but the locations of the messages.
     pub(crate) fn without_messages(&self) -> Self {
         let Self { state, producers, corrupt, ended, .. } = self;
         let state = state.clone();
         let corrupt = corrupt.clone();
-        Self { producers: *producers, corrupt, ended: *ended, ..Self::with(state) }
+        let unread = self.unread.clone();
+        Self { producers: *producers, unread, corrupt, ended: *ended, ..Self::with(state) }
     }
 
     /// Leaves producers to a state that was compacted with them. Keeps those that have appended
@@ -268,183 +280,48 @@ impl Slot {
         }
     }
 
-    /// Applies a record that does not end the stream. Returns the resulting garbage.
-    pub(crate) fn apply(&mut self, record: &Record) -> Garbage {
-        let Ok(state) = self.state() else { return Garbage::new() };
-        let frees = matches!(record, Record::Truncated { .. } | Record::ForkReleased { .. });
-        let before = frees.then(|| state.kept());
+    /// Applies a record that does not end the stream.
+    pub(crate) fn apply(&mut self, record: &Record) {
+        let Ok(state) = self.state() else { return };
         state.apply(record);
-        let Some(before) = before else { return Garbage::new() };
-        let kept = state.kept();
-        self.truncate(before, kept)
+        if matches!(record, Record::Truncated { .. } | Record::ForkReleased { .. }) {
+            let kept = state.kept();
+            self.truncate(kept);
+        }
     }
 
-    /// Drops all data before the earliest kept position, which has moved from `before` to `kept`.
-    /// Returns the garbage.
-    fn truncate(&mut self, before: u64, kept: u64) -> Garbage {
-        if kept <= before {
-            return Garbage::new();
-        }
+    /// Forgets the locations of the messages before the earliest kept position.
+    fn truncate(&mut self, kept: u64) {
         let journal = self.journal.partition_point(|record| record.end() <= kept);
         self.journal.drain(..journal);
-        let lost = |run: &Run| run.bytes_before(kept) - run.bytes_before(before);
-        let garbage = self.compacted.iter().map(|(cover, run)| (*cover, lost(run)));
-        let garbage = garbage.filter(|(_, bytes)| *bytes > 0).collect();
         let compacted = self.compacted.partition_point(|(_, run)| run.end <= kept);
         self.compacted.drain(..compacted);
-        garbage
     }
 
-    /// Inserts the runs of a segment that was just written at index `at`. Returns the parts that
-    /// are already garbage.
-    pub(crate) fn insert_runs(&mut self, at: usize, cover: Cover, runs: &[Run]) -> Garbage {
-        let kept = if self.ended { u64::MAX } else { self.kept() };
+    /// Inserts the runs of a segment that was just written at index `at`.
+    pub(crate) fn insert_runs(&mut self, at: usize, cover: Cover, runs: &[Run]) {
+        let kept = self.kept();
         let needed = runs.iter().filter(|run| run.end > kept).map(|run| (cover, *run));
         self.compacted.splice(at..at, needed);
-        runs.iter().map(|run| (cover, run.bytes_before(kept))).collect()
     }
 
-    /// Ends the stream for all threads that still hold it. Returns the resulting garbage.
-    pub(crate) fn end(&mut self) -> Garbage {
+    /// Whether a position lies between two messages of a gap, or inside of one.
+    pub(crate) fn is_in_gap(&self, position: u64) -> bool {
+        let at = self.compacted.partition_point(|(_, run)| run.end <= position);
+        self.compacted.get(at).is_some_and(|(_, run)| run.is_gap() && run.first < position)
+    }
+
+    /// Ends the stream for all threads that still hold it.
+    pub(crate) fn end(&mut self) {
         self.ended = true;
-        let kept = self.kept();
-        let rest = |run: Run| u64::from(run.size) - run.bytes_before(kept);
-        std::mem::take(&mut self.compacted)
-            .into_iter()
-            .map(|(cover, run)| (cover, rest(run)))
-            .collect()
+        self.compacted = Vec::new();
+        self.entries = Vec::new();
     }
-
-    /// Encodes everything in few bytes, for a stream that is inactive. Never written to disk.
-    pub(crate) fn encode(&self, id: StreamId, buffer: &mut Vec<u8>) {
-        let mut w = Writer(buffer);
-        // One byte, because nearly all streams have none of them.
-        let numbered = !self.numbers.is_empty();
-        w.u8(u8::from(self.ended)
-            | u8::from(self.producers.is_some()) << 1
-            | u8::from(numbered) << 2);
-        if let Some((cover, state)) = &self.producers {
-            write_cover(&mut w, cover);
-            w.varint(state.offset);
-            w.varint(u64::from(state.size));
-            w.varint(u64::from(state.checksum));
-        }
-        w.option(self.corrupt.as_ref(), |w, reason| w.bytes(reason.as_bytes()));
-        w.varint(self.compacted.len() as u64);
-        for (cover, run) in &self.compacted {
-            write_cover(&mut w, cover);
-            w.varint(run.first);
-            w.varint(run.end - run.first);
-            w.varint(run.offset);
-            w.varint(u64::from(run.size));
-            w.varint(run.index);
-        }
-        w.varint(self.journal.len() as u64);
-        for record in &self.journal {
-            w.varint(record.segment);
-            w.varint(record.first);
-            w.varint(u64::from(record.size));
-            w.varint(record.offset);
-            w.varint(u64::from(record.length));
-        }
-        if numbered {
-            w.varint(self.numbers.len() as u64);
-            for number in &self.numbers {
-                w.varint(number.position);
-                w.varint(number.messages);
-            }
-        }
-        let encoded;
-        let state = match &self.state {
-            State::Cold(bytes) => bytes,
-            State::Hot(state) => {
-                encoded = codec::encode_state(state);
-                &encoded[..]
-            }
-        };
-        // The id is stored next to these bytes.
-        match codec::without_id(state, id) {
-            Some((begin, rest)) => {
-                w.bool(true);
-                buffer.extend_from_slice(&begin);
-                buffer.extend_from_slice(rest);
-            }
-            None => {
-                w.bool(false);
-                buffer.extend_from_slice(state);
-            }
-        }
-    }
-
-    /// Decodes the result of [`encode`](Self::encode).
-    pub(crate) fn decode(id: StreamId, bytes: &[u8]) -> Result<Self, Malformed> {
-        let mut r = Reader(bytes);
-        let flags = r.u8()?;
-        let producers = (flags & 2 != 0).then(|| compacted_state(&mut r)).transpose()?;
-        let corrupt = r.option(|r| r.text().map(str::to_owned))?;
-        let compacted = {
-            let count = r.count()?;
-            (0..count).map(|_| compacted_run(&mut r)).collect::<Result<_, _>>()?
-        };
-        let journal = {
-            let count = r.count()?;
-            (0..count).map(|_| journal_ref(&mut r)).collect::<Result<_, _>>()?
-        };
-        let numbers = {
-            let count = if flags & 4 != 0 { r.count()? } else { 0 };
-            let number = |r: &mut Reader<'_>| Ok(Numbered::new(r.varint()?, r.varint()?));
-            (0..count).map(|_| number(&mut r)).collect::<Result<_, Malformed>>()?
-        };
-        let state = if r.bool()? {
-            codec::with_id(r.0, id).ok_or(Malformed("no state"))?.into()
-        } else {
-            r.0.into()
-        };
-        let state = State::Cold(state);
-        let ended = flags & 1 != 0;
-        Ok(Self { state, producers, compacted, journal, numbers, corrupt, ended })
-    }
-}
-
-fn write_cover(w: &mut Writer<'_>, cover: &Cover) {
-    w.varint(cover.first);
-    w.varint(cover.last - cover.first);
-    w.varint(cover.generation);
-}
-
-fn read_cover(r: &mut Reader<'_>) -> Result<Cover, Malformed> {
-    let first = r.varint()?;
-    Ok(Cover { first, last: first + r.varint()?, generation: r.varint()? })
-}
-
-fn compacted_state(r: &mut Reader<'_>) -> Result<(Cover, CompactedState), Malformed> {
-    let cover = read_cover(r)?;
-    let offset = r.varint()?;
-    let size = r.varint()? as u32;
-    let checksum = r.varint()? as u32;
-    Ok((cover, CompactedState { offset, size, checksum }))
-}
-
-fn compacted_run(r: &mut Reader<'_>) -> Result<(Cover, Run), Malformed> {
-    let cover = read_cover(r)?;
-    let first = r.varint()?;
-    let end = first + r.varint()?;
-    let offset = r.varint()?;
-    Ok((cover, Run { first, end, offset, size: r.varint()? as u32, index: r.varint()? }))
-}
-
-fn journal_ref(r: &mut Reader<'_>) -> Result<JournalRef, Malformed> {
-    let segment = r.varint()?;
-    let first = r.varint()?;
-    let size = r.varint()? as u32;
-    let offset = r.varint()?;
-    Ok(JournalRef { first, size, segment, offset, length: r.varint()? as u32 })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use uuid::Uuid;
 
     #[test]
     fn compacted_records_take_no_memory() {
@@ -458,30 +335,6 @@ mod tests {
             slot.drop_journal_refs(|segment| segment == compacted);
             assert_eq!((slot.journal.len(), slot.numbers.len()), (left, left));
             assert_eq!((slot.journal.capacity(), slot.numbers.capacity()), (left, left));
-        }
-    }
-
-    #[test]
-    fn an_encoded_slot_is_decoded_without_loss() {
-        let id = StreamId::new(Uuid::from_u128(7));
-        let cover = Cover { first: 3, last: 9, generation: 2 };
-        let run = Run { first: 5, end: 1 << 40, offset: 32, size: u32::MAX, index: 1 << 33 };
-        let record = JournalRef { first: 9, size: 1, segment: 4, offset: 1 << 35, length: 77 };
-        let record = JournalRef { size: u32::MAX, ..record };
-        for state in [&b"\x01\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x07rest"[..], b"", b"\xdaabc"] {
-            let mut slot = Slot::cold(state);
-            slot.compacted = vec![(cover, run), (cover, run)];
-            slot.journal = vec![record];
-            slot.numbers = vec![Numbered::new(9, 1 << 40); state.len() % 2];
-            let compacted = CompactedState { offset: 1 << 40, size: 1 << 30, checksum: u32::MAX };
-            for corrupt in [None, Some("bit rot".to_owned())] {
-                slot.producers = corrupt.is_some().then_some((cover, compacted));
-                slot.corrupt = corrupt;
-                slot.ended = !slot.ended;
-                let mut bytes = Vec::new();
-                slot.encode(id, &mut bytes);
-                assert_eq!(Slot::decode(id, &bytes), Ok(slot.clone()));
-            }
         }
     }
 }

@@ -16,9 +16,10 @@ use crate::OpenError;
 use crate::codec::{self, Malformed};
 use crate::engine::index::slot::Slot;
 use crate::engine::index::stream::Stream;
+use crate::engine::index::usage::Usage;
 use crate::engine::{CompactedSegment, Runs};
 use crate::files::compacted::{
-    CompactedState, Cover, FooterEntry, Run, entries, identity, read_footer,
+    CompactedState, Cover, FooterEntry, Run, entries, entry_bytes, identity, read_footer,
 };
 use crate::files::format;
 
@@ -29,9 +30,33 @@ pub(crate) enum StreamEntry {
     Ended(StreamId),
 }
 
-/// The entries of a footer, each decoded or with the reason why its state is unreadable; and the
-/// number of runs.
-type Decoded = (Vec<Result<StreamEntry, OpenError>>, Runs);
+impl StreamEntry {
+    /// The id of the stream, if the entry is a tombstone.
+    pub(crate) fn tombstone(&self) -> Option<StreamId> {
+        match self {
+            Self::Live(_) => None,
+            Self::Ended(id) => Some(*id),
+        }
+    }
+}
+
+/// The footer of a segment.
+pub(crate) struct Footer {
+    pub(crate) cover: Cover,
+    pub(crate) entries: Vec<StreamEntry>,
+    /// The usage of its streams, as if there were no other segment.
+    pub(crate) usage: Usage,
+}
+
+/// The sums over the entries of a footer.
+#[derive(Default)]
+struct Totals {
+    runs: Runs,
+    usage: Usage,
+}
+
+/// The entries of a footer, each decoded or with the reason why its state is unreadable.
+type Decoded = (Vec<Result<StreamEntry, OpenError>>, Totals);
 
 /// Reads the footers, oldest first, and passes their entries to `take`. Returns descriptions of the
 /// damage. The entries of a damaged footer are read from their copies. Fails if a newer build wrote
@@ -41,7 +66,7 @@ type Decoded = (Vec<Result<StreamEntry, OpenError>>, Runs);
 pub(crate) fn read(
     compacted: &mut BTreeMap<Cover, CompactedSegment>,
     large_bytes: usize,
-    mut take: impl FnMut(Vec<StreamEntry>),
+    mut take: impl FnMut(Footer),
 ) -> Result<Vec<String>, OpenError> {
     let mut damage = Vec::new();
     let width = thread::available_parallelism().map_or(1, NonZero::get);
@@ -63,14 +88,14 @@ pub(crate) fn read(
         });
         for (compacted, decoded) in group.iter_mut().zip(decoded) {
             let decoded = decoded.unwrap_or(Ok(Err(Malformed("its decoding has panicked"))));
-            let (entries, runs) = match decoded {
+            let (entries, Totals { runs, usage }) = match decoded {
                 Ok(Ok(decoded)) => decoded,
                 Err(error @ StorageError::Unavailable(_)) => return Err(error.into()),
                 Ok(Err(_)) | Err(_) => salvage(compacted, &mut damage)?,
             };
-            compacted.dead.fetch_add(runs.uncut, Ordering::Relaxed);
             compacted.runs = runs;
-            take(entries.into_iter().collect::<Result<_, _>>()?);
+            let entries = entries.into_iter().collect::<Result<_, _>>()?;
+            take(Footer { cover: compacted.reader.cover, entries, usage });
         }
     }
     Ok(damage)
@@ -89,14 +114,14 @@ fn salvage(
         let other = other.path(Path::new("filed"));
         damage.push(format!("{} is a copy of {}", name.display(), other.display()));
         segment.damaged.store(true, Ordering::Relaxed);
-        return Ok((Vec::new(), Runs::default()));
+        return Ok((Vec::new(), Totals::default()));
     }
     let footer = read_footer(cover, &segment.reader.file, false).map_err(unavailable)?;
     let descriptions =
         footer.damage.iter().map(|(byte, what)| format!("{}, byte {byte}: {what}", name.display()));
     damage.extend(descriptions);
     segment.damaged.store(true, Ordering::Relaxed);
-    let mut all = Runs::default();
+    let mut all = Totals::default();
     let entries = footer.entries.into_iter().map(|FooterEntry { id, live }| {
         let live = live.as_ref().map(|(name, state, runs)| (name.clone(), &**state, runs.clone()));
         decode_entry(cover, None, &mut all, id, live)
@@ -112,7 +137,7 @@ fn decode(
     body: &[u8],
     large_bytes: usize,
 ) -> Result<Decoded, Malformed> {
-    let mut all = Runs::default();
+    let mut all = Totals::default();
     let entries = entries(body, |id, live| {
         let is_large = live.as_ref().is_some_and(|(_, state, _)| state.len() >= large_bytes);
         decode_entry(cover, is_large.then_some((offset, body)), &mut all, id, live)
@@ -124,7 +149,7 @@ fn decode(
 fn decode_entry(
     cover: Cover,
     large: Option<(u64, &[u8])>,
-    all: &mut Runs,
+    all: &mut Totals,
     id: StreamId,
     live: Option<(StreamName, &[u8], Vec<Run>)>,
 ) -> Result<StreamEntry, OpenError> {
@@ -140,7 +165,9 @@ fn decode_entry(
         }
         None => Slot::cold(state),
     };
-    all.add(&runs, slot.kept_when_compacted());
-    slot.compacted = runs.into_iter().map(|run| (cover, run)).collect();
+    slot.entries = vec![(cover, entry_bytes(&name, state, &runs))];
+    slot.compacted = runs.iter().map(|run| (cover, *run)).collect();
+    let needed = all.usage.add(id, &slot);
+    all.runs.add(&runs, needed);
     Ok(StreamEntry::Live(Stream::new(id, name, &slot)))
 }

@@ -10,11 +10,13 @@ use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
 use streamkeeper_storage::StorageError;
 
 use super::OpenReport;
-use super::footers::{self, StreamEntry};
+use super::footers::{self, Footer, StreamEntry};
 use crate::OpenError;
 use crate::engine::index::Index;
-use crate::engine::index::slot::{Garbage, JournalRef, Slot};
+use crate::engine::index::ledger::Ledger;
+use crate::engine::index::slot::{JournalRef, Slot};
 use crate::engine::index::stream::Stream;
+use crate::engine::index::usage::Usage;
 use crate::engine::upkeep::condition::report_damage;
 use crate::engine::upkeep::listing::Listing;
 use crate::engine::write::commit::reference;
@@ -28,8 +30,7 @@ use crate::files::journal::{self, Opened, Scan, Segment};
 /// The state of a recovery.
 pub(crate) struct Recovery {
     pub(crate) index: Index,
-    /// Garbage in compacted segments.
-    pub(crate) garbage: Garbage,
+    pub(crate) ledger: Ledger,
     /// The first journal segment whose header is damaged.
     pub(crate) unreadable_segment: Option<u64>,
     /// Streams that have ended. Earlier records may still refer to them.
@@ -49,7 +50,7 @@ impl Recovery {
     pub(crate) fn new(index: Index) -> Self {
         Self {
             index,
-            garbage: Garbage::new(),
+            ledger: Ledger::default(),
             unreadable_segment: None,
             ended: HashSet::new(),
             named: Vec::new(),
@@ -72,13 +73,14 @@ impl Recovery {
         let mut compacted = open_compacted(env, dir, &mut damage)?;
         let is_unproven = !damage.is_empty();
         damage.into_iter().for_each(|what| self.damage(what));
-        let damage =
-            footers::read(&mut compacted, large_bytes, |entries| self.add_footer(entries))?;
+        let damage = footers::read(&mut compacted, large_bytes, |footer| self.add_footer(footer))?;
         damage.into_iter().for_each(|what| self.damage(what));
         Ok((compacted, is_unproven))
     }
 
-    fn add_footer(&mut self, entries: Vec<StreamEntry>) {
+    fn add_footer(&mut self, Footer { cover, entries, usage }: Footer) {
+        self.ledger.open(cover, entries.iter().filter_map(StreamEntry::tombstone).collect());
+        self.ledger.add(usage);
         for entry in entries {
             let stream = match entry {
                 StreamEntry::Ended(id) => {
@@ -89,13 +91,18 @@ impl Recovery {
             };
             // A segment that was merged later may contain an end that a newer segment lacks.
             if self.ended.contains(&stream.id) {
-                self.garbage.extend(stream.peek(Slot::end));
+                stream.peek(|slot| self.ledger.end(stream.id, slot));
                 continue;
             }
             match self.index.get(stream.id) {
                 Some(known) => {
                     let newer = stream.peek(|slot| slot.clone());
-                    self.garbage.extend(known.edit(|slot| slot.merge_newer(newer)));
+                    known.edit(|slot| {
+                        let mut apart = Usage::of(stream.id, slot);
+                        apart.add(stream.id, &newer);
+                        slot.merge_newer(newer);
+                        self.ledger.replace(&apart, Usage::of(stream.id, slot));
+                    });
                 }
                 None => self.begin(stream),
             }
@@ -173,6 +180,7 @@ impl Recovery {
                 (Record::Created { .. }, Some(name)) => {
                     let Some(mut slot) = Slot::created(&frame.record) else { return };
                     slot.push_journal_ref(reference);
+                    self.ledger.create(frame.id, &mut slot);
                     self.begin(Stream::new(frame.id, name.clone(), &slot));
                 }
                 (record, _) => {
@@ -190,8 +198,8 @@ impl Recovery {
         if matches!(frame.record, Record::Deleted) {
             return self.end(frame.id);
         }
-        match self.index.activate(&stream, |slot| slot.replay(frame, reference)) {
-            Replayed::Done(garbage) => self.garbage.extend(garbage),
+        match self.index.activate(&stream, |slot| slot.replay(frame, reference, &self.ledger)) {
+            Replayed::Done => {}
             Replayed::Ended => self.end(frame.id),
             Replayed::Gap(reason) => self.damage(format!("stream `{}`: {reason}", stream.name)),
         }
@@ -206,7 +214,7 @@ impl Recovery {
         self.ended.insert(id);
         if let Some(stream) = self.index.get(id) {
             self.index.remove(&stream);
-            self.garbage.extend(stream.peek(Slot::end));
+            stream.peek(|slot| self.ledger.end(id, slot));
         }
     }
 
@@ -219,6 +227,9 @@ impl Recovery {
                 "{location}: a record of stream {id} whose creation is unreadable"
             ));
         }
+        // A repair, or a file that is put back, may bring entries of ended streams to light.
+        self.ledger.set_incomplete(!self.damage.is_empty());
+        self.ledger.release_tombstones(|_| true);
         self.index.deactivate();
         self.index.name_all(std::mem::take(&mut self.named));
     }
@@ -314,7 +325,7 @@ fn make_durable(segment: &journal::Segment, scan: &Scan) -> io::Result<()> {
 
 /// The result of replaying a record.
 enum Replayed {
-    Done(Garbage),
+    Done,
     Ended,
     /// Records before it are missing.
     Gap(String),
@@ -327,8 +338,13 @@ impl Slot {
         Some(Self::new(state?))
     }
 
-    fn replay(&mut self, frame: &RecordFrame, reference: Option<JournalRef>) -> Replayed {
-        let Ok(state) = self.state() else { return Replayed::Done(Garbage::new()) };
+    fn replay(
+        &mut self,
+        frame: &RecordFrame,
+        reference: Option<JournalRef>,
+        ledger: &Ledger,
+    ) -> Replayed {
+        let Ok(state) = self.state() else { return Replayed::Done };
         // A compacted state may know of the record already.
         if state.version > frame.follows {
             let known = self.compacted.last().is_some_and(|(_, run)| run.end > frame.position);
@@ -336,7 +352,7 @@ impl Slot {
                 self.push_journal_ref(reference);
                 self.note_replayed(frame.position, batch.count());
             }
-            return Replayed::Done(Garbage::new());
+            return Replayed::Done;
         }
         if state.version < frame.follows {
             let reason = format!("records {} to {} are missing", state.version, frame.follows - 1);
@@ -347,6 +363,7 @@ impl Slot {
             return Replayed::Ended;
         }
         self.push_journal_ref(reference);
-        Replayed::Done(self.apply(&frame.record))
+        ledger.apply(frame.id, self, &frame.record);
+        Replayed::Done
     }
 }

@@ -63,8 +63,13 @@ impl Engine {
         let mut bytes = 0;
         let first = slot.compacted.partition_point(|(_, run)| run.end <= range.from);
         for (cover, run) in &slot.compacted[first..] {
+            // A page begins after a gap, and ends before the next one.
+            if run.is_gap() && locations.is_empty() && run.first <= range.from {
+                range.from = run.end;
+                continue;
+            }
             let enough = bytes > range.max_bytes || locations.len() >= MAX_LOCATIONS;
-            if run.first >= range.until || is_small(run.first, run.end) || enough {
+            if run.first >= range.until || run.is_gap() || is_small(run.first, run.end) || enough {
                 return Ok((locations, tail));
             }
             let compacted = compacted.get(cover).ok_or_else(missing)?;

@@ -57,7 +57,7 @@ impl Engine {
     fn around(&self, slot: &mut Slot, position: u64) -> Result<Option<Around>, StorageError> {
         let (kept, tail) = slot.bounds(position)?;
         let position = position.min(tail);
-        if position < kept {
+        if position < kept || slot.is_in_gap(position) {
             return Ok(None);
         }
         let compacted_end = slot.compacted.last().map_or(0, |(_, run)| run.end);
@@ -67,6 +67,9 @@ impl Engine {
         let kept = kept.max(state.own_start());
         // A position before the earliest one is read by forks.
         let known = state.numbered_before(position).unwrap_or(earliest);
+        // The gaps of a deleted stream may contain its numbered boundaries.
+        let end = Numbered::new(state.tail, state.messages);
+        let known = if slot.is_in_gap(known.position) { end } else { known };
         let noted = slot.numbers.iter().filter(|noted| noted.position >= kept);
         let noted = noted.take_while(|noted| noted.position <= position).last();
         let known = noted.copied().filter(|n| n.position > known.position).unwrap_or(known);

@@ -1,8 +1,6 @@
 //! Figures of the log for operators.
 
-use std::sync::atomic::Ordering;
-
-use streamkeeper_storage::{FileStats, StorageStats};
+use streamkeeper_storage::{DataSizes, FileStats, StorageStats};
 
 use crate::engine::Engine;
 
@@ -28,8 +26,14 @@ impl Engine {
         let compacted = self.compacted.read();
         stats.segments =
             compacted.values().fold(FileStats::default(), |all, one| all.with(one.size));
-        stats.garbage_bytes = compacted.values().map(|one| one.dead.load(Ordering::Relaxed)).sum();
+        let garbage = compacted.values().map(|one| self.garbage_of(one));
+        stats.garbage_bytes = garbage.map(|garbage| garbage.runs + garbage.entries).sum();
         stats
+    }
+
+    /// The size of all messages. Those for forks lag until the next round of compaction.
+    pub(crate) fn data_sizes(&self) -> DataSizes {
+        self.ledger.sizes()
     }
 }
 
@@ -39,9 +43,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+    use crate::engine::index::usage::needed_bytes;
 
     impl Engine {
-        /// The garbage of each compacted segment, as counted and as calculated from the live
+        /// The unneeded runs of each segment, as counted and as calculated from the live
         /// streams. `None` if the state of a stream is unknown.
         pub(crate) fn garbage(&self) -> Option<Vec<(u64, u64)>> {
             let needed = RefCell::new(Some(BTreeMap::new()));
@@ -50,7 +55,7 @@ mod tests {
                 stream.peek(|slot| match (slot.state().map(|state| state.kept()), &mut *needed) {
                     (Ok(kept), Some(needed)) => {
                         for (cover, run) in &slot.compacted {
-                            let bytes = u64::from(run.size) - run.bytes_before(kept);
+                            let bytes = needed_bytes(run, kept, &slot.unread);
                             *needed.entry(*cover).or_default() += bytes;
                         }
                     }
@@ -61,7 +66,7 @@ mod tests {
             let needed: BTreeMap<_, u64> = needed.into_inner()?;
             let garbage = |(cover, compacted): (_, &crate::engine::CompactedSegment)| {
                 let needed = needed.get(cover).copied().unwrap_or_default();
-                (compacted.dead.load(Ordering::Relaxed), compacted.runs.bytes - needed)
+                (self.garbage_of(compacted).runs, compacted.runs.bytes - needed)
             };
             Some(self.compacted.read().iter().map(garbage).collect())
         }

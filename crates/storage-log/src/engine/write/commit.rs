@@ -198,7 +198,7 @@ impl Engine {
     #[cfg(test)]
     pub(crate) fn end_findable(&self, name: &streamkeeper_protocol::StreamName) {
         let stream = self.index.find(name).expect("there is such a stream");
-        self.index.activate(&stream, |slot| drop(slot.end()));
+        self.index.activate(&stream, |slot| self.ledger.end(stream.id, slot));
     }
 
     /// Truncates the space that is prepared for commits, and records the end of the journal. Call
@@ -319,6 +319,7 @@ impl Engine {
         if let (Record::Created { .. }, Some(name)) = (&frame.record, &frame.name) {
             let Some(mut slot) = Slot::created(&frame.record) else { return };
             slot.push_journal_ref(reference);
+            self.ledger.create(frame.id, &mut slot);
             let created = Stream::new(frame.id, name.clone(), &slot);
             self.index.insert(created.clone());
             *stream = Some(created);
@@ -326,17 +327,18 @@ impl Engine {
         }
         let Some(stream) = stream else { return };
         // The index tables are never locked while a stream's lock is held.
-        let (ended, garbage) = self.index.activate(stream, |slot| {
+        let ended = self.index.activate(stream, |slot| {
             if slot.state().is_ok_and(|state| state.ends_with(&frame.record)) {
-                return (true, slot.end());
+                self.ledger.end(frame.id, slot);
+                return true;
             }
             slot.push_journal_ref(reference);
-            (false, slot.apply(&frame.record))
+            self.ledger.apply(frame.id, slot, &frame.record);
+            false
         });
         if ended {
             self.index.remove(stream);
         }
-        self.count(&garbage);
     }
 }
 

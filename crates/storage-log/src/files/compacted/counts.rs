@@ -64,12 +64,18 @@ impl BlockCounts {
         if block.position == position {
             return Ok(block.messages);
         }
+        if run.is_gap() {
+            return Err(reader.corrupt("messages are counted up to a position in a gap"));
+        }
         let chunks = reader.read(run, position, 1, cache)?;
         let begins = chunks.iter().flat_map(Chunk::messages).map(|(begin, _)| begin);
         Ok(block.messages + begins.take_while(|begin| *begin < position).count() as u64)
     }
 
     fn boundaries(&self, reader: &CompactedReader, run: &Run) -> Result<Boundaries, StorageError> {
+        if let Some(gap) = run.gap() {
+            return Ok([Numbered::new(gap.from, 0), Numbered::new(gap.until, gap.messages)].into());
+        }
         let key = (reader.cover, run.offset);
         if let Some(known) = self.0.get(&key) {
             return Ok(known);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 
-use super::{Cover, HEADER_BYTES, MAGIC, Run};
+use super::{Cover, Gap, HEADER_BYTES, MAGIC, Run};
 use crate::codec::{Malformed, Reader, Writer, read_name};
 use crate::env::File;
 use crate::files::crc32c;
@@ -24,6 +24,22 @@ pub(super) const SALT_COPY_BYTES: usize = 16;
 pub(super) const DATA_OFFSET: u64 = HEADER_BYTES + 2 * SALT_COPY_BYTES as u64;
 /// The tag at the beginning of each copy.
 const TAG_BYTES: usize = 4;
+/// The first byte of a state that follows a list of gaps. Older builds take it for the format of
+/// the state, and so refuse the segment.
+const GAPS: u8 = 0xd0;
+/// The space that a tombstone takes in a segment, in bytes.
+pub(crate) const TOMBSTONE_BYTES: u64 = with_copy(17);
+
+/// The space that the entry of a live stream takes in a segment, in bytes. An estimate, because
+/// numbers differ in length.
+pub(crate) fn entry_bytes(name: &StreamName, state: &[u8], runs: &[Run]) -> u32 {
+    let encoded = 20 + name.as_str().len() + state.len() + 7 * runs.len();
+    u32::try_from(with_copy(encoded)).unwrap_or(u32::MAX)
+}
+
+const fn with_copy(encoded: usize) -> u64 {
+    (2 * encoded + frame::HEADER_BYTES + TAG_BYTES + 2) as u64
+}
 
 /// The entry of a stream in the footer of a compacted segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,10 +57,14 @@ impl FooterEntry {
         w.bool(self.live.is_some());
         let Some((name, state, runs)) = &self.live else { return w.0.len() };
         w.bytes(name.as_str().as_bytes());
-        w.bytes(state);
+        let gaps = encode_gaps(runs);
+        w.varint((gaps.len() + state.len()) as u64);
+        w.0.extend_from_slice(&gaps);
+        w.0.extend_from_slice(state);
         let state_end = w.0.len();
-        w.varint(runs.len() as u64);
-        for run in runs {
+        let stored = runs.iter().filter(|run| !run.is_gap());
+        w.varint(stored.clone().count() as u64);
+        for run in stored {
             w.varint(run.first);
             w.varint(run.end);
             w.varint(run.offset);
@@ -53,6 +73,37 @@ impl FooterEntry {
         }
         state_end
     }
+}
+
+/// The bytes before a state: nothing, unless there are gaps among the runs.
+fn encode_gaps(runs: &[Run]) -> Vec<u8> {
+    let gaps: Vec<Gap> = runs.iter().filter_map(Run::gap).collect();
+    let mut bytes = Vec::new();
+    if !gaps.is_empty() {
+        let mut w = Writer(&mut bytes);
+        w.u8(GAPS);
+        w.varint(gaps.len() as u64);
+        for Gap { from, until, messages } in gaps {
+            [from, until, messages].into_iter().for_each(|number| w.varint(number));
+        }
+    }
+    bytes
+}
+
+/// Moves the gaps before a state, if there are any, to their places among the runs. Returns the
+/// state.
+fn take_gaps<'a>(state: &'a [u8], runs: &mut Vec<Run>) -> Result<&'a [u8], Malformed> {
+    let Some((&GAPS, rest)) = state.split_first() else { return Ok(state) };
+    let mut r = Reader(rest);
+    for _ in 0..r.count()? {
+        let gap = Gap { from: r.varint()?, until: r.varint()?, messages: r.varint()? };
+        if gap.until <= gap.from {
+            return Err(Malformed("a gap is empty"));
+        }
+        runs.push(gap.into());
+    }
+    runs.sort_by_key(|run| run.first);
+    Ok(r.0)
 }
 
 /// Decodes a footer: for each stream its id and, unless it has ended, its name, its encoded state
@@ -75,8 +126,14 @@ fn entry<T>(
     make: &mut impl FnMut(StreamId, Option<(StreamName, &[u8], Vec<Run>)>) -> T,
 ) -> Result<T, Malformed> {
     let id = r.id()?;
-    let live = if r.bool()? { Some((read_name(r)?, r.bytes()?, runs(r)?)) } else { None };
-    Ok(make(id, live))
+    if !r.bool()? {
+        return Ok(make(id, None));
+    }
+    let name = read_name(r)?;
+    let state = r.bytes()?;
+    let mut runs = runs(r)?;
+    let state = take_gaps(state, &mut runs)?;
+    Ok(make(id, Some((name, state, runs))))
 }
 
 fn runs(r: &mut Reader<'_>) -> Result<Vec<Run>, Malformed> {

@@ -221,7 +221,7 @@ fn check_copies(
     let mut at = Some(DATA_OFFSET);
     for (ordinal, entry) in entries.iter().enumerate() {
         let runs = entry.live.as_ref().map_or(&[][..], |(.., runs)| runs);
-        for run in runs {
+        for run in runs.iter().filter(|run| !run.is_gap()) {
             at = match run.index {
                 0 => run.offset.checked_add(u64::from(run.size)),
                 index => frame_size(file, index, footer)?.map(|size| index + size),

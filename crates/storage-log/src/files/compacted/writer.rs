@@ -10,7 +10,9 @@ use streamkeeper_protocol::{Lengths, StreamName};
 use streamkeeper_storage::{Chunk, IoFailure};
 
 use super::entry::{self, FooterEntry};
-use super::{BLOCK_BYTES, CompactedState, Cover, HEADER_BYTES, MAGIC, Run, TRAILER_BYTES, block};
+use super::{
+    BLOCK_BYTES, CompactedState, Cover, Gap, HEADER_BYTES, MAGIC, Run, TRAILER_BYTES, block,
+};
 use crate::OpenError;
 use crate::codec::Writer;
 use crate::env::{Directory, Env, File};
@@ -163,6 +165,24 @@ impl<'a> CompactedWriter<'a> {
         }
         self.messages.extend_from_slice(&payload[begin..]);
         self.run = Some(run);
+        Ok(())
+    }
+
+    /// Omits the next messages of the current stream.
+    pub(crate) fn add_gap(&mut self, gap: Gap) -> io::Result<()> {
+        self.join_gap(gap, u64::MAX)
+    }
+
+    /// Like [`add_gap`](Self::add_gap), but extends an adjacent gap that lies after `start`.
+    pub(crate) fn join_gap(&mut self, mut gap: Gap, start: u64) -> io::Result<()> {
+        self.end_run()?;
+        let last = self.runs.last().and_then(Run::gap);
+        if let Some(last) = last.filter(|last| last.until == gap.from && last.from >= start) {
+            self.runs.pop();
+            gap.from = last.from;
+            gap.messages += last.messages;
+        }
+        self.runs.push(gap.into());
         Ok(())
     }
 

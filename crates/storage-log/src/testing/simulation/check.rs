@@ -6,6 +6,7 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_storage::{Chunk, Range, StorageError};
 
+use super::model::readable;
 use super::world::{World, describe};
 
 /// The error that a read may return instead of the right bytes.
@@ -47,10 +48,16 @@ impl World {
 
     /// Checks that the log knows all garbage. Otherwise its space is never reclaimed.
     fn check_garbage(&self) {
-        let segments = self.engine.as_ref().and_then(|engine| engine.garbage());
-        for (counted, left) in segments.into_iter().flatten() {
+        let Some(engine) = &self.engine else { return };
+        for (counted, left) in engine.garbage().into_iter().flatten() {
             assert_eq!(counted, left, "garbage of a segment");
         }
+        let own = |state: &StreamState| {
+            let readable = readable(state);
+            readable.end.saturating_sub(readable.start.max(state.own_start()))
+        };
+        let expected: u64 = self.model.states.live.values().map(own).sum();
+        assert_eq!(engine.data_sizes().readable_bytes, expected, "readable bytes");
     }
 
     /// Loads all states; `None` if the log is closed, or the disk cannot be read.
@@ -107,7 +114,7 @@ impl World {
         while from < end {
             match self.check_read(id, from, u64::MAX, page, tolerance) {
                 Some(next) => from = next,
-                None => return self.kept(id) >= end,
+                None => return self.model.states.next_needed(id, from) >= end,
             }
         }
         true
@@ -157,7 +164,8 @@ impl World {
         match read {
             Ok(chunks) => {
                 let tape = &self.model.tapes[&range.id];
-                let page = tape.check_page(self.kept(range.id), &range, &chunks);
+                let oldest = self.model.states.next_needed(range.id, range.from);
+                let page = tape.check_page(oldest, &range, &chunks);
                 page.unwrap_or_else(|error| panic!("{range:?}: {error}"))
             }
             Err(StorageError::Corrupt(_)) if tolerance == Tolerance::Corrupt => {
@@ -186,13 +194,6 @@ impl World {
             assert_eq!(cached, *read, "what is in memory is what is on disk: {range:?}");
         }
         Some(read)
-    }
-
-    /// The position before which messages may have been dropped.
-    fn kept(&self, id: StreamId) -> u64 {
-        let states = &self.model.states;
-        let state = states.with_id(id).and_then(|name| states.live.get(name));
-        state.map_or(0, |state| state.kept())
     }
 
     /// Lists names with a random prefix after a random name.

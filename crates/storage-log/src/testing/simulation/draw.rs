@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use std::num::NonZeroU64;
 use streamkeeper_protocol::stream::{
-    Ancestor, Expiry, Origin, Record, Retention, StreamConfig, StreamId, StreamState,
+    Ancestor, Expiry, Fork, Origin, Record, Retention, StreamConfig, StreamId, StreamState,
+    decide_fork,
 };
 use streamkeeper_protocol::{Batch, Offset, Producer, StreamName, StreamSeq, Timestamp, Ttl};
 use streamkeeper_storage::Entry;
@@ -22,12 +23,50 @@ pub(super) fn batch(chance: &mut Chance, states: &States) -> Vec<Entry> {
     let only = chance.one_in(3).then(|| chance.pick(&NAMES));
     let draw = |_| {
         let name = only.unwrap_or_else(|| chance.pick(&NAMES));
-        let entry = entry(chance, &ahead, name);
+        let entries = chance.one_in(2).then(|| fork(chance, &ahead, name)).flatten();
+        let entries = entries.unwrap_or_else(|| vec![entry(chance, &ahead, name)]);
         // Refused commits change nothing.
-        let _ = ahead.apply(&entry);
-        entry
+        entries.iter().for_each(|entry| drop(ahead.apply(entry)));
+        entries
     };
-    (0..count).map(draw).collect()
+    (0..count).flat_map(draw).collect()
+}
+
+/// Draws the two commits of a fork as the server writes them; `None` if the name is taken, or the
+/// source cannot be forked.
+fn fork(chance: &mut Chance, ahead: &States, text: &str) -> Option<Vec<Entry>> {
+    let name = name(text);
+    let sources: Vec<(&StreamName, &StreamState)> = ahead.live.iter().collect();
+    if sources.is_empty() || ahead.live.contains_key(&name) {
+        return None;
+    }
+    let (source, state) = chance.pick(&sources);
+    let id = StreamId::new(Uuid::from_u128(chance.id()));
+    forked(source, state, name, id, chance.between(state.earliest, state.tail))
+}
+
+/// Creates the two commits that fork a source at a position; `None` if it cannot be forked there.
+pub(super) fn forked(
+    source: &StreamName,
+    state: &StreamState,
+    name: StreamName,
+    id: StreamId,
+    point: u64,
+) -> Option<Vec<Entry>> {
+    let request = Fork {
+        id,
+        source: source.clone(),
+        source_id: state.id,
+        content_type: None,
+        anchor: Some(state.incarnation().offset(point)),
+        sub_offset: 0,
+        sub_bytes: 0,
+    };
+    let grant = decide_fork(Some(state), &request, Timestamp::from_millis(0)).ok()?;
+    Some(vec![
+        Entry { name: source.clone(), id: state.id, follows: state.version, record: grant.record },
+        Entry { name, id, follows: 0, record: created(id, Some(grant.origin), None) },
+    ])
 }
 
 /// Creates a commit that appends a message to a stream in its current state.
@@ -63,6 +102,11 @@ fn entry(chance: &mut Chance, ahead: &States, text: &str) -> Entry {
         return Entry { name, id: new, follows: 0, record: creation(chance, ahead, new) };
     };
     let entry = |record| Entry { name: name.clone(), id: state.id, follows: state.version, record };
+    // Sources are often trimmed or deleted, so that their forks leave messages unread.
+    if !state.forks.is_empty() && chance.one_in(4) {
+        let trim = Record::Truncated { before: state.tail, messages: state.messages };
+        return entry(if chance.one_in(4) { Record::SoftDeleted } else { trim });
+    }
     match chance.below(40) {
         // The name, the id or the version is invalid: the first two are taken, the third never
         // existed.

@@ -35,9 +35,39 @@ impl States {
         if follows == entry.follows { Ok(()) } else { Err(StorageError::Conflict) }
     }
 
+    /// The first position from another one on that the log must have of a stream: the stream itself
+    /// reads it, or a fork does.
+    pub(super) fn next_needed(&self, id: StreamId, from: u64) -> u64 {
+        let Some(state) = self.state(id) else { return from };
+        let mut needed = vec![readable(state)];
+        self.add_inherited(state, u64::MAX, &mut needed);
+        let needed = needed.into_iter().filter(|range| range.start.max(from) < range.end);
+        needed.map(|range| range.start.max(from)).min().unwrap_or(state.tail)
+    }
+
+    /// Adds what the descendants of a stream read before a position. A reference to anything but a
+    /// fork keeps nothing: the fork has ended, or was never created.
+    fn add_inherited(&self, of: &StreamState, until: u64, needed: &mut Vec<std::ops::Range<u64>>) {
+        for fork in of.forks.keys().filter_map(|id| self.state(*id)) {
+            let until = until.min(fork.own_start());
+            let readable = readable(fork);
+            needed.push(readable.start..readable.end.min(until));
+            self.add_inherited(fork, until, needed);
+        }
+    }
+
+    fn state(&self, id: StreamId) -> Option<&StreamState> {
+        self.live.values().find(|state| state.id == id)
+    }
+
     pub(super) fn with_id(&self, id: StreamId) -> Option<&StreamName> {
         self.live.iter().find(|(_, state)| state.id == id).map(|(name, _)| name)
     }
+}
+
+/// The positions that the readers of a stream can read.
+pub(super) fn readable(state: &StreamState) -> std::ops::Range<u64> {
+    if state.soft_deleted { 0..0 } else { state.earliest..state.tail }
 }
 
 /// The messages of one incarnation, including dropped ones.

@@ -61,6 +61,8 @@ pub(super) fn run(world: &mut World) {
     world.tidy();
     world.check_bytes();
     world.recover();
+    world.check_files();
+    world.delete_all();
 }
 
 /// Runs one operation, possibly with a fault.

@@ -6,7 +6,7 @@ use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::Entry;
 use uuid::Uuid;
 
-use super::draw::{append, created, name};
+use super::draw::{append, created, forked, name};
 use super::model::States;
 use super::world::World;
 
@@ -29,6 +29,21 @@ impl Commits {
         let entry = self.ahead.live.get(&name(text));
         let entry = entry.map(|state| append(&name(text), state, message(size, text)));
         entry.map_or_else(|| unreachable!("`{text}` is not there"), |entry| self.push(entry))
+    }
+
+    /// Forks a stream at its tail.
+    pub(super) fn fork(self, source: &str, text: &str) -> Self {
+        let tail = self.ahead.live[&name(source)].tail;
+        self.fork_at(source, text, tail)
+    }
+
+    pub(super) fn fork_at(mut self, source: &str, text: &str, point: u64) -> Self {
+        self.next += 1;
+        let id = StreamId::new(Uuid::from_u128(self.next));
+        let source = name(source);
+        let state = &self.ahead.live[&source];
+        let entries = forked(&source, state, name(text), id, point);
+        entries.expect("the source can be forked").into_iter().fold(self, Self::push)
     }
 
     pub(super) fn delete(self, text: &str) -> Self {

@@ -177,7 +177,7 @@ impl Catalog {
             }
             for (entry, run) in entries.iter().flat_map(|entry| {
                 let runs = entry.live.iter().flat_map(|(_, _, runs)| runs);
-                runs.map(move |run| (entry, run))
+                runs.filter(|run| !run.is_gap()).map(move |run| (entry, run))
             }) {
                 self.run_bytes += u64::from(run.size);
                 if deep {

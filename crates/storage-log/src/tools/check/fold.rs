@@ -9,7 +9,7 @@ use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
 
 use super::report::Finding;
 use crate::codec;
-use crate::files::compacted::{Cover, FooterEntry, Run};
+use crate::files::compacted::{Cover, FooterEntry, Gap, Run, TOMBSTONE_BYTES, entry_bytes};
 use crate::files::frame::RecordFrame;
 use crate::files::journal::Scan;
 
@@ -65,6 +65,10 @@ pub(crate) struct Stream {
     /// The encoded state, if it cannot be decoded.
     pub(crate) unreadable: Option<Box<[u8]>>,
     pub(crate) ranges: Vec<StoredRange>,
+    /// The messages that segments omit on purpose, in order.
+    pub(crate) gaps: Vec<Gap>,
+    /// The space of its entries in compacted segments.
+    entry_bytes: u64,
     /// The reason why an earlier repair marked the stream.
     pub(crate) marked: Option<String>,
     /// A description of the lost data.
@@ -78,6 +82,18 @@ impl Stream {
     /// The name of the stream, or its id if the name is unknown.
     pub(crate) fn label(&self, id: StreamId) -> String {
         self.name.as_ref().map_or_else(|| id.to_string(), |name| name.to_string())
+    }
+
+    /// The gaps from a position on.
+    pub(crate) fn gaps_from(&self, start: u64) -> impl Iterator<Item = Gap> {
+        self.gaps.iter().filter(move |gap| gap.until > start).map(move |gap| {
+            if gap.from >= start {
+                return *gap;
+            }
+            // No earlier message is left whose number depends on this one.
+            let messages = gap.messages.min((gap.until - start).div_ceil(2));
+            Gap { from: start, messages, ..*gap }
+        })
     }
 
     pub(crate) fn lose(&mut self, what: String) {
@@ -103,22 +119,30 @@ pub(crate) struct Fold {
     /// end is lost. The record may still follow, because a repair can only append it.
     pub(crate) superseded: BTreeMap<StreamId, StreamName>,
     pub(crate) findings: Vec<Finding>,
+    /// The space of the entries of ended streams, and of tombstones that follow no entry.
+    pub(crate) dead_entry_bytes: u64,
 }
 
 impl Fold {
     /// Applies the footer of a compacted segment. Call this for the oldest segment first.
     pub(crate) fn footer(&mut self, cover: Cover, file: &Path, entries: Vec<FooterEntry>) {
         for entry in entries.iter().filter(|entry| entry.live.is_none()) {
+            if !self.streams.contains_key(&entry.id) && !self.ended.contains(&entry.id) {
+                self.dead_entry_bytes += TOMBSTONE_BYTES;
+            }
             self.end(entry.id);
         }
         for FooterEntry { id, live } in entries {
             let Some((name, bytes, runs)) = live else { continue };
+            let entry_bytes = u64::from(entry_bytes(&name, &bytes, &runs));
             // A segment that was merged later may contain an end that a newer segment lacks.
             if self.ended.contains(&id) {
+                self.dead_entry_bytes += entry_bytes;
                 continue;
             }
             self.take_name(&name, id);
             let stream = self.streams.entry(id).or_default();
+            stream.entry_bytes += entry_bytes;
             let unmarked = codec::unmark(&bytes);
             let unmarked =
                 unmarked.map(|(mark, state)| (mark.map(str::to_owned), codec::decode_state(state)));
@@ -141,7 +165,9 @@ impl Fold {
                 }
             };
             stream.name = Some(name);
-            stream.ranges.extend(runs.into_iter().map(|run| StoredRange::Compacted(cover, run)));
+            stream.gaps.extend(runs.iter().filter_map(Run::gap));
+            let stored = runs.into_iter().filter(|run| !run.is_gap());
+            stream.ranges.extend(stored.map(|run| StoredRange::Compacted(cover, run)));
         }
     }
 
@@ -278,6 +304,7 @@ impl Fold {
         self.superseded.remove(&id);
         self.ended.insert(id);
         let stream = self.streams.remove(&id);
+        self.dead_entry_bytes += stream.as_ref().map_or(0, |stream| stream.entry_bytes);
         if let Some(name) = stream.and_then(|stream| stream.name)
             && self.names.get(&name) == Some(&id)
         {

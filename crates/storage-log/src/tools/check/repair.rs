@@ -138,6 +138,12 @@ fn rewrite(catalog: &Catalog, cover: Cover, limits: &Limits) -> Result<(), OpenE
         };
         let (mut from, until) = limits.get(&(cover, id)).copied().unwrap_or((0, u64::MAX));
         for run in &runs {
+            if let Some(gap) = run.gap() {
+                if from <= gap.from && gap.until <= until {
+                    writer.add_gap(gap)?;
+                }
+                continue;
+            }
             segment::read_blocks(&compacted.reader, run, |block| {
                 let chunk = block.chunk.ok();
                 let Some(chunk) = chunk.and_then(|chunk| chunk.slice(from, until, u64::MAX)) else {

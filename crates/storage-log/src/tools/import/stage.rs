@@ -13,7 +13,7 @@ use crate::files::compacted::{CompactedWriter, Cover};
 use crate::files::format::{Format, RESTORED};
 use crate::files::history::History;
 use crate::tools::check::{Repair, check_in};
-use crate::tools::lines::ExportReader;
+use crate::tools::lines::{ExportReader, Piece};
 
 /// The segment that contains all imported data.
 const COVER: Cover = Cover { first: 0, last: 0, generation: 0 };
@@ -38,9 +38,15 @@ pub(super) fn stage(
     let mut restore = None;
     while let Some(stream) = export.next_stream()? {
         restore = restore.max(stream.state.last_restore());
-        while let Some(chunk) = export.next_messages()? {
-            writer.add(&chunk).map_err(ImportError::Write)?;
-            report.bytes += chunk.batch.size();
+        while let Some(piece) = export.next_piece()? {
+            let written = match piece {
+                Piece::Omitted(gap) => writer.add_gap(gap),
+                Piece::Messages(chunk) => {
+                    report.bytes += chunk.batch.size();
+                    writer.add(&chunk)
+                }
+            };
+            written.map_err(ImportError::Write)?;
             progress(report.bytes, export.total_bytes());
         }
         let mut state = codec::encode_state(&stream.state);

@@ -1,5 +1,7 @@
 //! An import restores every exported byte. Incomplete files are refused and leave nothing behind.
 
+mod gaps;
+
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -84,8 +86,8 @@ fn an_incomplete_export_is_rejected_and_leaves_no_files() {
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     let cases = [
         (
-            text.replace("\"version\":1,\"streams\"", "\"version\":3,\"new\""),
-            "line 1: the export has version 3",
+            text.replace("\"version\":1,\"streams\"", "\"version\":4,\"new\""),
+            "line 1: the export has version 4",
         ),
         ([&lines[..], &lines[4..5]].concat().concat(), "something follows the last line"),
         (

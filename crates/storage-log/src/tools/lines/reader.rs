@@ -9,9 +9,18 @@ use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::Chunk;
 
 use super::stream::StreamLine;
-use super::{DataLine, Exported, Line, LineReader, OF_LOG};
+use super::{DataLine, Exported, Gap, Line, LineReader, OF_LOG, take_blanks};
 use crate::ImportError;
 use crate::tools::check::start;
+
+/// Maximum average size in bytes of omitted messages. No record of the log is larger.
+const MAX_OMITTED_BYTES: u64 = 1 << 30;
+
+/// The next part of a stream.
+pub(crate) enum Piece {
+    Messages(Chunk),
+    Omitted(Gap),
+}
 
 /// Reads the export of a log. The export is known to be intact only after
 /// [`next_stream`](Self::next_stream) has returned `None`. Do not use the reader after an error.
@@ -20,6 +29,8 @@ pub struct ExportReader<R> {
     current: Option<Current>,
     /// The line that has ended the messages of the current stream.
     ahead: Option<StreamLine>,
+    /// The rest of the gap that is being filled with blanks.
+    unfilled: Option<Gap>,
     last: Option<StreamId>,
     names: HashSet<StreamName>,
     bytes: u64,
@@ -31,6 +42,8 @@ struct Current {
     /// The position after the last message that was read.
     at: u64,
     count: u64,
+    /// Number of the omitted ranges that were passed.
+    omitted: usize,
 }
 
 impl<R: BufRead> ExportReader<R> {
@@ -40,7 +53,15 @@ impl<R: BufRead> ExportReader<R> {
         if lines.header.format != OF_LOG {
             return Err(lines.wrong(format!("`{}` is not {OF_LOG}", lines.header.format)));
         }
-        Ok(Self { lines, current: None, ahead: None, last: None, names: HashSet::new(), bytes: 0 })
+        Ok(Self {
+            lines,
+            current: None,
+            ahead: None,
+            unfilled: None,
+            last: None,
+            names: HashSet::new(),
+            bytes: 0,
+        })
     }
 
     /// The size of all messages in bytes, as the first line announces it.
@@ -50,7 +71,8 @@ impl<R: BufRead> ExportReader<R> {
 
     /// Skips the rest of the current stream, and returns the next one.
     pub fn next_stream(&mut self) -> Result<Option<Arc<Exported>>, ImportError> {
-        while self.next_messages()?.is_some() {}
+        self.unfilled = None;
+        while self.next_piece()?.is_some() {}
         let header = &self.lines.header;
         let found = (self.names.len() as u64, Some(self.bytes));
         match self.ahead.take() {
@@ -62,9 +84,27 @@ impl<R: BufRead> ExportReader<R> {
     }
 
     /// Returns the next messages of the current stream, or `None` after its last ones.
+    /// Blanks take the place of omitted messages.
     pub fn next_messages(&mut self) -> Result<Option<Chunk>, ImportError> {
+        loop {
+            if let Some(blanks) = self.unfilled.as_mut().and_then(take_blanks) {
+                return Ok(Some(blanks));
+            }
+            match self.next_piece()? {
+                Some(Piece::Omitted(gap)) => self.unfilled = Some(gap),
+                Some(Piece::Messages(chunk)) => return Ok(Some(chunk)),
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// Returns the next part of the current stream, or `None` after its last one.
+    pub(crate) fn next_piece(&mut self) -> Result<Option<Piece>, ImportError> {
         if self.ahead.is_some() {
             return Ok(None);
+        }
+        if let Some(gap) = self.current.as_mut().and_then(Current::pass_omitted) {
+            return Ok(Some(Piece::Omitted(gap)));
         }
         match self.lines.read()? {
             Some(Line::Data(line)) => {
@@ -72,17 +112,18 @@ impl<R: BufRead> ExportReader<R> {
                 let chunk = current.and_then(|current| current.add(line));
                 let chunk = chunk.map_err(|what| self.lines.wrong(what))?;
                 self.bytes += chunk.batch.size();
-                return Ok(Some(chunk));
+                return Ok(Some(Piece::Messages(chunk)));
             }
             Some(Line::Stream(line)) => self.ahead = Some(line),
             None => {}
         }
-        self.current.take().map_or(Ok(None), Current::end).map_err(|what| self.lines.wrong(what))
+        let ended = self.current.take().map_or(Ok(()), Current::end);
+        ended.map(|()| None).map_err(|what| self.lines.wrong(what))
     }
 
     fn begin(&mut self, line: StreamLine) -> Result<Arc<Exported>, String> {
         let stream = Arc::new(Exported::try_from(line)?);
-        let Exported { name, state, damaged, gaps } = &*stream;
+        let Exported { name, state, damaged, gaps, omitted } = &*stream;
         if self.last.replace(state.id) >= Some(state.id) {
             return Err("the ids of streams do not ascend".into());
         }
@@ -98,12 +139,32 @@ impl<R: BufRead> ExportReader<R> {
         if damaged.is_none() && !state.soft_deleted && has_gaps {
             return Err("the stream has gaps, but it is not marked as damaged".into());
         }
-        self.current.insert(Current { stream: stream.clone(), at, count: 0 }).advance(at);
+        let readable_from = if state.soft_deleted { state.tail } else { state.earliest };
+        if !omitted.iter().all(|gap| gap.until <= readable_from && is_possible(gap)) {
+            return Err("`omitted` has readable messages, or an impossible number of them".into());
+        }
+        self.current
+            .insert(Current { stream: stream.clone(), at, count: 0, omitted: 0 })
+            .advance(at);
         Ok(stream)
     }
 }
 
+fn is_possible(gap: &Gap) -> bool {
+    let bytes = gap.until.saturating_sub(gap.from);
+    bytes.checked_div(gap.messages).is_some_and(|each| (1..=MAX_OMITTED_BYTES).contains(&each))
+}
+
 impl Current {
+    /// Moves past the omitted messages at the current position, if there are any.
+    fn pass_omitted(&mut self) -> Option<Gap> {
+        let gap = *self.stream.omitted.get(self.omitted).filter(|gap| gap.from == self.at)?;
+        self.omitted += 1;
+        self.count = self.count.saturating_add(gap.messages);
+        self.advance(gap.until);
+        Some(gap)
+    }
+
     /// Moves to a position, or to the end of the gap that contains it.
     fn advance(&mut self, to: u64) {
         let gap = self.stream.gaps.iter().rfind(|(from, until)| (*from..*until).contains(&to));
@@ -124,13 +185,13 @@ impl Current {
         if !follows || chunk.end() > tail {
             return Err(format!("the messages do not follow from {at} towards {tail}"));
         }
-        self.count += chunk.batch.count();
+        self.count = self.count.saturating_add(chunk.batch.count());
         self.advance(chunk.end());
         Ok(chunk)
     }
 
-    fn end(self) -> Result<Option<Chunk>, String> {
-        let Exported { name, state, damaged, .. } = &*self.stream;
+    fn end(self) -> Result<(), String> {
+        let Exported { name, state, damaged, omitted, .. } = &*self.stream;
         let at = self.at;
         let tail = state.tail;
         if at != tail {
@@ -139,6 +200,9 @@ impl Current {
         if self.count > state.messages && damaged.is_none() && !state.soft_deleted {
             return Err(format!("`{name}` has more messages than its line says"));
         }
-        Ok(None)
+        if self.omitted < omitted.len() {
+            return Err(format!("`omitted` of `{name}` does not fit between its messages"));
+        }
+        Ok(())
     }
 }

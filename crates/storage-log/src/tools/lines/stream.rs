@@ -17,6 +17,8 @@ use streamkeeper_protocol::{
 };
 use uuid::Uuid;
 
+use super::Gap;
+
 /// A stream as stored in a log.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Exported {
@@ -28,6 +30,8 @@ pub struct Exported {
     pub damaged: Option<String>,
     /// Ranges of missing messages that are no longer needed.
     pub gaps: Vec<(u64, u64)>,
+    /// Messages that are left out on purpose, because no fork can read them. Sorted.
+    pub omitted: Vec<Gap>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -78,6 +82,8 @@ pub(super) struct StreamLine {
     damaged: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     gaps: Vec<GapLine>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    omitted: Vec<Gap>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -207,6 +213,7 @@ impl From<&Exported> for StreamLine {
             restore_points: state.restore_points().map(Id).collect(),
             damaged: stream.damaged.clone(),
             gaps: gaps.collect(),
+            omitted: stream.omitted.clone(),
         }
     }
 }
@@ -294,6 +301,7 @@ impl TryFrom<StreamLine> for Exported {
             state,
             damaged: line.damaged,
             gaps: gaps.collect(),
+            omitted: line.omitted,
         })
     }
 }

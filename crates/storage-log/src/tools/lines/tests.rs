@@ -134,7 +134,7 @@ proptest! {
         damaged in prop::option::of(".*"),
         gaps: Vec<(u64, u64)>,
     ) {
-        let exported = Exported { name, state, damaged, gaps };
+        let exported = Exported { name, state, damaged, gaps, omitted: Vec::new() };
         let line = written(&exported);
         prop_assert!(!line.contains('\n'));
         prop_assert_eq!(parsed(&line), Ok(exported));

@@ -1,0 +1,35 @@
+//! Finds the messages that sources keep although no fork can read them.
+//!
+//! This reads the states of all forks of a source, so commits only note the source, and the thread
+//! that compacts does the rest.
+
+use std::ops::Range;
+
+use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::forks::{self, ForkFacts};
+
+use crate::engine::Engine;
+use crate::engine::index::slot::Slot;
+use crate::engine::index::usage::Usage;
+
+impl Engine {
+    /// Implements [`streamkeeper_storage::Storage::unread_ranges`].
+    pub(crate) fn unread_ranges(&self, id: StreamId) -> Vec<Range<u64>> {
+        let facts = |slot: &mut Slot| slot.state().ok().map(|state| ForkFacts::from(&*state));
+        forks::unread(id, |id| self.index.get(id)?.peek_if_alive(facts)?)
+    }
+
+    /// Updates the unread ranges of the sources that have changed, or whose forks have.
+    pub(crate) fn review_forks(&self) {
+        for id in self.ledger.take_changed_sources() {
+            let Some(stream) = self.index.get(id) else { continue };
+            let unread = self.unread_ranges(id);
+            stream.edit(|slot| {
+                let before = Usage::of(id, slot);
+                slot.unread = unread;
+                // Without its sources, because the stream needs no further review.
+                self.ledger.replace(&before, Usage { sources: Vec::new(), ..Usage::of(id, slot) });
+            });
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Garbage: the log knows all of it, and its space returns by itself.
+
+use std::collections::BTreeSet;
+
+use streamkeeper_protocol::stream::Record;
+
+use super::steps::Commits;
+use super::world::World;
+use crate::files::compacted::{FooterEntry, TOMBSTONE_BYTES, entry_bytes};
+
+impl World {
+    /// Compares the garbage among the entries of each segment with its footer.
+    pub(super) fn check_files(&mut self) {
+        let engine = self.engine.clone().expect("the log is open");
+        let mut named = BTreeSet::new();
+        for segment in engine.compacted.read().values() {
+            let mut garbage = 0;
+            for FooterEntry { id, live } in segment.reader.footer().expect("an intact footer") {
+                let Some((name, state, runs)) = live else {
+                    garbage += if named.contains(&id) { 0 } else { TOMBSTONE_BYTES };
+                    continue;
+                };
+                self.stats.gaps += runs.iter().filter(|run| run.is_gap()).count() as u64;
+                if self.model.states.with_id(id).is_none() {
+                    garbage += u64::from(entry_bytes(&name, &state, &runs));
+                    named.insert(id);
+                }
+            }
+            assert_eq!(engine.garbage_of(segment).entries, garbage, "{:?}", segment.reader.cover);
+        }
+    }
+
+    /// Deletes all streams, and checks that nearly nothing remains.
+    pub(super) fn delete_all(&mut self) {
+        let names: Vec<_> = self.model.states.live.keys().cloned().collect();
+        self.batch(|batch| names.iter().fold(batch, |batch, name| batch.delete(name.as_str())));
+        self.settle_files();
+        self.check_files();
+        let engine = self.engine.as_ref().expect("the log is open");
+        assert_eq!(engine.data_sizes(), Default::default());
+        assert!(self.segment_bytes() < 1000, "{} bytes remain", self.segment_bytes());
+    }
+
+    /// Recovers from a crash with the same options.
+    fn restart(&mut self) {
+        let options = self.options;
+        self.recover();
+        self.options = options;
+    }
+
+    fn settle_files(&mut self) {
+        self.seal();
+        self.tidy();
+    }
+
+    fn segment_bytes(&self) -> u64 {
+        self.engine.as_ref().expect("the log is open").stats().segments.bytes
+    }
+
+    /// Commits a batch with a step for each of some small streams.
+    fn for_small_streams(&mut self, round: u64, step: impl Fn(Commits, &str) -> Commits) -> bool {
+        let names = (0..20).map(|number| format!("users/{round:040}/{number:040}"));
+        self.batch(|batch| names.fold(batch, |batch, name| step(batch, &name)))
+    }
+}
+
+fn opened(seed: u64) -> World {
+    let mut world = World::new(seed);
+    world.options.merge_width = 4;
+    world.restart();
+    world
+}
+
+#[test]
+fn deleted_streams_leave_nothing_although_an_older_segment_stays() {
+    let mut world = opened(1);
+    world.batch(|batch| batch.create("old", 300_000));
+    world.settle_files();
+    let before = world.segment_bytes();
+    for round in 0..20 {
+        world.for_small_streams(round, |batch, name| batch.create(name, 20));
+        world.settle_files();
+        if round % 7 == 0 {
+            world.restart();
+        }
+        world.for_small_streams(round, Commits::delete);
+        world.settle_files();
+        world.check_files();
+        assert!(world.segment_bytes() < before + 1000, "in round {round}");
+    }
+    world.restart();
+}
+
+#[test]
+fn a_tombstone_stays_as_long_as_an_older_segment_has_its_stream() {
+    let mut world = opened(2);
+    world.batch(|batch| batch.create("old", 100_000).create("brief", 9));
+    world.settle_files();
+    world.batch(|batch| batch.delete("brief").create("filler", 2000));
+    world.settle_files();
+    world.batch(|batch| batch.delete("filler"));
+    world.settle_files();
+    assert!(world.stats.merges > 0, "the segment with the tombstone was rewritten");
+    // Checks that `brief` does not return.
+    world.restart();
+    world.delete_all();
+}
+
+#[test]
+fn deleting_small_streams_frees_a_full_disk() {
+    let mut world = World::new(3);
+    world.options.has_reserve = true;
+    world.options.segment_bytes = 16 << 10;
+    world.options.prepared_bytes = 512;
+    world.space(Some(400_000));
+    world.open().expect("there is space to open the log");
+    let rounds = 0..18;
+    for round in rounds.clone() {
+        world.for_small_streams(round, |batch, name| batch.create(name, 20));
+        world.tidy();
+    }
+    let taken = world.segment_bytes();
+    world.batch(|batch| batch.create("log", 1));
+    let fill = |world: &mut World| {
+        let mut bytes = 0;
+        for _ in 0..3 {
+            while world.batch(|batch| batch.append("log", 4000)) {
+                bytes += 4000;
+                assert!(bytes < 400_000, "the disk has a limit");
+                world.tidy();
+            }
+            world.tidy();
+        }
+        bytes
+    };
+    fill(&mut world);
+    for round in rounds {
+        world.for_small_streams(round, Commits::delete);
+        world.tidy();
+    }
+    assert_eq!(world.model.states.live.len(), 1, "all deletions are accepted");
+    let appended = fill(&mut world);
+    assert!(appended > taken * 2 / 3, "{appended} bytes after {taken} were deleted");
+}
+
+#[test]
+fn a_fork_keeps_only_what_it_inherits_from_a_ring_buffer() {
+    let mut world = opened(4);
+    world.batch(|batch| batch.create("ring", 5).fork("ring", "early"));
+    for round in 1..=40 {
+        let before = 5 + (round - 1) * 3000;
+        let trim = Record::Truncated { before, messages: round };
+        world.batch(|batch| batch.append("ring", 3000).record("ring", trim));
+        if round == 20 {
+            world.batch(|batch| batch.fork("ring", "late"));
+            world.restart();
+        }
+        world.tidy();
+        assert!(world.segment_bytes() < 20_000, "{} in round {round}", world.segment_bytes());
+    }
+    world.settle_files();
+    world.restart();
+    world.check_bytes();
+    let engine = world.engine.as_ref().expect("the log is open");
+    let sizes = engine.data_sizes();
+    assert_eq!((sizes.readable_bytes, sizes.fork_bytes), (3000, 3005));
+    let ring = world.model.states.live[&super::draw::name("ring")].id;
+    for (position, messages) in [(0, 0), (5, 1), (57_005, 20), (60_005, 21)] {
+        let found = engine.numbered_before(ring, position).unwrap().unwrap();
+        assert_eq!((found.position, found.messages), (position, messages));
+    }
+}
+
+#[test]
+fn a_message_around_a_fork_point_is_not_rewritten_for_ever() {
+    let mut world = opened(5);
+    world.batch(|batch| batch.create("source", 10_000).fork_at("source", "fork", 5000));
+    world.batch(|batch| {
+        let trim = Record::Truncated { before: 5000, messages: 0 };
+        batch.record("fork", trim).record("source", Record::SoftDeleted)
+    });
+    world.settle_files();
+    world.restart();
+    world.tidy();
+    assert!(world.stats.merges <= 1, "{} merges", world.stats.merges);
+    world.delete_all();
+}
