@@ -119,12 +119,14 @@ impl Engine {
         } else {
             self.max_group.load(Ordering::Relaxed).min(GROUP_SEGMENTS)
         };
+        // On a small disk, a group must not undo the limit of the entries in a segment.
+        let max_bytes = GROUP_BYTES.min(self.max_entry_bytes / 2);
         let mut group: Vec<Segment> = Vec::new();
         let mut bytes = 0;
         for segment in sealed.into_iter().take(most) {
             bytes += segment.file.len()?;
             let follows = |last: &Segment| last.number + 1 == segment.number;
-            if group.last().is_some_and(|last| !follows(last) || bytes > GROUP_BYTES) {
+            if group.last().is_some_and(|last| !follows(last) || bytes > max_bytes) {
                 break;
             }
             group.push(segment);

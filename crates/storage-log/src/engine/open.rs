@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use parking_lot::{Mutex, RwLock};
 use streamkeeper_storage::{Durations, StorageError};
@@ -98,6 +98,8 @@ impl Engine {
             segments.insert(next_number, journal.segment.clone());
         }
         let report = recovery.report();
+        let max_entry_bytes =
+            if options.has_reserve { reserve::largest_entries(&*env, dir) } else { u64::MAX };
         let engine = Self {
             env,
             options,
@@ -116,6 +118,8 @@ impl Engine {
             batch: Mutex::default(),
             condition: Condition::default(),
             reserve,
+            new_entry_bytes: AtomicU64::new(0),
+            max_entry_bytes,
             spare: Mutex::default(),
             max_group: AtomicUsize::new(GROUP_SEGMENTS),
             pace: Pace::default(),

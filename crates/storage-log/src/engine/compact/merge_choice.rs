@@ -16,8 +16,8 @@ const LONG_WIDTH_FACTOR: usize = 4;
 const MAX_SMALL_BYTES: u64 = 64 * 1024;
 /// In a log with small journal segments, only this fraction (1/64) of one is small.
 const SMALL_PART: u64 = 64;
-/// On a full disk, a quarter of a segment is enough, because there may be only small segments.
-const MIN_GARBAGE_PART: u64 = 4;
+/// On a full disk, an eighth of a segment is enough, because there may be only small segments.
+const MIN_GARBAGE_PART: u64 = 8;
 
 impl CompactedSegment {
     pub(crate) fn is_damaged(&self) -> bool {

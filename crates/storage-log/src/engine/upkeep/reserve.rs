@@ -30,6 +30,10 @@ const PROBED_PART: u64 = 16;
 const TAKEN_BYTES: u64 = 16 << 10;
 /// Maximum size of the reserve, as a fraction (1/16) of the disk.
 const DISK_PART: u64 = 16;
+/// The new entries of a segment take at most this fraction (1/3) of the largest reserve.
+const ENTRIES_PART: u64 = 3;
+/// They may take this many bytes, however small the disk is.
+const MIN_ENTRIES_BYTES: u64 = 32 << 10;
 
 /// Disk space that is kept back.
 pub(crate) struct Reserve {
@@ -56,6 +60,12 @@ pub(crate) fn for_journal(env: &dyn Env, dir: &Path, segment_bytes: u64) -> u64 
 /// Maximum size of a journal segment that can be compacted with a reserve of this size.
 pub(crate) fn largest_journal(reserve: u64) -> u64 {
     reserve / 3 * 2
+}
+
+/// Maximum space for the entries of new streams in one compacted segment, in bytes. Deleting small
+/// streams takes much of the reserve, and the rest must suffice to rewrite their segment.
+pub(crate) fn largest_entries(env: &dyn Env, dir: &Path) -> u64 {
+    (most(env, dir) / ENTRIES_PART).max(MIN_ENTRIES_BYTES)
 }
 
 fn most(env: &dyn Env, dir: &Path) -> u64 {

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::{Entry, StorageError};
@@ -11,6 +12,7 @@ use super::batch::{Batch, Staged, Submission};
 use crate::engine::index::slot::{JournalRef, Slot};
 use crate::engine::index::stream::Stream;
 use crate::engine::{CurrentSegment, Engine};
+use crate::files::compacted::entry_bytes;
 use crate::files::frame::RecordFrame;
 use crate::files::journal::{Journal, WriteError};
 
@@ -19,6 +21,8 @@ use crate::files::journal::{Journal, WriteError};
 const SEALED_EARLY_BYTES: u64 = 64 << 10;
 /// Disk space in bytes that a new segment needs.
 const BEGIN_BYTES: u64 = 4 << 10;
+/// Stands for the encoded state of a new stream, of which only the typical size matters.
+const NEW_STATE: &[u8] = &[0; 80];
 
 impl Engine {
     /// Writes a batch of commits durably, applies them, and reports their outcomes.
@@ -237,7 +241,8 @@ impl Engine {
     fn seal_if_due(&self, writing: &mut CurrentSegment, batch: &Batch) -> bool {
         let CurrentSegment::Open(journal) = writing else { return false };
         let end = journal.end();
-        if end >= self.options.segment_bytes {
+        let has_many_streams = self.new_entry_bytes.load(Relaxed) >= self.max_entry_bytes;
+        if end >= self.options.segment_bytes || has_many_streams {
             return self.begin_segment(writing).is_some();
         }
         if !self.is_short_of_space() || !batch.frees_space() {
@@ -274,6 +279,7 @@ impl Engine {
         let why = match begun {
             Ok(next) => {
                 self.condition.set_unsealed(None);
+                self.new_entry_bytes.store(0, Relaxed);
                 self.segments.write().insert(sealed + 1, next.segment.clone());
                 *journal = next;
                 return Some(sealed);
@@ -320,6 +326,7 @@ impl Engine {
             let Some(mut slot) = Slot::created(&frame.record) else { return };
             slot.push_journal_ref(reference);
             self.ledger.create(frame.id, &mut slot);
+            self.new_entry_bytes.fetch_add(entry_bytes(name, NEW_STATE, &[]).into(), Relaxed);
             let created = Stream::new(frame.id, name.clone(), &slot);
             self.index.insert(created.clone());
             *stream = Some(created);

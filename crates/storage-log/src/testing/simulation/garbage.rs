@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use streamkeeper_protocol::stream::Record;
+use streamkeeper_protocol::stream::{Record, StreamId};
+use streamkeeper_storage::Entry;
+use uuid::Uuid;
 
+use super::draw::{created, name};
 use super::steps::Commits;
-use super::world::World;
+use super::world::{World, submissions};
+use crate::LogOptions;
 use crate::files::compacted::{FooterEntry, TOMBSTONE_BYTES, entry_bytes};
 
 impl World {
@@ -106,27 +110,39 @@ fn a_tombstone_stays_as_long_as_an_older_segment_has_its_stream() {
     world.delete_all();
 }
 
+/// Each batch of deletions is spread over all segments, so none becomes pure garbage early.
 #[test]
 fn deleting_small_streams_frees_a_full_disk() {
+    const DISK_BYTES: u64 = 2 << 20;
+    const BATCHES: usize = 70;
     let mut world = World::new(3);
-    world.options.has_reserve = true;
-    world.options.segment_bytes = 16 << 10;
-    world.options.prepared_bytes = 512;
-    world.space(Some(400_000));
+    world.options = LogOptions { prepared_bytes: 512, ..LogOptions::default() };
+    world.space(Some(DISK_BYTES));
     world.open().expect("there is space to open the log");
-    let rounds = 0..18;
-    for round in rounds.clone() {
-        world.for_small_streams(round, |batch, name| batch.create(name, 20));
+    world.batch(|batch| batch.create("log", 1));
+    let entry = |number: usize, follows, record: fn(StreamId) -> Record| {
+        let id = StreamId::new(Uuid::from_u128(1 << 64 | number as u128));
+        Entry { name: name(&number.to_string()), id, follows, record: record(id) }
+    };
+    // Without the model, which is slow with so many streams.
+    let commit = |world: &mut World, entries: Vec<Entry>| {
+        let (mut submissions, commits) = submissions(&entries);
+        world.engine.as_ref().expect("the log is open").commit(&mut submissions);
+        assert!(commits.into_iter().all(|commit| matches!(commit.try_outcome(), Ok(Ok(())))));
         world.tidy();
+    };
+    for batch in 0..BATCHES {
+        let create = |nth| entry(100 * batch + nth, 0, |id| created(id, None, None));
+        commit(&mut world, (0..100).map(create).collect());
     }
     let taken = world.segment_bytes();
-    world.batch(|batch| batch.create("log", 1));
+    assert!(taken > DISK_BYTES / 2, "{taken}");
     let fill = |world: &mut World| {
         let mut bytes = 0;
         for _ in 0..3 {
-            while world.batch(|batch| batch.append("log", 4000)) {
-                bytes += 4000;
-                assert!(bytes < 400_000, "the disk has a limit");
+            while world.batch(|batch| batch.append("log", 16_000)) {
+                bytes += 16_000;
+                assert!(bytes < DISK_BYTES, "the disk has a limit");
                 world.tidy();
             }
             world.tidy();
@@ -134,11 +150,10 @@ fn deleting_small_streams_frees_a_full_disk() {
         bytes
     };
     fill(&mut world);
-    for round in rounds {
-        world.for_small_streams(round, Commits::delete);
-        world.tidy();
+    for batch in 0..BATCHES {
+        let delete = |nth| entry(BATCHES * nth + batch, 1, |_| Record::Deleted);
+        commit(&mut world, (0..100).map(delete).collect());
     }
-    assert_eq!(world.model.states.live.len(), 1, "all deletions are accepted");
     let appended = fill(&mut world);
     assert!(appended > taken * 2 / 3, "{appended} bytes after {taken} were deleted");
 }
@@ -164,7 +179,7 @@ fn a_fork_keeps_only_what_it_inherits_from_a_ring_buffer() {
     let engine = world.engine.as_ref().expect("the log is open");
     let sizes = engine.data_sizes();
     assert_eq!((sizes.readable_bytes, sizes.fork_bytes), (3000, 3005));
-    let ring = world.model.states.live[&super::draw::name("ring")].id;
+    let ring = world.model.states.live[&name("ring")].id;
     for (position, messages) in [(0, 0), (5, 1), (57_005, 20), (60_005, 21)] {
         let found = engine.numbered_before(ring, position).unwrap().unwrap();
         assert_eq!((found.position, found.messages), (position, messages));

@@ -333,7 +333,7 @@ pub(super) fn dir() -> &'static Path {
     Path::new(DIR)
 }
 
-fn submissions(entries: &[Entry]) -> (Vec<Submission>, Vec<Commit>) {
+pub(super) fn submissions(entries: &[Entry]) -> (Vec<Submission>, Vec<Commit>) {
     let submit = |entry: &Entry| {
         let (completer, commit) = Commit::pending();
         (Submission { entry: entry.clone(), completer, stream: None }, commit)
