@@ -19,7 +19,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::{join_all, try_join_all};
 use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
-use streamkeeper_protocol::{Batch, StreamName};
+use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{
     Chunk, Commit, DataSizes, Entry, Eraser, FilePart, Range, Storage, StorageError, StorageHealth,
     StorageStats, StreamSize,
@@ -237,6 +237,16 @@ impl Storage for CombinedStorage {
     /// The streams of the other storages also begin a new epoch, which makes no offset stale.
     fn last_restore(&self) -> Option<RestoreId> {
         self.all().filter_map(Storage::last_restore).max()
+    }
+
+    fn unstored_use(&self) -> Option<Timestamp> {
+        self.all().filter_map(Storage::unstored_use).max()
+    }
+
+    /// Each storage is asked, even if another one fails.
+    async fn set_unstored_use(&self, time: Option<Timestamp>) -> Outcome<()> {
+        let outcomes = join_all(self.all().map(|storage| storage.set_unstored_use(time))).await;
+        outcomes.into_iter().collect()
     }
 
     fn health(&self) -> StorageHealth {
