@@ -6,4 +6,5 @@ mod attack;
 mod client;
 mod cluster;
 mod crash;
+mod simulation;
 mod storm;

@@ -7,7 +7,7 @@ mod files;
 mod ids;
 mod platform;
 mod storage;
-#[cfg(test)]
+#[cfg(any(test, feature = "simulation"))]
 mod testing;
 mod tools;
 
@@ -20,6 +20,9 @@ pub use files::history::History;
 pub use files::journal::{JournalPosition, JournalRange};
 pub use storage::LogStorage;
 pub use storage::follow::{FiledFile, JournalFollower};
+#[cfg(any(test, feature = "simulation"))]
+#[doc(hidden)]
+pub use testing::sim::{SimEnv, Syscall};
 pub use tools::backup::{
     BackupError, BackupReport, HeldFile, HeldFiled, HeldJournal, HeldLog, backup, hold,
 };

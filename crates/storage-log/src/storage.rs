@@ -8,20 +8,22 @@
 //! If the commit thread panics, the log stops, as after a failed sync. Compaction is restarted
 //! after a panic.
 
+mod committer;
 mod compaction;
 mod erasing;
 pub(crate) mod follow;
 mod history;
 mod in_flight;
 mod queue;
+#[cfg(feature = "simulation")]
+mod simulated;
 mod spacing;
+mod workers;
 
-use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, OnceLock};
-use std::thread::{self, JoinHandle};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -32,12 +34,12 @@ use streamkeeper_storage::{
     StorageError, StorageHealth, StorageProblemKind, StorageStats, StreamSize,
 };
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::Instant;
 
-use self::compaction::{CompactionProblem, Job};
+use self::committer::Committer;
+use self::compaction::{CompactionProblem, Compactor, Job};
 use self::in_flight::{CounterId, InFlight};
 use self::queue::{Queue, QueueReceiver};
-use self::spacing::Spacing;
+use self::workers::Workers;
 use crate::OpenError;
 use crate::engine::CLOSED;
 use crate::engine::{Engine, LogOptions, OpenReport, Submission};
@@ -45,11 +47,6 @@ use crate::env::Env;
 use crate::env::real::RealEnv;
 use crate::files::history::History;
 use crate::files::unstored_use;
-
-/// Maximum number of commits per sync.
-const MAX_BATCH: usize = 8192;
-/// Number of message bytes after which a batch is written.
-const MAX_BATCH_BYTES: u64 = 32 << 20;
 
 /// Maximum number of names to list without a blocking task. Longer lists would delay other tasks.
 const SHORT_LIST: usize = 1000;
@@ -64,7 +61,7 @@ pub struct LogStorage {
     in_flight: Arc<InFlight>,
     /// The jobs of the compaction thread.
     jobs: Sender<Job>,
-    threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
+    workers: Workers,
     /// The reason why compaction is stalled.
     compaction_problem: CompactionProblem,
     /// The reason why another process owns the streams now.
@@ -120,6 +117,13 @@ impl LogStorage {
 
     /// Starts the threads of a log.
     fn start(engine: Arc<Engine>) -> Result<Self, OpenError> {
+        Self::start_with(engine, Workers::threads)
+    }
+
+    fn start_with(
+        engine: Arc<Engine>,
+        start_workers: impl FnOnce(Committer, Compactor) -> Result<Workers, OpenError>,
+    ) -> Result<Self, OpenError> {
         let history = history::begin_run(&engine)?;
         let unstored_use = unstored_use::read(&*engine.env, &engine.dir)?;
         let queue = Arc::new(Queue::default());
@@ -128,27 +132,23 @@ impl LogStorage {
         let compaction_problem = CompactionProblem::default();
         // An earlier process may have left sealed segments that are not compacted.
         let _ = jobs.send(Job::Sealed);
-        let committer = spawn("log-commit", {
-            let engine = engine.clone();
-            let requests = QueueReceiver(queue.clone());
-            let in_flight = in_flight.clone();
-            let jobs = jobs.clone();
-            move || commit_loop(&engine, &requests, &in_flight, &jobs)
-        })?;
         let revision = Arc::new(SharedRevision::default());
         revision.set(Revision::new(engine.erasures(), false));
-        let compactor = spawn("log-compaction", {
-            let engine = engine.clone();
-            let compaction_problem = compaction_problem.clone();
-            let revision = revision.clone();
-            move || compaction::run(&engine, &compaction, &compaction_problem, &revision)
-        })?;
+        let requests = QueueReceiver(queue.clone());
+        let committer = Committer::new(engine.clone(), requests, in_flight.clone(), jobs.clone());
+        let compactor = Compactor::new(
+            engine.clone(),
+            compaction,
+            compaction_problem.clone(),
+            revision.clone(),
+        );
+        let workers = start_workers(committer, compactor)?;
         Ok(Self {
             engine,
             queue,
             in_flight,
             jobs,
-            threads: Arc::new(Mutex::new(vec![committer, compactor])),
+            workers,
             compaction_problem,
             fence: OnceLock::new(),
             erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
@@ -173,6 +173,7 @@ impl LogStorage {
         if self.in_flight.may_have(name) {
             let (barrier, passed) = oneshot::channel();
             if self.queue.push(Request::Barrier(barrier)) {
+                self.workers.notify();
                 drop(passed.await);
             }
         }
@@ -194,17 +195,8 @@ impl LogStorage {
         // Wakes the compaction thread, unless it has ended.
         let _ = self.jobs.send(Job::Sealed);
         let engine = self.engine.clone();
-        let threads = self.threads.clone();
-        move || {
-            // Locked until the end, so that a second caller waits as well.
-            let mut threads = threads.lock();
-            for thread in threads.drain(..) {
-                if thread.join().is_err() {
-                    tracing::error!("a thread of the log has panicked");
-                }
-            }
-            engine.release_directory();
-        }
+        let workers = self.workers.clone();
+        move || workers.join(|| engine.release_directory())
     }
 
     /// Runs a step that may block in a thread for blocking work.
@@ -213,10 +205,10 @@ impl LogStorage {
         step: impl FnOnce(&Engine) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, StorageError> {
         let engine = self.engine.clone();
-        let done = tokio::task::spawn_blocking(move || step(&engine)).await;
+        let done = self.workers.run_blocking(move || step(&engine)).await;
         // Afterwards, because the log may have been closed in the meantime.
         self.engine.check_open()?;
-        done.unwrap_or_else(|error| Err(StorageError::Unavailable(error.to_string())))
+        done?
     }
 }
 
@@ -224,72 +216,6 @@ impl Drop for LogStorage {
     /// Closes the log, see [`close`](Self::close). Blocks on the disk.
     fn drop(&mut self) {
         self.begin_closing()();
-    }
-}
-
-/// Starts a thread. Linux shows only the first 15 characters of its name.
-fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, OpenError> {
-    Ok(thread::Builder::new().name(name.to_owned()).spawn(run)?)
-}
-
-fn commit_loop(engine: &Engine, queue: &QueueReceiver, in_flight: &InFlight, jobs: &Sender<Job>) {
-    let mut requests = VecDeque::new();
-    let mut batch = Batch::default();
-    let mut spacing = Spacing::default();
-    let seconds = metrics::histogram!("streamkeeper_commit_duration_seconds");
-    let records = metrics::histogram!("streamkeeper_commit_records");
-    while queue.take(&mut requests) {
-        let taken_at = Instant::now();
-        let taken = requests.len();
-        while !requests.is_empty() {
-            let bytes = batch.fill(&mut requests);
-            let begun = Instant::now();
-            let count = batch.submissions.len();
-            if engine.commit(&mut batch.submissions) {
-                let _ = jobs.send(Job::Sealed);
-            }
-            if count > 0 {
-                seconds.record(begun.elapsed());
-                records.record(count as f64);
-            }
-            batch.counters.drain(..).for_each(|counter| in_flight.remove(counter));
-            for barrier in batch.barriers.drain(..) {
-                // The receiver may have stopped waiting.
-                let _ = barrier.send(());
-            }
-            engine.throttle(bytes);
-        }
-        if let Some(pause) = spacing.pause(taken, taken_at.elapsed(), queue.len()) {
-            spacing.paused(queue.collect_for(pause));
-        }
-    }
-    engine.trim();
-}
-
-/// The commits for one sync, and the barriers to notify afterwards.
-#[derive(Default)]
-struct Batch {
-    submissions: Vec<Submission>,
-    counters: Vec<CounterId>,
-    barriers: Vec<oneshot::Sender<()>>,
-}
-
-impl Batch {
-    /// Moves requests into the batch until it is full. Returns the size of their messages in bytes.
-    fn fill(&mut self, requests: &mut VecDeque<Request>) -> u64 {
-        let mut bytes = 0;
-        while self.submissions.len() < MAX_BATCH && bytes < MAX_BATCH_BYTES {
-            match requests.pop_front() {
-                Some(Request::Commit(submission, counter)) => {
-                    bytes += submission.entry.record.batch().map_or(0, |batch| batch.size());
-                    self.submissions.push(submission);
-                    self.counters.push(counter);
-                }
-                Some(Request::Barrier(barrier)) => self.barriers.push(barrier),
-                None => break,
-            }
-        }
-        bytes
     }
 }
 
@@ -326,6 +252,7 @@ impl Storage for LogStorage {
         let stream = self.engine.index.get(entry.id);
         // If the thread has ended, this fails the commit.
         self.queue.push(Request::Commit(Submission { entry, completer, stream }, counter));
+        self.workers.notify();
         commit
     }
 
@@ -418,7 +345,7 @@ impl Storage for LogStorage {
         if let Some(reason) = self.fence.get() {
             health = health.with(StorageProblemKind::Fenced, reason.clone());
         }
-        if self.threads.lock().iter().any(JoinHandle::is_finished) {
+        if self.workers.have_ended() {
             health = health.with(StorageProblemKind::Failed, "a thread of the log has ended");
         }
         if let Some((kind, reason)) = &*self.compaction_problem.lock() {
@@ -456,7 +383,7 @@ impl Storage for LogStorage {
     /// log is opened again. Later calls fail with [`StorageError::NotReady`].
     async fn close(&self) {
         // After a panic, the drop repeats it.
-        let _ = tokio::task::spawn_blocking(self.begin_closing()).await;
+        let _ = self.workers.run_blocking(self.begin_closing()).await;
     }
 }
 

@@ -53,23 +53,53 @@ impl Jobs<'_> {
 /// The problem that stalls compaction, and its reason. No data is lost, but the journal grows.
 pub(super) type CompactionProblem = Arc<Mutex<Option<(StorageProblemKind, String)>>>;
 
-/// Compacts and merges until the log is closed.
-pub(super) fn run(
-    engine: &Engine,
-    receiver: &Receiver<Job>,
-    shared_problem: &CompactionProblem,
-    revision: &SharedRevision,
-) {
-    let mut jobs = Jobs { receiver, engine, revision, settled: Vec::new() };
-    let mut failures = 0;
-    loop {
-        let first = match receiver.recv_timeout(retry_delay(failures)) {
-            _ if engine.is_closing() => return,
-            Ok(job) => job,
-            Err(RecvTimeoutError::Timeout) => Job::Sealed,
-            Err(RecvTimeoutError::Disconnected) => return,
-        };
-        // All jobs that arrived while the thread was busy are handled together.
+/// Compacts, merges and erases in rounds.
+pub(super) struct Compactor {
+    engine: Arc<Engine>,
+    receiver: Receiver<Job>,
+    problem: CompactionProblem,
+    revision: Arc<SharedRevision>,
+    /// The number of consecutive rounds that have failed.
+    failures: u32,
+}
+
+impl Compactor {
+    pub(super) fn new(
+        engine: Arc<Engine>,
+        receiver: Receiver<Job>,
+        problem: CompactionProblem,
+        revision: Arc<SharedRevision>,
+    ) -> Self {
+        Self { engine, receiver, problem, revision, failures: 0 }
+    }
+
+    /// Works until the log is closed.
+    pub(super) fn run(mut self) {
+        while !self.engine.is_closing() {
+            match self.receiver.recv_timeout(self.delay()) {
+                _ if self.engine.is_closing() => return,
+                Ok(job) => self.round(job),
+                Err(RecvTimeoutError::Timeout) => self.round(Job::Sealed),
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+
+    /// The time after which the next round begins even without a job.
+    pub(super) fn delay(&self) -> Duration {
+        retry_delay(self.failures)
+    }
+
+    #[cfg(feature = "simulation")]
+    pub(super) fn waiting_job(&self) -> Option<Job> {
+        self.receiver.try_recv().ok()
+    }
+
+    /// Does a job, together with all others that have arrived while the thread was busy.
+    pub(super) fn round(&mut self, first: Job) {
+        let engine = &*self.engine;
+        let revision = &*self.revision;
+        let mut jobs = Jobs { receiver: &self.receiver, engine, revision, settled: Vec::new() };
         jobs.take(Some(first));
         update_metrics(engine);
         let outcome = catch_unwind(AssertUnwindSafe(|| {
@@ -86,9 +116,9 @@ pub(super) fn run(
             Err(StorageError::Unavailable("compaction has panicked".to_owned()))
         });
         update_metrics(engine);
-        failures = if outcome.is_ok() { 0 } else { failures + 1 };
-        *shared_problem.lock() = problem_of(&outcome, failures);
-        for settled in jobs.settled.drain(..) {
+        self.failures = if outcome.is_ok() { 0 } else { self.failures + 1 };
+        *self.problem.lock() = problem_of(&outcome, self.failures);
+        for settled in jobs.settled {
             let _ = settled.send(());
         }
     }

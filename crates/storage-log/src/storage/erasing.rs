@@ -101,6 +101,7 @@ impl LogStorage {
         let (reply, outcome) = oneshot::channel();
         let job = Job::Erase(EraseRequest { data, reply, _permit });
         self.jobs.send(job).map_err(|_| ended())?;
+        self.workers.notify();
         outcome.await.map_err(|_| ended())?
     }
 }

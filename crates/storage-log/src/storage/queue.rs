@@ -128,6 +128,12 @@ impl QueueReceiver {
         pending.requests.len() > early
     }
 
+    /// Takes all requests without waiting.
+    #[cfg(feature = "simulation")]
+    pub(super) fn take_now(&self) -> VecDeque<Request> {
+        mem::take(&mut self.0.pending.lock().requests)
+    }
+
     /// Waits for requests and moves all of them into an empty queue. Returns `false` when the queue
     /// is closed and empty.
     pub(super) fn take(&self, requests: &mut VecDeque<Request>) -> bool {

@@ -44,7 +44,7 @@ use parking_lot::Mutex;
 
 use self::content::Content;
 use self::fault::Fault;
-pub(crate) use self::fault::Syscall;
+pub use self::fault::Syscall;
 use self::file::{SimFile, SimLock};
 use self::machine::{Machine, Process};
 #[cfg(test)]
@@ -54,7 +54,7 @@ use crate::files::crc32c;
 
 /// A simulated disk. Clones share it.
 #[derive(Debug, Clone)]
-pub(crate) struct SimEnv {
+pub struct SimEnv {
     machine: Arc<Mutex<Machine>>,
     /// The process that uses this handle; `None` means the current one.
     process: Option<Process>,
@@ -63,14 +63,14 @@ pub(crate) struct SimEnv {
 impl SimEnv {
     /// Creates an empty disk with the directory `/` and the working directory.
     #[must_use]
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self { machine: Arc::new(Mutex::new(Machine::new(seed))), process: None }
     }
 
     /// A handle for the current process only. After [`SimEnv::crash`] or [`SimEnv::restart`], every
     /// call of [`Env`] on it fails. Use it for code that may leave threads behind.
     #[must_use]
-    pub(crate) fn process(&self) -> Self {
+    pub fn process(&self) -> Self {
         let process = Some(self.machine.lock().process);
         Self { machine: Arc::clone(&self.machine), process }
     }
@@ -78,13 +78,13 @@ impl SimEnv {
     /// Cuts the power and restores it. Data that was not durable is kept, lost or torn, depending
     /// on the seed. Open files fail from now on, locks are released, and a pending crash point is
     /// cleared. Faults stay.
-    pub(crate) fn crash(&self) {
+    pub fn crash(&self) {
         self.machine.lock().crash();
     }
 
     /// Ends only the process, like SIGKILL. Works like [`SimEnv::crash`], but all written data
     /// stays, durable or not.
-    pub(crate) fn restart(&self) {
+    pub fn restart(&self) {
         self.machine.lock().restart();
     }
 
@@ -92,26 +92,32 @@ impl SimEnv {
     /// call is done partly, completely or not at all. It fails with "simulated power loss", as does
     /// every later call, until [`SimEnv::crash`], or [`SimEnv::restart`] to treat it as a SIGKILL
     /// instead.
-    pub(crate) fn crash_at(&self, nth: u64) {
+    pub fn crash_at(&self, nth: u64) {
         self.machine.lock().crash_in = nth;
     }
 
     /// Whether the power is off after [`SimEnv::crash_at`].
     #[must_use]
-    pub(crate) fn is_down(&self) -> bool {
+    pub fn is_down(&self) -> bool {
         self.machine.lock().down
     }
 
     /// Number of mutating calls, including failed ones: create, write, sync, set_len, rename,
     /// remove and sync_dir; also create_dir_all and lock if they created something.
     #[must_use]
-    pub(crate) fn syscalls(&self) -> u64 {
+    pub fn syscalls(&self) -> u64 {
         self.machine.lock().syscalls
+    }
+
+    /// Number of bytes that were read from files.
+    #[must_use]
+    pub fn bytes_read(&self) -> u64 {
+        self.machine.lock().bytes_read
     }
 
     /// Total duration of all calls of [`Env::pause`].
     #[must_use]
-    pub(crate) fn paused(&self) -> Duration {
+    pub fn paused(&self) -> Duration {
         self.machine.lock().paused
     }
 
@@ -119,13 +125,13 @@ impl SimEnv {
     /// writes the part that fits and fails with [`ErrorKind::StorageFull`]. Holes take no space, so
     /// `set_len` reserves none; neither does overwriting. The space of a removed file is released
     /// when its last handle is closed.
-    pub(crate) fn set_capacity(&self, bytes: Option<u64>) {
+    pub fn set_capacity(&self, bytes: Option<u64>) {
         self.machine.lock().disk.capacity = bytes;
     }
 
     /// Total size of all files in bytes.
     #[must_use]
-    pub(crate) fn used(&self) -> u64 {
+    pub fn used(&self) -> u64 {
         self.machine.lock().disk.used()
     }
 
@@ -134,40 +140,40 @@ impl SimEnv {
     /// A failed write is done partly. After a failed sync, data that was not durable may be
     /// dropped, although later syncs succeed, and reads may return the new or the old data. A
     /// failed sync_dir is done or not. All other failed calls do nothing.
-    pub(crate) fn fail(&self, call: Syscall, nth: u64) {
+    pub fn fail(&self, call: Syscall, nth: u64) {
         self.fail_on(call, "", nth, ErrorKind::Other);
     }
 
     /// Like [`SimEnv::fail`], but counts only calls on a path that contains `part`, and fails with
     /// an error of `kind`. Several faults can be pending.
-    pub(crate) fn fail_on(&self, call: Syscall, part: &str, nth: u64, kind: ErrorKind) {
+    pub fn fail_on(&self, call: Syscall, part: &str, nth: u64, kind: ErrorKind) {
         self.machine.lock().faults.script(call, part, nth, Fault::Kind(kind));
     }
 
     /// Like [`SimEnv::fail_on`], with an operating system error that has no [`ErrorKind`].
-    pub(crate) fn fail_with(&self, call: Syscall, part: &str, nth: u64, code: i32) {
+    pub fn fail_with(&self, call: Syscall, part: &str, nth: u64, code: i32) {
         self.machine.lock().faults.script(call, part, nth, Fault::Code(code));
     }
 
     /// Makes one of `one_in` calls of this kind fail at random, like [`SimEnv::fail`]; 1 fails all
     /// of them, 0 none.
-    pub(crate) fn set_rate(&self, call: Syscall, one_in: u64) {
+    pub fn set_rate(&self, call: Syscall, one_in: u64) {
         self.machine.lock().faults.set_rate(call, one_in);
     }
 
     /// Makes one of `one_in` writes short at random: at least one byte, but not all; 0 disables it.
-    pub(crate) fn set_short_writes(&self, one_in: u64) {
+    pub fn set_short_writes(&self, one_in: u64) {
         self.machine.lock().faults.set_short_writes(one_in);
     }
 
     /// Removes all pending and random faults. The capacity stays.
-    pub(crate) fn clear_faults(&self) {
+    pub fn clear_faults(&self) {
         self.machine.lock().faults.clear();
     }
 
     /// Simulates bit rot: flips a bit of the byte at an offset, on the disk and in the cache. Fails
     /// with `NotFound` if the file does not exist, and with `UnexpectedEof` if it is too short.
-    pub(crate) fn flip_bit(&self, path: &Path, offset: u64) -> io::Result<()> {
+    pub fn flip_bit(&self, path: &Path, offset: u64) -> io::Result<()> {
         let mut machine = self.machine.lock();
         let bit = machine.rng.below(8) as u8;
         let id = machine.disk.find(path)?;
@@ -176,7 +182,7 @@ impl SimEnv {
     }
 
     /// Calls [`SimEnv::flip_bit`] at a random offset, and returns the offset.
-    pub(crate) fn rot(&self, path: &Path) -> io::Result<u64> {
+    pub fn rot(&self, path: &Path) -> io::Result<u64> {
         let offset = {
             let mut machine = self.machine.lock();
             let id = machine.disk.find(path)?;
@@ -190,20 +196,20 @@ impl SimEnv {
     /// The names of all files, sorted. Like the following functions, this returns the state that
     /// processes see, but meets no fault, is not counted, and works without power.
     #[must_use]
-    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+    pub fn paths(&self) -> Vec<PathBuf> {
         self.machine.lock().disk.files().map(|(path, _)| path.to_path_buf()).collect()
     }
 
     /// The content of all files by name.
     #[must_use]
-    pub(crate) fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+    pub fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let owned =
             |(path, content): (&Path, &Content)| (path.to_path_buf(), content.cached().to_vec());
         self.machine.lock().disk.files().map(owned).collect()
     }
 
     /// The content of a file.
-    pub(crate) fn read_file(&self, path: &Path) -> io::Result<Vec<u8>> {
+    pub fn read_file(&self, path: &Path) -> io::Result<Vec<u8>> {
         let machine = self.machine.lock();
         let id = machine.disk.find(path)?;
         Ok(machine.disk.content(id)?.cached().to_vec())
@@ -211,14 +217,14 @@ impl SimEnv {
 
     /// Creates or replaces a file, together with its parent directories. The file and the names in
     /// its directory are durable.
-    pub(crate) fn write_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    pub fn write_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         self.machine.lock().disk.put(path, bytes.to_vec())
     }
 
     /// Describes the disk and its latest calls, for the message of a failing test. Prints one line
     /// per file with its length, the CRC-32C of its bytes, and its durable part.
     #[must_use]
-    pub(crate) fn dump(&self) -> String {
+    pub fn dump(&self) -> String {
         let machine = self.machine.lock();
         let mut text = format!(
             "process {}, {} mutating calls, power {}\n",

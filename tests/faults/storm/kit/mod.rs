@@ -1,4 +1,4 @@
-//! Shared by both storms: a storage with fault injection, a restart policy with a log, and the
+//! Shared by the storms and the simulation: a storage with fault injection, a restart policy with a log, and the
 //! checkers.
 
 mod book;

@@ -9,7 +9,7 @@ use super::rng::Rng;
 /// A call to the disk, as identified by faults and traces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub(crate) enum Syscall {
+pub enum Syscall {
     /// `Env::create_dir_all`. Counts as mutating if the directory does not exist.
     CreateDir,
     /// `Env::create`.

@@ -30,9 +30,11 @@ impl File for SimFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut machine = self.machine.lock();
         let path = machine.disk.label(self.id);
-        machine.inspect(Some(self.process), Syscall::Read, &path, |disk| {
+        let read = machine.inspect(Some(self.process), Syscall::Read, &path, |disk| {
             Ok(disk.content(self.id)?.read(buffer, offset))
-        })
+        })?;
+        machine.bytes_read += read as u64;
+        Ok(read)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {

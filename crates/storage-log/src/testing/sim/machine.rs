@@ -25,6 +25,7 @@ pub(super) struct Machine {
     pub(super) process: Process,
     /// Mutating calls so far.
     pub(super) syscalls: u64,
+    pub(super) bytes_read: u64,
     /// Number of mutating calls until the power fails; 0 means never.
     pub(super) crash_in: u64,
     /// Whether the power is off.
@@ -48,6 +49,7 @@ impl Machine {
             paused: Duration::ZERO,
             process: 0,
             syscalls: 0,
+            bytes_read: 0,
             crash_in: 0,
             down: false,
             recent: VecDeque::new(),

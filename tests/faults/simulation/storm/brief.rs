@@ -3,14 +3,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::Rng;
 use streamkeeper_testkit::Response;
 use tokio::time::sleep;
 
-use super::STORM;
-use super::client::SimulatedClient;
-use super::server::{World, clock, millis};
+use crate::simulation::client::Client;
+use crate::simulation::world::{Millis, World};
 use crate::storm::kit::{Call, CallResult, Seen};
 
 /// The TTL of expiring streams.
@@ -28,52 +26,49 @@ pub(super) const NAMES: [(&str, Option<Duration>); 6] = [
 
 /// A client of one name.
 pub(super) struct ShortLivedClient {
-    pub(super) world: Rc<World>,
-    pub(super) id: usize,
-    rng: SmallRng,
+    world: Rc<World>,
+    id: usize,
     pub(super) name: &'static str,
     ttl: Option<Duration>,
-    client: SimulatedClient,
+    client: Client,
     pub(super) calls: Vec<Call>,
 }
 
 impl ShortLivedClient {
-    pub(super) fn new(world: Rc<World>, id: usize) -> Self {
-        let rng = SmallRng::seed_from_u64(world.seed.wrapping_mul(31).wrapping_add(id as u64));
+    pub(super) fn new(world: &Rc<World>, id: usize) -> Self {
         let (name, ttl) = NAMES[id % NAMES.len()];
-        Self { world, id, rng, name, ttl, client: SimulatedClient::new(), calls: Vec::new() }
+        Self { world: world.clone(), id, name, ttl, client: Client::new(world), calls: Vec::new() }
     }
 
     /// Performs random operations until the storm ends.
-    pub(super) async fn run(&mut self) {
+    pub(super) async fn run(&mut self, storm_end: Millis) {
         for i in 0.. {
-            if millis() > STORM.as_millis() as i64 {
+            if self.world.now() > storm_end {
                 return;
             }
             let text = format!("{}.{i};", self.id);
             let begin = self.world.tick();
-            let at = clock();
-            let result = match self.rng.random_range(0..100) {
+            let at = self.world.now();
+            let result = match self.client.rng.random_range(0..100) {
                 0..20 => self.create(text).await,
                 20..60 => self.append(text).await,
                 60..68 => self.delete().await,
                 _ => self.read().await,
             };
             let end = self.world.tick();
-            let until = clock();
-            self.world.note(&format!("{} {} {result:?}", self.id, self.name));
+            let until = self.world.now();
             self.calls.push(Call { begin, end, at, until, result });
             sleep(self.pause()).await;
         }
     }
 
     fn pause(&mut self) -> Duration {
-        let millis = match self.rng.random_range(0..100) {
+        let millis = match self.client.rng.random_range(0..100) {
             0..20 => 100..300,
             20..40 if self.ttl.is_some() => 850..1_400,
             _ => 0..40,
         };
-        Duration::from_millis(self.rng.random_range(millis))
+        Duration::from_millis(self.client.rng.random_range(millis))
     }
 
     async fn create(&mut self, text: String) -> CallResult {
@@ -81,10 +76,10 @@ impl ShortLivedClient {
         if let Some(ttl) = self.ttl {
             headers.push(("stream-ttl", ttl.as_secs().to_string()));
         }
-        if self.rng.random_ratio(1, 20) {
+        if self.client.rng.random_ratio(1, 20) {
             headers.push(("stream-closed", "true".to_owned()));
         }
-        let answer = self.client.send("PUT", self.name, &headers, &text).await;
+        let answer = self.client.ask("PUT", self.name, &headers, &text).await;
         let Some(answer) = answer else { return CallResult::Unknown(Some(text)) };
         match (answer.status, answer.code().as_str()) {
             (201, _) => CallResult::Wrote(text, answer.position()),
@@ -96,10 +91,10 @@ impl ShortLivedClient {
 
     async fn append(&mut self, text: String) -> CallResult {
         let mut headers = vec![("content-type", "text/plain".to_owned())];
-        if self.rng.random_ratio(1, 30) {
+        if self.client.rng.random_ratio(1, 30) {
             headers.push(("stream-closed", "true".to_owned()));
         }
-        let answer = self.client.send("POST", self.name, &headers, &text).await;
+        let answer = self.client.ask("POST", self.name, &headers, &text).await;
         let Some(answer) = answer else { return CallResult::Unknown(Some(text)) };
         match (answer.status, answer.code().as_str()) {
             (204, _) => CallResult::Wrote(text, answer.position()),
@@ -110,7 +105,7 @@ impl ShortLivedClient {
     }
 
     async fn delete(&mut self) -> CallResult {
-        let answer = self.client.send("DELETE", self.name, &[], "").await;
+        let answer = self.client.ask("DELETE", self.name, &[], "").await;
         let Some(answer) = answer else { return CallResult::Unknown(None) };
         match (answer.status, answer.code().as_str()) {
             (204, _) => CallResult::Deleted,
@@ -121,7 +116,7 @@ impl ShortLivedClient {
 
     async fn read(&mut self) -> CallResult {
         let path = format!("{}?offset=-1", self.name);
-        let answer = self.client.send("GET", &path, &[], "").await;
+        let answer = self.client.ask("GET", &path, &[], "").await;
         let Some(answer) = answer else { return CallResult::Unknown(None) };
         match (answer.status, answer.code().as_str()) {
             (200, _) => {

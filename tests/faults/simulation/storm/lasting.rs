@@ -4,14 +4,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::Rng;
 use streamkeeper_testkit::Response;
 use tokio::time::sleep;
 
-use super::STORM;
-use super::client::{SimulatedClient, line};
-use super::server::{World, clock, millis};
+use crate::simulation::client::Client;
+use crate::simulation::world::{Millis, World};
 use crate::storm::kit::{Call, CallResult, Seen};
 
 /// The names of the long-lived streams. They include the fates.
@@ -25,34 +23,32 @@ pub(super) const NAMES: [&str; 12] = [
 pub(super) struct Producer {
     world: Rc<World>,
     id: usize,
-    rng: SmallRng,
     pub(super) name: &'static str,
-    client: SimulatedClient,
+    client: Client,
     pub(super) calls: Vec<Call>,
 }
 
 impl Producer {
-    pub(super) fn new(world: Rc<World>, id: usize) -> Self {
-        let rng = SmallRng::seed_from_u64(world.seed.wrapping_mul(37).wrapping_add(id as u64));
+    pub(super) fn new(world: &Rc<World>, id: usize) -> Self {
         let name = NAMES[id % NAMES.len()];
-        Self { world, id, rng, name, client: SimulatedClient::new(), calls: Vec::new() }
+        Self { world: world.clone(), id, name, client: Client::new(world), calls: Vec::new() }
     }
 
-    pub(super) async fn run(&mut self) {
+    pub(super) async fn run(&mut self, storm_end: Millis) {
         self.create().await;
         for seq in 0.. {
-            if millis() > STORM.as_millis() as i64 {
+            if self.world.now() > storm_end {
                 break;
             }
             let text = format!("{}.{seq};", self.id);
             let begin = self.world.tick();
-            let at = clock();
+            let at = self.world.now();
             self.append(seq, &text).await;
             let end = self.world.tick();
-            let until = clock();
+            let until = self.world.now();
             let result = CallResult::Wrote(text, None);
             self.calls.push(Call { begin, end, at, until, result });
-            sleep(Duration::from_millis(self.rng.random_range(0..400))).await;
+            sleep(Duration::from_millis(self.client.rng.random_range(0..400))).await;
         }
     }
 
@@ -61,8 +57,7 @@ impl Producer {
     async fn create(&mut self) {
         let headers = [("content-type", "text/plain".to_owned())];
         loop {
-            let answer = self.client.send("PUT", self.name, &headers, "").await;
-            self.note("create", answer.as_ref());
+            let answer = self.client.ask("PUT", self.name, &headers, "").await;
             if answer.is_some_and(|answer| answer.status < 300) {
                 return;
             }
@@ -78,8 +73,7 @@ impl Producer {
             ("producer-seq", seq.to_string()),
         ];
         for attempt in 1.. {
-            let answer = self.client.send("POST", self.name, &headers, text).await;
-            self.note(&format!("append {seq}"), answer.as_ref());
+            let answer = self.client.ask("POST", self.name, &headers, text).await;
             match answer {
                 Some(answer) if answer.status == 200 => return,
                 Some(answer) if answer.status == 204 => {
@@ -97,8 +91,7 @@ impl Producer {
     pub(super) async fn close(&mut self) {
         loop {
             let headers = [("stream-closed", "true".to_owned())];
-            let answer = self.client.send("POST", self.name, &headers, "").await;
-            self.note("close", answer.as_ref());
+            let answer = self.client.ask("POST", self.name, &headers, "").await;
             if answer.is_some_and(|answer| answer.status == 204) {
                 return;
             }
@@ -106,41 +99,34 @@ impl Producer {
         }
     }
 
-    fn note(&self, what: &str, answer: Option<&Response>) {
-        note(&self.world, &format!("producer {} {} {what}", self.id, self.name), answer);
-    }
-
     async fn wait(&mut self) {
-        sleep(Duration::from_millis(self.rng.random_range(5..100))).await;
+        sleep(Duration::from_millis(self.client.rng.random_range(5..100))).await;
     }
 }
 
 /// Reads one stream by long-poll, from its beginning to its end.
 pub(super) struct Reader {
     world: Rc<World>,
-    id: usize,
-    rng: SmallRng,
     pub(super) name: &'static str,
-    client: SimulatedClient,
+    client: Client,
     /// The content read so far.
     pub(super) content: String,
     pub(super) calls: Vec<Call>,
 }
 
 impl Reader {
-    pub(super) fn new(world: Rc<World>, id: usize) -> Self {
-        let rng = SmallRng::seed_from_u64(world.seed.wrapping_mul(41).wrapping_add(id as u64));
+    pub(super) fn new(world: &Rc<World>, id: usize) -> Self {
         let name = NAMES[id % NAMES.len()];
         let content = String::new();
         let calls = Vec::new();
-        Self { world, id, rng, name, client: SimulatedClient::new(), content, calls }
+        Self { world: world.clone(), name, client: Client::new(world), content, calls }
     }
 
     pub(super) async fn run(&mut self) {
         while !self.read().await {
-            if self.rng.random_ratio(1, 4) {
+            if self.client.rng.random_ratio(1, 4) {
                 // Pauses, so that the stream may become dormant.
-                sleep(Duration::from_millis(self.rng.random_range(0..800))).await;
+                sleep(Duration::from_millis(self.client.rng.random_range(0..800))).await;
             }
         }
     }
@@ -148,12 +134,10 @@ impl Reader {
     /// Reads once. Returns whether the stream has ended.
     async fn read(&mut self) -> bool {
         let begin = self.world.tick();
-        let at = clock();
+        let at = self.world.now();
         let offset = format!("{:016}_{:016}", 0, self.content.len());
         let path = format!("{}?offset={offset}&live=long-poll", self.name);
-        let answer = self.client.send("GET", &path, &[], "").await;
-        let what = format!("reader {} {} from {}", self.id, self.name, self.content.len());
-        note(&self.world, &what, answer.as_ref());
+        let answer = self.client.ask("GET", &path, &[], "").await;
         let Some(answer) = answer else { return false };
         match (answer.status, answer.code().as_str()) {
             (200, _) => {}
@@ -165,7 +149,7 @@ impl Reader {
             }
             _ => {
                 unavailable(self.name, &answer);
-                sleep(Duration::from_millis(self.rng.random_range(5..100))).await;
+                sleep(Duration::from_millis(self.client.rng.random_range(5..100))).await;
                 return false;
             }
         }
@@ -174,7 +158,7 @@ impl Reader {
         if answer.up_to_date() {
             let seen = Seen::Content(self.content.clone(), answer.closed());
             let end = self.world.tick();
-            let until = clock();
+            let until = self.world.now();
             self.calls.push(Call { begin, end, at, until, result: CallResult::Saw(seen) });
         }
         answer.closed()
@@ -193,9 +177,4 @@ fn unavailable(name: &str, answer: &Response) {
         _ => false,
     };
     assert!(allowed, "{name}: {answer:?}");
-}
-
-fn note(world: &World, what: &str, answer: Option<&Response>) {
-    let line = answer.map_or_else(|| "no answer".to_owned(), line);
-    world.note(&format!("{what}: {line}"));
 }

@@ -1,0 +1,115 @@
+//! The work of the commit thread.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+
+use metrics::Histogram;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::Request;
+use super::compaction::Job;
+use super::in_flight::{CounterId, InFlight};
+use super::queue::QueueReceiver;
+use super::spacing::Spacing;
+use crate::engine::{Engine, Submission};
+
+/// Maximum number of commits per sync.
+const MAX_BATCH: usize = 8192;
+/// Number of message bytes after which a batch is written.
+const MAX_BATCH_BYTES: u64 = 32 << 20;
+
+/// Writes the queued commits in batches.
+pub(super) struct Committer {
+    engine: Arc<Engine>,
+    queue: QueueReceiver,
+    in_flight: Arc<InFlight>,
+    jobs: Sender<Job>,
+    batch: Batch,
+    seconds: Histogram,
+    records: Histogram,
+}
+
+impl Committer {
+    pub(super) fn new(
+        engine: Arc<Engine>,
+        queue: QueueReceiver,
+        in_flight: Arc<InFlight>,
+        jobs: Sender<Job>,
+    ) -> Self {
+        let seconds = metrics::histogram!("streamkeeper_commit_duration_seconds");
+        let records = metrics::histogram!("streamkeeper_commit_records");
+        Self { engine, queue, in_flight, jobs, batch: Batch::default(), seconds, records }
+    }
+
+    /// Writes commits until the queue is closed and empty.
+    pub(super) fn run(mut self) {
+        let mut requests = VecDeque::new();
+        let mut spacing = Spacing::default();
+        while self.queue.take(&mut requests) {
+            let taken_at = Instant::now();
+            let taken = requests.len();
+            self.write(&mut requests);
+            if let Some(pause) = spacing.pause(taken, taken_at.elapsed(), self.queue.len()) {
+                spacing.paused(self.queue.collect_for(pause));
+            }
+        }
+        self.engine.trim();
+    }
+
+    /// Writes the commits that are queued now.
+    #[cfg(feature = "simulation")]
+    pub(super) fn write_queued(&mut self) {
+        self.write(&mut self.queue.take_now());
+    }
+
+    fn write(&mut self, requests: &mut VecDeque<Request>) {
+        let batch = &mut self.batch;
+        while !requests.is_empty() {
+            let bytes = batch.fill(requests);
+            let begun = Instant::now();
+            let count = batch.submissions.len();
+            if self.engine.commit(&mut batch.submissions) {
+                let _ = self.jobs.send(Job::Sealed);
+            }
+            if count > 0 {
+                self.seconds.record(begun.elapsed());
+                self.records.record(count as f64);
+            }
+            batch.counters.drain(..).for_each(|counter| self.in_flight.remove(counter));
+            for barrier in batch.barriers.drain(..) {
+                // The receiver may have stopped waiting.
+                let _ = barrier.send(());
+            }
+            self.engine.throttle(bytes);
+        }
+    }
+}
+
+/// The commits for one sync, and the barriers to notify afterwards.
+#[derive(Default)]
+struct Batch {
+    submissions: Vec<Submission>,
+    counters: Vec<CounterId>,
+    barriers: Vec<oneshot::Sender<()>>,
+}
+
+impl Batch {
+    /// Moves requests into the batch until it is full. Returns the size of their messages in bytes.
+    fn fill(&mut self, requests: &mut VecDeque<Request>) -> u64 {
+        let mut bytes = 0;
+        while self.submissions.len() < MAX_BATCH && bytes < MAX_BATCH_BYTES {
+            match requests.pop_front() {
+                Some(Request::Commit(submission, counter)) => {
+                    bytes += submission.entry.record.batch().map_or(0, |batch| batch.size());
+                    self.submissions.push(submission);
+                    self.counters.push(counter);
+                }
+                Some(Request::Barrier(barrier)) => self.barriers.push(barrier),
+                None => break,
+            }
+        }
+        bytes
+    }
+}

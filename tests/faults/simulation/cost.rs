@@ -1,0 +1,113 @@
+//! The rule that cost follows what can be read: under steady churn, nothing keeps growing.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use streamkeeper::storage::Storage;
+use streamkeeper_storage_log::{LogStorage, SimEnv};
+use tokio::time::sleep;
+
+use super::clients::{CRON, OLD};
+use super::hooks;
+use super::plan::{Feature, YEAR};
+use super::server::DATA;
+use super::world::World;
+use crate::storm::kit::name;
+
+/// The days of the first three months and of the last one.
+const FIRST_MONTHS: u32 = 91;
+const LAST_MONTH: u32 = YEAR - 30;
+
+/// The disk holds at most this many times the readable data, beyond [`fixed_bytes`]. A file is
+/// rewritten when half of it is garbage, and a fork's model counts its inherited messages again.
+const DISK_FACTOR: u64 = 3;
+
+/// The samples of each cost, with their days.
+#[derive(Default)]
+pub(super) struct Costs(BTreeMap<&'static str, Vec<(u32, u64)>>);
+
+impl Costs {
+    /// Measures the costs on the days that the rule compares, and checks the size of the disk.
+    pub(super) async fn sample(&mut self, world: &Rc<World>, day: u32) {
+        // The log looks for garbage every 10 s.
+        sleep(Duration::from_secs(11)).await;
+        // The old stream would hide the growth of everything else.
+        let disk = world.disk.used() - world.stream(OLD).expect("it is never deleted").tail;
+        let allowed = DISK_FACTOR * readable_bytes(world) + fixed_bytes(world);
+        assert!(disk <= allowed, "the disk holds {disk} bytes, more than {allowed}");
+        if world.plan.days < YEAR || (FIRST_MONTHS..LAST_MONTH).contains(&day) {
+            return;
+        }
+        let server = world.server();
+        let stored = server.log.stats().expect("the log has statistics").streams;
+        let scheduled = server.keeper.retention().status().await.expect("retention runs").streams;
+        let actors = server.keeper.processes(None, 10_000).streams.len();
+        let cron = server.log.load(&name(CRON)).await.expect("the log loads");
+        let costs = [
+            ("bytes on the disk", disk),
+            ("bytes read at a start", bytes_read_at_start(world)),
+            ("stored streams", stored),
+            ("streams that retention watches", scheduled as u64),
+            ("actors", actors as u64),
+            ("producers", cron.map_or(0, |state| state.producers.len() as u64)),
+            ("links of a subscription", hooks::links(world).await),
+        ];
+        world.note(format!("costs: {costs:?}"));
+        for (what, cost) in costs {
+            self.0.entry(what).or_default().push((day, cost));
+        }
+    }
+
+    /// Checks that the costs of the last month are at most 1.25 times their peak in the first three.
+    /// The median of the month counts, because a single day can have an outage behind it.
+    pub(super) fn check_growth(&self, world: &World) {
+        let mut grown = Vec::new();
+        for (what, samples) in &self.0 {
+            let (early, late): (Vec<(u32, u64)>, Vec<_>) =
+                samples.iter().partition(|(day, _)| *day < FIRST_MONTHS);
+            let peak = early.iter().map(|(_, cost)| *cost).max().expect("an early sample");
+            let mut late: Vec<u64> = late.iter().map(|(_, cost)| *cost).collect();
+            late.sort_unstable();
+            let median = *late.get(late.len() / 2).expect("a late sample");
+            let line = format!("{what}: at most {peak} at first, {median} after a year");
+            eprintln!("seed {}: {line}", world.plan.seed);
+            if median * 4 > peak * 5 {
+                grown.push(line);
+            }
+        }
+        assert!(grown.is_empty(), "costs keep growing: {grown:#?}");
+    }
+}
+
+/// Checks that a log without streams has returned its space.
+pub(super) fn check_empty_disk(world: &World) {
+    let disk = world.disk.used();
+    let allowed = fixed_bytes(world);
+    assert!(disk <= allowed, "without streams, the disk holds {disk} bytes, more than {allowed}");
+}
+
+/// The space that does not depend on the data: the journal, its spare file, the reserve, a few
+/// files with too little garbage for a rewrite, and the producers that a stream always keeps.
+fn fixed_bytes(world: &World) -> u64 {
+    let producers = if world.plan.has(Feature::Cron) { 256 << 10 } else { 0 };
+    6 * world.plan.log.segment_bytes + 4 * (64 << 10) + producers
+}
+
+fn readable_bytes(world: &World) -> u64 {
+    let names = world.names().into_iter().filter(|name| name != OLD);
+    let streams = names.filter_map(|name| world.stream(&name));
+    streams.map(|stream| stream.tail - stream.earliest()).sum()
+}
+
+/// Opens a copy of the disk.
+fn bytes_read_at_start(world: &World) -> u64 {
+    let copy = SimEnv::new(0);
+    for (path, bytes) in world.disk.files() {
+        copy.write_file(&path, &bytes).expect("the copy has space");
+    }
+    let _log =
+        LogStorage::simulate(&copy, Path::new(DATA), world.plan.log).expect("the copy opens");
+    copy.bytes_read()
+}

@@ -1,0 +1,67 @@
+//! Small streams and one large one fill the disk. Deleting the small ones must free it.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use streamkeeper_testkit::Request;
+use tokio::time::sleep;
+
+use super::client::Client;
+use super::model::{Change, StreamModel};
+use super::world::{RECOVERY, Trouble, World};
+use super::writes::Outcome;
+
+/// The number of clients, and of the streams that each creates.
+const CLIENTS: usize = 20;
+const STREAMS: usize = 25;
+/// The free space at the beginning, in bytes.
+const FREE: u64 = 800 << 10;
+
+const FILLER: &str = "filler/0";
+
+pub(super) async fn fill_and_delete(world: &Rc<World>) {
+    world.disk.set_capacity(Some(world.disk.used() + FREE));
+    for_each_stream(world, "PUT", 201).await;
+    world.begin(Trouble::FullDisk);
+    let mut client = Client::reliable(world);
+    client.create(StreamModel::new(FILLER.into(), false), None).await;
+    // Compaction may free some space after the first refusal.
+    for _ in 0..3 {
+        while client.append(FILLER, 8_000, false).await == Outcome::Written {}
+        sleep(RECOVERY).await;
+    }
+    for_each_stream(world, "DELETE", 204).await;
+    sleep(RECOVERY).await;
+    world.end(Trouble::FullDisk);
+    for _ in 0..4 {
+        client.append(FILLER, 8_000, false).await;
+    }
+    client.write(FILLER, |_, _| Change::Delete).await;
+    world.disk.set_capacity(None);
+}
+
+/// Sends a request to each small stream. On a full disk it may have to wait for compaction.
+async fn for_each_stream(world: &Rc<World>, method: &str, status: u16) {
+    join_all((0..CLIENTS).map(async |owner| {
+        let mut client = Client::reliable(world);
+        for index in 0..STREAMS {
+            let name = format!("crowd/a-customer-with-a-long-name/{owner}/{index}/answer");
+            let body = if method == "PUT" { "twenty bytes of text" } else { "" };
+            let request = Request::stream(method, &name).content("text/plain", body);
+            let mut waited = Duration::ZERO;
+            loop {
+                let response = client.send(&name, request.clone()).await.expect("nothing is lost");
+                if response.status == status {
+                    break;
+                }
+                if !world.explains(&response.code()) || waited > RECOVERY {
+                    world.fail(&name, format!("after {waited:?}: {}", response.summary()));
+                }
+                sleep(Duration::from_secs(5)).await;
+                waited += Duration::from_secs(5);
+            }
+        }
+    }))
+    .await;
+}

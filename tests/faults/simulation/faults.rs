@@ -1,0 +1,103 @@
+//! The faults that strike while the clients of a shift work.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use rand::Rng;
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom;
+use streamkeeper_storage_log::Syscall;
+use tokio::time::sleep;
+
+use super::client::Client;
+use super::clients::SHIFT;
+use super::model::StreamModel;
+use super::plan::pick;
+use super::world::{Trouble, World};
+use super::writes::Outcome;
+
+/// The end of a process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    PowerLoss,
+    /// SIGKILL. Written data remains, whether it was synced or not.
+    Killed,
+    Shutdown,
+}
+
+/// Waits for a random moment of the shift.
+pub(super) async fn some_time(rng: &mut SmallRng) {
+    sleep(SHIFT.mul_f64(rng.random::<f64>() * 0.6)).await;
+}
+
+/// Kills actors, workers and supervisors, each at most once. No client may notice.
+pub(super) async fn kill_nodes(world: &Rc<World>) {
+    let mut rng = world.rng();
+    let keeper = world.server().keeper.clone();
+    let mut killed = Vec::new();
+    world.receivers.allow_repeats();
+    for _ in 0..8 {
+        sleep(Duration::from_millis(rng.random_range(0..2_500))).await;
+        let tree = keeper.tree_root().await;
+        let nodes = tree.nodes();
+        let Some(path) = nodes[1..].choose(&mut rng).map(|node| node.path.clone()) else {
+            continue;
+        };
+        if !killed.contains(&path) {
+            let was_running = keeper.kill_node(&path).await;
+            world.note(format!("kill {} : {was_running}", path.replacen('/', " ", 1)));
+            killed.push(path);
+        }
+    }
+}
+
+/// Ends the process in the middle of one of the next calls to the disk.
+pub(super) async fn cut_power(world: &World) -> Ending {
+    let mut rng = world.rng();
+    some_time(&mut rng).await;
+    // Requests fail between that call and the end of the process.
+    world.begin(Trouble::BrokenDisk);
+    world.disk.crash_at(rng.random_range(1..30));
+    for _ in 0..500 {
+        if world.disk.is_down() {
+            break;
+        }
+        sleep(Duration::from_millis(4)).await;
+    }
+    world.end(Trouble::BrokenDisk);
+    pick(&mut rng, &[Ending::PowerLoss, Ending::PowerLoss, Ending::Killed])
+}
+
+/// Shuts the server down in order.
+pub(super) async fn shut_down(world: &World) -> Ending {
+    world.begin(Trouble::Shutdown);
+    world.server().shut_down().await;
+    world.end(Trouble::Shutdown);
+    Ending::Shutdown
+}
+
+/// Lets another program take the free space of the disk, or lets the disk fail.
+pub(super) async fn begin_outage(world: &Rc<World>, trouble: Trouble) {
+    world.begin(trouble);
+    if trouble == Trouble::FullDisk {
+        world.disk.set_capacity(Some(world.disk.used()));
+        // The journal has space that it has allocated before.
+        let name = format!("filler/{}", world.tick());
+        let mut client = Client::reliable(world);
+        client.create(StreamModel::new(name.clone(), false), None).await;
+        for size in [4_000, 400, 2] {
+            while client.append(&name, size, false).await == Outcome::Written {}
+        }
+        return;
+    }
+    let all = [Syscall::Write, Syscall::Sync, Syscall::Create, Syscall::Open, Syscall::Read];
+    let calls = pick::<&[Syscall]>(&mut world.rng(), &[&all, &all[..1], &all[1..2], &all[4..]]);
+    calls.iter().for_each(|call| world.disk.set_rate(*call, 1));
+}
+
+/// Makes the disk work again. The caller ends the trouble when the server has had time to recover.
+pub(super) fn repair_disk(world: &World) {
+    world.note("the disk works again");
+    world.disk.set_capacity(None);
+    world.disk.clear_faults();
+}

@@ -1,0 +1,174 @@
+//! Subscriptions with webhooks on one host: a healthy one, one that is down on some days, and
+//! several that always fail.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rand::Rng;
+use rand::rngs::SmallRng;
+use serde_json::{Value, json};
+use streamkeeper::{Timestamp, TokenError, TokenScope, TraceParent, WebhookOutcome, Webhooks};
+use streamkeeper_testkit::{Request, Response};
+use tokio::time::sleep;
+
+use super::client::Client;
+use super::model::{StreamModel, position};
+use super::plan::Feature;
+use super::world::{SECOND, World};
+
+const HEALTHY: &str = "healthy";
+const FLAKY: &str = "flaky";
+/// The number of subscriptions whose webhooks always fail.
+const FAILING: usize = 8;
+
+/// The time within which a healthy webhook is called while nothing else is wrong.
+const PROMPT: Duration = Duration::from_secs(3);
+
+/// The receivers of all webhooks. No request leaves the process.
+#[derive(Default)]
+pub(super) struct Receivers(Mutex<Received>);
+
+#[derive(Default)]
+struct Received {
+    /// The position up to which each subscription has processed each stream, by stream.
+    done: BTreeMap<String, BTreeMap<String, u64>>,
+    is_flaky_down: bool,
+    /// Whether a fault may have made the server forget an acknowledgement.
+    may_repeat: bool,
+    repeats: Vec<String>,
+}
+
+impl Receivers {
+    /// Accepts repeated deliveries until the next audit.
+    pub(super) fn allow_repeats(&self) {
+        self.0.lock().may_repeat = true;
+    }
+
+    pub(super) fn forget(&self, stream: &str) {
+        self.0.lock().done.remove(stream);
+    }
+
+    fn has_processed(&self, subscription: &str, stream: &StreamModel) -> bool {
+        let received = self.0.lock();
+        let done = received.done.get(&stream.name).and_then(|done| done.get(subscription));
+        done.copied().unwrap_or(0) >= stream.tail
+    }
+}
+
+#[async_trait]
+impl Webhooks for Receivers {
+    fn check_url(&self, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn deliver(&self, _: &str, body: Bytes, _: Option<TraceParent>) -> WebhookOutcome {
+        sleep(Duration::from_millis(10)).await;
+        let wake: Value = serde_json::from_slice(&body).expect("a wake is JSON");
+        let id = wake["subscription_id"].as_str().expect("a wake names its subscription");
+        let received = &mut *self.0.lock();
+        if id != HEALTHY && (id != FLAKY || received.is_flaky_down) {
+            return WebhookOutcome::Failed("404 Not Found".into());
+        }
+        let streams = wake["streams"].as_array().into_iter().flatten();
+        for stream in streams.filter(|stream| stream["has_pending"] == true) {
+            let path = stream["path"].as_str().expect("a stream has a path");
+            let tail = stream["tail_offset"].as_str().and_then(position).expect("and a tail");
+            let before = received.done.entry(path.into()).or_default().insert(id.into(), tail);
+            if before == Some(tail) && !received.may_repeat {
+                received.repeats.push(format!("{path} to {id}"));
+            }
+        }
+        WebhookOutcome::Done
+    }
+
+    fn issue_token(&self, _: &TokenScope, _: Timestamp) -> String {
+        "unused".into()
+    }
+
+    fn verify_token(&self, _: &str, _: Timestamp) -> Result<TokenScope, TokenError> {
+        Err(TokenError::Invalid)
+    }
+
+    fn kid(&self) -> String {
+        "unused".into()
+    }
+
+    fn jwks(&self) -> String {
+        json!({ "keys": [] }).to_string()
+    }
+}
+
+/// The ids and patterns of the subscriptions.
+fn subscriptions(world: &World) -> Vec<(String, &'static str)> {
+    let working = [HEALTHY, FLAKY].map(|id| (id.to_owned(), "jobs/*"));
+    let failing = (0..FAILING).map(|index| (format!("failing-{index}"), "alarms/*"));
+    working.into_iter().chain(failing).filter(|_| world.plan.has(Feature::Webhooks)).collect()
+}
+
+async fn ask(world: &Rc<World>, method: &str, target: &str, body: String) -> Response {
+    let path = format!("__ds/subscriptions/{target}");
+    let request = Request::stream(method, &path).body(body);
+    Client::reliable(world).send(&path, request).await.expect("nothing is lost")
+}
+
+pub(super) async fn set_up(world: &Rc<World>) {
+    for (id, pattern) in subscriptions(world) {
+        let webhook = json!({ "url": format!("http://localhost/{id}") });
+        let body = json!({ "type": "webhook", "pattern": pattern, "webhook": webhook });
+        ask(world, "PUT", &id, body.to_string()).await.expect(201);
+    }
+    let alarm = StreamModel::new("alarms/0".into(), false);
+    Client::reliable(world).create(alarm, Some("never acknowledged".into())).await;
+}
+
+pub(super) async fn unsubscribe(world: &Rc<World>) {
+    for (id, _) in subscriptions(world) {
+        ask(world, "DELETE", &id, String::new()).await.expect(204);
+    }
+}
+
+/// Decides whether the flaky receiver works today.
+pub(super) fn choose_failures(world: &World, rng: &mut SmallRng) {
+    world.receivers.0.lock().is_flaky_down = rng.random_ratio(1, 3);
+}
+
+/// Returns the number of streams that the healthy subscription tracks.
+pub(super) async fn links(world: &Rc<World>) -> u64 {
+    if !world.plan.has(Feature::Webhooks) {
+        return 0;
+    }
+    let response = ask(world, "GET", &format!("{HEALTHY}?limit=1000"), String::new()).await;
+    let described: Value = serde_json::from_slice(&response.expect(200).body).expect("JSON");
+    described["streams"].as_array().map_or(0, |streams| streams.len() as u64)
+}
+
+/// Checks that a job that was just written reaches the healthy receiver, whatever the others do.
+pub(super) async fn expect_prompt_delivery(world: &World, name: &str) {
+    sleep(PROMPT).await;
+    // After a fault, the subscription may be waiting for a retry of its own.
+    let is_calm = !world.receivers.0.lock().may_repeat;
+    let stream = world.stream(name).filter(|_| is_calm && world.calm_since().is_some());
+    if stream.is_some_and(|stream| !world.receivers.has_processed(HEALTHY, &stream)) {
+        world.fail(name, format!("the healthy webhook was not called within {PROMPT:?}"));
+    }
+}
+
+/// Checks that every working receiver has processed every job, and none twice without a reason.
+pub(super) fn expect_all_deliveries(world: &World) {
+    let is_flaky_down = world.receivers.0.lock().is_flaky_down;
+    let working = if is_flaky_down { &[HEALTHY][..] } else { &[HEALTHY, FLAKY] };
+    let jobs = world.names().into_iter().filter(|name| name.starts_with("jobs/"));
+    let jobs = jobs.filter_map(|name| world.stream(&name));
+    for job in jobs.filter(|job| !job.may_have_expired(world.now() + SECOND)) {
+        if let Some(id) = working.iter().find(|id| !world.receivers.has_processed(id, &job)) {
+            world.fail(&job.name, format!("it was not delivered to {id}"));
+        }
+    }
+    let received = &mut *world.receivers.0.lock();
+    assert!(received.repeats.is_empty(), "delivered again: {:?}", received.repeats);
+    received.may_repeat = false;
+}

@@ -1,0 +1,82 @@
+//! A simulation of a whole server, for up to a year.
+//!
+//! # The problem
+//!
+//! Some faults appear only where the parts meet, or only after months: a timer that outlives its
+//! incident, a table that only grows. So this test runs the real HTTP service, actors, supervisors,
+//! retention, subscriptions and log together, on a simulated disk, network and clock.
+//!
+//! # A run
+//!
+//! The seed chooses a [`plan`]: the length, the clients, the faults and the settings. Each day has
+//! one *shift* of a few minutes, in which the [`clients`] work while one of the [`faults`] strikes.
+//! The rest of the day is skipped. Everything runs on one thread, so the seed replays a run exactly.
+//!
+//! # The rules
+//!
+//! They come from the manual, not from the code.
+//!
+//! | rule | checked in |
+//! |---|---|
+//! | every response agrees with a simple model, and nothing acknowledged is lost | [`reads`], [`writes`], [`storm`] |
+//! | nothing expires or is trimmed early, and positions by time are as exact as documented | [`model`], [`reads`] |
+//! | every delay and quarantine lasts as long as announced | [`crashes`] |
+//! | when faults end, streams accept writes and jobs are delivered within [`world::RECOVERY`] | [`audit`], [`crowd`], [`hooks`] |
+//! | disk, entries in memory and the bytes read at a start follow the readable data | [`cost`] |
+//!
+//! # Variables
+//!
+//! | variable | |
+//! |---|---|
+//! | `STREAMKEEPER_SEED` | the first seed. Every twentieth seed, from 1 on, lasts a year |
+//! | `STREAMKEEPER_SIMULATIONS` | the number of seeds |
+//! | `STREAMKEEPER_SIMULATE` | replaces the seed's features, as in `Rings,Forks,PowerLoss` |
+//!
+//! A failure prints its seed, its plan and the last operations.
+
+mod audit;
+mod client;
+mod clients;
+mod cost;
+mod crashes;
+mod crowd;
+mod faults;
+mod hooks;
+mod model;
+mod plan;
+mod reads;
+mod rules;
+mod run;
+mod server;
+mod storm;
+mod world;
+mod writes;
+
+use streamkeeper_testkit::rig;
+
+use self::plan::Plan;
+use self::run::run;
+
+/// The number of seeds in the gate.
+const SEEDS: u64 = 6;
+
+#[test]
+fn a_server_keeps_the_promises_of_its_manual_as_it_ages() {
+    for seed in rig::seeds("STREAMKEEPER_SIMULATIONS", SEEDS) {
+        let plan = Plan::draw(seed);
+        let days = plan.days;
+        let transcript = run(plan);
+        eprintln!("seed {seed}: {days} days, {} operations", transcript.len());
+    }
+}
+
+#[test]
+fn a_seed_replays_its_run_exactly() {
+    let plan = Plan::with_every_feature(rig::seed(), 16);
+    let first = run(plan.clone());
+    let second = run(plan);
+    for (one, other) in first.iter().zip(&second) {
+        assert_eq!(one, other, "the first difference");
+    }
+    assert_eq!(first.len(), second.len());
+}

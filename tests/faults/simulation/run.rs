@@ -1,0 +1,221 @@
+//! The calendar of a run, and the processes of the server that follow each other.
+//!
+//! Each process has its own runtime. Dropping the runtime ends every task at once, as a power loss
+//! does. That includes the clients, which the next shift starts again from their models.
+
+use std::future::pending;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::rc::Rc;
+
+use rand::Rng;
+use rand::rngs::SmallRng;
+use tokio::runtime::Builder;
+use tokio::time::sleep;
+
+use super::cost::Costs;
+use super::faults::{self, Ending};
+use super::plan::{Feature, Plan, pick};
+use super::server::Server;
+use super::world::{BEGINNING, DAY, HOUR, Millis, RECOVERY, SECOND, Trouble, World};
+use super::{audit, clients, crashes, crowd, hooks, rules, storm};
+use crate::storm::kit::prepare;
+
+/// The faults that happen on any day.
+const REPEATED: [Feature; 6] = [
+    Feature::Kills,
+    Feature::Crashes,
+    Feature::PowerLoss,
+    Feature::Restarts,
+    Feature::FullDisk,
+    Feature::BrokenDisk,
+];
+
+/// A disk that is full or broken until the shift of a day.
+#[derive(Debug, Clone, Copy)]
+struct Outage {
+    trouble: Trouble,
+    last_day: u32,
+}
+
+struct Calendar {
+    world: Rc<World>,
+    rng: SmallRng,
+    /// The day of the next shift.
+    day: u32,
+    /// The faults that happen once, with their days.
+    once: Vec<(u32, Feature)>,
+    outage: Option<Outage>,
+    costs: Costs,
+}
+
+/// Runs a plan, and returns the transcript.
+///
+/// # Panics
+///
+/// If the server breaks a rule.
+pub(super) fn run(plan: Plan) -> Vec<String> {
+    prepare();
+    let world = World::new(plan);
+    let mut calendar = Calendar::new(&world);
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| calendar.run())) {
+        eprintln!("the last operations:\n{}", world.last_operations(""));
+        eprintln!("{:?}\nto replay it: STREAMKEEPER_SEED={}", world.plan, world.plan.seed);
+        resume_unwind(panic);
+    }
+    world.take_transcript()
+}
+
+impl Calendar {
+    fn new(world: &Rc<World>) -> Self {
+        let mut rng = world.rng();
+        let once = [Feature::Storm, Feature::Crowd].into_iter();
+        let once = once.filter(|feature| world.plan.has(*feature));
+        // Early, because they leave traces in the costs.
+        let once = once.map(|feature| (rng.random_range(0..world.plan.days.min(60)), feature));
+        let once = once.collect();
+        Self { world: world.clone(), rng, day: 0, once, outage: None, costs: Costs::default() }
+    }
+
+    fn run(&mut self) {
+        let world = self.world.clone();
+        loop {
+            let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+            let runtime = runtime.expect("a runtime starts");
+            let ending = runtime.block_on(self.run_process());
+            let _inside = runtime.enter();
+            world.note(format!("the process ends: {ending:?}"));
+            match ending {
+                Some(Ending::PowerLoss) => world.disk.crash(),
+                _ => world.disk.restart(),
+            }
+            world.stop_clock(pick(&mut self.rng, &[0, SECOND, 30 * SECOND, HOUR]));
+            world.set_server(None);
+            if ending.is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Runs shifts until a fault ends the process. Returns `None` at the end of the run.
+    async fn run_process(&mut self) -> Option<Ending> {
+        let world = self.world.clone();
+        world.set_server(Some(Rc::new(Server::start(&world).await)));
+        if self.day == 0 {
+            clients::set_up(&world).await;
+            hooks::set_up(&world).await;
+        } else if self.outage.is_none() {
+            audit::after_fault(&world).await;
+        }
+        while self.day < world.plan.days || self.outage.is_some() {
+            world.skip_to(BEGINNING + Millis::from(self.day) * DAY + HOUR).await;
+            self.day += 1;
+            if let Some(ending) = self.shift().await {
+                return Some(ending);
+            }
+        }
+        self.costs.check_growth(&world);
+        audit::delete_everything(&world).await;
+        world.server().shut_down().await;
+        None
+    }
+
+    async fn shift(&mut self) -> Option<Ending> {
+        let world = self.world.clone();
+        let fault = self.draw_fault();
+        world.note(format!("a shift begins, with {fault:?}"));
+        hooks::choose_failures(&world, &mut self.rng);
+        let mut rng = world.rng();
+        let ends_process = async {
+            match fault {
+                Some(Feature::PowerLoss) => faults::cut_power(&world).await,
+                Some(Feature::Restarts) => {
+                    faults::some_time(&mut rng).await;
+                    faults::shut_down(&world).await
+                }
+                _ => pending().await,
+            }
+        };
+        let works = async {
+            let changes_rules = rules::change_sometimes(&world);
+            tokio::join!(biased; clients::work(&world), changes_rules, self.disturb(fault));
+            if matches!(fault, Some(Feature::PowerLoss | Feature::Restarts)) {
+                pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            ending = ends_process => return Some(ending),
+            () = works => {}
+        }
+        match fault {
+            Some(Feature::Storm) => storm::run(&world).await,
+            Some(Feature::Crowd) => crowd::fill_and_delete(&world).await,
+            _ => {}
+        }
+        self.end_shift(fault.is_some()).await
+    }
+
+    fn draw_fault(&mut self) -> Option<Feature> {
+        let due = self.once.iter().position(|(day, _)| *day < self.day);
+        let plan = &self.world.plan;
+        // Long runs need calm periods, in which whatever only grows has the time to show.
+        let odds = if plan.days > 60 { 4 } else { 1 };
+        let fault = pick(&mut self.rng, &REPEATED);
+        let is_possible = match self.outage.map(|outage| outage.trouble) {
+            None => match due {
+                Some(index) => return Some(self.once.remove(index).1),
+                None => self.rng.random_ratio(1, odds),
+            },
+            Some(Trouble::FullDisk) => {
+                matches!(fault, Feature::Kills | Feature::PowerLoss | Feature::Restarts)
+            }
+            // A log does not open on a broken disk.
+            Some(_) => fault == Feature::Kills,
+        };
+        (is_possible && plan.has(fault)).then_some(fault)
+    }
+
+    /// Causes a fault that the process survives.
+    async fn disturb(&mut self, fault: Option<Feature>) {
+        let trouble = match fault {
+            Some(Feature::Kills) => return faults::kill_nodes(&self.world).await,
+            Some(Feature::Crashes) => return crashes::run(&self.world).await,
+            Some(Feature::FullDisk) => Trouble::FullDisk,
+            Some(Feature::BrokenDisk) => Trouble::BrokenDisk,
+            _ => return,
+        };
+        faults::some_time(&mut self.rng).await;
+        let days = pick(&mut self.rng, &[0, 0, 0, 1, 4]);
+        self.outage = Some(Outage { trouble, last_day: self.day + days });
+        faults::begin_outage(&self.world, trouble).await;
+        if days == 0 {
+            faults::some_time(&mut self.rng).await;
+            faults::repair_disk(&self.world);
+        }
+    }
+
+    /// Ends an outage whose time is over, and checks the server unless an outage goes on.
+    async fn end_shift(&mut self, had_fault: bool) -> Option<Ending> {
+        let world = self.world.clone();
+        let ended = self.outage.take_if(|outage| outage.last_day <= self.day);
+        if self.outage.is_some() {
+            return None;
+        }
+        if let Some(Outage { trouble, .. }) = ended {
+            faults::repair_disk(&world);
+            if trouble == Trouble::BrokenDisk {
+                // After a failed write or sync, the manual asks for a restart.
+                let ending = faults::shut_down(&world).await;
+                world.end(trouble);
+                return Some(ending);
+            }
+            sleep(RECOVERY).await;
+            world.end(trouble);
+        }
+        if had_fault || ended.is_some() || self.day.is_multiple_of(7) {
+            audit::after_fault(&world).await;
+        }
+        self.costs.sample(&world, self.day).await;
+        None
+    }
+}

@@ -1,0 +1,92 @@
+//! One process of the server: the log on the simulated disk, the system, and the HTTP service.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use axum::Router;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use rand::Rng;
+use streamkeeper::storage::Storage;
+use streamkeeper::{Builder, StreamName, Streamkeeper};
+use streamkeeper_http::HttpConfig;
+use streamkeeper_storage_log::LogStorage;
+use streamkeeper_testkit::{Connection, spawn};
+use tokio::io::{DuplexStream, duplex};
+
+use super::crashes;
+use super::world::World;
+use crate::storm::kit::{Fate, FaultConfig, FaultInjector};
+
+/// The directory of the log on the simulated disk.
+pub(super) const DATA: &str = "/data";
+
+/// The time after which a long-poll or an SSE response ends.
+pub(super) const LIVE_TIME: Duration = Duration::from_secs(1);
+
+/// A running server.
+pub(super) struct Server {
+    pub(super) keeper: Streamkeeper,
+    pub(super) log: Arc<LogStorage>,
+    /// Delays commits. It injects faults only into the streams of the storm.
+    pub(super) injector: Arc<FaultInjector>,
+    app: Router,
+}
+
+impl Server {
+    /// Starts a server in the current runtime.
+    pub(super) async fn start(world: &World) -> Self {
+        let clock = world.start_clock();
+        let seed = world.rng().random();
+        let opened = LogStorage::simulate(&world.disk, Path::new(DATA), world.plan.log);
+        let log = Arc::new(opened.expect("the log opens"));
+        let ticks = world.ticks.clone();
+        let tick = Arc::new(move || ticks.fetch_add(1, Ordering::SeqCst));
+        let config = FaultConfig { odds: 25, grace: 8, slowest: 30, journaled: is_in_storm };
+        let injector = FaultInjector::over(log.clone(), seed, config, world.journal.clone(), tick);
+        let mut builder = Streamkeeper::builder()
+            .shared_storage(injector.clone())
+            .webhooks(world.receivers.clone())
+            .config(world.plan.system)
+            .clock(clock)
+            .seed(seed);
+        for fate in Fate::ALL {
+            builder = builder.policy_for(&format!("{}/", fate.prefix()), world.book.clone());
+        }
+        builder = world.rules().for_server().into_iter().fold(builder, Builder::retention_rule);
+        let keeper = crashes::with_policies(builder).start().await.expect("the system starts");
+        let options =
+            HttpConfig::default().long_poll_timeout(LIVE_TIME).sse_lifetime(LIVE_TIME).batch(true);
+        let routes = streamkeeper_http::router(keeper.clone(), options);
+        world.note("the server starts");
+        Self { keeper, log, injector, app: Router::new().nest("/v1/stream", routes) }
+    }
+
+    /// Opens a connection in memory.
+    pub(super) fn connect(&self) -> Connection<DuplexStream> {
+        let (client, server) = duplex(64 << 10);
+        let service = TowerToHyperService::new(self.app.clone());
+        spawn(async move {
+            let mut http = hyper::server::conn::http1::Builder::new();
+            // The date would come from the real clock.
+            http.auto_date_header(false);
+            // The client sees every error of the connection.
+            let _ = http.serve_connection(TokioIo::new(server), service).await;
+        });
+        Connection::without_deadline(client)
+    }
+
+    /// Stops in order, as after SIGTERM.
+    pub(super) async fn shut_down(&self) {
+        let report = self.keeper.shutdown(Duration::from_secs(10)).await;
+        assert!(report.is_clean(), "{report:?}");
+        self.log.close().await;
+    }
+}
+
+fn is_in_storm(name: &StreamName) -> bool {
+    let first = name.as_str().split('/').next();
+    Fate::ALL.iter().any(|fate| first == Some(fate.prefix()))
+}

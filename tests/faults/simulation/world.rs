@@ -1,0 +1,249 @@
+//! Everything that outlives a process of the server: the disk, the time, the model of each stream,
+//! and the transcript.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use streamkeeper_storage_log::SimEnv;
+use streamkeeper_testkit_embedded::TestClock;
+use tokio::time::{advance, sleep};
+
+use super::hooks::Receivers;
+use super::model::StreamModel;
+use super::plan::Plan;
+use super::rules::Rules;
+use super::server::Server;
+use crate::storm::kit::{Book, Journal};
+
+/// A point in time or a duration, in milliseconds.
+pub(super) type Millis = i64;
+
+pub(super) const SECOND: Millis = 1_000;
+pub(super) const HOUR: Millis = 3_600 * SECOND;
+pub(super) const DAY: Millis = 24 * HOUR;
+
+/// 2030-01-01T00:00:00Z, the start of every run.
+pub(super) const BEGINNING: Millis = 1_893_456_000_000;
+
+/// The time after the end of a fault within which everything works again. The longest delays of
+/// the log's retries and of webhooks are 60 s.
+pub(super) const RECOVERY: Duration = Duration::from_secs(75);
+
+/// The period in which the storm's restarts count; short, so that crashed streams become dormant.
+const STORM_PERIOD: Duration = Duration::from_secs(1);
+
+/// The number of operations that a failure prints.
+const LAST_OPERATIONS: usize = 25;
+
+/// A fault that clients may notice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trouble {
+    FullDisk,
+    BrokenDisk,
+    Shutdown,
+    /// A stream crashes more often than its policy allows.
+    Crashes,
+}
+
+impl Trouble {
+    /// The codes with which the manual lets a request fail meanwhile.
+    fn codes(self) -> &'static [&'static str] {
+        match self {
+            Self::FullDisk => &["storage_full"],
+            Self::BrokenDisk => &["storage_unavailable", "storage_not_ready"],
+            Self::Shutdown => &["shutting_down"],
+            Self::Crashes => &["quarantined"],
+        }
+    }
+}
+
+/// The state of a run.
+pub(super) struct World {
+    pub(super) plan: Plan,
+    pub(super) disk: SimEnv,
+    pub(super) receivers: Arc<Receivers>,
+    /// The durable records, the incidents and the logical clock of the storm.
+    pub(super) journal: Journal,
+    pub(super) book: Book,
+    pub(super) ticks: Arc<AtomicU64>,
+    rng: RefCell<SmallRng>,
+    clock: RefCell<TestClock>,
+    server: RefCell<Option<Rc<Server>>>,
+    streams: RefCell<BTreeMap<String, StreamModel>>,
+    /// The rules that have been in effect during this shift. The last ones still are.
+    rules: RefCell<Vec<Rules>>,
+    troubles: RefCell<Vec<Trouble>>,
+    /// The last time at which the server started, a trouble ended or the rules changed.
+    calm_since: Cell<Millis>,
+    transcript: RefCell<Vec<String>>,
+}
+
+impl World {
+    pub(super) fn new(plan: Plan) -> Rc<Self> {
+        Rc::new(Self {
+            disk: SimEnv::new(plan.seed),
+            receivers: Arc::default(),
+            journal: Journal::default(),
+            book: Book::new(STORM_PERIOD),
+            ticks: Arc::new(AtomicU64::new(1)),
+            rng: RefCell::new(SmallRng::seed_from_u64(plan.seed.rotate_left(32))),
+            clock: RefCell::new(TestClock::at(BEGINNING)),
+            server: RefCell::default(),
+            streams: RefCell::default(),
+            rules: RefCell::new(vec![Rules::default()]),
+            troubles: RefCell::default(),
+            calm_since: Cell::new(BEGINNING),
+            transcript: RefCell::default(),
+            plan,
+        })
+    }
+
+    /// Returns a generator for one client or fault.
+    pub(super) fn rng(&self) -> SmallRng {
+        SmallRng::seed_from_u64(self.rng.borrow_mut().random())
+    }
+
+    /// Returns the next value of a counter, which orders events and makes names unique.
+    pub(super) fn tick(&self) -> u64 {
+        self.ticks.fetch_add(1, Ordering::SeqCst)
+    }
+
+    pub(super) fn now(&self) -> Millis {
+        self.clock.borrow().millis()
+    }
+
+    /// Lets the time follow that of the current runtime, and returns the clock.
+    pub(super) fn start_clock(&self) -> TestClock {
+        let clock = TestClock::following_tokio(self.now());
+        self.clock.replace(clock.clone());
+        clock
+    }
+
+    /// Stops the time before a runtime ends. The next one starts after `downtime`.
+    pub(super) fn stop_clock(&self, downtime: Millis) {
+        self.clock.replace(TestClock::at(self.now() + downtime));
+    }
+
+    /// Skips idle time. Each timer that was due in between fires once.
+    pub(super) async fn skip_to(&self, time: Millis) {
+        if self.rules.borrow().len() > 1 {
+            self.retire_rules();
+        }
+        advance(duration(time - self.now())).await;
+        sleep(Duration::from_secs(2)).await;
+    }
+
+    /// Returns the running server.
+    pub(super) fn server(&self) -> Rc<Server> {
+        self.server.borrow().clone().expect("the server runs")
+    }
+
+    pub(super) fn set_server(&self, server: Option<Rc<Server>>) {
+        self.server.replace(server);
+        self.calm_since.set(self.now());
+    }
+
+    pub(super) fn names(&self) -> Vec<String> {
+        self.streams.borrow().keys().cloned().collect()
+    }
+
+    /// Returns a copy of a stream's model; `None` once the stream is known to be gone.
+    pub(super) fn stream(&self, name: &str) -> Option<StreamModel> {
+        let rules = self.rules.borrow().iter().map(|rules| rules.of(name)).collect();
+        Some(StreamModel { rules, ..self.streams.borrow().get(name)?.clone() })
+    }
+
+    pub(super) fn rules(&self) -> Rules {
+        self.rules.borrow().last().cloned().unwrap_or_default()
+    }
+
+    pub(super) fn add_rules(&self, rules: Rules) {
+        self.rules.borrow_mut().push(rules);
+        self.calm_since.set(self.now());
+    }
+
+    /// Notes what the earlier rules may have removed, and forgets those rules. No request may be
+    /// on its way.
+    fn retire_rules(&self) {
+        for stream in self.names().iter().filter_map(|name| self.stream(name)) {
+            self.store(stream.with_released(self.now()));
+        }
+        self.rules.replace(vec![self.rules()]);
+    }
+
+    /// Replaces a stream's model, or forgets it if the stream is certainly gone.
+    pub(super) fn store(&self, stream: StreamModel) {
+        let mut streams = self.streams.borrow_mut();
+        if stream.exists || stream.doubt.is_some() {
+            streams.insert(stream.name.clone(), stream);
+        } else {
+            streams.remove(&stream.name);
+            self.receivers.forget(&stream.name);
+        }
+    }
+
+    pub(super) fn begin(&self, trouble: Trouble) {
+        self.note(format!("{trouble:?} begins"));
+        self.receivers.allow_repeats();
+        self.troubles.borrow_mut().push(trouble);
+    }
+
+    pub(super) fn end(&self, trouble: Trouble) {
+        self.note(format!("{trouble:?} is over"));
+        self.troubles.borrow_mut().retain(|other| *other != trouble);
+        self.calm_since.set(self.now());
+    }
+
+    /// Returns the time since which the server has worked without trouble, if it does now.
+    pub(super) fn calm_since(&self) -> Option<Millis> {
+        self.troubles.borrow().is_empty().then(|| self.calm_since.get())
+    }
+
+    /// Whether a current trouble explains an error code.
+    pub(super) fn explains(&self, code: &str) -> bool {
+        self.troubles.borrow().iter().any(|trouble| trouble.codes().contains(&code))
+    }
+
+    /// Adds a line with the time to the transcript.
+    pub(super) fn note(&self, line: impl Display) {
+        let line = format!("{} {line}", time(self.now()));
+        self.transcript.borrow_mut().push(line);
+    }
+
+    pub(super) fn take_transcript(&self) -> Vec<String> {
+        self.transcript.take()
+    }
+
+    /// Returns the last lines of the transcript that contain a text.
+    pub(super) fn last_operations(&self, containing: &str) -> String {
+        let transcript = self.transcript.borrow();
+        let matching = transcript.iter().rev().filter(|line| line.contains(containing));
+        let mut lines: Vec<&str> = matching.take(LAST_OPERATIONS).map(String::as_str).collect();
+        lines.reverse();
+        lines.join("\n")
+    }
+
+    /// Ends the run, because the server has broken a rule for this stream.
+    pub(super) fn fail(&self, name: &str, reason: impl Display) -> ! {
+        let operations = self.last_operations(&format!(" {name} "));
+        panic!("{} {name}: {reason}\nits last operations:\n{operations}", time(self.now()))
+    }
+}
+
+/// Converts milliseconds. A negative number is zero.
+pub(super) fn duration(millis: Millis) -> Duration {
+    Duration::from_millis(u64::try_from(millis).unwrap_or(0))
+}
+
+/// Formats a time as the day of the run and the seconds of that day.
+pub(super) fn time(at: Millis) -> String {
+    let since = at - BEGINNING;
+    format!("day {} {}.{:03}", since / DAY, since % DAY / SECOND, since % SECOND)
+}
