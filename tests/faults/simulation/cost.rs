@@ -88,11 +88,11 @@ pub(super) fn check_empty_disk(world: &World) {
     assert!(disk <= allowed, "without streams, the disk holds {disk} bytes, more than {allowed}");
 }
 
-/// The space that does not depend on the data: the journal, its spare file, the reserve, a few
-/// files with too little garbage for a rewrite, and the producers that a stream always keeps.
+/// The space that does not depend on the data: the journal, its spare file, the reserve, which is
+/// as large as a compacted segment, and the producers that a stream always keeps.
 fn fixed_bytes(world: &World) -> u64 {
     let producers = if world.plan.has(Feature::Cron) { 256 << 10 } else { 0 };
-    6 * world.plan.log.segment_bytes + 4 * (64 << 10) + producers
+    6 * world.plan.log.segment_bytes + world.plan.log.max_filed_bytes + producers
 }
 
 fn readable_bytes(world: &World) -> u64 {

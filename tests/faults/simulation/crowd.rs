@@ -34,7 +34,7 @@ pub(super) async fn fill_and_delete(world: &Rc<World>) {
     for_each_stream(world, "DELETE", 204).await;
     sleep(RECOVERY).await;
     world.end(Trouble::FullDisk);
-    for _ in 0..4 {
+    for _ in 0..6 {
         client.append(FILLER, 8_000, false).await;
     }
     client.write(FILLER, |_, _| Change::Delete).await;

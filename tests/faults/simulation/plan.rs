@@ -83,6 +83,7 @@ pub(super) struct Plan {
     features: BTreeSet<Feature>,
     pub(super) system: SystemConfig,
     pub(super) log: LogOptions,
+    pub(super) disk_bytes: u64,
     /// The longest time that a request or a response is on its way, in milliseconds.
     pub(super) latency: u64,
 }
@@ -110,7 +111,8 @@ impl Plan {
         let system = system(&mut rng, days);
         let log = log(&mut rng);
         let latency = pick(&mut rng, &[0, 2, 30]);
-        Self { seed, days, features, system, log, latency }
+        let disk_bytes = pick(&mut rng, &[4 << 20, 1 << 30]);
+        Self { seed, days, features, system, log, disk_bytes, latency }
     }
 
     pub(super) fn has(&self, feature: Feature) -> bool {

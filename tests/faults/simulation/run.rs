@@ -59,6 +59,7 @@ pub(super) fn run(plan: Plan) -> Vec<String> {
     let mut calendar = Calendar::new(&world);
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| calendar.run())) {
         eprintln!("the last operations:\n{}", world.last_operations(""));
+        eprintln!("the disk: {}", world.disk.dump());
         eprintln!("{:?}\nto replay it: STREAMKEEPER_SEED={}", world.plan, world.plan.seed);
         resume_unwind(panic);
     }

@@ -87,8 +87,10 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(plan: Plan) -> Rc<Self> {
+        let disk = SimEnv::new(plan.seed);
+        disk.set_size(plan.disk_bytes);
         Rc::new(Self {
-            disk: SimEnv::new(plan.seed),
+            disk,
             receivers: Arc::default(),
             journal: Journal::default(),
             book: Book::new(STORM_PERIOD),

@@ -95,7 +95,7 @@ impl Client {
         stream.requested = now;
         if answer.status >= 500 {
             if !world.explains(&answer.code) {
-                world.fail(&name, format!("no fault explains {answer:?} to {change:?}"));
+                world.fail(&name, format!("no fault explains {answer:?}"));
             }
             let is_unknown = UNKNOWN.contains(&answer.code.as_str());
             if matches!(change, Change::Append { .. }) {

@@ -129,6 +129,12 @@ impl SimEnv {
         self.machine.lock().disk.capacity = bytes;
     }
 
+    /// Sets the size that the disk reports, in bytes. A smaller capacity then means that other
+    /// programs have taken the rest.
+    pub fn set_size(&self, bytes: u64) {
+        self.machine.lock().size = Some(bytes);
+    }
+
     /// Total size of all files in bytes.
     #[must_use]
     pub fn used(&self) -> u64 {
@@ -299,9 +305,10 @@ impl Env for SimEnv {
     }
 
     fn space(&self, _: &Path) -> Option<DiskSpace> {
-        let disk = &self.machine.lock().disk;
-        let size = disk.capacity?;
-        Some(DiskSpace { size, free: size.saturating_sub(disk.used()) })
+        let machine = self.machine.lock();
+        let capacity = machine.disk.capacity.or(machine.size)?;
+        let free = capacity.saturating_sub(machine.disk.used());
+        Some(DiskSpace { size: machine.size.unwrap_or(capacity), free })
     }
 
     /// Depends on the seed, so that a run can be repeated.

@@ -128,6 +128,14 @@ impl Storage for Spy {
         self.called("stats")
     }
 
+    fn data_sizes(&self) -> Option<streamkeeper::storage::DataSizes> {
+        self.called("data_sizes")
+    }
+
+    fn unread_ranges(&self, _: StreamId) -> Vec<std::ops::Range<u64>> {
+        self.called("unread_ranges")
+    }
+
     fn set_cache_bytes(&self, _: u64) {
         self.called("set_cache_bytes")
     }
@@ -182,6 +190,10 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.name_of(id);
     wrapper.flush().await;
     wrapper.sizes("", None, 1).await.unwrap();
+    wrapper.unstored_use();
+    wrapper.set_unstored_use(None).await.unwrap();
+    wrapper.data_sizes();
+    wrapper.unread_ranges(id);
     wrapper.close().await;
     let config = StreamConfig::default();
     let at = Timestamp::from_millis(1);
@@ -191,11 +203,8 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.import(s, state.unwrap(), None).await.unwrap();
     let expected = "load_without_producers find_in_files numbered_before scheduled is_unscheduled \
                     eraser health stats set_cache_bytes set_idle last_restore name_of flush \
-                    sizes close import";
+                    sizes unstored_use set_unstored_use data_sizes unread_ranges close import";
     assert_eq!(calls.lock().unwrap().join(" "), expected);
-    wrapper.unstored_use();
-    wrapper.set_unstored_use(None).await.unwrap();
-    assert!(calls.lock().unwrap().join(" ").ends_with(" unstored_use set_unstored_use"));
 }
 
 #[tokio::test]

@@ -28,6 +28,11 @@ impl CompactedSegment {
     fn is_local(&self) -> bool {
         self.reader.file.offloaded().is_none()
     }
+
+    /// Whether a copy that is smaller by `freed` bytes can be written into `room` bytes.
+    fn can_be_rewritten(&self, freed: u64, room: u64) -> bool {
+        self.is_local() && !self.is_damaged() && self.size.saturating_sub(freed) <= room
+    }
 }
 
 /// The garbage in a segment, in bytes.
@@ -74,6 +79,8 @@ impl Engine {
         if self.merging_stopped.load(Ordering::Relaxed) {
             return None;
         }
+        // Before the lock of the segments, because the reserve is locked while it grows.
+        let lendable = self.reserve.lendable();
         let compacted = self.compacted.read();
         let all: Vec<(Cover, &CompactedSegment)> =
             compacted.iter().map(|(cover, segment)| (*cover, segment)).collect();
@@ -82,10 +89,23 @@ impl Engine {
         let alike = |width: usize| all.windows(width).filter(|group| self.are_alike(group));
         let group = alike(width).find(|group| !has_long_runs(group));
         let group = group.or_else(|| alike(width * LONG_WIDTH_FACTOR).next());
-        let is_due =
-            |segment: &CompactedSegment| self.is_mostly_garbage(segment) && self.can_fetch(segment);
+        let is_due = |segment: &CompactedSegment| {
+            (self.is_mostly_garbage(segment) && self.can_fetch(segment))
+                || self.averts_shortage(segment, lendable)
+        };
         let group = group.or_else(|| all.chunks(1).find(|alone| is_due(alone[0].1)));
         group.map(|group| group.iter().map(|(cover, _)| *cover).collect())
+    }
+
+    /// Whether the disk is so full that a rewrite of a segment would at least double its free
+    /// space. Otherwise that garbage would remain until appends are refused.
+    fn averts_shortage(&self, segment: &CompactedSegment, lendable: u64) -> bool {
+        let freed = self.frees(segment);
+        if freed <= self.small_bytes().max(segment.size / MIN_GARBAGE_PART) {
+            return false;
+        }
+        let Some(disk) = self.env.space(&self.dir) else { return false };
+        disk.free < freed && segment.can_be_rewritten(freed, lendable + disk.free)
     }
 
     /// On a full disk: the segment that needs the least space for a rewrite, if this frees space
@@ -102,8 +122,7 @@ impl Engine {
             let freed = self.frees(segment);
             let is_worth = freed > MAX_SMALL_BYTES.min(segment.size / MIN_GARBAGE_PART);
             let live = segment.size.saturating_sub(freed);
-            let can_rewrite = segment.is_local() && !segment.is_damaged() && live <= room;
-            (is_worth && can_rewrite).then_some(live)
+            (is_worth && segment.can_be_rewritten(freed, room)).then_some(live)
         };
         let compacted = self.compacted.read();
         let candidates =

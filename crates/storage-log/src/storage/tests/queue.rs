@@ -1,5 +1,8 @@
 //! The time at which the commit thread is woken.
 
+use std::collections::VecDeque;
+use std::thread::{self, JoinHandle};
+
 use super::*;
 
 /// A queue, and a thread that takes requests from it once and returns their number.

@@ -19,6 +19,8 @@ pub(super) type Process = u64;
 #[derive(Debug)]
 pub(super) struct Machine {
     pub(super) disk: Disk,
+    /// The size that the disk reports, if it is not its capacity.
+    pub(super) size: Option<u64>,
     pub(super) faults: Faults,
     pub(super) rng: Rng,
     pub(super) paused: Duration,
@@ -44,6 +46,7 @@ impl Machine {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             disk: Disk::default(),
+            size: None,
             faults: Faults::default(),
             rng: Rng::new(seed),
             paused: Duration::ZERO,
