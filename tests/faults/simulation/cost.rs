@@ -88,11 +88,16 @@ pub(super) fn check_empty_disk(world: &World) {
     assert!(disk <= allowed, "without streams, the disk holds {disk} bytes, more than {allowed}");
 }
 
-/// The space that does not depend on the data: the journal, its spare file, the reserve, which is
-/// as large as a compacted segment, and the producers that a stream always keeps.
+/// The space that does not depend on the readable data.
 fn fixed_bytes(world: &World) -> u64 {
-    let producers = if world.plan.has(Feature::Cron) { 256 << 10 } else { 0 };
-    6 * world.plan.log.segment_bytes + world.plan.log.max_filed_bytes + producers
+    let plan = &world.plan;
+    // With its spare file, and segments that are too small for a merge.
+    let journal = 6 * plan.log.segment_bytes;
+    let reserve = plan.log.max_filed_bytes;
+    // A few segments that wait for a merge each have the producers that a stream always keeps.
+    let producers = if plan.has(Feature::Cron) { 2 * plan.log.max_filed_bytes } else { 0 };
+    let subscriptions = if plan.has(Feature::Webhooks) { 128 << 10 } else { 0 };
+    journal + reserve + producers + subscriptions
 }
 
 fn readable_bytes(world: &World) -> u64 {

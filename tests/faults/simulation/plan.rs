@@ -109,9 +109,15 @@ impl Plan {
     fn with(seed: u64, days: u32, features: BTreeSet<Feature>) -> Self {
         let mut rng = SmallRng::seed_from_u64(!seed);
         let system = system(&mut rng, days);
-        let log = log(&mut rng);
+        let mut log = log(&mut rng);
         let latency = pick(&mut rng, &[0, 2, 30]);
-        let disk_bytes = pick(&mut rng, &[4 << 20, 1 << 30]);
+        let mut disk_bytes = pick(&mut rng, &[4 << 20, 1 << 30]);
+        if features.contains(&Feature::Cron) {
+            // The 1,000 producers that a stream always keeps cannot be scaled down. Two copies of
+            // their state must fit into a merged segment, and that into a 64th of the disk.
+            log.max_filed_bytes = log.max_filed_bytes.max(320 << 10);
+            disk_bytes = disk_bytes.max(32 << 20);
+        }
         Self { seed, days, features, system, log, disk_bytes, latency }
     }
 

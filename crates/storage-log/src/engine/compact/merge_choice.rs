@@ -89,12 +89,21 @@ impl Engine {
         let alike = |width: usize| all.windows(width).filter(|group| self.are_alike(group));
         let group = alike(width).find(|group| !has_long_runs(group));
         let group = group.or_else(|| alike(width * LONG_WIDTH_FACTOR).next());
+        let group = group.or_else(|| alike(2).find(|pair| self.repeat_states(pair, width)));
         let is_due = |segment: &CompactedSegment| {
             (self.is_mostly_garbage(segment) && self.can_fetch(segment))
                 || self.averts_shortage(segment, lendable)
         };
         let group = group.or_else(|| all.chunks(1).find(|alone| is_due(alone[0].1)));
         group.map(|group| group.iter().map(|(cover, _)| *cover).collect())
+    }
+
+    /// Whether two segments consist mostly of states, and are too large for a merge of the usual
+    /// width. Each may have a copy of the same states, of which only a merge drops the outdated one.
+    fn repeat_states(&self, pair: &[(Cover, &CompactedSegment)], width: usize) -> bool {
+        let total: u64 = pair.iter().map(|(_, segment)| segment.size).sum();
+        let is_large = total.saturating_mul(width as u64) / 2 > self.options.max_filed_bytes;
+        is_large && pair.iter().all(|(_, segment)| segment.runs.bytes < segment.size / 2)
     }
 
     /// Whether the disk is so full that a rewrite of a segment would at least double its free
