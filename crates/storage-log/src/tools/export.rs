@@ -62,7 +62,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use streamkeeper_protocol::stream::{RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Record, RestoreId, StreamId, StreamState};
 use streamkeeper_storage::{Chunk, StorageError};
 
 use crate::OpenError;
@@ -195,6 +195,9 @@ fn write(
         let (Some(name), Some(stored)) = (&stream.name, &stream.state) else { continue };
         let mut state = stored.clone();
         let gaps = gaps(&coverage, stream, stored);
+        if !omitted(stream).is_empty() {
+            trim_if_deleted(&mut state);
+        }
         state.config.folded &= release != ExportTarget::V0_1_0;
         if !has_version_2 {
             state.forget_restores();
@@ -219,6 +222,18 @@ fn write(
 }
 
 type AllCoverage = BTreeMap<StreamId, Coverage>;
+
+/// Trims a deleted source up to its tail, so that its forks number their messages from there.
+///
+/// Its earliest position and its marks may lie among omitted messages. The blanks that replace
+/// these have other boundaries, so the numbers of those positions would be wrong.
+fn trim_if_deleted(state: &mut StreamState) {
+    // Otherwise trimming would move the first exported message.
+    let is_start_kept = state.forks.values().any(|keeps| *keeps <= state.earliest);
+    if state.soft_deleted && state.earliest < state.tail && is_start_kept {
+        state.apply(&Record::Truncated { before: state.tail, messages: state.messages });
+    }
+}
 
 /// Reads the messages of a stream, with or without blanks for those that it omits.
 fn read(

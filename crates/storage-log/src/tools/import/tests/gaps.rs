@@ -59,6 +59,22 @@ fn older_releases_and_clusters_receive_blanks_for_omitted_messages() {
 }
 
 #[test]
+fn a_deleted_source_has_no_numbered_position_among_its_blanks() {
+    let mut log = Fixture::new();
+    let large = "x".repeat(4000);
+    log.create("ring", 1, &["first"]).fork("ring", "fork", 2, 5, &["own"]);
+    log.append("ring", &[&large, "a", "b", "c"]);
+    log.write("ring", Record::Truncated { before: 4005, messages: 2 });
+    log.write("ring", Record::SoftDeleted).compact();
+    for release in [ExportTarget::Current, ExportTarget::V0_1_4] {
+        let export = exported(&log.path(), release);
+        assert_eq!(positions(&export).len(), 5);
+        let expected = r#""earliest":4008,"tail":4008,"messages":5,"dropped":5"#;
+        assert!(export.contains(expected), "{export}");
+    }
+}
+
+#[test]
 fn wrong_omitted_ranges_are_refused() {
     let right = r#"{"from":5,"until":4005,"messages":4}"#;
     assert!(stored_export().contains(right));
