@@ -52,8 +52,8 @@ pub(crate) struct Export {
     force: bool,
 
     /// Write an export that this older release can import. Only needed for a directory with
-    /// folded tables, or after a restore that lost data. For 0.1.0 the tables become ordinary
-    /// streams, in which dropped changes are null
+    /// forks or folded tables, or after a restore that lost data. For 0.1.0 the tables become
+    /// ordinary streams, in which dropped changes are null
     #[arg(long = "for", value_name = "RELEASE")]
     release: Option<Older>,
 
