@@ -90,6 +90,9 @@ pub fn parse(text: &str) -> Result<RetentionRule, InvalidRetentionRule> {
         let reason = "expected the beginning of stream names after the colon, or * for all streams";
         InvalidRetentionRule::new(text, reason)
     })?;
+    if let Some(reason) = likely_mistake(rule.prefix()) {
+        return Err(InvalidRetentionRule::new(text, reason));
+    }
     let mut given = Vec::new();
     for setting in settings.split(',') {
         let invalid = |reason: &str| InvalidRetentionRule::new(setting, reason);
@@ -111,6 +114,21 @@ fn without_limits(prefix: &str) -> Option<RetentionRule> {
     }
     let prefix = names_below(prefix, |key| KEYS.contains(&key))?;
     RetentionRule::for_prefix(&prefix).ok().filter(|_| !prefix.contains(char::is_whitespace))
+}
+
+/// Explains why a valid prefix is probably not the one that was meant.
+///
+/// Such a prefix matches nothing. If its rule is an exemption, a rule with a shorter prefix would
+/// then delete the data.
+fn likely_mistake(prefix: &str) -> Option<&'static str> {
+    if prefix.ends_with([',', ';']) || prefix.contains("/,") || prefix.contains("/;") {
+        return Some("expected one prefix, without a comma or semicolon after it");
+    }
+    let is_escape = |bytes: &[u8]| bytes[0] == b'%' && bytes[1..].iter().all(u8::is_ascii_hexdigit);
+    if prefix.as_bytes().windows(3).any(is_escape) {
+        return Some("expected a prefix without percent-encoding. End it before any space");
+    }
+    None
 }
 
 fn set(rule: &mut RetentionRule, key: &str, text: &str) -> Result<(), String> {
@@ -161,6 +179,7 @@ mod tests {
             "max-age=1500ms,max-bytes=1000:a:b",
             "delete-after=36500d:*",
             "own-limits=keep:logs/audit/",
+            "own-limits=keep:a,b/50%/",
         ] {
             assert_eq!(rules(text), [text]);
         }
@@ -184,6 +203,10 @@ mod tests {
             ("max-age=1d:__ds/", "expected the beginning of stream names"),
             ("max-age=1d:a/,max-bytes=1:b/", "expected the beginning of stream names"),
             ("max-age=1d:my logs/", "`logs/`: expected a colon"),
+            ("own-limits=keep:a/b/, max-age=1d:a/", "expected one prefix"),
+            ("own-limits=keep:a/b; max-age=1d:a/", "expected one prefix"),
+            ("own-limits=keep:a/,b/", "expected one prefix"),
+            ("own-limits=keep:my%20logs/", "without percent-encoding"),
             (":logs/", "``: expected NAME=VALUE"),
             ("age=1d:a", "`age=1d`: expected one of max-age, max-messages"),
             ("max-age=30:a", "`max-age=30`: expected a time"),
