@@ -181,6 +181,8 @@ impl Reloader {
             "restart-policy" => set_restart_policies(keeper, config),
             "retention-rule" => {
                 keeper.retention().set_rules(retention_rule::all(&routes.retention_rule));
+                let rules = retention_rule::to_text(&routes.retention_rule);
+                tracing::info!(rules, "retention rules in effect");
             }
             "log-level" => return logging::set_level(&config.logging.log_level),
             _ => return false,

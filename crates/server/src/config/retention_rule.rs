@@ -63,6 +63,11 @@ pub(crate) fn all(values: &[RetentionRuleList]) -> impl Iterator<Item = Retentio
     values.iter().flat_map(|list| list.0.iter().cloned())
 }
 
+/// Writes all rules as one value of the flag.
+pub(crate) fn to_text(values: &[RetentionRuleList]) -> String {
+    all(values).map(|rule| rule.to_string()).collect::<Vec<_>>().join(" ")
+}
+
 /// Checks that no prefix has two rules. One of them would silently have no effect.
 pub(super) fn contradiction(values: &[RetentionRuleList]) -> Option<String> {
     let mut rules = RetentionRules::default();

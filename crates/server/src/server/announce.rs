@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::Server;
-use crate::config::ServerConfig;
+use crate::config::{ServerConfig, retention_rule};
 
 impl Server {
     /// Logs the addresses, and warns if other machines can use the server without credentials.
@@ -12,6 +12,10 @@ impl Server {
         for address in &self.addresses {
             let storage = config.storage.describe();
             tracing::info!(%address, storage, version = env!("CARGO_PKG_VERSION"), "started");
+        }
+        let rules = retention_rule::to_text(&config.routes.retention_rule);
+        if !rules.is_empty() {
+            tracing::info!(rules, "retention rules in effect");
         }
         if cfg!(debug_assertions) {
             tracing::info!("this is a debug build; measure speed with `cargo run --release`");
