@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use streamkeeper_protocol::Offset;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -184,9 +185,10 @@ impl<H: BatchHandler> Run<H> {
         }
         match self.stop.interrupts(self.options.stream.head()).await? {
             Ok(metadata) => {
-                // The server omits the earliest offset of a stream that was never trimmed.
-                let first_message = metadata.next_message.map(|_| StreamOffset::message(0));
-                Ok(metadata.earliest_offset.or(first_message))
+                // Streamkeeper omits the earliest offset if it is zero. `message:0` would name the
+                // same position, but an offset store may parse or compare what it receives.
+                let zero = metadata.next_message.map(|_| Offset::ZERO.to_string().into());
+                Ok(metadata.earliest_offset.or(zero))
             }
             Err(StreamError::NotFound { context }) => Err(ReadError::NotFound { context }.into()),
             Err(StreamError::Request(error)) if error.is_retryable() => {

@@ -3,11 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use streamkeeper_client::consumer::{
     ConsumerError, ConsumerExit, FileOffsets, OffsetStore, StreamOffsets,
 };
-use streamkeeper_client::{BatchHandler, Consumer, ConsumerBuilder, DataBatch, OnError, Stream};
+use streamkeeper_client::transport::BoxError;
+use streamkeeper_client::{
+    BatchHandler, Consumer, ConsumerBuilder, DataBatch, OnError, Stream, StreamOffset,
+};
 use tokio::sync::Notify;
 
 use crate::kit::{Bench, Fault};
@@ -38,10 +42,7 @@ impl BatchHandler for Collect {
         Ok(())
     }
 
-    async fn handle_up_to_date(
-        &mut self,
-        _: &streamkeeper_client::StreamOffset,
-    ) -> Result<(), String> {
+    async fn handle_up_to_date(&mut self, _: &StreamOffset) -> Result<(), String> {
         self.up_to_date.notify_one();
         Ok(())
     }
@@ -102,6 +103,37 @@ async fn offsets_are_kept_over_restarts() {
         let text = handler.text.clone();
         consumer(stream.clone()).offsets(store).run(handler).await;
         assert_eq!(*text.lock(), "two");
+    }
+}
+
+/// Keeps the greatest offset, as a database does with `UPDATE .. WHERE offset < ?`.
+#[derive(Default)]
+struct GreatestOffset(Mutex<Option<StreamOffset>>);
+
+impl OffsetStore for GreatestOffset {
+    fn load(&self) -> BoxFuture<'_, Result<Option<StreamOffset>, BoxError>> {
+        let offset = self.0.lock().clone();
+        Box::pin(async move { Ok(offset) })
+    }
+
+    fn save(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
+        let mut stored = self.0.lock();
+        *stored = stored.take().max(Some(offset));
+        Box::pin(async { Ok(()) })
+    }
+}
+
+#[tokio::test]
+async fn the_stored_start_sorts_before_later_offsets() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    stream.append("one").close().await.unwrap();
+    let store = Arc::new(GreatestOffset::default());
+    for expected in ["one", ""] {
+        let handler = Collect::default();
+        let text = handler.text.clone();
+        consumer(stream.clone()).offsets(store.clone()).run(handler).await;
+        assert_eq!(*text.lock(), expected);
     }
 }
 
