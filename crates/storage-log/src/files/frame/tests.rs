@@ -204,7 +204,7 @@ proptest! {
                 prop_assert_eq!(crate::codec::decode_state(&bytes), Ok(state.clone()));
                 prop_assert_eq!(crate::codec::bounds(&bytes), Ok((state.kept(), state.tail)));
                 let extent = crate::codec::Extent::read(&bytes);
-                prop_assert_eq!(extent, Ok(crate::codec::Extent::of(&state)));
+                prop_assert_eq!(extent, Ok(crate::codec::Extent::of(state)));
             }
         }
     }
