@@ -1,6 +1,7 @@
 //! [`JetStreamStorage`]: the shards that this node owns, as one [`Storage`].
 
 mod acquire;
+mod damage;
 mod erase;
 
 use std::sync::Arc;
@@ -374,7 +375,8 @@ impl Storage for JetStreamStorage {
         let Some(incarnation) = self.node.streams.index.by_name(name) else {
             return self.node.still_owns(name, &owned).map(|()| None);
         };
-        let state = self.node.streams.state(&incarnation).await?;
+        let state = self.node.streams.state(&incarnation).await;
+        let state = self.node.confirmed(&incarnation, state).await?;
         Ok(state.map(Arc::unwrap_or_clone))
     }
 
@@ -391,7 +393,8 @@ impl Storage for JetStreamStorage {
     async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {
         let owned = range.name.as_ref().map(|name| (name, self.node.owner_of(name)));
         if let Some(incarnation) = self.node.streams.index.by_id(range.id) {
-            return self.node.streams.read(&incarnation, &range).await;
+            let page = self.node.streams.read(&incarnation, &range).await;
+            return self.node.confirmed(&incarnation, page).await;
         }
         match owned {
             Some((name, owned)) => self.node.still_owns(name, &owned?)?,
@@ -414,7 +417,12 @@ impl Storage for JetStreamStorage {
         id: StreamId,
         position: u64,
     ) -> Result<Option<Numbered>, StorageError> {
-        self.node.streams.numbered_before(id, position, self.shard_count()).await
+        let streams = &self.node.streams;
+        let Some(incarnation) = streams.index.by_id(id) else {
+            return streams.inherited_numbered_before(id, position, self.shard_count()).await;
+        };
+        let numbered = streams.numbered_before(&incarnation, position).await;
+        self.node.confirmed(&incarnation, numbered).await
     }
 
     async fn list(

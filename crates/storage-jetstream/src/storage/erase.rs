@@ -127,7 +127,7 @@ impl Eraser for JetStreamStorage {
             queue.ask(Request::Barrier).await?;
             patiently(TIMEOUT, || streams.overwrite(&incarnation), |_| true).await?;
             let next = self.next_replacement(&incarnation, &ranges, &placeholders, &mut from);
-            let next = next.await;
+            let next = self.node.confirmed(&incarnation, next.await).await;
             if queue.is_closed() {
                 // The next owner may have changed the groups that were just read.
                 return Err(StorageError::Fenced);

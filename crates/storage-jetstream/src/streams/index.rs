@@ -110,6 +110,11 @@ impl Index {
         self.found.read().names.get(name.as_str()).map(|named| named.0.clone())
     }
 
+    /// Whether a stream is in the index, and not from an earlier term.
+    pub(crate) fn contains(&self, incarnation: &Arc<Incarnation>) -> bool {
+        self.by_id(incarnation.id).is_some_and(|found| Arc::ptr_eq(&found, incarnation))
+    }
+
     pub(crate) fn insert(&self, incarnations: impl IntoIterator<Item = Arc<Incarnation>>) {
         let mut found = self.found.write();
         for incarnation in incarnations {

@@ -1,5 +1,7 @@
 //! Message numbers: the states in JetStream count the messages before them.
 
+use std::sync::Arc;
+
 use streamkeeper_protocol::Batch;
 use streamkeeper_protocol::stream::{Numbered, Record, StreamId};
 use streamkeeper_storage::StorageError;
@@ -8,25 +10,30 @@ use crate::streams::Streams;
 use crate::streams::index::Incarnation;
 
 impl Streams {
-    /// Implements [`streamkeeper_storage::Storage::numbered_before`].
-    pub(crate) async fn numbered_before(
+    /// Implements [`streamkeeper_storage::Storage::numbered_before`] for a stream on a shard of
+    /// another node, from which a fork inherits.
+    pub(crate) async fn inherited_numbered_before(
         &self,
         id: StreamId,
         position: u64,
         shards: u32,
     ) -> Result<Option<Numbered>, StorageError> {
-        let Some(incarnation) = self.index.by_id(id) else {
-            // A fork may inherit from a stream on a shard of another node.
-            let ancestor = self.ancestor(id, shards).await;
-            let ancestor = ancestor.ok_or(StorageError::NotFound)?;
-            return self.number_of_state(&ancestor, position).await;
-        };
-        let state = self.state(&incarnation).await?.ok_or(StorageError::NotFound)?;
+        let ancestor = self.ancestor(id, shards).await.ok_or(StorageError::NotFound)?;
+        self.number_of_state(&ancestor, position).await
+    }
+
+    /// Does the same for a stream of this node.
+    pub(crate) async fn numbered_before(
+        &self,
+        incarnation: &Arc<Incarnation>,
+        position: u64,
+    ) -> Result<Option<Numbered>, StorageError> {
+        let state = self.state(incarnation).await?.ok_or(StorageError::NotFound)?;
         let near = state.numbered_before(position);
         if position >= state.tail || position < state.kept() {
             return Ok(near);
         }
-        let found = self.number_of_state(&incarnation, position).await?;
+        let found = self.number_of_state(incarnation, position).await?;
         let found = found.filter(|found| found.position >= state.kept());
         Ok(found.into_iter().chain(near).max_by_key(|found| found.position))
     }

@@ -75,9 +75,7 @@ async fn sweep(streams: &Streams, incarnation: &Arc<Incarnation>) -> Result<(), 
     let held = incarnation.held();
     let source = &streams.source;
     // If the shard was taken over, its new owner sweeps it.
-    if !held.ended
-        && !streams.index.by_id(incarnation.id).is_some_and(|at| Arc::ptr_eq(&at, incarnation))
-    {
+    if !held.ended && !streams.index.contains(incarnation) {
         return Ok(());
     }
     streams.overwrite(incarnation).await?;

@@ -6,6 +6,7 @@ use async_nats::jetstream::stream::{LastRawMessageErrorKind, Stream};
 use futures::StreamExt;
 use futures::stream;
 use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::StorageError;
 
 use crate::format::label::{self, Label};
 use crate::nats::answer::ANSWER;
@@ -50,6 +51,22 @@ impl Source {
                 Some(Announcement::default())
             }
             Err(_) => None,
+        }
+    }
+
+    /// Returns the `damage` that the owner of a term has found, if that term is still the latest.
+    pub(crate) async fn confirm_damage(
+        &self,
+        shard: u32,
+        term: u64,
+        damage: StorageError,
+    ) -> StorageError {
+        match self.announcement(shard).await {
+            Some(latest) if latest.term == term => damage,
+            Some(_) => StorageError::Fenced,
+            None => StorageError::Unavailable(format!(
+                "messages of shard {shard} cannot be read, and its leader does not answer"
+            )),
         }
     }
 

@@ -79,6 +79,10 @@ impl Writer {
             match state {
                 Ok(Some(state)) => round.stage(incarnation, &state),
                 Ok(None) => {}
+                Err(damage @ StorageError::Corrupt(_)) => {
+                    let error = self.streams.source.confirm_damage(self.shard, self.term, damage);
+                    failed.push((incarnation.id, error.await.before_it_began()));
+                }
                 Err(error) => failed.push((incarnation.id, error.before_it_began())),
             }
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_nats::jetstream::stream::State;
 use streamkeeper_protocol::StreamSeq;
 use streamkeeper_protocol::stream::Record;
-use streamkeeper_storage::{Storage, StorageError};
+use streamkeeper_storage::{Range, Storage, StorageError};
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, shard_of};
 use streamkeeper_testkit::rig::{self, Tool};
 use tokio::time::timeout;
@@ -191,6 +191,37 @@ async fn a_stream_is_found_whose_state_is_in_a_large_record() {
     until(&second, &options, |state| state.messages, 9).await;
     let third = owner(&options, "c").await;
     assert_eq!(third.load(&writer.name).await, Ok(writer.state.clone()));
+}
+
+/// The first owner is paused in the middle of a read, while the next one trims the stream.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_former_owner_does_not_take_a_later_trim_for_damage() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let servers = shared();
+    let options = options(&servers, 1);
+    let creator = owner(&options, "a").await;
+    let mut writer = Writer::created(&creator, "x").await;
+    for _ in 0..8 {
+        writer.append(&creator, &"x".repeat(5000)).await.expect("written");
+    }
+    let state = writer.state.clone().expect("a stream");
+    // This owner must fetch the state first, and the messages after the pause.
+    let first = owner(&options, "b").await;
+    let name = Some(writer.name.clone());
+    let mut read = first.read(Range { name, id: state.id, from: 0, until: 1, max_bytes: 1 });
+    let early = futures::poll!(&mut read);
+
+    let second = owner(&options, "c").await;
+    let trim = Record::Truncated { before: state.tail, messages: 8 };
+    writer.write(&second, trim).await.expect("written");
+    // Six announcements of two shards, and the last two records.
+    until(&second, &options, |state| state.messages, 8).await;
+    if early.is_pending() {
+        let late = read.await;
+        assert!(!matches!(late, Err(StorageError::Corrupt(_))), "{late:?}");
+    }
 }
 
 /// Waits until `count` is at most `most` for all shards together.
