@@ -1,6 +1,6 @@
 //! The references that sources hold for their forks, and their release.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -21,6 +21,8 @@ const RELEASE_PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct Forks {
     /// Forks that are not created yet, but for which the source holds a reference.
     pending: Mutex<HashSet<StreamId>>,
+    /// The names of forks that wait for the reference of their source, until they are handed over.
+    waiting: Mutex<HashMap<StreamId, StreamName>>,
     /// Deleted sources that are kept for forks, some of which are on other systems.
     deleted_sources: Mutex<HashSet<StreamName>>,
 }
@@ -34,6 +36,23 @@ impl Registry {
     /// Unregisters a fork that was created, or whose creation has failed.
     pub(crate) fn fork_settled(&self, fork: StreamId) {
         self.forks.pending.lock().remove(&fork);
+    }
+
+    /// Registers a fork that is about to wait for the reference of its source.
+    pub(crate) fn fork_waits(&self, fork: StreamId, name: &StreamName) {
+        self.forks.waiting.lock().insert(fork, name.clone());
+    }
+
+    /// Ends the wait of a fork. Returns `false` if its name was handed over meanwhile. The fork
+    /// must then not be created, even if the name has returned: another system may have reported
+    /// it as absent.
+    pub(crate) fn fork_resumes(&self, fork: StreamId) -> bool {
+        self.forks.waiting.lock().remove(&fork).is_some()
+    }
+
+    /// Abandons the waiting forks that are `wanted`, because other systems take them over.
+    pub(super) fn abandon_waiting_forks(&self, wanted: &(dyn Fn(&StreamName) -> bool + Sync)) {
+        self.forks.waiting.lock().retain(|_, name| !wanted(name));
     }
 
     fn is_pending(&self, fork: StreamId) -> bool {

@@ -16,6 +16,7 @@ impl Registry {
     /// requests, and removes the streams' deadlines. Returns the number of streams that had an
     /// actor.
     pub(crate) async fn hand_over(&self, wanted: &(dyn Fn(&StreamName) -> bool + Sync)) -> usize {
+        self.abandon_waiting_forks(wanted);
         let keys = self.slots.keys(wanted);
         let count = keys.len();
         let stops: Vec<_> = keys.into_iter().map(|key| self.stop_stream(key)).collect();

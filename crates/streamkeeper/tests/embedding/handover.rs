@@ -8,10 +8,10 @@ use async_trait::async_trait;
 use futures::StreamExt;
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use streamkeeper::{
-    AppendError, ReadError, ReadFrom, StreamName, Streamkeeper, SupervisionEvent, SystemConfig,
-    Unavailable,
+    AppendError, CreateError, ForkFrom, ForkPoint, ForkReference, ForkSources, ReadError, ReadFrom,
+    StreamName, Streamkeeper, SupervisionEvent, SystemConfig, Unavailable,
 };
-use streamkeeper_protocol::stream::StreamState;
+use streamkeeper_protocol::stream::{Fork, StreamId, StreamState};
 
 use crate::kit::*;
 
@@ -169,4 +169,47 @@ async fn a_stream_that_another_system_has_ends_and_is_not_quarantined() {
         let crashed = |event: &&SupervisionEvent| matches!(event, SupervisionEvent::Crashed { .. });
         assert_eq!(reported.iter().filter(crashed).count(), crashes, "{fault:?}: {reported:?}");
     }
+}
+
+/// The sources of another system, which takes a second to store a reference.
+struct SlowSources(Streamkeeper);
+
+#[async_trait]
+impl ForkSources for SlowSources {
+    async fn point(&self, from: &ForkFrom) -> Result<ForkPoint, CreateError> {
+        self.0.point(from).await
+    }
+
+    async fn refer(&self, fork: Fork) -> Result<ForkReference, CreateError> {
+        tokio::time::sleep(SECOND).await;
+        self.0.refer(fork).await
+    }
+
+    async fn release(&self, source: &StreamName, fork: StreamId) -> Result<(), Unavailable> {
+        self.0.release(source, fork).await
+    }
+
+    async fn lost(&self, _: Vec<StreamId>) -> Result<Vec<StreamId>, Unavailable> {
+        Ok(Vec::new())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fork_is_not_created_if_its_name_was_handed_over_while_it_waited() {
+    let storage = Scripted::new();
+    let owner = system(&Door::new(&storage, true), &TestClock::following_tokio(0)).await;
+    owner.create("source", stream()).await.unwrap();
+    let builder = Streamkeeper::builder().shared_storage(Door::new(&storage, true));
+    let keeper = builder.fork_sources(Arc::new(SlowSources(owner))).start().await.unwrap();
+    let source = name("source");
+    let fork = |name| keeper.create(name, fork_of(&source));
+    let leave_and_return = async {
+        tokio::time::sleep(SECOND / 2).await;
+        keeper.hand_over(|name| name.as_str() == "moved").await;
+        keeper.take_over(|name| name.as_str() == "moved").await;
+    };
+    let (moved, kept, ()) = tokio::join!(fork("moved"), fork("kept"), leave_and_return);
+    assert_eq!(moved.unwrap_err(), Unavailable::Storage(StorageError::Fenced).into());
+    assert_eq!(keeper.metadata("moved").await, Err(ReadError::NotFound));
+    assert!(kept.unwrap().fresh);
 }

@@ -8,6 +8,7 @@ use streamkeeper_protocol::stream::{
     SubOffsetRejection, resolve_sub_offset,
 };
 use streamkeeper_protocol::{ContentType, Offset, ReadFrom, StreamName};
+use streamkeeper_storage::StorageError;
 
 use crate::Streamkeeper;
 use crate::error::{CreateError, ReadError, Unavailable};
@@ -52,6 +53,7 @@ impl Streamkeeper {
             sub_offset: from.sub_offset,
             sub_bytes: point.sub_bytes,
         };
+        self.system.registry.fork_waits(fork.id, name);
         // Runs in its own task, so that a cancelled caller leaves no reference without a fork.
         let keeper = self.clone();
         let name = name.clone();
@@ -73,7 +75,9 @@ impl Streamkeeper {
         let id = creation.create.id;
         registry.fork_begins(id);
         let source = fork.source.clone();
-        let ForkReference { origin, config } = match self.fork_sources().refer(fork).await {
+        let reference = self.fork_sources().refer(fork).await;
+        let is_still_here = registry.fork_resumes(id);
+        let ForkReference { origin, config } = match reference {
             Ok(reference) => reference,
             Err(error) => {
                 registry.fork_settled(id);
@@ -85,7 +89,11 @@ impl Streamkeeper {
             }
         };
         creation.create.fork = Some(fork_request(&from, Some((origin, config))));
-        let created = self.create_stream(name, creation, permit).await;
+        let created = if is_still_here {
+            self.create_stream(name, creation, permit).await
+        } else {
+            Err(Unavailable::Storage(StorageError::Fenced).into())
+        };
         match &created {
             Ok(created) if created.fresh => registry.fork_settled(id),
             // The fork may still be created. The reference stays until the source starts again: an
