@@ -38,7 +38,7 @@ impl Node {
         let question = &Question::DiskUsage { prefix: prefix.to_owned(), after };
         let ask = |node: String| async move {
             if node == self.name {
-                return read(self.answer(question.clone()).await).await;
+                return read(self.answer(question.clone(), None).await).await;
             }
             self.ask(&node, None, question).await
         };

@@ -10,6 +10,7 @@ use streamkeeper_storage::codec::{decode_state, encode_state};
 
 use crate::internal::{OWNER_TIMEOUT, repeat};
 use crate::node::Node;
+use crate::peers::terms::Terms;
 use crate::peers::wire::{Question, ShardReport, Unanswered, answered, ask_again, read};
 
 /// A [`Relative`] as it is sent, with its state encoded.
@@ -25,8 +26,12 @@ impl Node {
     /// Asks all nodes, until their answers cover all shards. Returns the stream that one has found.
     pub(crate) async fn poll(&self, question: &Question) -> Result<Option<Relative>, StorageError> {
         let ask = |node: String| async move {
+            // After a pause, this node may have lost the fork for which it erases in a source.
+            if !self.state(|state, now| state.is_sure_of_all(now)) {
+                return Err(Unanswered("this node may have lost shards".to_owned()));
+            }
             if node == self.name {
-                return read(self.answer(question.clone()).await).await;
+                return read(self.answer(question.clone(), None).await).await;
             }
             self.ask::<ShardReport<Option<Sent>>>(&node, None, question).await
         };
@@ -54,11 +59,19 @@ impl Node {
         id: StreamId,
         erase: Vec<Range<u64>>,
         placeholders: Vec<u64>,
+        terms: Option<&Terms>,
     ) -> Response {
         let work = async {
             let Some(found) = self.keeper.relative_here(None, id).await? else { return Ok(None) };
             if !erase.is_empty() {
-                self.keeper.erase_here(&found.name, id, erase, placeholders).await?;
+                let shard = self.storage.shard_of(&found.name);
+                let term = match terms {
+                    Some(terms) => terms.get(&shard).copied(),
+                    None => self.terms().remove(&shard),
+                };
+                let terms = Terms::from([(shard, term.ok_or(StorageError::Fenced)?)]);
+                let erasure = self.keeper.erase_here(&found.name, id, erase, placeholders);
+                self.fences.run(&terms, erasure).await.ok_or(StorageError::Fenced)??;
             }
             let state = StreamState { producers: Producers::default(), ..found.state };
             Ok::<_, StorageError>(Some((found.name, encode_state(&state), found.is_readable)))

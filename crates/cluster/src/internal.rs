@@ -7,7 +7,9 @@
 //! ask_all(ask)                        every live node, until the answers cover all shards
 //! ```
 //!
-//! A request whose response is lost is repeated, so every request must be idempotent.
+//! A request whose response is lost is repeated, so every request must be idempotent. An
+//! attempt that was abandoned does not write later, because it is [bound](crate::binding) to the
+//! terms of its receiver.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,8 +26,9 @@ use crate::membership::state::Location;
 use crate::node::Node;
 use crate::peers::arrival::Arrival;
 use crate::peers::relay::ForwardError;
+use crate::peers::terms::Terms;
 use crate::peers::wire::{
-    Envelope, PATH, Question, SIGNATURE, ShardReport, Unanswered, answered, read,
+    Envelope, PATH, Question, SIGNATURE, ShardReport, Unanswered, answered, ask_again, read,
 };
 
 /// Maximum time that a request waits for shards to get owners.
@@ -56,7 +59,9 @@ impl Node {
         let attempt = || async {
             match self.state(|state, now| state.location(shard, now)) {
                 None => Err(Unanswered(format!("no node serves shard {shard}"))),
-                Some(Location::Here) => read(self.answer(question.clone()).await).await,
+                Some(Location::Here) => {
+                    read(self.answer_as_owner(shard, question.clone(), None).await).await
+                }
                 Some(Location::There(owner)) => self.ask(&owner.node, Some(shard), &question).await,
             }
         };
@@ -117,7 +122,9 @@ impl Node {
         question: &Question,
     ) -> Result<A, Unanswered> {
         let failed = |error: &dyn ToString| Unanswered(format!("{node}: {}", error.to_string()));
-        let body = serde_json::to_vec(&Envelope { shard, question }).map_err(|e| failed(&e))?;
+        let terms = Some(self.state(|state, _| state.roster.terms_of(node)));
+        let body =
+            serde_json::to_vec(&Envelope { shard, terms, question }).map_err(|e| failed(&e))?;
         let request = Request::post(PATH)
             .header(CONTENT_TYPE, "application/json")
             .header(SIGNATURE, self.relay.key.seal(&body));
@@ -127,11 +134,34 @@ impl Node {
         match self.relay.send(&url, &parts, body.into(), &Arrival::default(), silence).await {
             Ok(response) => read(response).await,
             Err(ForwardError::NotSent(_, why) | ForwardError::Unknown(why)) => Err(failed(&why)),
+            Err(ForwardError::TermEnded(_)) => Err(failed(&"its term has ended")),
         }
     }
 
-    /// Answers a request of another node, or of this one.
-    pub(crate) async fn answer(&self, question: Question) -> Response {
+    /// Answers a request about a shard, if this node owns it from the beginning to the end of the
+    /// request. With `terms`, it must own the shard in one of them.
+    pub(crate) async fn answer_as_owner(
+        &self,
+        shard: u32,
+        question: Question,
+        terms: Option<&Terms>,
+    ) -> Response {
+        let own = self.state(|state, now| {
+            state.terms().get(&shard).copied().filter(|_| state.is_sure_of(shard, now))
+        });
+        let is_expected = |term: &u64| terms.is_none_or(|terms| terms.get(&shard) == Some(term));
+        let Some(term) = own.filter(is_expected) else {
+            return ask_again("this node does not own the shard");
+        };
+        let terms = Terms::from([(shard, term)]);
+        let answer = self.fences.run(&terms, self.answer(question, Some(&terms))).await;
+        let is_owner = self.still_owns(shard, term, Instant::now() + self.lease).await;
+        let answer = answer.filter(|_| is_owner);
+        answer.unwrap_or_else(|| ask_again("this node may have lost the shard"))
+    }
+
+    /// Answers a request of another node, or of this one. With `terms`, it erases only in these.
+    pub(crate) async fn answer(&self, question: Question, terms: Option<&Terms>) -> Response {
         match question {
             Question::Fork(question) => self.answer_forks(question).await,
             Question::DiskUsage { prefix, after } => {
@@ -139,9 +169,13 @@ impl Node {
             }
             Question::Erased(number) => self.answer_erased(number).await,
             Question::Relative { id, erase, placeholders } => {
-                self.answer_relative(id, erase, placeholders).await
+                self.answer_relative(id, erase, placeholders, terms).await
             }
             Question::Tails(question) => self.answer_tails(question).await,
+            Question::Command(command) => match self.commands.get() {
+                Some(answer) => answered(&answer(command).await),
+                None => ask_again("this node takes no commands"),
+            },
             Question::Usage(question) => match self.usage.get() {
                 Some(answer) => answered(&self.with_terms(answer(question)).await),
                 None => answered(&self.with_terms(async { Value::Null }).await),

@@ -43,7 +43,11 @@
 //!   readers never get outdated data. This relies on clocks that run at the same rate. While
 //!   JetStream confirms no heartbeats, each request waits until the node has written to the shard,
 //!   which proves the same.
+//! * A forwarded write is bound to the term of its shard (`binding`), so that a paused node
+//!   does not run it late.
 
+mod binding;
+mod commands;
 mod disk_usage;
 mod erasing;
 mod forks;
@@ -73,7 +77,7 @@ pub use membership::assignment::assign;
 pub use membership::bucket::{Agreed, BucketError, ClusterBucket, Sighting};
 pub use membership::roster::Member;
 #[doc(hidden)]
-pub use node::UsageAnswerer;
+pub use node::{Answerer, UsageAnswerer};
 pub use peers::arrival::Arrival;
 pub use peers::relay::TrustError;
 pub use storage::{ClusterStorage, InCluster};

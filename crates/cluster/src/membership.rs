@@ -4,6 +4,7 @@ pub(crate) mod assignment;
 pub(crate) mod bucket;
 pub(crate) mod clock;
 pub(crate) mod crashes;
+pub(crate) mod fences;
 pub(crate) mod markers;
 pub(crate) mod roster;
 pub(crate) mod rules;

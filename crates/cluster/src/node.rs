@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::membership::bucket::{BucketError, ClusterBucket, Contents};
 use crate::membership::clock::LeaseClock;
 use crate::membership::crashes::Crashes;
+use crate::membership::fences::Fences;
 use crate::membership::markers::Markers;
 use crate::membership::rules::digest_of;
 use crate::membership::state::{OwnedShard, Route, State, Steps};
@@ -39,9 +40,12 @@ const PROOF_PAUSE: Duration = Duration::from_millis(50);
 /// change it then.
 const TICK: Duration = Duration::from_millis(250);
 
+/// Answers a question whose form only the server knows.
+#[doc(hidden)]
+pub type Answerer = Box<dyn Fn(Value) -> BoxFuture<'static, Value> + Send + Sync>;
 /// Answers a question about the usage of quotas.
 #[doc(hidden)]
-pub type UsageAnswerer = Box<dyn Fn(Value) -> BoxFuture<'static, Value> + Send + Sync>;
+pub type UsageAnswerer = Answerer;
 
 /// The shards of a node's storage.
 pub(crate) struct Shards {
@@ -96,6 +100,9 @@ pub(crate) struct Node {
     pub(crate) relay: Relay,
     /// Answers the questions of other nodes about quotas.
     pub(crate) usage: OnceLock<UsageAnswerer>,
+    /// Runs the commands of operators that other nodes forward.
+    pub(crate) commands: OnceLock<Answerer>,
+    pub(crate) fences: Fences,
     state: Mutex<State>,
     clock: LeaseClock,
     /// Counts the changes of the state.
@@ -121,12 +128,14 @@ impl Node {
         Arc::new(Self {
             name: name.to_owned(),
             lease,
+            fences: Fences::new(storage.shard_count()),
             storage,
             keeper,
             bucket,
             feeds: Mutex::default(),
             relay,
             usage: OnceLock::new(),
+            commands: OnceLock::new(),
             state: Mutex::new(State::new(name, url, lease, rand::random())),
             clock: LeaseClock::default(),
             changes: watch::Sender::new(0),
@@ -180,7 +189,7 @@ impl Node {
     }
 
     /// Checks in the log of a shard that this node owns it now.
-    async fn prove(&self, shard: u32) -> bool {
+    pub(crate) async fn prove(&self, shard: u32) -> bool {
         let asked = self.clock.now();
         let is_proved = self.storage.jetstream.prove(shard).await.is_ok();
         if is_proved && self.state(|state, now| state.proved(shard, asked, now)) {
@@ -355,12 +364,15 @@ impl Node {
     }
 
     async fn take_over(self: &Arc<Self>, shard: u32) {
+        // Live appends may remain from a term that has ended with a handover.
+        self.fences.close(shard);
         let term = match self.storage.jetstream.acquire(shard, &self.name).await {
             Ok(term) => term.0,
             Err(error) => return tracing::warn!(shard, %error, "cannot take over a shard"),
         };
         self.keeper.expect_take_over();
         self.storage.set_open(shard, true);
+        self.fences.open(shard, term);
         self.set_owned(shard, Some(OwnedShard { term, requests: Arc::default() }));
         tracing::info!(shard, term, "took over a shard");
         let keeper = self.keeper.clone();
@@ -374,6 +386,7 @@ impl Node {
         let closed = timeout(REQUESTS_TIMEOUT, owned.requests.write()).await;
         if closed.is_err() {
             tracing::warn!(shard, "handing over a shard before all its requests have finished");
+            self.fences.close(shard);
         }
         self.close_shard(shard).await;
         self.storage.jetstream.release(shard).await;
@@ -398,6 +411,7 @@ impl Node {
             return;
         }
         let busy = BusyGuard::new(self, shard);
+        self.fences.close(shard);
         self.set_owned(shard, None);
         tracing::warn!(shard, "lost a shard to another node");
         let node = self.clone();

@@ -1,5 +1,7 @@
 //! The transport between nodes: connections, signatures and the format of requests.
 
 pub(crate) mod arrival;
+pub(crate) mod body;
 pub(crate) mod relay;
+pub(crate) mod terms;
 pub(crate) mod wire;

@@ -1,6 +1,7 @@
 //! Routes the requests of clients to the nodes that can answer them.
 
 pub(crate) mod batch;
+pub(crate) mod bound;
 pub(crate) mod group;
 pub(crate) mod listing;
 pub(crate) mod router;

@@ -23,7 +23,7 @@ use http::{HeaderMap, Request};
 use serde::Serialize;
 use serde_json::Value;
 use streamkeeper::{Builder, DiskUsage, StreamName, Streamkeeper, Unavailable};
-use streamkeeper_http::StreamService;
+use streamkeeper_http::{Problem, StreamService};
 use streamkeeper_storage::Storage;
 
 use crate::ServerStartError;
@@ -79,8 +79,8 @@ pub(crate) struct SharedValue {
     pub(crate) revision: u64,
 }
 
-/// Answers a question about the usage of quotas, or about retention rules.
-pub(crate) type UsageAnswerer = Box<dyn Fn(Value) -> BoxFuture<'static, Value> + Send + Sync>;
+/// Answers a question of another node.
+pub(crate) type Answerer = Box<dyn Fn(Value) -> BoxFuture<'static, Value> + Send + Sync>;
 
 /// This server as a node of its cluster.
 pub(crate) trait ClusterNode: Send + Sync {
@@ -108,10 +108,21 @@ pub(crate) trait ClusterNode: Send + Sync {
     fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response>;
 
     /// Sets the function that answers the questions of other nodes about their streams.
-    fn answer_usage(&self, answer: UsageAnswerer);
+    fn answer_usage(&self, answer: Answerer);
 
     /// Asks the other nodes about their streams; `None` unless all of them answer.
     fn usage_of_others(&self, question: Value) -> BoxFuture<'_, Option<Vec<Value>>>;
+
+    /// Sets the function that runs the commands that other nodes forward.
+    fn answer_commands(&self, answer: Answerer);
+
+    /// Sends the command of an operator to the owner of a stream, and returns its answer. `None` if
+    /// this node must run it.
+    fn send_command<'a>(
+        &'a self,
+        name: &'a StreamName,
+        command: Value,
+    ) -> BoxFuture<'a, Result<Option<Value>, Problem>>;
 
     /// Sums up the streams of all nodes, see [`Streamkeeper::disk_usage`].
     fn disk_usage<'a>(

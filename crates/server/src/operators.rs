@@ -69,6 +69,9 @@ impl Operators {
         traffic: &Arc<Traffic>,
         addresses: &[SocketAddr],
     ) -> Self {
+        if let Some(node) = &health.backend.node {
+            api::accept_commands(node, health.backend.keeper.clone());
+        }
         // A gatekeeper that only limits rates knows no credentials.
         let gatekeeper = config.auth.has_credentials().then(|| gatekeeper.clone());
         let gate = OperatorGate::new(gatekeeper, config.reads.sse_lifetime);

@@ -22,6 +22,7 @@ mod quotas;
 mod redirect;
 mod restores;
 pub(crate) mod subscriptions;
+mod terms;
 mod tls;
 mod traffic;
 mod upgrades;

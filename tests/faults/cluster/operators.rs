@@ -3,6 +3,7 @@
 use std::process::{Command, Output};
 
 use streamkeeper_client::RetryPolicy;
+use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, DEADLINE, Request, binary, until};
 
 use crate::cluster::kit::{LEASE, LONG_LEASE, SHARDS, World};
@@ -86,6 +87,35 @@ async fn the_disk_usage_covers_all_nodes() {
     assert!(usage.text().contains(entries), "{usage:?}");
     let page = operator.send(&Request::new("GET", "/observer/disk-usage")).await.expect(200);
     assert!(page.text().contains("100 B of 100 B"), "{page:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_that_name_a_stream_reach_its_owner() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let node = world.node_with("n1", &["--admin-listen", "127.0.0.1:0", "--admin-actions"]);
+    let owner = world.node_with("n2", &["--restart-policy", "restarts=0"]);
+    for node in [&node, &owner] {
+        node.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
+    }
+    let stream = owner.fresh("a/b", "text/plain").await;
+    let name = &stream.path[MOUNT.len() + 1..];
+    let operators = node.operators_address().await;
+    let command = async |method: &str, route: &str| {
+        let request = Request::new(method, format!("/v1/admin/{route}{name}"));
+        Connection::open(operators).await.send(&request).await
+    };
+    assert_eq!(command("DELETE", "processes/").await.expect(409).code(), "no_actor");
+    stream.send(&stream.put()).await.expect(201);
+    command("POST", "retention/").await.expect(204);
+    assert_eq!(command("DELETE", "quarantine/").await.expect(409).code(), "not_quarantined");
+
+    command("DELETE", "processes/").await.expect(204);
+    let is_quarantined = async || stream.send(&stream.post("x")).await.code() == "quarantined";
+    until(DEADLINE, "the quarantine", async || is_quarantined().await.then_some(())).await;
+    let crashes = command("GET", "crashes?stream=").await.expect(200);
+    assert!(crashes.text().contains(name), "{crashes:?}");
+    command("DELETE", "quarantine/").await.expect(204);
+    stream.append("x").await;
 }
 
 /// Requests wait while a shard changes owners, but fail while JetStream is unavailable.

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value, json};
 use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_testkit::stream::MOUNT;
-use streamkeeper_testkit::{DEADLINE, Request, Stream, rig, until};
+use streamkeeper_testkit::{Connection, DEADLINE, Request, Stream, rig, until};
 
 use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
 use crate::cluster::moves;
@@ -118,7 +118,7 @@ async fn filters_and_erasures_are_refused_while_a_node_is_older() {
     let jetstream = connect(&world).await;
     let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
     let own = bucket.get("node.n1").await.unwrap().unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&own).unwrap()["version"], 2);
+    assert_eq!(serde_json::from_slice::<Value>(&own).unwrap()["version"], 3);
 
     announce_old_node(&world, node.server.url(), json!({})).await;
     node.until_shards(&[("n1", SHARDS), ("old", 0)]).await;
@@ -153,9 +153,9 @@ async fn announce_old_node(world: &World, url: &str, shards: Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_owner_gets_no_write_that_is_bound_to_an_incarnation() {
+async fn an_old_owner_gets_no_command_and_no_write_that_is_bound_to_an_incarnation() {
     let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = world.node("n1");
+    let node = world.node_with("n1", &["--admin-listen", "127.0.0.1:0", "--admin-actions"]);
     // This name is on shard 5.
     let chat = moves::stream(&node.server, "chat");
     let created = chat.send(&chat.put()).await.expect(201);
@@ -166,6 +166,9 @@ async fn an_old_owner_gets_no_write_that_is_bound_to_an_incarnation() {
             write.header("Stream-Incarnation", created.header("stream-incarnation").unwrap());
         chat.send(&bound).await.expect_problem(503, "node_too_old");
     }
+    let mut operator = Connection::open(node.operators_address().await).await;
+    let refused = operator.send(&Request::new("DELETE", "/v1/admin/quarantine/chat")).await;
+    assert!(refused.code() == "node_too_old" && refused.text().contains("node old"), "{refused:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,11 @@ use crate::membership::assignment::assign;
 
 /// The version of the requests that this node understands, which its heartbeats have beside the
 /// fields of [`Member`]. Heartbeats without one have version 1.
-pub(crate) const VERSION: u64 = 2;
+pub(crate) const VERSION: u64 = 3;
+/// The first version that runs a forwarded write only in its term.
+pub(crate) const BINDS_TERMS: u64 = 3;
+/// The first version that accepts the commands of operators from other nodes.
+pub(crate) const RUNS_COMMANDS: u64 = 3;
 
 /// A heartbeat: the state that a node reports to the others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,6 +109,11 @@ impl Roster {
     /// Whether a member is older than a version.
     pub(crate) fn is_older(&self, node: &str, version: u64) -> bool {
         self.versions.get(node).is_some_and(|has| *has < version)
+    }
+
+    /// The shards that a member claims, each with its term.
+    pub(crate) fn terms_of(&self, node: &str) -> BTreeMap<u32, u64> {
+        self.members.get(node).map(|(member, _)| member.shards.clone()).unwrap_or_default()
     }
 
     /// The node that serves a shard. If several claim it, the one with the latest term.

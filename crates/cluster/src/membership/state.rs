@@ -31,7 +31,10 @@ pub(crate) struct OwnedShard {
 pub(crate) enum Route {
     /// To this node. The shard stays here while the guard exists, unless another node takes it
     /// over.
-    Here(OwnedRwLockReadGuard<()>),
+    Here {
+        guard: OwnedRwLockReadGuard<()>,
+        term: u64,
+    },
     There(Owner),
 }
 
@@ -138,6 +141,11 @@ impl State {
         self.is_valid(now) && !self.doubtful.contains(&shard)
     }
 
+    /// Whether this node certainly owns all shards that it holds.
+    pub(crate) fn is_sure_of_all(&self, now: Instant) -> bool {
+        self.is_valid(now) && self.doubtful.is_empty()
+    }
+
     /// The shards that this node holds, each with the term in which it owns it.
     pub(crate) fn terms(&self) -> &BTreeMap<u32, u64> {
         &self.member.shards
@@ -194,7 +202,10 @@ impl State {
     /// The destination of requests for a shard; `None` while no node accepts them.
     pub(crate) fn route(&self, shard: u32, now: Instant) -> Option<Route> {
         match self.owned.get(&shard) {
-            Some(owned) => owned.requests.clone().try_read_owned().ok().map(Route::Here),
+            Some(owned) => {
+                let guard = owned.requests.clone().try_read_owned().ok()?;
+                Some(Route::Here { guard, term: owned.term })
+            }
             None => self.owner(shard, now).map(Route::There),
         }
     }
@@ -273,7 +284,7 @@ mod tests {
         state.record_heartbeat("a", Some(beat), now + LEASE / 2);
         assert_eq!(state.steps(2, now + LEASE / 2).take_over, [0, 1]);
         set_owned(&mut state, 0, 5, now + LEASE / 2);
-        assert!(matches!(state.route(0, now + LEASE / 2), Some(Route::Here(_))));
+        assert!(matches!(state.route(0, now + LEASE / 2), Some(Route::Here { term: 5, .. })));
         assert!(state.location(0, now + LEASE).is_none());
     }
 
@@ -371,7 +382,7 @@ mod tests {
         let now = Instant::now();
         let mut state = alive(now);
         set_owned(&mut state, 0, 5, now);
-        let Some(Route::Here(guard)) = state.route(0, now) else { panic!("it is here") };
+        let Some(Route::Here { guard, .. }) = state.route(0, now) else { panic!("it is here") };
         let requests = state.owned[&0].requests.clone();
         assert!(requests.try_write().is_err());
         drop(guard);

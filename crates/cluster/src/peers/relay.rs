@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -19,16 +18,21 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use streamkeeper_http::RequestContext;
 use streamkeeper_tls::{client_config, roots_in, system_roots};
 use tokio_rustls::rustls::ClientConfig;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::peers::arrival::{Arrival, ClusterKey};
+use crate::peers::body::ReclaimableBody;
+use crate::peers::terms::{TermEnded, Terms, add_terms};
 
 /// Maximum number of times that a request is forwarded.
 pub(crate) const MAX_HOPS: u8 = 4;
+
+/// Pause before a request that no node has begun is forwarded again.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// A node of the same network accepts a connection immediately or not at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -65,6 +69,9 @@ pub(crate) enum ForwardError {
     /// The node was not reached and has done nothing. Contains the body of the request, and the
     /// reason.
     NotSent(Body, String),
+    /// The term of the write has ended, and the node has done nothing. Contains the body of the
+    /// request, if it can be sent again.
+    TermEnded(Option<Body>),
     /// The node may have processed the request.
     Unknown(String),
 }
@@ -94,6 +101,19 @@ impl Relay {
         arrival: &Arrival,
         silent: CancellationToken,
     ) -> Result<Response, ForwardError> {
+        self.send_bound(url, request, body, arrival, None, silent).await
+    }
+
+    /// Like [`send`](Self::send). With `terms`, the node runs the request only in these terms.
+    pub(crate) async fn send_bound(
+        &self,
+        url: &str,
+        request: &Parts,
+        body: Body,
+        arrival: &Arrival,
+        terms: Option<&Terms>,
+        silent: CancellationToken,
+    ) -> Result<Response, ForwardError> {
         let arrival = Arrival { hops: arrival.hops + 1, ..arrival.clone() };
         let uri =
             format!("{url}{}", request.uri.path_and_query().map_or("/", |path| path.as_str()));
@@ -108,6 +128,9 @@ impl Relay {
         // This comes first, so that a client cannot list the headers that are added below.
         remove_hop_by_hop(&mut relayed.headers);
         self.key.sign(&arrival, &mut relayed);
+        if let Some(terms) = terms {
+            add_terms(&mut relayed.headers, terms);
+        }
         // The host that the client has used: URLs in the response depend on it.
         if !relayed.headers.contains_key(HOST)
             && let Some(authority) = relayed.uri.authority()
@@ -119,31 +142,39 @@ impl Relay {
             context.pass_on(&mut relayed.headers);
         }
         relayed.uri = target;
-        let body = Arc::new(Mutex::new(body));
-        let relayed = Request::from_parts(relayed, Body::new(ReclaimableBody(body.clone())));
+        let (relayed, body) = ReclaimableBody::lend(relayed, body, terms.is_some());
         let client = self.client.read().clone();
         let response = tokio::select! {
             response = client.request(relayed) => response,
             () = silent.cancelled() => return Err(ForwardError::Unknown("the node sends no heartbeats".to_owned())),
         };
         match response {
-            Ok(response) => {
-                let (mut head, body) = response.into_parts();
-                remove_hop_by_hop(&mut head.headers);
-                let body = if body.is_end_stream() {
-                    Body::empty()
-                } else {
-                    let silent = Box::pin(silent.cancelled_owned());
-                    Body::new(PeerBody { body: Body::new(body), silent })
-                };
-                Ok(Response::from_parts(head, body))
-            }
-            Err(error) if error.is_connect() => {
-                Err(ForwardError::NotSent(std::mem::take(&mut *body.lock()), cause(&error)))
-            }
+            Ok(response) => match TermEnded::of(response.headers()) {
+                None => Ok(passed_on(response.map(Body::new), silent)),
+                Some(TermEnded::BeforeWrite) => Err(ForwardError::TermEnded(body.reclaim())),
+                Some(TermEnded::DuringWrite) => {
+                    Err(ForwardError::Unknown("the node has lost the shard".to_owned()))
+                }
+            },
+            Err(error) if error.is_connect() => Err(match body.reclaim() {
+                Some(body) => ForwardError::NotSent(body, cause(&error)),
+                None => ForwardError::Unknown(cause(&error)),
+            }),
             Err(error) => Err(ForwardError::Unknown(error.to_string())),
         }
     }
+}
+
+/// Prepares the response of another node for the client.
+fn passed_on(response: Response, silent: CancellationToken) -> Response {
+    let (mut head, body) = response.into_parts();
+    remove_hop_by_hop(&mut head.headers);
+    let body = if body.is_end_stream() {
+        Body::empty()
+    } else {
+        Body::new(PeerBody { body, silent: Box::pin(silent.cancelled_owned()) })
+    };
+    Response::from_parts(head, body)
 }
 
 /// Connections to trusted nodes. They use HTTP/1.1, because the number of streams of an HTTP/2
@@ -180,29 +211,6 @@ fn remove_hop_by_hop(headers: &mut HeaderMap) {
     // Every request needs a host, so that header cannot belong to one connection.
     let named = named.iter().filter(|name| **name != HOST);
     named.chain(&HOP_BY_HOP).for_each(|name| drop(headers.remove(name)));
-}
-
-/// The body of a request, which is returned if no connection is made.
-struct ReclaimableBody(Arc<Mutex<Body>>);
-
-impl http_body::Body for ReclaimableBody {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut *self.0.lock()).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.0.lock().is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.0.lock().size_hint()
-    }
 }
 
 /// The body of a response. It fails when its node is considered dead. The client then reconnects
@@ -260,6 +268,7 @@ async fn trusted(path: Option<PathBuf>) -> Result<ClientConfig, TrustError> {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::sync::Arc;
 
     use rcgen::{CertificateParams, KeyPair};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -19,6 +19,8 @@ use streamkeeper::{
     CreateError, ForkFrom, StreamName, TraceContext, Unavailable, WakeEvent, WantedStreams,
 };
 
+use crate::peers::terms::Terms;
+
 /// The path of internal requests.
 pub(crate) const PATH: &str = "/_cluster/ask";
 /// Header with the signature of a request.
@@ -37,6 +39,8 @@ pub(crate) enum Question {
     Usage(serde_json::Value),
     /// Asked of every node. Answered with a [`UsagePage`](streamkeeper::UsagePage) of its streams.
     DiskUsage { prefix: String, after: Option<String> },
+    /// A command of an operator. Only the server knows its form, and that of its answer.
+    Command(serde_json::Value),
     /// Sent to every node, with the number of an erasure.
     Erased(u64),
     /// Asked of every node. The owner of the stream erases the ranges, and answers with its state.
@@ -54,6 +58,10 @@ pub(crate) enum Question {
 pub(crate) struct Envelope<Q> {
     /// The shard that the request is about. Only the owner of the shard answers it.
     pub(crate) shard: Option<u32>,
+    /// The terms of the receiver, as the sender knows them. The request writes only in these. Nodes
+    /// before 0.1.5 neither send nor check them.
+    #[serde(default)]
+    pub(crate) terms: Option<Terms>,
     pub(crate) question: Q,
 }
 

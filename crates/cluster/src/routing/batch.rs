@@ -2,109 +2,211 @@
 
 use std::collections::BTreeMap;
 use std::iter::repeat;
+use std::sync::Arc;
 
 use async_trait::async_trait;
-use axum::body::to_bytes;
+use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
 use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{HeaderValue, StatusCode};
+use http::{HeaderValue, Request, StatusCode};
+use streamkeeper::StreamName;
 use streamkeeper::protocol::batch_request::{
     BatchRequest, BatchResponse, EntryResult, MAX_ENTRIES,
 };
-use streamkeeper_http::{BatchRouter, EntryResults, Problem, StreamEntries};
-use tokio::time::Instant;
+use streamkeeper_http::{BatchRouter, EntryResults, Problem, StreamEntries, StreamService};
+use tokio::time::{Instant, sleep};
 
 use crate::Cluster;
 use crate::membership::roster::Owner;
 use crate::membership::state::Route;
 use crate::peers::arrival::Arrival;
-use crate::peers::relay::{ForwardError, MAX_HOPS};
+use crate::peers::relay::{ForwardError, MAX_HOPS, RETRY_PAUSE};
+use crate::peers::terms::Terms;
 use crate::peers::wire::MAX_BYTES;
+use crate::routing::bound::Binding;
 
 /// Maximum number of concurrent single requests of one batch to one node.
 const MAX_SINGLES: usize = 64;
 
+/// The code of an entry that no node has begun.
+const NO_OWNER: &str = "no_owner";
+
 /// The router of one batch request.
-pub(crate) struct ToOwners {
-    pub(crate) cluster: Cluster,
-    pub(crate) arrival: Arrival,
+struct ToOwners {
+    cluster: Cluster,
+    arrival: Arrival,
+    /// The terms to which another node has bound the batch.
+    terms: Option<Terms>,
+}
+
+/// The entries for one other node.
+struct Forwarded {
+    owner: Owner,
+    terms: Terms,
+    streams: Vec<StreamEntries>,
+}
+
+impl Cluster {
+    /// Answers a batch request.
+    pub(crate) async fn serve_batch(
+        &self,
+        streams: &StreamService,
+        mut parts: Parts,
+        body: Body,
+        arrival: Arrival,
+        mut binding: Option<Binding>,
+    ) -> Response {
+        if let Some(Binding { terms, .. }) = &mut binding {
+            // A term that has ended already fails only the entries of its shard.
+            terms.retain(|shard, term| self.node.fences.is_open(*shard, *term));
+        }
+        let terms = binding.as_ref().map(|binding| binding.terms.clone());
+        let router = ToOwners { cluster: self.clone(), arrival, terms };
+        parts.extensions.insert::<Arc<dyn BatchRouter>>(Arc::new(router));
+        let request = Request::from_parts(parts, body);
+        if let Some(binding) = binding {
+            return binding.run(&self.node, streams, request).await;
+        }
+        let Ok(response) = streams.serve(request).await;
+        response
+    }
 }
 
 #[async_trait]
 impl BatchRouter for ToOwners {
     async fn run(&self, request: &Parts, streams: Vec<StreamEntries>) -> EntryResults {
-        let deadline = Instant::now() + StreamEntries::PATIENCE;
-        let route = |stream: StreamEntries| async move {
-            (self.cluster.node.route(stream.name(), deadline).await, stream)
-        };
-        // Streams that have an owner do not wait for the others.
-        let routed: FuturesUnordered<_> = streams.into_iter().map(route).collect();
-        let rounds = routed.ready_chunks(MAX_ENTRIES).map(|routed| self.send(request, routed));
-        rounds.buffer_unordered(MAX_ENTRIES).concat().await
+        self.route_all(request, streams, Instant::now() + StreamEntries::PATIENCE).await
     }
 }
 
 impl ToOwners {
-    async fn send(&self, head: &Parts, all: Vec<(Option<Route>, StreamEntries)>) -> EntryResults {
+    /// Runs entries that may wait for their owners until `deadline`.
+    fn route_all<'a>(
+        &'a self,
+        head: &'a Parts,
+        streams: Vec<StreamEntries>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, EntryResults> {
+        let route = move |stream: StreamEntries| async move {
+            (self.route(stream.name(), deadline).await, stream)
+        };
+        // Streams that have an owner do not wait for the others.
+        let routed: FuturesUnordered<_> = streams.into_iter().map(route).collect();
+        let send = move |routed| self.send(head, routed, deadline);
+        routed.ready_chunks(MAX_ENTRIES).map(send).buffer_unordered(MAX_ENTRIES).concat().boxed()
+    }
+
+    /// The destination of a stream's entries. Those of a bound batch are not forwarded again.
+    async fn route(&self, name: &StreamName, deadline: Instant) -> Option<Route> {
+        let node = &self.cluster.node;
+        match &self.terms {
+            Some(terms) => node.route_bound(name, terms, deadline).await,
+            None => node.route(name, deadline).await,
+        }
+    }
+
+    async fn send(
+        &self,
+        head: &Parts,
+        all: Vec<(Option<Route>, StreamEntries)>,
+        deadline: Instant,
+    ) -> EntryResults {
         let mut results = Vec::new();
         let mut here = Vec::new();
         let mut there = BTreeMap::new();
         for (route, stream) in all {
             match route {
                 None => results.extend(stream.fail(Problem::no_owner())),
-                Some(Route::Here(guard)) => here.push((guard, stream)),
+                Some(Route::Here { guard, .. }) => here.push((guard, stream)),
                 Some(Route::There(_)) if self.arrival.hops >= MAX_HOPS => {
                     results.extend(stream.fail(Problem::too_many_hops()));
                 }
                 Some(Route::There(owner)) => {
-                    there.entry(owner.node.clone()).or_insert((owner, Vec::new())).1.push(stream);
+                    let term = owner.term;
+                    let forwarded = there.entry(owner.node.clone()).or_insert_with(|| Forwarded {
+                        owner,
+                        terms: Terms::new(),
+                        streams: Vec::new(),
+                    });
+                    forwarded.terms.insert(self.cluster.node.storage.shard_of(stream.name()), term);
+                    forwarded.streams.push(stream);
                 }
             }
         }
         // The guards delay a handover only until the entries of this node are answered.
         let (guards, here): (Vec<_>, _) = here.into_iter().unzip();
         let here = StreamEntries::run_all(here).inspect(|_| drop(guards));
-        let there = there.into_values().map(|(owner, streams)| self.forward(head, owner, streams));
+        let there = there.into_values().map(|forwarded| self.forward(head, forwarded, deadline));
         let (there, here) = tokio::join!(FuturesUnordered::from_iter(there).concat(), here);
         results.into_iter().chain(there).chain(here).collect()
     }
 
-    async fn forward(&self, head: &Parts, owner: Owner, all: Vec<StreamEntries>) -> EntryResults {
+    /// Sends entries to their owner. Those whose term has ended are sent to the next one.
+    async fn forward(&self, head: &Parts, forwarded: Forwarded, deadline: Instant) -> EntryResults {
+        let Forwarded { owner, terms, streams: all } = forwarded;
         let entries: Vec<_> = all.iter().flat_map(StreamEntries::entries).cloned().collect();
         let count = entries.len();
-        let mut head = head.clone();
-        head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let mut json_head = head.clone();
+        json_head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let body = serde_json::to_vec(&BatchRequest { entries }).unwrap_or_default();
-        let response = self.relay(&owner, &head, body).await;
+        let response = self.relay(&owner, &terms, &json_head, body).await;
         let results = match response.status() {
             StatusCode::OK => results_in(response).await.filter(|results| results.len() == count),
             // The node is older than 0.1.3, or has the route turned off.
             StatusCode::NOT_FOUND => {
-                let singles = stream::iter(all).map(|stream| self.forward_singly(&owner, stream));
-                return singles.buffer_unordered(MAX_SINGLES).concat().await;
+                let singly = |stream| self.forward_singly(&owner, &terms, stream);
+                return stream::iter(all).map(singly).buffer_unordered(MAX_SINGLES).concat().await;
             }
-            _ => Some(vec![StreamEntries::result_of(response).await; count]),
+            _ => {
+                let result = StreamEntries::result_of(response).await;
+                let finish = |stream: StreamEntries| stream.finish(repeat(result.clone()));
+                return all.into_iter().flat_map(finish).collect();
+            }
         };
         let Some(mut results) = results.map(Vec::into_iter) else {
             return all.into_iter().flat_map(|stream| stream.fail(Problem::node_lost())).collect();
         };
-        all.into_iter().flat_map(|stream| stream.finish(&mut results)).collect()
+        let mut finished = Vec::with_capacity(count);
+        let mut moved = Vec::new();
+        for stream in all {
+            let own: Vec<_> = results.by_ref().take(stream.entries().count()).collect();
+            let has_moved =
+                own.first().is_some_and(|first| first.code.as_deref() == Some(NO_OWNER));
+            if has_moved && Instant::now() < deadline {
+                moved.push(stream);
+            } else {
+                finished.extend(stream.finish(own.into_iter()));
+            }
+        }
+        if !moved.is_empty() {
+            sleep(RETRY_PAUSE).await;
+            finished.extend(self.route_all(head, moved, deadline).await);
+        }
+        finished
     }
 
-    async fn forward_singly(&self, owner: &Owner, stream: StreamEntries) -> EntryResults {
+    async fn forward_singly(
+        &self,
+        owner: &Owner,
+        terms: &Terms,
+        stream: StreamEntries,
+    ) -> EntryResults {
         // Version 1 would ignore the incarnation.
         let is_old = self.cluster.node.state(|all, now| all.roster.older_than(2, now).is_some());
         if is_old && stream.entries().any(|entry| entry.incarnation.is_some()) {
             return stream.fail(Problem::node_too_old(&owner.node, "Stream-Incarnation"));
         }
+        let shard = self.cluster.node.storage.shard_of(stream.name());
+        let terms = &Terms::from([(shard, terms[&shard])]);
         let mut results = Vec::new();
         let mut last = EntryResult::default();
         for entry in stream.entries().collect::<Vec<_>>() {
             let response = match stream.single_head(entry) {
-                Ok(head) => self.relay(owner, &head, entry.clone().into_data()).await,
+                Ok(head) => self.relay(owner, terms, &head, entry.clone().into_data()).await,
                 Err(problem) => problem.into_response(),
             };
             last = stream.single_result(entry, response).await;
@@ -117,13 +219,16 @@ impl ToOwners {
     }
 
     /// Makes one attempt. Retries are left to the client, because they would delay other entries.
-    async fn relay(&self, owner: &Owner, head: &Parts, body: Vec<u8>) -> Response {
+    async fn relay(&self, owner: &Owner, terms: &Terms, head: &Parts, body: Vec<u8>) -> Response {
         metrics::counter!("streamkeeper_cluster_relayed_total").increment(1);
         let node = &self.cluster.node;
         let silence = self.cluster.node.silence(&owner.node);
-        let sent = node.relay.send(&owner.url, head, body.into(), &self.arrival, silence);
+        let terms = node.can_bind(owner).then_some(terms);
+        let sent =
+            node.relay.send_bound(&owner.url, head, body.into(), &self.arrival, terms, silence);
         let (problem, reason) = match sent.await {
             Ok(response) => return response,
+            Err(ForwardError::TermEnded(_)) => return Problem::no_owner().into_response(),
             Err(ForwardError::NotSent(_, reason)) => (Problem::no_owner(), reason),
             Err(ForwardError::Unknown(reason)) => (Problem::node_lost(), reason),
         };

@@ -9,10 +9,9 @@ use http::{HeaderMap, Request, StatusCode};
 use streamkeeper_http::StreamService;
 
 use crate::Cluster;
-use crate::membership::state::Location;
 use crate::peers::arrival::RELAYED;
 use crate::peers::arrival::is_digest_of;
-use crate::peers::wire::{Envelope, MAX_BYTES, PATH, SIGNATURE, ask_again};
+use crate::peers::wire::{Envelope, MAX_BYTES, PATH, SIGNATURE};
 
 impl Cluster {
     /// Routes to merge: the streams of all nodes at the path of `streams`, and the requests between
@@ -67,16 +66,12 @@ impl Cluster {
             return StatusCode::NOT_FOUND.into_response();
         }
         // A node of another version may send requests that this one does not know.
-        let Ok(Envelope { shard, question }) = serde_json::from_slice(&body) else {
+        let Ok(Envelope { shard, terms, question }) = serde_json::from_slice(&body) else {
             return StatusCode::NOT_IMPLEMENTED.into_response();
         };
-        let is_here = |shard| {
-            self.node.state(|s, now| matches!(s.location(shard, now), Some(Location::Here)))
-        };
-        if shard.is_none_or(is_here) {
-            self.node.answer(question).await
-        } else {
-            ask_again("this node does not own the shard")
+        match shard {
+            Some(shard) => self.node.answer_as_owner(shard, question, terms.as_ref()).await,
+            None => self.node.answer(question, terms.as_ref()).await,
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Processes requests: answers them on this node, forwards them to the owner of their stream, or
 //! refuses them.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -16,7 +15,7 @@ use http_body::Body as _;
 use http_body_util::BodyExt;
 use streamkeeper::StreamName;
 use streamkeeper::protocol::header_name::STREAM_INCARNATION;
-use streamkeeper_http::{BatchRouter, Located, Operation, Problem, StreamService};
+use streamkeeper_http::{Located, Operation, Problem, StreamService};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::{Instant, sleep};
 
@@ -25,12 +24,13 @@ use crate::internal::OWNER_TIMEOUT;
 use crate::membership::roster::Owner;
 use crate::membership::state::Route;
 use crate::peers::arrival::Arrival;
-use crate::peers::relay::{ForwardError, MAX_HOPS};
-use crate::routing::batch::ToOwners;
+use crate::peers::relay::{ForwardError, MAX_HOPS, RETRY_PAUSE};
+use crate::peers::terms::Terms;
+use crate::routing::bound::{Binding, delays_handover};
 use crate::routing::listing::Listing;
 
-/// Pause before an unreachable node is tried again.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// Maximum time until a write is sent again in a term that its owner has reported as ended.
+const HANDOVER_PAUSE: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Determines whether a request comes from a client or was forwarded by another node. Removes
@@ -47,8 +47,9 @@ impl Cluster {
         request: Request<Body>,
         arrival: Arrival,
     ) -> Response {
-        let (parts, body) = request.into_parts();
-        let (mut parts, located) = streams.locate(parts).await;
+        let (mut parts, body) = request.into_parts();
+        let binding = Binding::take(&mut parts, &arrival);
+        let (parts, located) = streams.locate(parts).await;
         if let Some(problem) = self.check_versions(&parts, &located) {
             return refuse(streams, parts, body, problem).await;
         }
@@ -64,16 +65,18 @@ impl Cluster {
             Located::Subscriptions { limit } => {
                 return self.list(streams, parts, Listing::Subscriptions, limit, arrival).await;
             }
-            other => {
-                if other == Located::Batch {
-                    let router = ToOwners { cluster: self.clone(), arrival };
-                    parts.extensions.insert::<Arc<dyn BatchRouter>>(Arc::new(router));
-                }
+            Located::Batch => {
+                return self.serve_batch(streams, parts, body, arrival, binding).await;
+            }
+            _ => {
                 let Ok(response) = streams.serve(Request::from_parts(parts, body)).await;
                 return response;
             }
         };
-        self.serve_stream(streams, &name, parts, body, arrival).await
+        match binding {
+            Some(binding) => binding.serve_stream(&self.node, streams, &name, parts, body).await,
+            None => self.serve_stream(streams, &name, parts, body, arrival).await,
+        }
     }
 
     /// Refuses a request that a node would get wrong, because it is too old.
@@ -139,23 +142,19 @@ impl Cluster {
             let owner = match self.node.route(name, deadline).await {
                 None => return refuse(streams, parts, body, Problem::no_owner()).await,
                 Some(Route::There(owner)) => owner,
-                Some(Route::Here(guard)) if is_read => {
+                Some(Route::Here { guard, term }) if is_read => {
                     // A live read would keep the shard from being handed over. It ends when that
                     // happens.
                     let guard = (!is_live).then_some(guard);
                     let request = Request::from_parts(parts.clone(), Body::empty());
                     let Ok(response) = streams.serve(request).await;
-                    let moved = response.status() == StatusCode::SERVICE_UNAVAILABLE
-                        && self.node.state(|state, _| !state.owned.contains_key(&shard));
-                    if moved && Instant::now() < deadline {
+                    if self.is_outdated(response.status(), shard, term, deadline).await {
                         continue;
                     }
                     return response.map(|body| guarded(body, guard));
                 }
-                Some(Route::Here(guard)) => {
-                    // A live append lasts as long as its writer. It fails when the shard is handed
-                    // over, and continues on the next node.
-                    let guard = (!is_live_append).then_some(guard);
+                Some(Route::Here { guard, .. }) => {
+                    let guard = delays_handover(&parts).then_some(guard);
                     let Ok(response) = streams.serve(Request::from_parts(parts, body)).await;
                     drop(guard);
                     return response;
@@ -178,8 +177,24 @@ impl Cluster {
             }
             metrics::counter!("streamkeeper_cluster_relayed_total").increment(1);
             let silence = self.node.silence(&owner.node);
-            match self.node.relay.send(&owner.url, &parts, body, &arrival, silence).await {
+            let is_bound = !is_read && self.node.can_bind(&owner);
+            let terms = is_bound.then(|| Terms::from([(shard, owner.term)]));
+            let relay = &self.node.relay;
+            match relay
+                .send_bound(&owner.url, &parts, body, &arrival, terms.as_ref(), silence)
+                .await
+            {
                 Ok(response) => return response,
+                Err(ForwardError::TermEnded(Some(unsent))) if Instant::now() < deadline => {
+                    body = unsent;
+                    let retry = deadline.min(Instant::now() + HANDOVER_PAUSE);
+                    self.node.until_term_ends(shard, owner.term, retry).await;
+                    continue;
+                }
+                Err(ForwardError::TermEnded(unsent)) => {
+                    let unsent = unsent.unwrap_or_default();
+                    return refuse(streams, parts, unsent, Problem::no_owner()).await;
+                }
                 Err(ForwardError::NotSent(unsent, _)) if Instant::now() < deadline => body = unsent,
                 Err(ForwardError::Unknown(_)) if is_read && Instant::now() < deadline => {
                     body = Body::empty()
@@ -201,6 +216,23 @@ impl Cluster {
             }
             sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// Whether a read must be repeated, because its error may result from a state that another
+    /// owner has changed meanwhile: by a trim, or by renewing a TTL.
+    async fn is_outdated(
+        &self,
+        status: StatusCode,
+        shard: u32,
+        term: u64,
+        deadline: Instant,
+    ) -> bool {
+        if status == StatusCode::SERVICE_UNAVAILABLE {
+            // It claims nothing about the stream, so it need not wait for a proof.
+            return !self.node.holds(shard, term);
+        }
+        (status.is_client_error() || status.is_server_error())
+            && !self.node.still_owns(shard, term, deadline).await
     }
 }
 

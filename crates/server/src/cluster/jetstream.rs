@@ -17,7 +17,7 @@ use streamkeeper_cluster::{
     Agreed, Arrival, Cluster, ClusterOptions, ClusterStatus, ClusterStorage, InCluster, NodeStatus,
 };
 pub use streamkeeper_cluster::{BucketError, ClusterBucket, Member, Sighting};
-use streamkeeper_http::StreamService;
+use streamkeeper_http::{Problem, StreamService};
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_jetstream::{
     ConnectError, JetStreamImport, JetStreamOptions, JetStreamSnapshot, JetStreamStorage,
@@ -26,7 +26,7 @@ use streamkeeper_storage_jetstream::{
 use streamkeeper_webhook::{KeyOptions, Keyring};
 
 use super::{
-    ClusterNode, ClusterReport, NodeReport, SharedStorage, SharedValue, UsageAnswerer, WEBHOOK_KEYS,
+    Answerer, ClusterNode, ClusterReport, NodeReport, SharedStorage, SharedValue, WEBHOOK_KEYS,
 };
 use crate::ServerStartError;
 use crate::config::{NatsConfig, ServerConfig};
@@ -262,8 +262,20 @@ impl ClusterNode for Node {
         Box::pin(async move { self.cluster.answer(request).await })
     }
 
-    fn answer_usage(&self, answer: UsageAnswerer) {
+    fn answer_usage(&self, answer: Answerer) {
         self.cluster.answer_usage(answer);
+    }
+
+    fn answer_commands(&self, answer: Answerer) {
+        self.cluster.answer_commands(answer);
+    }
+
+    fn send_command<'a>(
+        &'a self,
+        name: &'a StreamName,
+        command: Value,
+    ) -> BoxFuture<'a, Result<Option<Value>, Problem>> {
+        Box::pin(self.cluster.send_command(name, command))
     }
 
     fn disk_usage<'a>(

@@ -2,6 +2,7 @@
 //! the server itself as JSON. `openapi.json` describes it.
 
 mod backup;
+mod command;
 mod disk_usage;
 mod keys;
 mod refusal;
@@ -26,6 +27,7 @@ use streamkeeper::Streamkeeper;
 use streamkeeper_http::Problem;
 
 pub(crate) use self::backup::Backups;
+pub(crate) use self::command::accept_commands;
 use self::refusal::Refusal;
 use crate::cluster::ClusterNode;
 use crate::reload::Reloader;

@@ -13,6 +13,7 @@ use serde_json::json as value;
 use streamkeeper::StreamProcess;
 use streamkeeper_observer::{Act, ProcessOrder, ProcessQuery};
 
+use super::command::{CommandKind, StreamCommand};
 use super::refusal::Refusal;
 use super::request::{Parameters, stream};
 use super::{ApiResult, Shared, json};
@@ -68,11 +69,11 @@ pub(super) async fn processes(State(api): Shared, RawQuery(query): RawQuery) -> 
 /// The crash reports of all streams or of one, newest first.
 pub(super) async fn crashes(State(api): Shared, RawQuery(query): RawQuery) -> ApiResult {
     let parameters = Parameters::of(query.as_deref(), &["stream"])?;
-    let reports = match parameters.text("stream") {
-        Some(name) => api.keeper.crash_reports_of(stream(name)?),
-        None => api.keeper.crash_reports(),
+    let Some(name) = parameters.text("stream") else {
+        return Ok(json(StatusCode::OK, &value!({ "reports": api.keeper.crash_reports() })));
     };
-    Ok(json(StatusCode::OK, &value!({ "reports": reports })))
+    let kind = CommandKind::CrashReports;
+    StreamCommand { kind, stream: stream(name)?, operator: None }.run(&api).await
 }
 
 /// A live feed of supervision events.
@@ -99,7 +100,7 @@ pub(super) async fn kill(
     operator: Extension<Operator>,
     Path(name): Path<String>,
 ) -> ApiResult {
-    perform(state, operator, Act::Kill(stream(&name)?)).await
+    command(state, operator, CommandKind::Kill, &name).await
 }
 
 pub(super) async fn kill_node(
@@ -115,7 +116,7 @@ pub(super) async fn lift(
     operator: Extension<Operator>,
     Path(name): Path<String>,
 ) -> ApiResult {
-    perform(state, operator, Act::LiftQuarantine(stream(&name)?)).await
+    command(state, operator, CommandKind::LiftQuarantine, &name).await
 }
 
 pub(super) async fn compact(
@@ -123,11 +124,21 @@ pub(super) async fn compact(
     operator: Extension<Operator>,
     Path(name): Path<String>,
 ) -> ApiResult {
-    perform(state, operator, Act::Compact(stream(&name)?)).await
+    command(state, operator, CommandKind::Compact, &name).await
 }
 
 pub(super) async fn check_retention(state: Shared, operator: Extension<Operator>) -> ApiResult {
     perform(state, operator, Act::CheckRetention).await
+}
+
+async fn command(
+    State(api): Shared,
+    Extension(operator): Extension<Operator>,
+    kind: CommandKind,
+    name: &str,
+) -> ApiResult {
+    let operator = operator.name().map(str::to_owned);
+    StreamCommand { kind, stream: stream(name)?, operator }.run(&api).await
 }
 
 async fn perform(

@@ -1,0 +1,104 @@
+//! The commands that name a stream. In a cluster, the owner of the stream runs them.
+
+use std::sync::Arc;
+
+use axum::body::to_bytes;
+use axum::response::{IntoResponse, Response};
+use futures::FutureExt;
+use http::{HeaderName, HeaderValue, StatusCode};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json as value};
+use streamkeeper::{StreamName, Streamkeeper};
+use streamkeeper_http::Problem;
+use streamkeeper_observer::Act;
+
+use super::refusal::Refusal;
+use super::{AdminApi, ApiResult, json};
+use crate::cluster::ClusterNode;
+
+/// A command of an authorized operator, as it is sent between nodes.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StreamCommand {
+    pub(super) kind: CommandKind,
+    pub(super) stream: StreamName,
+    /// The name of the principal, for the audit log.
+    pub(super) operator: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum CommandKind {
+    Kill,
+    LiftQuarantine,
+    Compact,
+    CrashReports,
+}
+
+/// The response to a command, as it is sent between nodes.
+#[derive(Serialize, Deserialize)]
+struct Reply {
+    status: u16,
+    headers: Vec<(String, String)>,
+    body: String,
+}
+
+impl StreamCommand {
+    /// Runs the command on this server, or on the node that owns the stream.
+    pub(super) async fn run(self, api: &AdminApi) -> ApiResult {
+        let Some(node) = &api.node else { return self.run_here(&api.keeper).await };
+        match node.send_command(&self.stream, value!(self)).await.map_err(Refusal::Other)? {
+            Some(reply) => Reply::decode(reply).ok_or_else(|| Refusal::Other(Problem::node_lost())),
+            None => self.run_here(&api.keeper).await,
+        }
+    }
+
+    async fn run_here(self, keeper: &Streamkeeper) -> ApiResult {
+        let act = match self.kind {
+            CommandKind::Kill => Act::Kill(self.stream),
+            CommandKind::LiftQuarantine => Act::LiftQuarantine(self.stream),
+            CommandKind::Compact => Act::Compact(self.stream),
+            CommandKind::CrashReports => {
+                let reports = keeper.crash_reports_of(self.stream);
+                return Ok(json(StatusCode::OK, &value!({ "reports": reports })));
+            }
+        };
+        act.perform(keeper, self.operator.as_deref()).await?;
+        Ok(StatusCode::NO_CONTENT.into_response())
+    }
+}
+
+/// Makes a node run the commands that other nodes forward to it.
+pub(crate) fn accept_commands(node: &Arc<dyn ClusterNode>, keeper: Streamkeeper) {
+    node.answer_commands(Box::new(move |command| answer(keeper.clone(), command).boxed()));
+}
+
+async fn answer(keeper: Streamkeeper, command: Value) -> Value {
+    let result = match serde_json::from_value::<StreamCommand>(command) {
+        Ok(command) => command.run_here(&keeper).await,
+        Err(error) => {
+            Err(Refusal::Invalid(format!("the stream's owner does not know the command: {error}")))
+        }
+    };
+    Reply::encode(result.into_response()).await
+}
+
+impl Reply {
+    async fn encode(response: Response) -> Value {
+        let (head, body) = response.into_parts();
+        let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let headers = head.headers.iter();
+        let headers = headers.map(|(name, value)| (name.to_string(), text(value.as_bytes())));
+        value!(Self { status: head.status.as_u16(), headers: headers.collect(), body: text(&body) })
+    }
+
+    fn decode(reply: Value) -> Option<Response> {
+        let Self { status, headers, body } = serde_json::from_value(reply).ok()?;
+        let mut response = Response::new(body.into());
+        *response.status_mut() = StatusCode::from_u16(status).ok()?;
+        for (name, value) in headers {
+            let name = HeaderName::try_from(name).ok()?;
+            response.headers_mut().append(name, HeaderValue::try_from(value).ok()?);
+        }
+        Some(response)
+    }
+}
