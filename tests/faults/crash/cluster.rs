@@ -4,7 +4,8 @@
 //! After each fault the cluster must recover by itself. Then its data is compared with all
 //! responses that clients got. The clients continue during the fault as long as they get responses.
 //! One of them erases messages, one appends messages of mixed sizes, and one works for a
-//! subscription. Each operation must end in bounded time.
+//! subscription. Each operation must end in bounded time. Further clients record a
+//! [history](super::history) of each fault, which must be linearizable.
 //!
 //! | variable | |
 //! |---|---|
@@ -14,6 +15,8 @@
 //! | `STREAMKEEPER_CLUSTER_SECONDS` | start no more faults after this time |
 //! | `STREAMKEEPER_CLUSTER_KIND` | only this fault, such as `NatsSplit` |
 //! | `STREAMKEEPER_SEED` | seed of all random choices |
+
+mod pauses;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -33,6 +36,7 @@ use crate::cluster::erasing::blocks_with;
 use crate::crash::backups::Backup;
 use crate::crash::crowd::{Crowd, NOTICE_WITHIN};
 use crate::crash::eraser::{Eraser, SECRET};
+use crate::crash::history::Recording;
 use crate::crash::nodes::{COUNT, Nodes};
 use crate::crash::sizes::Sizes;
 use crate::crash::worker::Worker;
@@ -147,6 +151,8 @@ struct Campaign {
     eraser: Eraser,
     sizes: Sizes,
     worker: Worker,
+    /// The history of the current fault.
+    history: Recording,
     restores: usize,
     /// Time from each fault until all shards answered again.
     healed: Vec<(Fault, Duration)>,
@@ -164,7 +170,8 @@ impl Campaign {
         let worker = Worker::subscribe(nodes.addresses()[0]).await;
         let eraser = Eraser::default();
         let healed = Vec::new();
-        Self { seed, rng, nodes, world, crowd, eraser, sizes, worker, restores: 0, healed }
+        let history = Recording::default();
+        Self { seed, rng, nodes, world, crowd, eraser, sizes, worker, history, restores: 0, healed }
     }
 
     async fn run_fault(&mut self, fault: Fault, restores: bool) {
@@ -175,6 +182,7 @@ impl Campaign {
         addresses.rotate_left(self.rng.random_range(0..COUNT));
         let before = self.acknowledged();
         let running = self.crowd.start(&world, &addresses);
+        self.history = Recording::start(self.rng.random(), &addresses);
         let erasing = spawn(self.eraser.run(world.clone(), addresses.clone()));
         let working = spawn(self.worker.clone().run(world.clone(), addresses.clone()));
         let begun = Instant::now();
@@ -193,12 +201,14 @@ impl Campaign {
         self.healed.push((fault, healed));
         self.nodes.until_complete().await;
         world.over.store(true, Ordering::SeqCst);
+        self.history.stop();
         self.crowd.join(running).await;
         self.eraser = erasing.await.expect("no erased message is read");
         self.nodes.until_healed().await;
         self.worker = working.await.expect("the worker can read at its cursors");
         appending.await.expect("the append gets a valid response, or none");
         let address = self.any_node();
+        let history = self.history.check(address).await.unwrap_or_else(|calls| self.fail(&calls));
         self.worker.settle(address).await;
         if restores {
             self.restore(backup, address).await;
@@ -210,7 +220,9 @@ impl Campaign {
         self.check(false).await;
         let number = self.healed.len();
         let took = begun.elapsed();
-        eprintln!("{number} {fault:?}: healed in {healed:.1?}, checked after {took:.1?}");
+        eprintln!(
+            "{number} {fault:?}: healed in {healed:.1?}, checked after {took:.1?}; {history}"
+        );
     }
 
     fn start_backup(&self) -> Backup {
@@ -266,13 +278,13 @@ impl Campaign {
             Fault::NodePaused => {
                 self.nodes.signal(at, Signal::STOP).expect("SIGSTOP");
                 self.nodes.away = Some(at);
-                let healed = self.heal_for_a_while(PAUSED).await;
+                let healed = self.history.while_paused(heal_for_a_while(&self.nodes, PAUSED)).await;
                 self.nodes.signal(at, Signal::CONT).expect("SIGCONT");
                 self.return_and_heal(begun, healed).await
             }
             Fault::NatsPaused => {
                 self.nodes.signal_nats(at, Signal::STOP).expect("SIGSTOP");
-                let healed = self.heal_for_a_while(PAUSED).await;
+                let healed = heal_for_a_while(&self.nodes, PAUSED).await;
                 self.nodes.signal_nats(at, Signal::CONT).expect("SIGCONT");
                 self.return_and_heal(begun, healed).await
             }
@@ -301,6 +313,7 @@ impl Campaign {
             Fault::StalledReaders => {
                 // The other clients stop, so that only the stalled readers can delay a response.
                 self.world.over.store(true, Ordering::SeqCst);
+                self.history.stop();
                 stalled::block_no_others(&mut self.nodes, at).await
             }
             Fault::DiskFull => {
@@ -334,19 +347,9 @@ impl Campaign {
     /// Repairs the network after a while. Returns the time until all shards answered again, which
     /// may be earlier.
     async fn mend_after_a_while(&mut self, begun: Instant) -> Duration {
-        let healed = self.heal_for_a_while(CUT).await;
+        let healed = heal_for_a_while(&self.nodes, CUT).await;
         self.nodes.links.repair();
         self.return_and_heal(begun, healed).await
-    }
-
-    /// Waits until all shards answer again: at least `least`, at most [`PAUSED`]. Returns the time
-    /// that took, or `None`.
-    async fn heal_for_a_while(&self, least: Duration) -> Option<Duration> {
-        let begun = Instant::now();
-        let healed = timeout(PAUSED, self.nodes.until_healed()).await;
-        let healed = healed.is_ok().then(|| begun.elapsed());
-        sleep_until(begun + least).await;
-        healed
     }
 
     /// Marks all nodes as present, and waits until all shards answer.
@@ -421,6 +424,16 @@ impl Campaign {
         let world = self.world.figures();
         format!("seed {seed}; healed: {}; {}; {world}", times(all), kinds.join("; "))
     }
+}
+
+/// Waits until all shards answer again: at least `least`, at most [`PAUSED`]. Returns the time that
+/// took, or `None`.
+async fn heal_for_a_while(nodes: &Nodes, least: Duration) -> Option<Duration> {
+    let begun = Instant::now();
+    let healed = timeout(PAUSED, nodes.until_healed()).await;
+    let healed = healed.is_ok().then(|| begun.elapsed());
+    sleep_until(begun + least).await;
+    healed
 }
 
 /// The indices of all servers, starting with `at`.

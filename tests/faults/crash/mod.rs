@@ -22,6 +22,7 @@ mod crowd;
 mod disk;
 mod eraser;
 mod family;
+mod history;
 mod links;
 mod message;
 mod nodes;
