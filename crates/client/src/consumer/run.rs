@@ -187,7 +187,8 @@ impl<H: BatchHandler> Run<H> {
             Ok(metadata) => {
                 // Streamkeeper omits the earliest offset if it is zero. `message:0` would name the
                 // same position, but an offset store may parse or compare what it receives.
-                let zero = metadata.next_message.map(|_| Offset::ZERO.to_string().into());
+                let reports_earliest = metadata.has_extension("retention");
+                let zero = reports_earliest.then(|| StreamOffset::new(Offset::ZERO.to_string()));
                 Ok(metadata.earliest_offset.or(zero))
             }
             Err(StreamError::NotFound { context }) => Err(ReadError::NotFound { context }.into()),

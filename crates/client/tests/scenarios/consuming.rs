@@ -138,6 +138,24 @@ async fn the_stored_start_sorts_before_later_offsets() {
 }
 
 #[tokio::test]
+async fn a_trim_of_a_forks_first_batch_is_reported() {
+    let bench = Bench::start().await;
+    let source = bench.stream("source", "text/plain").await;
+    source.append("one,").await.unwrap();
+    let fork = bench.client.stream("fork");
+    fork.create().content_type("text/plain").fork_from(&source).await.unwrap();
+    fork.append("two").close().await.unwrap();
+    let store = Arc::new(GreatestOffset::default());
+    let failing = Collect { fails_at: Some("one"), stops: true, ..Collect::default() };
+    consumer(fork.clone()).offsets(store.clone()).run(failing).await;
+
+    fork.trim(StreamOffset::last(1)).await.unwrap();
+    let handler = Collect { stops: true, ..Collect::default() };
+    let exit = consumer(fork).offsets(store).run(handler).await;
+    assert!(matches!(exit, ConsumerExit::Failed(ConsumerError::Read(_))), "{exit:?}");
+}
+
+#[tokio::test]
 async fn a_handler_may_stop_and_its_panic_is_an_exit() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "text/plain").await;
