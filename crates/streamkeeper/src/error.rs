@@ -226,7 +226,8 @@ pub enum StartError {
     /// [`Builder::storage_for`](crate::Builder::storage_for) select for their names.
     #[error(
         "the prefixes of `storage_for` would hide streams that are stored in another storage: {}{}. \
-         Nothing was changed. Start with the earlier prefixes, and delete these streams first",
+         Nothing was changed. Start with the earlier prefixes, and delete these streams first. \
+         A stream that is already deleted remains until you also delete its forks",
         quoted(streams),
         if *has_more { " and more" } else { "" }
     )]
