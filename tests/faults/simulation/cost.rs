@@ -60,8 +60,8 @@ impl Costs {
         }
     }
 
-    /// Checks that the costs of the last month are at most 1.25 times their peak in the first three.
-    /// The median of the month counts, because a single day can have an outage behind it.
+    /// Checks that the costs of the last month are at most 1.25 times their peak in the first
+    /// three. The median of the month counts, because a single day can have an outage behind it.
     pub(super) fn check_growth(&self, world: &World) {
         let mut grown = Vec::new();
         for (what, samples) in &self.0 {
@@ -112,7 +112,7 @@ fn bytes_read_at_start(world: &World) -> u64 {
     for (path, bytes) in world.disk.files() {
         copy.write_file(&path, &bytes).expect("the copy has space");
     }
-    let _log =
-        LogStorage::simulate(&copy, Path::new(DATA), world.plan.log).expect("the copy opens");
+    let _log = LogStorage::simulate(copy.clone(), Path::new(DATA), world.plan.log)
+        .expect("the copy opens");
     copy.bytes_read()
 }

@@ -104,7 +104,7 @@ impl Victim {
         }
     }
 
-    /// Fewer than five crashes a minute never lead to a refusal, however long they go on.
+    /// Fewer than five crashes a minute never lead to a refusal, however long they continue.
     async fn stay_below_limit(&mut self) {
         for _ in 0..16 {
             self.kill().await;

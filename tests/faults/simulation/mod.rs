@@ -10,19 +10,21 @@
 //!
 //! The seed chooses a [`plan`]: the length, the clients, the faults and the settings. Each day has
 //! one *shift* of a few minutes, in which the [`clients`] work while one of the [`faults`] strikes.
-//! The rest of the day is skipped. Everything runs on one thread, so the seed replays a run exactly.
+//! The rest of the day is skipped. All runs on one thread, so the seed replays a run exactly.
 //!
 //! # The rules
 //!
 //! They come from the manual, not from the code.
 //!
-//! | rule | checked in |
-//! |---|---|
-//! | every response agrees with a simple model, and nothing acknowledged is lost | [`reads`], [`writes`], [`storm`] |
-//! | nothing expires or is trimmed early, and positions by time are as exact as documented | [`model`], [`reads`] |
-//! | every delay and quarantine lasts as long as announced | [`crashes`] |
-//! | when faults end, streams accept writes and jobs are delivered within [`world::RECOVERY`] | [`audit`], [`crowd`], [`hooks`] |
-//! | disk, entries in memory and the bytes read at a start follow the readable data | [`cost`] |
+//! 1. Every response agrees with a simple model, and nothing acknowledged is lost: [`reads`],
+//!    [`writes`] and [`storm`].
+//! 2. Nothing expires or is trimmed early, and positions by time are as exact as documented:
+//!    [`model`] and [`reads`].
+//! 3. Every delay and quarantine lasts as long as announced: [`crashes`].
+//! 4. When faults end, streams accept writes and jobs are delivered within [`world::RECOVERY`]:
+//!    [`audit`], [`crowd`] and [`hooks`].
+//! 5. The disk, the entries in memory and the bytes read at a start follow the readable data:
+//!    [`cost`].
 //!
 //! # Variables
 //!

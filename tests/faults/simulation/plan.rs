@@ -1,4 +1,4 @@
-//! What a seed chooses: the length of a run, its clients, its faults and the server's settings.
+//! The choices of a seed: the length of a run, its clients, its faults and the server's settings.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

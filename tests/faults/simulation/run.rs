@@ -195,7 +195,7 @@ impl Calendar {
         }
     }
 
-    /// Ends an outage whose time is over, and checks the server unless an outage goes on.
+    /// Ends an outage on its last day, and checks the server unless an outage continues.
     async fn end_shift(&mut self, had_fault: bool) -> Option<Ending> {
         let world = self.world.clone();
         let ended = self.outage.take_if(|outage| outage.last_day <= self.day);

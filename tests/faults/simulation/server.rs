@@ -40,7 +40,7 @@ impl Server {
     pub(super) async fn start(world: &World) -> Self {
         let clock = world.start_clock();
         let seed = world.rng().random();
-        let opened = LogStorage::simulate(&world.disk, Path::new(DATA), world.plan.log);
+        let opened = LogStorage::simulate(world.disk.process(), Path::new(DATA), world.plan.log);
         let log = Arc::new(opened.expect("the log opens"));
         let ticks = world.ticks.clone();
         let tick = Arc::new(move || ticks.fetch_add(1, Ordering::SeqCst));

@@ -139,7 +139,7 @@ pub(super) fn is_missing(status: u16, code: &str) -> bool {
     status == 404 || code == "stream_gone" || code == "fork_source_deleted"
 }
 
-/// Whether the answer shows that the change has happened exactly once, now or in an earlier attempt.
+/// Whether the answer shows that the change has happened exactly once, in this attempt or before.
 fn is_success(change: &Change, answer: &Answer, after: &StreamModel, is_repeat: bool) -> bool {
     let has_tail = answer.tail == Some(after.tail);
     match change {

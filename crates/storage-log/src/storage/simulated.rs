@@ -13,8 +13,9 @@ use super::LogStorage;
 use super::committer::Committer;
 use super::compaction::{Compactor, Job};
 use super::workers::Workers;
+use crate::OpenError;
 use crate::engine::{Engine, LogOptions};
-use crate::{OpenError, SimEnv};
+use crate::env::Env;
 
 /// The time that a sync or a read from the simulated disk takes.
 const DISK_TIME: Duration = Duration::from_millis(1);
@@ -27,11 +28,11 @@ pub(super) struct Task {
 }
 
 impl LogStorage {
-    /// Opens a log on a simulated disk, as its current process. The log runs on the current tokio
-    /// runtime, and starts no thread. Do not call [`settle`](Self::settle), which would block it.
+    /// Opens a log on a simulated disk. The log runs on the current tokio runtime, and starts no
+    /// thread. Do not call [`settle`](Self::settle), which would block it.
     #[doc(hidden)]
-    pub fn simulate(disk: &SimEnv, dir: &Path, options: LogOptions) -> Result<Self, OpenError> {
-        let (engine, _) = Engine::open(Arc::new(disk.process()), dir, options)?;
+    pub fn simulate(disk: impl Env, dir: &Path, options: LogOptions) -> Result<Self, OpenError> {
+        let (engine, _) = Engine::open(Arc::new(disk), dir, options)?;
         Self::start_with(Arc::new(engine), |committer, compactor| {
             let workers = Mutex::new(Some((committer, compactor)));
             let task = Arc::new(Task { has_work: Notify::new(), workers });

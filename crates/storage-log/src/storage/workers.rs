@@ -1,4 +1,4 @@
-//! What runs the commits and the compaction of a log: two threads, or one task of a simulation.
+//! The workers that commit and compact: two threads, or one task of a simulation.
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};

@@ -1,5 +1,5 @@
-//! Shared by the storms and the simulation: a storage with fault injection, a restart policy with a log, and the
-//! checkers.
+//! Shared by the storms and the simulation: a storage with fault injection, a restart policy with
+//! a log, and the checkers.
 
 mod book;
 mod fates;

@@ -99,7 +99,7 @@ impl Engine {
     }
 
     /// Whether two segments consist mostly of states, and are too large for a merge of the usual
-    /// width. Each may have a copy of the same states, of which only a merge drops the outdated one.
+    /// width. Both may have the same states, and only a merge drops the outdated copies.
     fn repeat_states(&self, pair: &[(Cover, &CompactedSegment)], width: usize) -> bool {
         let total: u64 = pair.iter().map(|(_, segment)| segment.size).sum();
         let is_large = total.saturating_mul(width as u64) / 2 > self.options.max_filed_bytes;
