@@ -19,6 +19,9 @@ const SMALL_PART: u64 = 64;
 /// On a full disk, an eighth of a segment is enough, because there may be only small segments.
 const MIN_GARBAGE_PART: u64 = 8;
 
+/// Adjacent segments, oldest first.
+type Group<'a> = [(Cover, &'a CompactedSegment)];
+
 impl CompactedSegment {
     pub(crate) fn is_damaged(&self) -> bool {
         self.damaged.load(Ordering::Relaxed)
@@ -89,7 +92,7 @@ impl Engine {
         let alike = |width: usize| all.windows(width).filter(|group| self.are_alike(group));
         let group = alike(width).find(|group| !has_long_runs(group));
         let group = group.or_else(|| alike(width * LONG_WIDTH_FACTOR).next());
-        let group = group.or_else(|| alike(2).find(|pair| self.repeat_states(pair, width)));
+        let group = group.or_else(|| self.repeated_states(&all, width));
         let is_due = |segment: &CompactedSegment| {
             (self.is_mostly_garbage(segment) && self.can_fetch(segment))
                 || self.averts_shortage(segment, lendable)
@@ -98,12 +101,24 @@ impl Engine {
         group.map(|group| group.iter().map(|(cover, _)| *cover).collect())
     }
 
-    /// Whether two segments consist mostly of states, and are too large for a merge of the usual
-    /// width. Both may have the same states, and only a merge drops the outdated copies.
-    fn repeat_states(&self, pair: &[(Cover, &CompactedSegment)], width: usize) -> bool {
-        let total: u64 = pair.iter().map(|(_, segment)| segment.size).sum();
-        let is_large = total.saturating_mul(width as u64) / 2 > self.options.max_filed_bytes;
-        is_large && pair.iter().all(|(_, segment)| segment.runs.bytes < segment.size / 2)
+    /// Finds a segment that consists mostly of outdated states, with the next one of a similar
+    /// size. Only a merge drops such states, and no merge of the usual width includes these two if
+    /// they are too large, or if much smaller segments lie between them.
+    fn repeated_states<'a>(&self, all: &'a Group<'a>, width: usize) -> Option<&'a Group<'a>> {
+        (0..all.len()).find_map(|first| {
+            let (cover, older) = all[first];
+            if self.ledger.balance(cover).outdated_entries <= older.size / 2 {
+                return None;
+            }
+            let mut later = all[first + 1..].iter();
+            let between = later.position(|(_, segment)| self.is_near(segment, older.size))?;
+            let group = &all[first..=first + between + 1];
+            let (_, newer) = group[between + 1];
+            let usual_bytes = (older.size + newer.size).saturating_mul(width as u64) / 2;
+            let is_left_out = between > 0 || usual_bytes > self.options.max_filed_bytes;
+            let is_pair = self.is_near(older, newer.size);
+            (is_left_out && is_pair && self.can_merge(group)).then_some(group)
+        })
     }
 
     /// Whether the disk is so full that a rewrite of a segment would at least double its free
@@ -147,29 +162,32 @@ impl Engine {
         !offloaded.is_failing && segment.size.saturating_sub(self.frees(segment)) <= free / 2
     }
 
-    /// Whether segments are local and undamaged, have a similar size, and are not too large
-    /// together, and no file between them is missing.
-    fn are_alike(&self, group: &[(Cover, &CompactedSegment)]) -> bool {
+    /// Whether segments have a similar size, and can be merged.
+    fn are_alike(&self, group: &Group<'_>) -> bool {
+        let largest = group.iter().map(|(_, segment)| segment.size).max().unwrap_or(0);
+        group.iter().all(|(_, segment)| self.is_near(segment, largest)) && self.can_merge(group)
+    }
+
+    /// Whether a segment is not much smaller than a size.
+    fn is_near(&self, segment: &CompactedSegment, size: u64) -> bool {
+        // Rewrites leave tiny segments of any size, which would otherwise never be merged.
+        segment.size.max(self.small_bytes()).saturating_mul(LIKE_SIZE_FACTOR) >= size
+    }
+
+    /// Whether segments are local, undamaged and not too large together, and no file between them
+    /// is missing.
+    fn can_merge(&self, group: &Group<'_>) -> bool {
         let (Some((first, _)), Some((last, _))) = (group.first(), group.last()) else {
             return false;
         };
-        if self.hides_missing_file(first.first, last.last) {
-            return false;
-        }
-        let largest = group.iter().map(|(_, segment)| segment.size).max().unwrap_or(0);
         let total: u64 = group.iter().map(|(_, segment)| segment.size).sum();
-        // Rewrites leave tiny segments of any size, which would otherwise never be merged.
-        let alike = |segment: &CompactedSegment| {
-            segment.size.max(self.small_bytes()).saturating_mul(LIKE_SIZE_FACTOR) >= largest
-        };
         total <= self.options.max_filed_bytes
-            && group
-                .iter()
-                .all(|(_, segment)| alike(segment) && !segment.is_damaged() && segment.is_local())
+            && !self.hides_missing_file(first.first, last.last)
+            && group.iter().all(|(_, segment)| !segment.is_damaged() && segment.is_local())
     }
 }
 
-fn has_long_runs(group: &[(Cover, &CompactedSegment)]) -> bool {
+fn has_long_runs(group: &Group<'_>) -> bool {
     let bytes: u64 = group.iter().map(|(_, segment)| segment.runs.bytes).sum();
     let runs: u64 = group.iter().map(|(_, segment)| segment.runs.count).sum();
     runs > 0 && bytes >= runs * LONG_RUN_BYTES

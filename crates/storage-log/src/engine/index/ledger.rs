@@ -52,6 +52,8 @@ pub(crate) struct Balance {
     pub(crate) needed_runs: u64,
     /// Entries of ended streams, and tombstones that are not needed.
     pub(crate) dead_entries: u64,
+    /// Entries that a merge with later segments would drop, because those have newer ones.
+    pub(crate) outdated_entries: u64,
 }
 
 impl Ledger {
@@ -97,15 +99,27 @@ impl Ledger {
         if !after.sources.is_empty() {
             self.changed_sources.lock().extend(after.sources);
         }
-        if before.runs == after.runs {
+        self.move_bytes(&before.runs, &after.runs, |balance| &mut balance.needed_runs);
+        self.move_bytes(&before.outdated, &after.outdated, |balance| &mut balance.outdated_entries);
+    }
+
+    /// Replaces sizes by segment in one field of the balances.
+    fn move_bytes(
+        &self,
+        before: &[(Cover, u64)],
+        after: &[(Cover, u64)],
+        field: fn(&mut Balance) -> &mut u64,
+    ) {
+        if before == after {
             return;
         }
         let mut accounts = self.accounts.lock();
-        let added = after.runs.iter().map(|(cover, bytes)| (cover, bytes.cast_signed()));
-        let removed = before.runs.iter().map(|(cover, bytes)| (cover, -bytes.cast_signed()));
+        let added = after.iter().map(|(cover, bytes)| (cover, bytes.cast_signed()));
+        let removed = before.iter().map(|(cover, bytes)| (cover, -bytes.cast_signed()));
         for (cover, bytes) in added.chain(removed) {
-            if let Some(Account { balance, .. }) = accounts.get_mut(cover) {
-                balance.needed_runs = balance.needed_runs.saturating_add_signed(bytes);
+            if let Some(account) = accounts.get_mut(cover) {
+                let sum = field(&mut account.balance);
+                *sum = sum.saturating_add_signed(bytes);
             }
         }
     }

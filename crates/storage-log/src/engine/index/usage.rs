@@ -17,6 +17,8 @@ pub(crate) struct Usage {
     pub(crate) for_forks: u64,
     /// The needed parts of runs, by segment. A segment may occur repeatedly.
     pub(crate) runs: Vec<(Cover, u64)>,
+    /// The entries of which a later segment has a newer one, by segment.
+    pub(crate) outdated: Vec<(Cover, u64)>,
     /// The streams that keep messages only for forks.
     pub(crate) sources: Vec<StreamId>,
 }
@@ -42,6 +44,9 @@ impl Usage {
             self.for_forks += hidden.end - hidden.start - unread.sum::<u64>();
             self.sources.push(id);
         }
+        let newest = slot.entries.iter().map(|(cover, _)| *cover).max();
+        let outdated = slot.entries.iter().filter(|(cover, _)| Some(*cover) != newest);
+        self.outdated.extend(outdated.map(|(cover, bytes)| (*cover, u64::from(*bytes))));
         let mut all = 0;
         for (cover, run) in &slot.compacted {
             let bytes = needed_bytes(run, kept, &slot.unread);
