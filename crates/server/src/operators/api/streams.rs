@@ -86,7 +86,11 @@ pub(super) async fn events(State(api): Shared) -> Response {
 }
 
 pub(super) async fn quarantine(State(api): Shared) -> Response {
-    let list = value!({ "streams": api.keeper.quarantined(), "delayed": api.keeper.delayed() });
+    let mut list = value!({ "streams": api.keeper.quarantined() });
+    let delayed = api.keeper.delayed();
+    if !delayed.is_empty() {
+        list["delayed"] = value!(delayed);
+    }
     json(StatusCode::OK, &list)
 }
 
