@@ -14,7 +14,7 @@ use super::hooks;
 use super::model::{Change, Expiry, Form, Limits, StreamModel};
 use super::plan::{Feature, pick};
 use super::reads::{Mode, Start};
-use super::world::{DAY, HOUR, Millis, SECOND, World};
+use super::world::{BEGINNING, DAY, HOUR, Millis, SECOND, World};
 use super::writes::Outcome;
 
 /// The stream to which producers come once.
@@ -212,17 +212,20 @@ async fn fork_sometimes(client: &mut Client, name: &str) {
     }
 }
 
-/// Appends as the command line does: each time with a new producer id. A stream always keeps the
-/// last 1,000 such ids, so that number must be reached within the first three months.
+/// Appends as the command line does: each time with a new producer id.
 async fn run_cron(client: &mut Client) {
-    for _ in 0..16 {
+    // A stream always keeps 1,000 such ids. The second month brings them, so that the costs are
+    // steady within the first three.
+    let day = (client.world.now() - BEGINNING) / DAY;
+    let runs = if (30..60).contains(&day) { 45 } else { 3 };
+    for _ in 0..runs {
         let append = |client: &mut Client, stream: &StreamModel| {
             let id = format!("sk-temporary-{:016x}", client.rng.random::<u64>());
             let form = Form::Once { id, epoch: client.world.now().unsigned_abs() + 1 };
             Change::Append { text: message(client, stream, 20), closes: false, form }
         };
         client.write(CRON, append).await;
-        client.pause(1_000).await;
+        client.pause(SHIFT.as_millis() as u64 / runs).await;
     }
 }
 

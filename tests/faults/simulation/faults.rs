@@ -6,6 +6,7 @@ use std::time::Duration;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
+use streamkeeper::Streamkeeper;
 use streamkeeper_storage_log::Syscall;
 use tokio::time::sleep;
 
@@ -38,17 +39,25 @@ pub(super) async fn kill_nodes(world: &Rc<World>) {
     world.receivers.allow_repeats();
     for _ in 0..8 {
         sleep(Duration::from_millis(rng.random_range(0..2_500))).await;
-        let tree = keeper.tree_root().await;
-        let nodes = tree.nodes();
-        let Some(path) = nodes[1..].choose(&mut rng).map(|node| node.path.clone()) else {
-            continue;
-        };
+        let Some(path) = paths(&keeper).await.choose(&mut rng).cloned() else { continue };
         if !killed.contains(&path) {
             let was_running = keeper.kill_node(&path).await;
             world.note(format!("kill {} : {was_running}", path.replacen('/', " ", 1)));
             killed.push(path);
         }
     }
+}
+
+/// Returns the paths of the tree's nodes, and of some actors, in an order that the seed determines.
+async fn paths(keeper: &Streamkeeper) -> Vec<String> {
+    let tree = keeper.tree_root().await;
+    // The tree shows an arbitrary selection of the streams.
+    let nodes = tree.nodes().into_iter().skip(1).map(|node| node.path.clone());
+    let mut paths: Vec<_> = nodes.filter(|path| !path.starts_with("stream_supervisor/")).collect();
+    paths.sort();
+    let actors = keeper.processes(None, 1_000).streams;
+    paths.extend(actors.iter().map(|actor| format!("stream_supervisor/{}", actor.name)));
+    paths
 }
 
 /// Ends the process in the middle of one of the next calls to the disk.

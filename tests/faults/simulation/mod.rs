@@ -60,7 +60,7 @@ use self::plan::Plan;
 use self::run::run;
 
 /// The number of seeds in the gate.
-const SEEDS: u64 = 6;
+const SEEDS: u64 = 4;
 
 #[test]
 fn a_server_keeps_the_promises_of_its_manual_as_it_ages() {

@@ -72,7 +72,7 @@ impl Calendar {
         let once = [Feature::Storm, Feature::Crowd].into_iter();
         let once = once.filter(|feature| world.plan.has(*feature));
         // Early, because they leave traces in the costs.
-        let once = once.map(|feature| (rng.random_range(0..world.plan.days.min(60)), feature));
+        let once = once.map(|feature| (rng.random_range(0..world.plan.days.min(25)), feature));
         let once = once.collect();
         Self { world: world.clone(), rng, day: 0, once, outage: None, costs: Costs::default() }
     }
