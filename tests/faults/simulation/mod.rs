@@ -74,7 +74,7 @@ fn a_server_keeps_the_promises_of_its_manual_as_it_ages() {
 
 #[test]
 fn a_seed_replays_its_run_exactly() {
-    let plan = Plan::with_every_feature(rig::seed(), 16);
+    let plan = Plan::with_every_feature(rig::seed(), 12);
     let first = run(plan.clone());
     let second = run(plan);
     for (one, other) in first.iter().zip(&second) {

@@ -89,14 +89,16 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Draws the plan of a seed. Every twentieth lasts a year, and every second of those has all
-    /// features.
+    /// Draws the plan of a seed. Every twentieth lasts a year. Every second of those has all
+    /// features but `Cron`, whose large state would hide the growth of smaller things.
     pub(super) fn draw(seed: u64) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed);
         let days = if seed % 20 == 1 { YEAR } else { pick(&mut rng, &[3, 7, 14, 30]) };
         let features = match rig::setting::<String>("STREAMKEEPER_SIMULATE") {
             Some(names) => names.split(',').map(Feature::named).collect(),
-            None if seed % 40 == 1 => Feature::ALL.into(),
+            None if seed % 40 == 1 => {
+                Feature::ALL.into_iter().filter(|feature| *feature != Feature::Cron).collect()
+            }
             None => Feature::ALL.into_iter().filter(|_| rng.random_ratio(2, 3)).collect(),
         };
         Self::with(seed, days, features)

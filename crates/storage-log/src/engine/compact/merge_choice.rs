@@ -101,13 +101,14 @@ impl Engine {
         group.map(|group| group.iter().map(|(cover, _)| *cover).collect())
     }
 
-    /// Finds a segment that consists mostly of outdated states, with the next one of a similar
-    /// size. Only a merge drops such states, and no merge of the usual width includes these two if
-    /// they are too large, or if much smaller segments lie between them.
+    /// Finds a segment that consists mostly of outdated states and garbage, with the next one of a
+    /// similar size. Only a merge drops such states, and no merge of the usual width includes these
+    /// two if they are too large, or if much smaller segments lie between them.
     fn repeated_states<'a>(&self, all: &'a Group<'a>, width: usize) -> Option<&'a Group<'a>> {
         (0..all.len()).find_map(|first| {
             let (cover, older) = all[first];
-            if self.ledger.balance(cover).outdated_entries <= older.size / 2 {
+            let outdated = self.ledger.balance(cover).outdated_entries;
+            if outdated <= older.size / 4 || outdated + self.frees(older) <= older.size / 2 {
                 return None;
             }
             let mut later = all[first + 1..].iter();
