@@ -96,7 +96,8 @@ fn fixed_bytes(world: &World) -> u64 {
     let reserve = plan.log.max_filed_bytes;
     // A few segments that wait for a merge each have the producers that a stream always keeps.
     let producers = if plan.has(Feature::Cron) { 2 * plan.log.max_filed_bytes } else { 0 };
-    let subscriptions = if plan.has(Feature::Webhooks) { 128 << 10 } else { 0 };
+    // Two logs of up to 64 KiB, in segments that may be half garbage.
+    let subscriptions = if plan.has(Feature::Webhooks) { 256 << 10 } else { 0 };
     journal + reserve + producers + subscriptions
 }
 

@@ -24,6 +24,9 @@ const HEALTHY: &str = "healthy";
 const FLAKY: &str = "flaky";
 /// The number of subscriptions whose webhooks always fail.
 const FAILING: usize = 8;
+/// The day from which they are removed. A subscription's log takes up to 64 KiB, which theirs would
+/// reach only after months. That would look like a leak.
+const FAILING_UNTIL: u32 = 14;
 
 /// The time within which a healthy webhook is called while nothing else is wrong.
 const PROMPT: Duration = Duration::from_secs(3);
@@ -37,6 +40,7 @@ struct Received {
     /// The position up to which each subscription has processed each stream, by stream.
     done: BTreeMap<String, BTreeMap<String, u64>>,
     is_flaky_down: bool,
+    are_failing_removed: bool,
     /// Whether a fault may have made the server forget an acknowledgement.
     may_repeat: bool,
     repeats: Vec<String>,
@@ -105,7 +109,8 @@ impl Webhooks for Receivers {
 /// The ids and patterns of the subscriptions.
 fn subscriptions(world: &World) -> Vec<(String, &'static str)> {
     let working = [HEALTHY, FLAKY].map(|id| (id.to_owned(), "jobs/*"));
-    let failing = (0..FAILING).map(|index| (format!("failing-{index}"), "alarms/*"));
+    let count = if world.receivers.0.lock().are_failing_removed { 0 } else { FAILING };
+    let failing = (0..count).map(|index| (format!("failing-{index}"), "alarms/*"));
     working.into_iter().chain(failing).filter(|_| world.plan.has(Feature::Webhooks)).collect()
 }
 
@@ -129,6 +134,17 @@ pub(super) async fn unsubscribe(world: &Rc<World>) {
     for (id, _) in subscriptions(world) {
         ask(world, "DELETE", &id, String::new()).await.expect(204);
     }
+}
+
+/// Removes the failing subscriptions once their time has come.
+pub(super) async fn remove_failing(world: &Rc<World>, day: u32) {
+    if day < FAILING_UNTIL {
+        return;
+    }
+    for (id, _) in subscriptions(world).iter().filter(|(id, _)| id.starts_with("failing")) {
+        ask(world, "DELETE", id, String::new()).await.expect(204);
+    }
+    world.receivers.0.lock().are_failing_removed = true;
 }
 
 /// Decides whether the flaky receiver works today.

@@ -216,6 +216,7 @@ impl Calendar {
         if had_fault || ended.is_some() || self.day.is_multiple_of(7) {
             audit::after_fault(&world).await;
         }
+        hooks::remove_failing(&world, self.day).await;
         self.costs.sample(&world, self.day).await;
         None
     }
