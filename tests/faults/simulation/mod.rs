@@ -10,7 +10,8 @@
 //!
 //! The seed chooses a [`plan`]: the length, the clients, the faults and the settings. Each day has
 //! one *shift* of a few minutes, in which the [`clients`] work while one of the [`faults`] strikes.
-//! The rest of the day is skipped. All runs on one thread, so the seed replays a run exactly.
+//! The rest of the day is skipped. All runs on one thread, so the seed replays a run: exactly with
+//! the features of [`Plan::replayable`], and otherwise up to the order of simultaneous events.
 //!
 //! # The rules
 //!
@@ -74,7 +75,7 @@ fn a_server_keeps_the_promises_of_its_manual_as_it_ages() {
 
 #[test]
 fn a_seed_replays_its_run_exactly() {
-    let plan = Plan::with_every_feature(rig::seed(), 12);
+    let plan = Plan::replayable(rig::seed(), 12);
     let first = run(plan.clone());
     let second = run(plan);
     for (one, other) in first.iter().zip(&second) {

@@ -104,8 +104,13 @@ impl Plan {
         Self::with(seed, days, features)
     }
 
-    pub(super) fn with_every_feature(seed: u64, days: u32) -> Self {
-        Self::with(seed, days, Feature::ALL.into())
+    /// A plan with all features under which a seed replays a run exactly. The others make the
+    /// server stop many actors, or notify several subscriptions, in the order of a hash map.
+    pub(super) fn replayable(seed: u64, days: u32) -> Self {
+        use Feature::{BrokenDisk, Crashes, Kills, Restarts, Webhooks};
+        let mut features = BTreeSet::from(Feature::ALL);
+        features.retain(|it| ![Webhooks, Kills, Crashes, Restarts, BrokenDisk].contains(it));
+        Self::with(seed, days, features)
     }
 
     fn with(seed: u64, days: u32, features: BTreeSet<Feature>) -> Self {

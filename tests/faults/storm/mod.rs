@@ -2,7 +2,7 @@
 //! message is lost, duplicated or out of order, and no other stream was disturbed.
 //!
 //! [`live`] is a storm in real time on each backend. [`unnoticed`] has only faults that no client
-//! may see. The [simulation](crate::simulation) contains a storm that a seed replays exactly.
+//! may see. The [simulation](crate::simulation) contains a storm in simulated time.
 //!
 //! | variable | |
 //! |---|---|
