@@ -16,7 +16,7 @@ use streamkeeper_testkit_embedded::TestClock;
 use tokio::time::{advance, sleep};
 
 use super::hooks::Receivers;
-use super::model::StreamModel;
+use super::model::{Change, StreamModel};
 use super::plan::Plan;
 use super::rules::Rules;
 use super::server::Server;
@@ -186,8 +186,15 @@ impl World {
         if stream.exists || stream.doubt.is_some() {
             streams.insert(stream.name.clone(), stream);
         } else {
-            streams.remove(&stream.name);
             self.receivers.forget(&stream.name);
+            let doubt = streams.remove(&stream.name).and_then(|before| before.doubt);
+            if let Some(Change::Fork(fork)) = doubt.map(|doubt| doubt.change) {
+                // The fork may have been created before its source ended.
+                let released = fork.tail;
+                let requested = self.now();
+                let fork = StreamModel { is_released: true, released, requested, ..*fork };
+                streams.insert(fork.name.clone(), fork);
+            }
         }
     }
 
