@@ -90,7 +90,7 @@ async fn no_abandoned_write_takes_effect_when_its_owner_resumes() {
     read_all().await;
 
     owner.signal(Signal::STOP);
-    let responses = join_all(writes.iter().map(|write| send(write))).await;
+    let responses = join_all(writes.iter().map(send)).await;
     let is_abandoned = |response: &Response| response.text().contains("outcome_unknown");
     assert!(responses.iter().flatten().any(is_abandoned), "{responses:?}");
     first.until_shards(&[("n1", SHARDS)]).await;
