@@ -139,7 +139,7 @@ impl GroupFollower {
     }
 
     /// Adds streams to the group, and renews their TTL. `start` returns the first position for the
-    /// incarnation of a stream. An offset with epoch 0, such as [`Offset::new`], is valid in all of
+    /// incarnation of a stream. An offset with epoch 0, such as `Offset::new`, is valid in all of
     /// them.
     ///
     /// Returns when all positions are known: later messages are followed even from
