@@ -117,6 +117,8 @@ test("a server that is killed in the middle of a word, three times, goes on with
 
 test("leaving does not stop an answer, stopping does, and a replay is the same text", async () => {
   await page.getByRole("link", { name: "New chat" }).click()
+  // The form is visible before the script that sends it has run.
+  await page.waitForURL(`${demo.url}/`, { waitUntil: "load" })
   await ask(page, "Do you go on without me?")
   await longerThan(page, 0, 20)
   const chat = new URL(page.url()).pathname.slice(1)
