@@ -52,8 +52,10 @@ fn an_operator_previews_a_rule_reloads_it_and_sees_its_limits() {
     assert!(report.contains(r#"{"reloaded":["retention-rule"],"failed":[]"#), "{report}");
     assert_eq!(ask(&site.admin, "POST /v1/admin/retention", "").0, 204);
     assert!(server.ask("GET", "logs/a", "").1.ends_with("\r\n\r\nsecond"));
-    let metrics = ask(&site.admin, "GET /metrics", "").1;
-    assert!(metrics.contains("\nstreamkeeper_trimmed_bytes_total 6\n"), "{metrics}");
+    // The check that the reload has started may be the one that trims, and counts afterwards.
+    eventually("the trim is counted", || {
+        ask(&site.admin, "GET /metrics", "").1.contains("\nstreamkeeper_trimmed_bytes_total 6\n")
+    });
     let head = server.ask("HEAD", "logs/a", "").1;
     assert!(head.contains("stream-retention-rule: max-age=30d,max-messages=1\r\n"), "{head}");
     assert!(!server.ask("HEAD", "other", "").1.contains("stream-retention-rule:"));

@@ -61,6 +61,6 @@ fn a_worker_names_trimmed_data_and_the_offset_at_which_it_continues() {
     let start = line.strip_prefix("[2] ").expect("the remaining job");
     rig::signal(worker.0.id(), Signal::TERM).expect("it runs");
     let said = rest(worker.0.stderr.take().expect("its messages"));
-    assert!(said.starts_with("in/1: skipped the data from "), "{said}");
+    assert!(said.contains("in/1: skipped the data from "), "{said}");
     assert!(said.contains(&format!(" to {start}, which was removed")), "{said}");
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use streamkeeper_client::{Client, Stream};
 use streamkeeper_protocol::ProducerId;
+use streamkeeper_testkit::eventually;
 use streamkeeper_testkit_embedded::{InProcess, Setup};
 use tokio::sync::Notify;
 
@@ -62,9 +63,7 @@ async fn a_first_batch_whose_response_was_lost_is_never_written_twice() {
         proxy.script("POST", &[Fault::Pass, Fault::DropAnswer, Fault::Hold(retry.clone())]);
         let writer = stream.temporary_writer().start().unwrap();
         writer.append("once").await.unwrap();
-        while !proxy.is_done() {
-            tokio::task::yield_now().await;
-        }
+        eventually("the batch is sent again", async || proxy.is_done()).await;
         others_append(&server, others).await;
         retry.notify_one();
         let flushed = writer.flush().await.map_err(|error| error.outcome_unknown());
