@@ -15,6 +15,20 @@ use crate::terminal::block_on;
 use crate::terminal::exit::Failure;
 use crate::terminal::output::{Output, note};
 
+/// The length of a list that the admin API returns.
+#[derive(Debug, Args)]
+struct Rows {
+    /// Maximum number of rows
+    #[arg(
+        long,
+        short = 'n',
+        value_name = "COUNT",
+        default_value_t = 100,
+        value_parser = clap::value_parser!(u16).range(1..=1000)
+    )]
+    limit: u16,
+}
+
 /// The commands that need a server with `--admin-listen`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ActorCommand {
@@ -101,6 +115,14 @@ fn confirm(done: &str, target: &str, format: Format) -> Result<(), Failure> {
     }
     note(format_args!("{done}: {target}"));
     Ok(())
+}
+
+/// Prints a response of the admin API in the format that the user has chosen.
+fn print(value: &Value, format: Format, as_text: fn(&Value) -> Vec<String>) -> Result<(), Failure> {
+    match format {
+        Format::Text => print_lines(&as_text(value)),
+        Format::Json => print_json(value),
+    }
 }
 
 /// Prints a value on one line.

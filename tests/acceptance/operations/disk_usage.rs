@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::process::Command;
+use std::process::{Command, Output};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -42,12 +42,16 @@ impl Site {
         Connection::open(self.admin).await.send(&Request::new("GET", path)).await
     }
 
-    fn du(&self, arguments: &[&str]) -> String {
+    fn run_du(&self, arguments: &[&str]) -> Output {
         let mut command = Command::new(binary::path().unwrap());
         command.args(["du", "--admin-url", &self.admin.to_string()]).args(arguments);
         let output = command.env_clear().output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap()
+        output
+    }
+
+    fn du(&self, arguments: &[&str]) -> String {
+        String::from_utf8(self.run_du(arguments).stdout).unwrap()
     }
 
     fn json(&self, prefix: &str) -> Value {
@@ -83,7 +87,11 @@ async fn du_sums_up_each_level_without_waking_a_stream() {
         ],
         "others": { "streams": 0, "messages": 0, "bytes": 0 },
     });
-    assert_eq!(site.json("logs/"), expected);
+    for prefix in ["logs/", "/logs/", "logs/*"] {
+        assert_eq!(site.json(prefix), expected);
+    }
+    let said = String::from_utf8(site.run_du(&["*/1"]).stderr).unwrap();
+    assert!(said.starts_with("no stream name begins with `*/1`"), "{said}");
     assert_eq!(site.json("no such&thing")["entries"], json!([]));
     let processes = site.get("/v1/admin/processes").await.expect(200);
     assert_eq!(serde_json::from_slice::<Value>(&processes.body).unwrap()["total"], 0);

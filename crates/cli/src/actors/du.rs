@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 
-use super::{print_json, print_lines, text};
+use super::{Rows, print, text};
 use crate::remote::admin::{AdminFlags, escape};
 use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Show streams, messages and bytes for each next path segment, largest first
 ///
 /// Sizes are those of the messages, without the overhead of the storage. No stream is woken. In a
-/// cluster, the figures cover all nodes.
+/// cluster, the figures cover all nodes. One row sums up the entries beyond --limit.
 ///
 /// The server needs --admin-listen.
 #[derive(Debug, Args)]
@@ -26,15 +26,8 @@ pub(crate) struct Du {
     #[arg(default_value = "", hide_default_value = true)]
     prefix: String,
 
-    /// Maximum number of rows. One more row sums up the others
-    #[arg(
-        long,
-        short = 'n',
-        value_name = "COUNT",
-        default_value_t = 100,
-        value_parser = clap::value_parser!(u16).range(1..=1000)
-    )]
-    limit: u16,
+    #[command(flatten)]
+    rows: Rows,
 
     #[command(flatten)]
     admin: AdminFlags,
@@ -42,17 +35,28 @@ pub(crate) struct Du {
 
 impl Du {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self { prefix, limit, admin } = self;
-        let route = format!("disk-usage?prefix={}&limit={limit}", escape(&prefix));
+        let Self { prefix, rows: Rows { limit }, admin } = self;
+        // The prefix of a retention rule has these spellings too.
+        let prefix = prefix.trim_start_matches('/').trim_end_matches('*');
+        let route = format!("disk-usage?prefix={}&limit={limit}", escape(prefix));
         let usage: Value = admin.connect()?.with_timeout(TIMEOUT).get(&route).await?;
-        if admin.output == Format::Json {
-            return print_json(&usage);
-        }
-        print_lines(&text::disk_usage(&usage))?;
-        let folder = format!("{prefix}/");
-        if usage["entries"][0]["name"] == folder {
-            note(format_args!("`streamkeeper du {}` shows the next level", for_shell(&folder)));
+        print(&usage, admin.output, text::disk_usage)?;
+        if admin.output == Format::Text {
+            hint(prefix, &usage).into_iter().for_each(note);
         }
         Ok(())
     }
+}
+
+/// Explains a result that is empty, or that contains little more than the prefix itself.
+fn hint(prefix: &str, usage: &Value) -> Option<String> {
+    let folder = format!("{prefix}/");
+    if usage["entries"][0]["name"] == folder {
+        return Some(format!("`streamkeeper du {}` shows the next level", for_shell(&folder)));
+    }
+    let matches_nothing = !prefix.is_empty() && usage["total"]["streams"] == 0;
+    matches_nothing.then(|| {
+        let prefix = prefix.escape_debug();
+        format!("no stream name begins with `{prefix}`; a prefix is plain text, not a pattern")
+    })
 }

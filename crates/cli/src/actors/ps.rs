@@ -3,9 +3,8 @@
 use clap::Args;
 use serde_json::Value;
 
-use super::{print_json, print_lines, text};
+use super::{Rows, print, text};
 use crate::remote::admin::{Admin, AdminFlags, escape};
-use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
 use crate::terminal::output::note;
 
@@ -29,15 +28,8 @@ pub(crate) struct Ps {
     )]
     sort: String,
 
-    /// Maximum number of streams
-    #[arg(
-        long,
-        short = 'n',
-        value_name = "COUNT",
-        default_value_t = 100,
-        value_parser = clap::value_parser!(u16).range(1..=1000)
-    )]
-    limit: u16,
+    #[command(flatten)]
+    rows: Rows,
 
     /// List the quarantined streams, with the cause and the end of each quarantine
     #[arg(long, conflicts_with_all = ["contains", "sort", "limit"])]
@@ -58,26 +50,27 @@ pub(crate) struct Ps {
 impl Ps {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let admin = self.admin.connect()?;
+        let format = self.admin.output;
         if self.tree {
             let tree: Value = admin.get("tree").await?;
-            self.print(&tree["root"], text::tree)
+            print(&tree["root"], format, text::tree)
         } else if self.delayed {
-            self.print(&admin.get("quarantine").await?, text::delayed)
+            print(&admin.get("quarantine").await?, format, text::delayed)
         } else if self.quarantined {
-            self.print(&admin.get("quarantine").await?, text::quarantined)
+            print(&admin.get("quarantine").await?, format, text::quarantined)
         } else {
             self.list(&admin).await
         }
     }
 
     async fn list(&self, admin: &Admin) -> Result<(), Failure> {
-        let Self { sort, limit, .. } = self;
+        let Self { sort, rows: Rows { limit }, .. } = self;
         let contains = escape(&self.contains);
         let descending = sort != "name";
         let query =
             format!("contains={contains}&sort={sort}&descending={descending}&limit={limit}");
         let page: Value = admin.get(&format!("processes?{query}")).await?;
-        self.print(&page, text::processes)?;
+        print(&page, self.admin.output, text::processes)?;
         let total = &page["total"];
         if total.as_u64() > Some(u64::from(*limit)) {
             note(format_args!(
@@ -85,12 +78,5 @@ impl Ps {
             ));
         }
         Ok(())
-    }
-
-    fn print(&self, value: &Value, as_text: fn(&Value) -> Vec<String>) -> Result<(), Failure> {
-        match self.admin.output {
-            Format::Text => print_lines(&as_text(value)),
-            Format::Json => print_json(value),
-        }
     }
 }

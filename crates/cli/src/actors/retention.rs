@@ -13,7 +13,7 @@ use streamkeeper_server::config::retention_rule;
 use streamkeeper_server::{RuleEffect, RulePreview, StreamPreview};
 
 use super::text::table;
-use super::{print_json, print_lines};
+use super::{print, print_json, print_lines};
 use crate::remote::admin::{Admin, AdminFlags, escape};
 use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
@@ -70,7 +70,7 @@ impl Retention {
                 let summary = Summary::collect(&admin.connect()?, &rule, limit).await?;
                 match admin.output {
                     Format::Json => print_json(&json!(summary)),
-                    _ => print_lines(&summary.lines()),
+                    Format::Text => print_lines(&summary.lines()),
                 }
             }
         }
@@ -96,9 +96,10 @@ async fn rules(admin: &AdminFlags) -> Result<(), Failure> {
 
 async fn show(stream: &str, admin: &AdminFlags) -> Result<(), Failure> {
     let found: Value = admin.connect()?.get_of("retention", stream).await?;
-    if admin.output == Format::Json {
-        return print_json(&found);
-    }
+    print(&found, admin.output, limit_lines)
+}
+
+fn limit_lines(found: &Value) -> Vec<String> {
     let mut lines = vec![format!("rule: {}", found["rule"].as_str().unwrap_or("none"))];
     match found["limits"].as_array().filter(|limits| !limits.is_empty()) {
         Some(limits) => {
@@ -106,7 +107,7 @@ async fn show(stream: &str, admin: &AdminFlags) -> Result<(), Failure> {
         }
         None => lines.push("no limit is in effect".to_owned()),
     }
-    print_lines(&lines)
+    lines
 }
 
 fn limit_row(row: &Value) -> [String; 3] {
