@@ -84,10 +84,17 @@ impl Connection {
         match self.access.retry_for {
             Some(_) => Ok(client.clone()),
             None => {
-                self.access.outage_reporter.set_limit(LASTING);
+                self.access.outage_reporter.set_limit(Some(LASTING));
                 Ok(client.with_retry(retry(LASTING))?)
             }
         }
+    }
+
+    /// The client of a worker, which connects again for as long as an outage lasts.
+    pub(crate) fn worker_client(&self) -> Result<Client, Failure> {
+        let client = self.client()?;
+        self.access.outage_reporter.set_limit(None);
+        Ok(client)
     }
 
     /// The path of a further stream of the same client, which a URL may name.
@@ -144,7 +151,7 @@ impl Access {
 
     fn client_of(&self, target: &Target) -> Result<Client, Failure> {
         let limit = self.retry_for.map_or(SHORT, Duration::from);
-        self.outage_reporter.set_limit(limit);
+        self.outage_reporter.set_limit(Some(limit));
         let waiting = self.outage_reporter.clone();
         let mut builder = Client::builder(base(&target.url)?)
             .retry(retry(limit))

@@ -30,15 +30,15 @@ pub(crate) struct OutageReporter(Arc<Mutex<Outage>>);
 
 #[derive(Debug, Default)]
 struct Outage {
-    /// Time for which requests are retried.
-    limit: Duration,
+    /// Time for which requests are retried; `None` if the command never gives up.
+    limit: Option<Duration>,
     since: Option<Instant>,
     is_reported: bool,
 }
 
 impl OutageReporter {
-    /// Sets the time for which requests are retried.
-    pub(crate) fn set_limit(&self, limit: Duration) {
+    /// Sets the time for which requests are retried; `None` if the command never gives up.
+    pub(crate) fn set_limit(&self, limit: Option<Duration>) {
         self.with(|outage| outage.limit = limit);
     }
 
@@ -55,18 +55,23 @@ impl OutageReporter {
     fn report(&self, server: &str, failed: Option<&str>) {
         self.with(|outage| {
             let elapsed = outage.since.get_or_insert_with(Instant::now).elapsed();
-            let limit = if failed.is_some() { outage.limit } else { REQUEST_TIMEOUT };
-            if elapsed < SILENCE || outage.is_reported || elapsed >= limit {
+            let limit =
+                outage.limit.map(|limit| if failed.is_some() { limit } else { REQUEST_TIMEOUT });
+            let is_over = limit.is_some_and(|limit| elapsed >= limit);
+            if elapsed < SILENCE || outage.is_reported || is_over {
                 return;
             }
             outage.is_reported = true;
-            let left = Duration::from_secs((limit - elapsed).as_secs().max(1));
-            let left = humantime::format_duration(left);
-            match failed {
-                Some(cause) => note(format_args!(
+            let left = limit.map(|limit| Duration::from_secs((limit - elapsed).as_secs().max(1)));
+            match (failed, left.map(humantime::format_duration)) {
+                (Some(cause), Some(left)) => note(format_args!(
                     "waiting for {server} ({cause}); giving up in {left}; --retry-for changes that"
                 )),
-                None => note(format_args!("waiting for {server} to answer, for up to {left}")),
+                (Some(cause), None) => note(format_args!("waiting for {server} ({cause})")),
+                (None, Some(left)) => {
+                    note(format_args!("waiting for {server} to answer, for up to {left}"));
+                }
+                (None, None) => note(format_args!("waiting for {server} to answer")),
             }
         });
     }

@@ -119,7 +119,7 @@ impl Sub {
             Action::List { prefix, connection } => list(&prefix, &connection).await,
             Action::Delete { id, connection } => delete(&connection.client()?, &id).await,
             Action::Work { id, worker, connection, command } => {
-                work::run(&connection.client()?, &id, worker, &command).await
+                work::run(&connection.worker_client()?, &id, worker, &command).await
             }
         }
     }

@@ -6,7 +6,7 @@ use std::process::{ChildStdout, Stdio};
 use streamkeeper_testkit::rig::{self, Signal};
 
 use crate::kit::Server;
-use crate::kit::client::Started;
+use crate::kit::client::{Recorder, Started, command};
 
 /// A server with the subscription `s` for `in/*`.
 fn server() -> Server {
@@ -63,4 +63,15 @@ fn a_worker_names_trimmed_data_and_the_offset_at_which_it_continues() {
     let said = rest(worker.0.stderr.take().expect("its messages"));
     assert!(said.contains("in/1: skipped the data from "), "{said}");
     assert!(said.contains(&format!(" to {start}, which was removed")), "{said}");
+}
+
+#[test]
+fn a_worker_does_not_announce_that_it_gives_up() {
+    let unavailable = Recorder::start("503 Service Unavailable", "");
+    let mut work = command(&unavailable.url, &["sub", "work", "s", "--", "true"]);
+    let mut work = Started(work.stderr(Stdio::piped()).spawn().expect("it starts"));
+    let mut lines = BufReader::new(work.0.stderr.take().expect("its messages")).lines();
+    let waiting = lines.find_map(|line| line.ok().filter(|line| line.starts_with("waiting for ")));
+    let waiting = waiting.expect("a message");
+    assert!(waiting.ends_with("(503)") || waiting.ends_with("to answer"), "{waiting}");
 }
