@@ -118,7 +118,8 @@ impl Server {
             let (sockets, node) = joined?;
             let addresses = sockets.addresses();
             let backend = Backend { keeper, storage: opened.storage, archive, node };
-            let health = Health { backend, readiness: Arc::default() };
+            let data_dir = config.storage.directory().map(Into::into);
+            let health = Health { backend, readiness: Arc::default(), data_dir };
 
             let http = http_options(config, sockets.is_public());
             let traffic = Arc::<Traffic>::default();

@@ -1,9 +1,10 @@
 //! A full disk: appends are refused, and no acknowledged data is lost.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use streamkeeper_testkit::{Connection, Stream, rig};
+use streamkeeper_testkit::{Connection, Request, Server, Stream, rig};
 
 use crate::attack::victim::{ADDRESS_SPACE, Victim};
 
@@ -45,6 +46,25 @@ async fn a_full_disk_refuses_and_loses_nothing() {
     let flags = ["--journal-segment-size", "1MiB", "--read-cache", "1MiB"];
     let server = Victim::start(Some(&disk.path().join("data")), 1024, &flags);
     fill(server).await;
+}
+
+#[tokio::test]
+async fn a_nearly_full_disk_causes_a_warning() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let data = disk.path().join("data");
+    let flags = ["--journal-segment-size", "1MiB", "--data-dir", data.to_str().unwrap()];
+    let server = Server::start(&flags).unwrap();
+    let warns = async || {
+        let mut connection = Connection::open(server.address()).await;
+        let report = connection.send(&Request::new("GET", "/healthz")).await.expect(200);
+        report.text().contains("disk_nearly_full")
+    };
+    assert!(!warns().await);
+    let other_file = disk.path().join("other");
+    fs::write(&other_file, vec![1; 48 << 20]).expect_err("it does not fit");
+    assert!(warns().await);
+    fs::remove_file(other_file).unwrap();
+    assert!(!warns().await);
 }
 
 /// A write beyond `ulimit -f` sends a signal that ends a process by default.

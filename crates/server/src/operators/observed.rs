@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -14,6 +13,7 @@ use streamkeeper_observer::{
 use super::OperatorGate;
 use crate::cluster::{ClusterReport, NodeReport};
 use crate::config::{LogFilter, ServerConfig};
+use crate::telemetry::disk::DiskSpace;
 use crate::telemetry::health::{Health, QUARANTINED, Reason};
 use crate::telemetry::logging;
 use crate::telemetry::traffic::Traffic;
@@ -31,7 +31,6 @@ pub(super) fn observer(
     let source = ServerSource {
         traffic: traffic.clone(),
         storage: config.storage.describe(),
-        data_dir: config.storage.directory().map(Into::into),
         memory: config.limits.memory,
         // Without a cluster, the pages show all streams.
         pages: (!config.web.no_pages && health.backend.node.is_none())
@@ -48,8 +47,6 @@ struct ServerSource {
     traffic: Arc<Traffic>,
     /// A description of the storage for humans.
     storage: String,
-    /// The data directory, if the storage is on disk.
-    data_dir: Option<PathBuf>,
     /// The memory limit of the process in bytes.
     memory: Option<u64>,
     /// `None` if the server has no public pages.
@@ -112,12 +109,9 @@ impl ObserverSource for ServerSource {
         let mut usages = vec![usage("Descriptors", open, descriptors::raise_limit(), false)];
         let memory = platform::resident_memory().zip(self.memory);
         usages.extend(memory.map(|(used, limit)| usage("Memory", used, limit, true)));
-        let disk = self.data_dir.as_ref().and_then(|dir| rustix::fs::statvfs(dir).ok());
-        usages.extend(disk.map(|disk| {
-            let total = disk.f_blocks.saturating_mul(disk.f_frsize);
-            let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-            usage("Disk", total.saturating_sub(free), total, true)
-        }));
+        if let Some(DiskSpace { size, free }) = self.health.disk_space() {
+            usages.push(usage("Disk", size.saturating_sub(free), size, true));
+        }
         usages
     }
 

@@ -1,5 +1,6 @@
 //! `/healthz` and `/readyz`: whether the server does its work, and why not.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
@@ -9,6 +10,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use bytesize::ByteSize;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::request::Parts;
@@ -19,6 +21,7 @@ use streamkeeper::{Streamkeeper, Unavailable};
 use streamkeeper_http::AllowedHosts;
 use streamkeeper_storage::StorageProblem;
 
+use super::disk::DiskSpace;
 use super::logging;
 use crate::backend::Backend;
 use crate::cluster::ClusterReport;
@@ -67,6 +70,8 @@ impl Readiness {
 pub(crate) struct Health {
     pub(crate) backend: Backend,
     pub(crate) readiness: Arc<Readiness>,
+    /// The data directory, if the storage is on disk.
+    pub(crate) data_dir: Option<Arc<Path>>,
 }
 
 /// A reason why the server is not healthy, or a warning that it will not stay so.
@@ -129,8 +134,14 @@ impl Health {
         self.backend.node.as_ref().map(|node| node.status())
     }
 
+    /// The space for the data directory; `None` if there is no such directory.
+    pub(crate) fn disk_space(&self) -> Option<DiskSpace> {
+        self.data_dir.as_deref().and_then(DiskSpace::of)
+    }
+
     pub(crate) fn warnings(&self) -> Vec<Reason> {
         let (_, mut warnings) = self.problems();
+        warnings.extend(self.disk_space().and_then(nearly_full));
         let archive = self.backend.archive.as_ref();
         warnings.extend(archive.and_then(|archive| archive.warning()).map(archive_behind));
         let damage = archive.and_then(|archive| archive.damage());
@@ -174,6 +185,19 @@ impl Health {
         let headers = [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")];
         (code, headers, body).into_response()
     }
+}
+
+/// The storage reports a full disk only until its next successful write, which may be a small one.
+fn nearly_full(disk: DiskSpace) -> Option<Reason> {
+    disk.is_nearly_full().then(|| {
+        let detail = format!(
+            "{} of {} are free for the data directory, and appends that do not fit fail with 507; \
+             `streamkeeper du` shows which streams are largest",
+            ByteSize(disk.free),
+            ByteSize(disk.size),
+        );
+        Reason { code: "disk_nearly_full", detail }
+    })
 }
 
 /// Names no stream, because health checks need no credential.

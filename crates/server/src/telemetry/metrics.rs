@@ -1,6 +1,6 @@
 //! The metrics of the process: `/metrics` for operators, and the export to a collector.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, Promet
 use tokio::time::MissedTickBehavior;
 
 use super::descriptions::describe;
+use super::disk::DiskSpace;
 use super::otlp::Otlp;
 use crate::backend::Backend;
 use crate::config::ServerConfig;
@@ -155,19 +156,11 @@ impl Scraped {
         }
         if let Some(dir) = self.data_dir.clone() {
             // On a blocking thread, because a hanging file system must not delay the other metrics.
-            let found = tokio::task::spawn_blocking(move || disk(&dir)).await;
-            if let Ok(Some((size, free))) = found {
-                metrics::gauge!("streamkeeper_disk_size_bytes").set(size);
-                metrics::gauge!("streamkeeper_disk_free_bytes").set(free);
+            let found = tokio::task::spawn_blocking(move || DiskSpace::of(&dir)).await;
+            if let Ok(Some(DiskSpace { size, free })) = found {
+                metrics::gauge!("streamkeeper_disk_size_bytes").set(size as f64);
+                metrics::gauge!("streamkeeper_disk_free_bytes").set(free as f64);
             }
         }
     }
-}
-
-/// Returns the size and the free space of a directory's file system in bytes.
-#[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
-fn disk(dir: &Path) -> Option<(f64, f64)> {
-    let found = rustix::fs::statvfs(dir).ok()?;
-    let bytes = |blocks: u64| blocks as f64 * found.f_frsize as f64;
-    Some((bytes(found.f_blocks), bytes(found.f_bavail)))
 }
