@@ -92,6 +92,15 @@ async fn competing_decisions_each_see_the_whole_history() {
     assert!(lost.is_retryable() && lost.outcome_unknown());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_decision_that_could_not_be_loaded_again_is_not_appended() {
+    let keeper = Streamkeeper::builder().start().await.unwrap();
+    keeper.create("s", CreateRequest::json()).await.unwrap();
+    let decided = keeper.append_decided("s", |_| Ok::<_, String>(vec![1.0, f64::NAN])).await;
+    assert!(matches!(decided, Err(DecideError::Serialize(_))), "{decided:?}");
+    assert!(keeper.load::<f64>("s").await.unwrap().items.is_empty());
+}
+
 /// A projection that adds up the events of each stream.
 #[derive(Clone, Default)]
 struct Sums(Arc<Mutex<Table>>);

@@ -17,8 +17,9 @@ pub enum DecideError<E> {
     /// The history could not be loaded. Nothing was appended.
     #[error(transparent)]
     Load(#[from] LoadError),
-    /// The decided values cannot be serialized. Nothing was appended.
-    #[error("the decided values cannot be serialized, and nothing was appended: {0}")]
+    /// The decided values cannot be serialized, or could not be loaded again, like `f64::NAN`.
+    /// Nothing was appended.
+    #[error("the decided values cannot be stored as JSON, and nothing was appended: {0}")]
     Serialize(#[source] serde_json::Error),
     /// The append failed.
     #[error(transparent)]
@@ -79,7 +80,7 @@ impl Streamkeeper {
             if values.is_empty() {
                 return Ok(history.next_offset);
             }
-            let request = AppendRequest::json_of(&values).map_err(DecideError::Serialize)?;
+            let request = loadable_request(&values).map_err(DecideError::Serialize)?;
             match self.append(name, request.if_match(history.next_offset)).await {
                 Ok(appended) => return Ok(appended.next_offset),
                 Err(AppendError::Rejected(AppendRejection::TailMismatch { .. })) => {}
@@ -90,4 +91,14 @@ impl Streamkeeper {
             history.next_offset = newer.next_offset;
         }
     }
+}
+
+/// Serializes values, and checks that they can be loaded again. Serde writes a float that is not
+/// finite as `null`. A load would skip that as erased, or fail for good if it is a field.
+fn loadable_request<T: Serialize + DeserializeOwned>(
+    values: &[T],
+) -> Result<AppendRequest, serde_json::Error> {
+    let body = serde_json::to_vec(values)?;
+    serde_json::from_slice::<Vec<T>>(&body)?;
+    Ok(AppendRequest::json(body))
 }
