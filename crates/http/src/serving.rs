@@ -67,7 +67,8 @@ pub async fn serve_until(
     deadline: Duration,
 ) -> io::Result<()> {
     let traffic = Arc::new(Traffic::default());
-    let app = app.layer(from_fn_with_state(traffic.clone(), traffic::track));
+    // Without `with_state`, axum builds the service of a handler again for each request.
+    let app: Router = app.layer(from_fn_with_state(traffic.clone(), traffic::track)).with_state(());
     // Each open connection holds a receiver.
     let connections = watch::Sender::new(());
     let new_service = service_fn({
