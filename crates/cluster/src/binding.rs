@@ -27,7 +27,6 @@
 //! * A bound write reaches the storage only in its term, and JetStream refuses the records of a
 //!   term once the next one has begun. So a later owner finds the write, or it is never stored.
 
-use streamkeeper::StreamName;
 use tokio::time::{Instant, timeout_at};
 
 use crate::membership::roster::{BINDS_TERMS, Owner};
@@ -41,15 +40,14 @@ impl Node {
         !self.state(|state, _| state.roster.is_older(&owner.node, BINDS_TERMS))
     }
 
-    /// The route of a bound write: to this node if it serves the stream in one of `terms`, and
+    /// The route of a bound write: to this node if it serves the shard in one of `terms`, and
     /// never to another one.
     pub(crate) async fn route_bound(
         &self,
-        name: &StreamName,
+        shard: u32,
         terms: &Terms,
         deadline: Instant,
     ) -> Option<Route> {
-        let shard = self.storage.shard_of(name);
         let bound = *terms.get(&shard)?;
         let is_in_term =
             |route: &Route| matches!(route, Route::Here { term, .. } if *term == bound);
@@ -57,7 +55,7 @@ impl Node {
         if !self.state(|state, now| state.route(shard, now).as_ref().is_some_and(is_in_term)) {
             return None;
         }
-        self.route(name, deadline).await.filter(is_in_term)
+        self.route(shard, deadline).await.filter(is_in_term)
     }
 
     /// Waits until a shard has left a term, at most until `deadline`.

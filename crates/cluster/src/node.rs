@@ -168,9 +168,8 @@ impl Node {
         self.changes.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// The destination of requests for a stream; `None` if no node accepts them until `deadline`.
-    pub(crate) async fn route(&self, name: &StreamName, deadline: Instant) -> Option<Route> {
-        let shard = self.storage.shard_of(name);
+    /// The destination of requests for a shard; `None` if no node accepts them until `deadline`.
+    pub(crate) async fn route(&self, shard: u32, deadline: Instant) -> Option<Route> {
         loop {
             let route = self.until(deadline, |state, now| state.route(shard, now)).await?;
             let is_sure = |state: &mut State, now| state.is_sure_of(shard, now);

@@ -13,10 +13,8 @@ use futures::{FutureExt, StreamExt};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Request, StatusCode};
-use streamkeeper::StreamName;
-use streamkeeper::protocol::batch_request::{
-    BatchRequest, BatchResponse, EntryResult, MAX_ENTRIES,
-};
+use serde::Serialize;
+use streamkeeper::protocol::batch_request::{BatchEntry, BatchResponse, EntryResult, MAX_ENTRIES};
 use streamkeeper_http::{BatchRouter, EntryResults, Problem, StreamEntries, StreamService};
 use tokio::time::{Instant, sleep};
 
@@ -41,6 +39,19 @@ struct ToOwners {
     arrival: Arrival,
     /// The terms to which another node has bound the batch.
     terms: Option<Terms>,
+}
+
+/// The entries for one shard. Without a route, no node accepts them in time.
+struct Routed {
+    shard: u32,
+    route: Option<Route>,
+    streams: Vec<StreamEntries>,
+}
+
+/// A [`BatchRequest`](streamkeeper::protocol::batch_request::BatchRequest) that borrows its entries.
+#[derive(Serialize)]
+struct Outgoing<'a> {
+    entries: Vec<&'a BatchEntry>,
 }
 
 /// The entries for one other node.
@@ -91,39 +102,46 @@ impl ToOwners {
         streams: Vec<StreamEntries>,
         deadline: Instant,
     ) -> BoxFuture<'a, EntryResults> {
-        let route = move |stream: StreamEntries| async move {
-            (self.route(stream.name(), deadline).await, stream)
+        let mut shards: BTreeMap<u32, Vec<StreamEntries>> = BTreeMap::new();
+        for stream in streams {
+            let shard = self.cluster.node.storage.shard_of(stream.name());
+            shards.entry(shard).or_default().push(stream);
+        }
+        let route = move |(shard, streams)| async move {
+            Routed { shard, route: self.route(shard, deadline).await, streams }
         };
-        // Streams that have an owner do not wait for the others.
-        let routed: FuturesUnordered<_> = streams.into_iter().map(route).collect();
+        // Shards that have an owner do not wait for the others.
+        let routed: FuturesUnordered<_> = shards.into_iter().map(route).collect();
         let send = move |routed| self.send(head, routed, deadline);
         routed.ready_chunks(MAX_ENTRIES).map(send).buffer_unordered(MAX_ENTRIES).concat().boxed()
     }
 
-    /// The destination of a stream's entries. Those of a bound batch are not forwarded again.
-    async fn route(&self, name: &StreamName, deadline: Instant) -> Option<Route> {
+    /// The destination of a shard's entries. Those of a bound batch are not forwarded again.
+    async fn route(&self, shard: u32, deadline: Instant) -> Option<Route> {
         let node = &self.cluster.node;
         match &self.terms {
-            Some(terms) => node.route_bound(name, terms, deadline).await,
-            None => node.route(name, deadline).await,
+            Some(terms) => node.route_bound(shard, terms, deadline).await,
+            None => node.route(shard, deadline).await,
         }
     }
 
-    async fn send(
-        &self,
-        head: &Parts,
-        all: Vec<(Option<Route>, StreamEntries)>,
-        deadline: Instant,
-    ) -> EntryResults {
+    async fn send(&self, head: &Parts, all: Vec<Routed>, deadline: Instant) -> EntryResults {
         let mut results = Vec::new();
         let mut here = Vec::new();
+        let mut guards = Vec::new();
         let mut there = BTreeMap::new();
-        for (route, stream) in all {
+        let fail = |streams: Vec<StreamEntries>, problem: fn() -> Problem| {
+            streams.into_iter().flat_map(move |stream| stream.fail(problem()))
+        };
+        for Routed { shard, route, streams } in all {
             match route {
-                None => results.extend(stream.fail(Problem::no_owner())),
-                Some(Route::Here { guard, .. }) => here.push((guard, stream)),
+                None => results.extend(fail(streams, Problem::no_owner)),
+                Some(Route::Here { guard, .. }) => {
+                    guards.push(guard);
+                    here.extend(streams);
+                }
                 Some(Route::There(_)) if self.arrival.hops >= MAX_HOPS => {
-                    results.extend(stream.fail(Problem::too_many_hops()));
+                    results.extend(fail(streams, Problem::too_many_hops));
                 }
                 Some(Route::There(owner)) => {
                     let term = owner.term;
@@ -132,13 +150,12 @@ impl ToOwners {
                         terms: Terms::new(),
                         streams: Vec::new(),
                     });
-                    forwarded.terms.insert(self.cluster.node.storage.shard_of(stream.name()), term);
-                    forwarded.streams.push(stream);
+                    forwarded.terms.insert(shard, term);
+                    forwarded.streams.extend(streams);
                 }
             }
         }
         // The guards delay a handover only until the entries of this node are answered.
-        let (guards, here): (Vec<_>, _) = here.into_iter().unzip();
         let here = StreamEntries::run_all(here).inspect(|_| drop(guards));
         let there = there.into_values().map(|forwarded| self.forward(head, forwarded, deadline));
         let (there, here) = tokio::join!(FuturesUnordered::from_iter(there).concat(), here);
@@ -148,11 +165,11 @@ impl ToOwners {
     /// Sends entries to their owner. Those whose term has ended are sent to the next one.
     async fn forward(&self, head: &Parts, forwarded: Forwarded, deadline: Instant) -> EntryResults {
         let Forwarded { owner, terms, streams: all } = forwarded;
-        let entries: Vec<_> = all.iter().flat_map(StreamEntries::entries).cloned().collect();
+        let entries: Vec<_> = all.iter().flat_map(StreamEntries::entries).collect();
         let count = entries.len();
         let mut json_head = head.clone();
         json_head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        let body = serde_json::to_vec(&BatchRequest { entries }).unwrap_or_default();
+        let body = serde_json::to_vec(&Outgoing { entries }).unwrap_or_default();
         let response = self.relay(&owner, &terms, &json_head, body).await;
         let results = match response.status() {
             StatusCode::OK => results_in(response).await.filter(|results| results.len() == count),

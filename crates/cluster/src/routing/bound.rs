@@ -42,7 +42,8 @@ impl Binding {
         parts: Parts,
         body: Body,
     ) -> Response {
-        let route = node.route_bound(name, &self.terms, Instant::now() + OWNER_TIMEOUT).await;
+        let shard = node.storage.shard_of(name);
+        let route = node.route_bound(shard, &self.terms, Instant::now() + OWNER_TIMEOUT).await;
         let Some(Route::Here { guard, .. }) = route else {
             if !self.holds_body {
                 // With unread data, the sender might receive a reset instead of the refusal.

@@ -116,7 +116,8 @@ impl Cluster {
         parts: &Parts,
         arrival: &Arrival,
     ) -> Option<Response> {
-        let route = self.node.route(name, Instant::now() + OWNER_TIMEOUT).await;
+        let shard = self.node.storage.shard_of(name);
+        let route = self.node.route(shard, Instant::now() + OWNER_TIMEOUT).await;
         let Route::There(owner) = route.filter(|_| arrival.hops < MAX_HOPS)? else { return None };
         let silence = self.node.silence(&owner.node);
         self.node.relay.send(&owner.url, parts, Body::empty(), arrival, silence).await.ok()
@@ -130,7 +131,6 @@ impl Cluster {
         mut body: Body,
         arrival: Arrival,
     ) -> Response {
-        let shard = self.node.storage.shard_of(name);
         let deadline = Instant::now() + OWNER_TIMEOUT;
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
         let operation = Operation::of(&parts.method, &parts.uri, &parts.headers);
@@ -138,8 +138,9 @@ impl Cluster {
         let is_live_append = operation.is_live_append();
         // A client cannot send the body of a live append again.
         let redirects = self.redirect && arrival.hops == 0 && !is_live_append;
+        let shard = self.node.storage.shard_of(name);
         loop {
-            let owner = match self.node.route(name, deadline).await {
+            let owner = match self.node.route(shard, deadline).await {
                 None => return refuse(streams, parts, body, Problem::no_owner()).await,
                 Some(Route::There(owner)) => owner,
                 Some(Route::Here { guard, term }) if is_read => {
