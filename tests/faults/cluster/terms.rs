@@ -8,7 +8,9 @@ use streamkeeper_protocol::subscription::SubscriptionId;
 use streamkeeper_storage_jetstream::shard_of;
 use streamkeeper_testkit::rig::Signal;
 use streamkeeper_testkit::stream::MOUNT;
-use streamkeeper_testkit::{Client, Connection, Request, Response, Stream, Subscription};
+use streamkeeper_testkit::{
+    Client, Connection, DEADLINE, Request, Response, Server, Stream, Subscription, until,
+};
 use tokio::time::sleep;
 
 use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
@@ -151,4 +153,20 @@ async fn a_client_receives_the_refusal_of_a_large_forwarded_write() {
     connection.send(&invalid).await.expect(415);
     connection.send(&stream.post("new;")).await.expect(204);
     assert_eq!(stream.text().await, "old;new;");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_without_a_name_answers_no_reads_once_another_has_taken_over() {
+    let Some(world) = World::with_servers(1, LONG_LEASE) else { return };
+    let nats = world.nats.urls().join(",");
+    let flags = ["--storage", "jetstream", "--nats", &nats, "--nats-replicas", "1"];
+    let first = Server::start(&flags).unwrap();
+    let stale = super::moves::stream(&first, "chat");
+    stale.send(&stale.put().body("[1]")).await.expect(201);
+    let second = Server::start(&flags).unwrap();
+    let current = super::moves::stream(&second, "chat");
+    current.append("2").await;
+    let is_refused = async || Some(stale.read("").await).filter(|read| read.status != 200);
+    until(DEADLINE, "the refusal", is_refused).await.expect_problem(503, "storage_fenced");
+    assert_eq!(current.text().await, "[1,2]");
 }

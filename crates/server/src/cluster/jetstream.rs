@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderMap, Request};
 use serde_json::Value;
+use streamkeeper::supervisor::TaskScope;
 use streamkeeper::{Builder, DiskUsage, StreamName, Streamkeeper, Unavailable};
 use streamkeeper_cluster::{
     Agreed, Arrival, Cluster, ClusterOptions, ClusterStatus, ClusterStorage, InCluster, NodeStatus,
@@ -21,7 +22,7 @@ use streamkeeper_http::{Problem, StreamService};
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_jetstream::{
     ConnectError, JetStreamImport, JetStreamOptions, JetStreamSnapshot, JetStreamStorage,
-    NatsOptions,
+    NatsOptions, shard_of,
 };
 use streamkeeper_webhook::{KeyOptions, Keyring};
 
@@ -44,6 +45,7 @@ struct Connection {
     storage: OpenStorage,
     /// The metadata that all servers share.
     bucket: ClusterBucket,
+    tasks: TaskScope,
 }
 
 /// The storage of this server.
@@ -80,7 +82,19 @@ pub(crate) async fn open(
             OpenStorage::Standalone(storage)
         }
     };
-    Ok(Arc::new(Connection { storage, bucket }))
+    Ok(Arc::new(Connection { storage, bucket, tasks: TaskScope::new(|_| ()) }))
+}
+
+/// Stops the streams of each shard that a standalone server loses. Otherwise they would answer from
+/// their old state, even with messages that the next server has erased.
+async fn stop_lost_streams(storage: Arc<JetStreamStorage>, keeper: Streamkeeper) {
+    let mut lost = storage.lost();
+    let is_lost = |name: &StreamName| !storage.owns(shard_of(name, storage.shard_count()));
+    loop {
+        keeper.hand_over(is_lost).await;
+        // The storage has the sender, so an error only means that several shards were lost.
+        let _ = lost.recv().await;
+    }
 }
 
 /// The name of a running node, if there is one.
@@ -149,7 +163,14 @@ impl SharedStorage for Connection {
         addresses: &'a [SocketAddr],
     ) -> BoxFuture<'a, Result<Option<Arc<dyn ClusterNode>>, ServerStartError>> {
         Box::pin(async move {
-            let OpenStorage::Node(storage) = &self.storage else { return Ok(None) };
+            let storage = match &self.storage {
+                OpenStorage::Node(storage) => storage,
+                OpenStorage::Standalone(storage) => {
+                    let watch = stop_lost_streams(storage.clone(), keeper.clone());
+                    self.tasks.spawn("lost_shards", watch);
+                    return Ok(None);
+                }
+            };
             let scheme = if config.tls.is_on() { "https" } else { "http" };
             let config = &config.cluster;
             let listener = addresses.first().filter(|address| !address.ip().is_unspecified());
