@@ -5,6 +5,7 @@
 
 mod client;
 mod nodes;
+mod tokens;
 mod work;
 
 use std::io;
@@ -30,13 +31,14 @@ pub(crate) fn run(options: &cli::Cluster) -> io::Result<()> {
     let clusters: Vec<Arc<Cluster>> = nodes::start(options)?.into_iter().map(Arc::new).collect();
     let bytes = options.replay_mib << 20;
     for cluster in &clusters {
-        eprintln!("{}: creating {} streams", cluster.name, options.streams);
+        eprintln!("{}: creating {} streams", cluster.kind.name(), options.streams);
         runtime.block_on(work::prepare(cluster, options.streams, bytes))?;
     }
     let window = Window { warm_up: WARM_UP, measured: Duration::from_secs_f64(options.seconds) };
     for work in WORKS {
+        let clusters = Vec::from_iter(clusters.iter().filter(|cluster| work.suits(cluster.kind)));
         let mut measured: Vec<Measured> =
-            clusters.iter().map(|cluster| Measured::new(cluster.name.to_owned())).collect();
+            clusters.iter().map(|cluster| Measured::new(cluster.kind.name().to_owned())).collect();
         for round in 0..options.rounds {
             let mut turns: Vec<_> = clusters.iter().zip(&mut measured).collect();
             if round % 2 == 1 {
@@ -44,7 +46,7 @@ pub(crate) fn run(options: &cli::Cluster) -> io::Result<()> {
             }
             for (cluster, measured) in turns {
                 let sample = runtime.block_on(work.run(cluster, options.streams, window))?;
-                eprintln!("{} {}/{}: {}", work.about(), round + 1, options.rounds, cluster.name);
+                eprintln!("{} {}/{}: {}", work.about(), round + 1, options.rounds, measured.target);
                 measured.samples.push(sample);
             }
         }

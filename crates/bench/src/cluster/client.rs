@@ -94,9 +94,14 @@ impl Client {
 }
 
 impl Cluster {
+    /// Returns the name of a stream.
+    pub(super) fn stream_name(stream: usize) -> String {
+        format!("bench-{stream}")
+    }
+
     /// Returns the path of a stream.
     pub(super) fn path(&self, stream: usize) -> String {
-        format!("{}/bench-{stream}", self.prefix)
+        format!("{}/{}", self.prefix, Self::stream_name(stream))
     }
 
     /// Builds an append request.

@@ -26,9 +26,30 @@ const NODES: usize = 3;
 const POLL: Duration = Duration::from_millis(100);
 const POLLS: u32 = 600;
 
+/// The targets of the comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Forwarding,
+    Redirecting,
+    /// A single Streamkeeper server with its log.
+    OneServer,
+    Ursula,
+}
+
+impl Kind {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Forwarding => "streamkeeper",
+            Self::Redirecting => "streamkeeper-redirect",
+            Self::OneServer => "one-server",
+            Self::Ursula => "ursula",
+        }
+    }
+}
+
 /// A running cluster.
 pub(super) struct Cluster {
-    pub(super) name: &'static str,
+    pub(super) kind: Kind,
     /// The prefix of the paths of its streams.
     pub(super) prefix: &'static str,
     /// A path that must be created before the streams.
@@ -50,13 +71,14 @@ struct Running {
     _directory: Option<TempDir>,
 }
 
-/// Starts our cluster, whose nodes forward requests, a second one whose nodes redirect, and
-/// Ursula's if it is installed.
+/// Starts our cluster, whose nodes forward requests, a second one whose nodes redirect, a single
+/// server, and Ursula's cluster if it is installed.
 pub(super) fn start(options: &cli::Cluster) -> io::Result<Vec<Cluster>> {
     let nats = Arc::new(NatsServers::start(NODES)?);
     let mut clusters = vec![
-        ours("streamkeeper", &nats, &[], options)?,
-        ours("streamkeeper-redirect", &nats, &["--cluster-redirect"], options)?,
+        ours(Kind::Forwarding, &nats, &[], options)?,
+        ours(Kind::Redirecting, &nats, &["--cluster-redirect"], options)?,
+        one_server(options)?,
     ];
     let ursula = options.peers_dir.join("ursula/bin/ursula");
     if ursula.is_file() {
@@ -68,7 +90,7 @@ pub(super) fn start(options: &cli::Cluster) -> io::Result<Vec<Cluster>> {
 }
 
 fn ours(
-    name: &'static str,
+    kind: Kind,
     nats: &Arc<NatsServers>,
     further: &[&str],
     options: &cli::Cluster,
@@ -78,7 +100,7 @@ fn ours(
     let mut nodes = Vec::new();
     for node in ["n1", "n2", "n3"] {
         let mut arguments = vec!["--storage", "jetstream", "--nats", &urls, "--shards", &shards];
-        arguments.extend(["--cluster-name", name, "--node-name", node]);
+        arguments.extend(["--cluster-name", kind.name(), "--node-name", node]);
         arguments.extend(further);
         nodes.push(Server::start(&arguments)?);
     }
@@ -88,7 +110,17 @@ fn ours(
     let servers = (0..NODES).filter_map(|server| nats.pid(server));
     let processes = nodes.iter().map(Server::pid).chain(servers).collect();
     let running = Running { _nats: Some(nats.clone()), _ours: nodes, ..Running::default() };
-    Ok(Cluster::new(name, ("/v1/stream", None), addresses, processes, options, running))
+    Ok(Cluster::new(kind, ("/v1/stream", None), addresses, processes, options, running))
+}
+
+fn one_server(options: &cli::Cluster) -> io::Result<Cluster> {
+    let directory = tempfile::tempdir()?;
+    let server = Server::start(&["--data-dir", &directory.path().to_string_lossy()])?;
+    let addresses = vec![server.authority().parse().map_err(io::Error::other)?];
+    let processes = vec![server.pid()];
+    let running =
+        Running { _ours: vec![server], _directory: Some(directory), ..Running::default() };
+    Ok(Cluster::new(Kind::OneServer, ("/v1/stream", None), addresses, processes, options, running))
 }
 
 /// Waits until every node has its share of the shards.
@@ -149,12 +181,19 @@ fn ursula(program: &Path, options: &cli::Cluster) -> io::Result<Cluster> {
     let addresses = nodes.iter().map(Listening::address).collect();
     let processes = nodes.iter().map(Listening::pid).collect();
     let running = Running { _peers: nodes, _directory: Some(directory), ..Running::default() };
-    Ok(Cluster::new("ursula", ("/bench", Some("/bench")), addresses, processes, options, running))
+    Ok(Cluster::new(
+        Kind::Ursula,
+        ("/bench", Some("/bench")),
+        addresses,
+        processes,
+        options,
+        running,
+    ))
 }
 
 impl Cluster {
     fn new(
-        name: &'static str,
+        kind: Kind,
         (prefix, bucket): (&'static str, Option<&'static str>),
         nodes: Vec<SocketAddr>,
         processes: Vec<u32>,
@@ -162,7 +201,8 @@ impl Cluster {
         running: Running,
     ) -> Self {
         // One more, for the long stream.
-        let homes = (0..=options.streams).map(|stream| AtomicUsize::new(stream % NODES)).collect();
-        Self { name, prefix, bucket, nodes, homes, processes, _running: running }
+        let home = |stream| AtomicUsize::new(stream % nodes.len());
+        let homes = (0..=options.streams).map(home).collect();
+        Self { kind, prefix, bucket, nodes, homes, processes, _running: running }
     }
 }

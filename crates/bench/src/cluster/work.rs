@@ -8,7 +8,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::client::Client;
-use super::nodes::Cluster;
+use super::nodes::{Cluster, Kind};
+use super::tokens;
 use crate::http::{Connection, request};
 use crate::load::{Meter, Sample, Window};
 use crate::process;
@@ -28,13 +29,16 @@ pub(super) enum Work {
     CatchUp,
     /// The time from an append to the response of a waiting long-poll.
     Delivery,
+    /// The tokens of answers, in batch requests.
+    Tokens,
 }
 
-pub(super) const WORKS: [Work; 4] = [
+pub(super) const WORKS: [Work; 5] = [
     Work::Append { connections: 64, streams: Some(64) },
     Work::Append { connections: 512, streams: None },
     Work::CatchUp,
     Work::Delivery,
+    Work::Tokens,
 ];
 
 /// Creates the streams, and an additional long one.
@@ -78,6 +82,19 @@ impl Work {
             Self::Delivery => {
                 "from sending an append to having it by a waiting long-poll".to_owned()
             }
+            Self::Tokens => {
+                let answers = tokens::WORKERS * tokens::ANSWERS;
+                format!("up to {answers} answers with up to 30 tokens a second each, in batches")
+            }
+        }
+    }
+
+    /// Whether a target is measured under this load. Ursula has no batches for several streams, so
+    /// one server is the reference for them. Nodes forward batches even if they redirect.
+    pub(super) fn suits(self, kind: Kind) -> bool {
+        match self {
+            Self::Tokens => matches!(kind, Kind::Forwarding | Kind::OneServer),
+            _ => kind != Kind::OneServer,
         }
     }
 
@@ -85,6 +102,7 @@ impl Work {
     pub(super) fn unit(self) -> (&'static str, fn(&Sample) -> f64) {
         match self {
             Self::Append { .. } => ("req/s", Sample::rate),
+            Self::Tokens => ("tokens/s", Sample::rate),
             Self::CatchUp => ("MB/s", Sample::megabytes),
             Self::Delivery => ("p50 µs", |sample| sample.p50_us),
         }
@@ -107,6 +125,7 @@ impl Work {
                     workers.spawn(append(cluster.clone(), own, meter.clone()));
                 }
             }
+            Self::Tokens => workers = tokens::start(cluster, all, &meter),
             Self::CatchUp => drop(workers.spawn(catch_up(cluster.clone(), all, meter.clone()))),
             Self::Delivery => {
                 let home = cluster.nodes[cluster.homes[0].load(Ordering::Relaxed)];

@@ -47,7 +47,7 @@ pub(crate) fn print_note() {
     println!(
         "\n\
          Medians over interleaved rounds; a ratio is the median of the rounds' ratios. All nodes and the load generator share\n\
-         the machine. `cpu` is the processor time of a whole cluster, NATS servers included, for an answer; where bytes are\n\
-         read, for a MB."
+         the machine. `cpu` is the processor time of a whole cluster, NATS servers included, for a response or a token;\n\
+         where bytes are read, for a MB."
     );
 }
