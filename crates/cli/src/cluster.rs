@@ -57,6 +57,8 @@ enum Action {
         /// The number of the shard, as `doctor` reports it
         shard: u32,
     },
+    /// Switch a running cluster to the latest stored format. Older releases cannot open it afterwards
+    UpgradeFormat,
 }
 
 impl ClusterCommand {

@@ -76,6 +76,7 @@ use tokio::time::Instant;
 pub use membership::assignment::assign;
 pub use membership::bucket::{Agreed, BucketError, ClusterBucket, Sighting};
 pub use membership::roster::Member;
+pub use membership::upgrade::UpgradeError;
 #[doc(hidden)]
 pub use node::{Answerer, UsageAnswerer};
 pub use peers::arrival::Arrival;

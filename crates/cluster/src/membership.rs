@@ -9,3 +9,4 @@ pub(crate) mod markers;
 pub(crate) mod roster;
 pub(crate) mod rules;
 pub(crate) mod state;
+pub(crate) mod upgrade;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::jetstream::context::{
-    CreateKeyValueError, CreateKeyValueErrorKind as KeyValueKind,
+    CreateKeyValueError, CreateKeyValueErrorKind as KeyValueKind, PublishError, PublishErrorKind,
 };
 use async_nats::jetstream::{self, Context, kv};
 use bytes::Bytes;
@@ -14,13 +14,15 @@ use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
 use crate::format::{
-    FORMAT_KEY, ID_KEY, IMPORTING, MAX_SHARDS, RESTORE_KEY, SHARDS, check_format, shard_count,
+    FORMAT_KEY, ID_KEY, IMPORTING, MAX_SHARDS, RESTORE_KEY, SHARDS, WITH_JOURNAL, check_format,
+    shard_count, shards_value,
 };
 use crate::nats::link::NatsLink;
 use crate::nats::options::{ConnectError, JetStreamOptions};
 use crate::nats::retry::{TIMEOUT, is_not_ready, lacks_servers, patiently, reason};
 use crate::shards::ShardStreams;
 use crate::streams::fetch::Source;
+use crate::upgrade::StoredFormat;
 
 /// Maximum number of reads of a key that another node has just written.
 const ATTEMPTS: usize = 50;
@@ -44,6 +46,8 @@ pub(crate) struct Connected {
     /// The identity of the cluster.
     pub(crate) id: u64,
     pub(crate) restore: Option<RestoreId>,
+    /// Whether the format has a journal.
+    pub(crate) has_journal: bool,
 }
 
 /// Opens a connection. Refuses data of an unknown format, and a cluster that has lost a shard.
@@ -61,7 +65,10 @@ pub(crate) async fn open(
     }
     let link = NatsLink::connect(&options.nats, "streamkeeper").await?;
     let jetstream = jetstream::new(link.client.clone());
-    let (bucket, shards) = agree(&jetstream, &names, options, purpose).await?;
+    let bucket = open_bucket(&jetstream, &names, options, purpose).await?;
+    let format = StoredFormat::of(&link.client, names.clone());
+    let has_journal = agree_on_format(&bucket, &format, purpose).await?;
+    let shards = agree_on_shards(&bucket, options.shards, has_journal, purpose).await?;
     let stored_id = number(&bucket, ID_KEY).await?;
     let restore = number(&bucket, RESTORE_KEY).await?;
     let may_create = stored_id.is_none() && purpose != Purpose::Read;
@@ -81,20 +88,17 @@ pub(crate) async fn open(
         "connected to JetStream. Whether its servers sync each write is unknown: see `sync_interval` in docs/operations/cluster.md"
     );
     let source = Source { link: Arc::new(link), names, spool: None };
-    Ok(Connected { source, bucket, shards, id, restore })
+    Ok(Connected { source, bucket, shards, id, restore, has_journal })
 }
 
-/// Opens the cluster's bucket, and checks the format. Also returns the number of shards: the one in
-/// the bucket, or the one in the options if this is the first node.
-async fn agree(
+async fn open_bucket(
     jetstream: &Context,
     names: &ClusterNames,
     options: &JetStreamOptions,
     purpose: Purpose,
-) -> Result<(kv::Store, u32), ConnectError> {
+) -> Result<kv::Store, ConnectError> {
     let name = names.bucket();
-    let what = format!("the bucket {name}");
-    let failed = |reason: String| ConnectError::JetStream { what: what.clone(), reason };
+    let failed = |reason| bucket_error(&name, reason);
     let config = kv::Config {
         bucket: name.clone(),
         description: "The configuration of a Streamkeeper cluster".to_owned(),
@@ -131,24 +135,65 @@ async fn agree(
             })?
         }
     };
-    match patiently(TIMEOUT, || bucket.get(FORMAT_KEY), |_| true).await {
-        Ok(Some(format)) if purpose == Purpose::Import && format == IMPORTING => {}
-        Ok(Some(format)) => check_format(&format).map_err(ConnectError::Format)?,
-        Ok(None) if purpose == Purpose::Read => {}
-        // The key may stay absent, which means the same: JetStream may be full.
-        Ok(None) => drop(bucket.create(FORMAT_KEY, "1".into()).await),
-        Err(error) => return Err(failed(reason(&error))),
+    Ok(bucket)
+}
+
+fn bucket_error(name: &str, reason: String) -> ConnectError {
+    ConnectError::JetStream { what: format!("the bucket {name}"), reason }
+}
+
+/// Checks the format, and returns whether it has a journal. A new cluster gets the latest format.
+async fn agree_on_format(
+    bucket: &kv::Store,
+    stored: &StoredFormat,
+    purpose: Purpose,
+) -> Result<bool, ConnectError> {
+    let found = patiently(TIMEOUT, || bucket.get(FORMAT_KEY), |_| true).await;
+    match found.map_err(|error| bucket_error(&bucket.name, reason(&error)))? {
+        Some(format) if purpose == Purpose::Import && format == IMPORTING => Ok(false),
+        Some(format) => {
+            check_format(&format).map_err(ConnectError::Format)?;
+            Ok(format == WITH_JOURNAL)
+        }
+        None if purpose == Purpose::Read => Ok(false),
+        None => {
+            let is_temporary = |error: &PublishError| {
+                matches!(
+                    error.kind(),
+                    PublishErrorKind::TimedOut | PublishErrorKind::StreamNotFound
+                )
+            };
+            // Only the bucket of a new cluster has no revision.
+            if patiently(TIMEOUT, || stored.upgrade_after(0), is_temporary).await.unwrap_or(false) {
+                return Ok(true);
+            }
+            // Another node may be first. The key may also stay absent, which means the same as 1:
+            // JetStream may be full.
+            drop(bucket.create(FORMAT_KEY, "1".into()).await);
+            Ok(stored.has_journal().await.unwrap_or(false))
+        }
     }
+}
+
+/// The number of shards: the one in the bucket, or `wanted` if this is the first node.
+async fn agree_on_shards(
+    bucket: &kv::Store,
+    wanted: u32,
+    has_journal: bool,
+    purpose: Purpose,
+) -> Result<u32, ConnectError> {
+    let failed = |reason| bucket_error(&bucket.name, reason);
+    let wanted_value = shards_value(wanted, if has_journal { WITH_JOURNAL } else { "1" });
     for _ in 0..ATTEMPTS {
         if let Ok(Some(value)) = bucket.get(SHARDS).await {
             let invalid = || failed(format!("the key {SHARDS} holds {value:?}"));
-            return Ok((bucket, shard_count(&value).ok_or_else(invalid)?));
+            return shard_count(&value).ok_or_else(invalid);
         }
         // Fails if another node is first. Then the key is soon available on every server.
         if purpose != Purpose::Read
-            && bucket.create(SHARDS, options.shards.to_string().into()).await.is_ok()
+            && bucket.create(SHARDS, wanted_value.clone().into()).await.is_ok()
         {
-            return Ok((bucket, options.shards));
+            return Ok(wanted);
         }
         sleep(Duration::from_millis(100)).await;
     }

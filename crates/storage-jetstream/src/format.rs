@@ -1,6 +1,7 @@
 //! The stored format: the names in JetStream, and the headers and bodies of its messages.
 
 pub(crate) mod group;
+pub(crate) mod journal;
 pub(crate) mod label;
 pub(crate) mod limits;
 pub(crate) mod names;
@@ -9,7 +10,11 @@ pub(crate) mod names;
 #[doc(hidden)]
 pub const FORMAT_KEY: &str = "format";
 /// The latest version that this release reads.
-pub(crate) const LATEST: u32 = 2;
+pub(crate) const LATEST: u32 = 3;
+/// The value of [`FORMAT_KEY`] from which on writers use a journal. New clusters have it.
+pub(crate) const WITH_JOURNAL: &str = "3";
+/// The header of an announcement with the latest version that the owner reads.
+pub(crate) const FORMAT_HEADER: &str = "Sk-Format";
 /// The value of [`FORMAT_KEY`] while an import is incomplete.
 pub(crate) const IMPORTING: &str = "importing";
 

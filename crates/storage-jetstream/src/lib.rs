@@ -7,6 +7,8 @@
 //! stream PREFIX-7                    a shard; the shard of a stream is a hash of its name
 //!   subject PREFIX.7.<id>            one incarnation of a stream: groups of records, oldest first
 //!   subject PREFIX.7.<id>.4.4        the replacement of its group 4, after an erasure
+//!   subject PREFIX.7._journal        the latest small appends of all its streams
+//!   subject PREFIX.7._key            the key with which the journal is encrypted
 //!   subject PREFIX.7._owner          announcements of the shard's owners
 //! bucket PREFIX                      the number of shards, and the version of the format
 //! ```
@@ -20,6 +22,9 @@
 //!   atomic batch, while the next commits gather. It waits for the outcome, so the outcome of at
 //!   most one batch is unknown at a time. Sending that batch again settles it, because an
 //!   expectation is met only once.
+//! * **A journal.** The small appends of a round share one message. The owner also keeps them in
+//!   memory, until it writes those of each stream as one group and purges the journal. A new owner
+//!   replays the journal, whose size is bounded.
 //! * **No separate snapshots.** A group contains the state after it if at least the size of the
 //!   state was written since the last one. Otherwise it refers to the last one. Headers contain the
 //!   name and the position. So a new owner reads only the header of the last message of each
@@ -29,6 +34,7 @@
 //! * **Dropping.** Ended streams and truncated beginnings are purged. After a crash this is
 //!   repeated.
 //! * **Erasing.** A group is replaced by a copy with blanks, and then JetStream overwrites it.
+//!   The copy in the journal becomes unreadable, because JetStream also overwrites its key.
 
 mod connect;
 mod format;
@@ -39,6 +45,7 @@ mod storage;
 mod streams;
 mod task;
 mod transfer;
+mod upgrade;
 mod write;
 
 pub use format::names::shard_of;
@@ -54,3 +61,5 @@ pub use shards::ShardStreams;
 pub use storage::JetStreamStorage;
 #[doc(hidden)]
 pub use transfer::{JetStreamImport, JetStreamSnapshot};
+#[doc(hidden)]
+pub use upgrade::StoredFormat;

@@ -117,11 +117,7 @@ impl ShardStreams {
             num_replicas: replicas as usize,
             allow_direct: true,
             allow_atomic_publish: true,
-            republish: Some(stream::Republish {
-                source: names.all(shard),
-                destination: names.tail(shard),
-                headers_only: true,
-            }),
+            republish: Some(names.republish(shard)),
             ..Default::default()
         };
         let stream =

@@ -3,6 +3,7 @@
 mod acquire;
 mod damage;
 mod erase;
+mod listen;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,18 +23,20 @@ use tokio::sync::{Mutex as TurnMutex, broadcast, watch};
 use tokio::time::{Instant, sleep};
 
 use self::acquire::{PAUSE, announce, scan};
+use self::listen::listen;
 use crate::connect::{self, Connected, Purpose};
-use crate::format::names::{parse_subject, shard_of};
+use crate::format::limits::generation_bytes;
+use crate::format::names::shard_of;
 use crate::nats::NatsOptions;
-use crate::nats::answer::number;
 use crate::nats::link::NatsLink;
 use crate::nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
 use crate::shards::ShardStreams;
 use crate::streams::Streams;
-use crate::streams::index::Incarnation;
-use crate::streams::sweep;
+use crate::streams::takeover::Listing;
+use crate::streams::{sweep, trim};
 use crate::task::{self, Background};
-use crate::write::publish::OWNER_HEADER;
+use crate::upgrade;
+use crate::write::journal::Journal;
 use crate::write::queue::{Queue, Request};
 use crate::write::shard::Writer;
 
@@ -52,8 +55,8 @@ pub struct JetStreamStorage {
     node: Arc<Node>,
     nats: NatsOptions,
     restore: Option<RestoreId>,
-    /// The sweeper, and the tasks that watch for other owners and for lost shards.
-    _background: [Background; 3],
+    /// The tasks that free space, and those that watch for other owners, lost shards and an upgrade.
+    _background: [Background; 5],
 }
 
 struct Node {
@@ -109,15 +112,24 @@ impl JetStreamStorage {
     }
 
     pub(crate) fn start(connected: Connected, options: JetStreamOptions) -> Self {
-        let Connected { source, shards, restore, .. } = connected;
+        let Connected { source, shards, restore, has_journal, .. } = connected;
         let stored = ShardStreams::of(&source.link.client, source.names.clone(), shards);
         let watcher = Background::start("looking for lost shards", move || stored.clone().watch());
         let streams = Arc::new(Streams::new(source, &options));
+        streams.has_journal.store(has_journal, Ordering::Relaxed);
         let node = Arc::new(Node {
             streams: streams.clone(),
             shards: (0..shards).map(|_| Shard::default()).collect(),
             lost: broadcast::Sender::new(MAX_LOST),
             has_lost: AtomicBool::new(false),
+        });
+        let upgrade = Background::start("looking for an upgrade", {
+            let streams = streams.clone();
+            move || upgrade::watch(streams.clone())
+        });
+        let trimmer = Background::start("trimming journals", {
+            let streams = streams.clone();
+            move || trim::run(streams.clone())
         });
         let sweeper = Background::start("dropping old messages", move || {
             let streams = streams.clone();
@@ -127,7 +139,8 @@ impl JetStreamStorage {
             let node = node.clone();
             move || listen(node.clone())
         });
-        Self { node, nats: options.nats, restore, _background: [sweeper, listener, watcher] }
+        let background = [sweeper, trimmer, listener, watcher, upgrade];
+        Self { node, nats: options.nats, restore, _background: background }
     }
 
     /// The number of shards, which was fixed when the cluster was created.
@@ -162,7 +175,7 @@ impl JetStreamStorage {
         loop {
             let reason = match announce(source, shard, &token, node).await {
                 Ok(term) => match scan(&self.node.streams, shard, term, deadline).await {
-                    Ok(incarnations) => return Ok(self.begin(shard, term, token, incarnations)),
+                    Ok(listing) => return Ok(self.begin(shard, term, token, listing)),
                     Err(error) => format!("its streams cannot be listed: {error}"),
                 },
                 Err(reason) => reason,
@@ -174,13 +187,8 @@ impl JetStreamStorage {
         }
     }
 
-    fn begin(
-        &self,
-        shard: u32,
-        term: u64,
-        token: String,
-        incarnations: Vec<Arc<Incarnation>>,
-    ) -> Term {
+    fn begin(&self, shard: u32, term: u64, token: String, listing: Listing) -> Term {
+        let Listing { incarnations, journal } = listing;
         let streams = &self.node.streams;
         let (ended, mut alive): (Vec<_>, Vec<_>) =
             incarnations.into_iter().partition(|incarnation| incarnation.held().ended);
@@ -190,6 +198,7 @@ impl JetStreamStorage {
         // The index is sorted by name. Inserting in this order is faster, because neighbours are
         // already in the processor's cache.
         alive.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        streams.trimmer.take_over(shard, journal.bounds);
         streams.index.insert(alive.iter().cloned());
         // It may also have stopped in the middle of an erasure.
         alive.retain(|incarnation| incarnation.replacements.get().is_some());
@@ -203,7 +212,9 @@ impl JetStreamStorage {
             ended: watch::Sender::new(()),
         });
         *self.node.shards[shard as usize].owned.lock() = Some(owned.clone());
-        let writer = Writer { shard, streams: streams.clone(), queue, term, token, last: term };
+        let journal = Journal::new(journal, generation_bytes(self.shard_count()), Instant::now());
+        let streams = streams.clone();
+        let writer = Writer { shard, streams, queue, term, token, last: term, journal };
         let node = self.node.clone();
         task::run(writer.run(), move |ended| {
             let why = match ended {
@@ -338,27 +349,6 @@ impl Node {
             self.has_lost.store(true, Ordering::Relaxed);
             // There may be no receiver.
             let _ = self.lost.send(shard);
-        }
-    }
-}
-
-/// Detects new owners immediately, and not only with the next write. This is only a hint: a write
-/// is the reliable test.
-async fn listen(node: Arc<Node>) {
-    let Streams { source, .. } = &*node.streams;
-    let Ok(mut owners) = source.link.client.subscribe(source.names.owners()).await else {
-        return std::future::pending().await;
-    };
-    while let Some(message) = owners.next().await {
-        let Some((shard, None)) = parse_subject(&message.subject) else { continue };
-        let headers = message.headers.unwrap_or_default();
-        let sequence = number(&headers, "Nats-Sequence").unwrap_or(0);
-        let token = headers.get(OWNER_HEADER).map(|token| token.as_str());
-        if let Some(owned) = node.owned(shard)
-            && sequence > owned.term.0
-            && token != Some(&owned.token)
-        {
-            owned.queue.close(StorageError::Fenced);
         }
     }
 }

@@ -4,15 +4,18 @@ pub(crate) mod blocks;
 pub(crate) mod fetch;
 pub(crate) mod index;
 pub(crate) mod inherited;
+pub(crate) mod journaled;
 pub(crate) mod numbers;
 pub(crate) mod overwrite;
 pub(crate) mod replacements;
+pub(crate) mod replay;
 pub(crate) mod snapshots;
 pub(crate) mod spool;
 pub(crate) mod sweep;
 pub(crate) mod takeover;
+pub(crate) mod trim;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use streamkeeper_protocol::stream::StreamState;
@@ -23,11 +26,12 @@ use crate::format::limits::{BATCH_MESSAGES, Limits};
 use crate::nats::options::JetStreamOptions;
 use crate::streams::blocks::{Block, Cache};
 use crate::streams::fetch::{Located, Source};
-use crate::streams::index::{Incarnation, Index};
+use crate::streams::index::{Incarnation, IncarnationState, Index};
 use crate::streams::inherited::Ancestors;
 use crate::streams::overwrite::ErasureNotifier;
 use crate::streams::snapshots::Snapshots;
 use crate::streams::sweep::Sweeper;
+use crate::streams::trim::Trimmer;
 
 /// Number of bytes of history that are read from JetStream at once.
 const BLOCK_BYTES: u64 = 1 << 20;
@@ -40,10 +44,13 @@ pub(crate) struct Streams {
     pub(crate) index: Index,
     pub(crate) cache: Cache,
     pub(crate) sweeper: Sweeper,
+    pub(crate) trimmer: Trimmer,
     pub(crate) snapshots: Snapshots,
     pub(crate) ancestors: Ancestors,
     /// Maximum number of messages in an atomic batch, as reported by the servers so far.
     pub(crate) batch_messages: AtomicUsize,
+    /// Whether the format of the cluster lets a shard begin a journal. One that exists is always read.
+    pub(crate) has_journal: AtomicBool,
     /// Locked by each step of an erasure, and shared by sweeps: a message that is purged cannot be
     /// overwritten any more.
     pub(crate) erasing: RwLock<()>,
@@ -58,9 +65,11 @@ impl Streams {
             index: Index::new(options.max_awake),
             cache: Cache::new(options.cache_bytes),
             sweeper: Sweeper::default(),
+            trimmer: Trimmer::default(),
             snapshots: Snapshots::default(),
             ancestors: Ancestors::default(),
             batch_messages: AtomicUsize::new(BATCH_MESSAGES),
+            has_journal: AtomicBool::new(false),
             erasing: RwLock::default(),
             notifier: OnceLock::new(),
         }
@@ -77,10 +86,26 @@ impl Streams {
         &self,
         incarnation: &Arc<Incarnation>,
     ) -> Result<Option<Arc<StreamState>>, StorageError> {
-        let held = incarnation.held();
-        if held.ended || held.state.is_some() {
-            return Ok(held.state);
+        loop {
+            let held = incarnation.held();
+            if held.ended || held.state.is_some() {
+                return Ok(held.state);
+            }
+            let loaded = self.load(incarnation, &held).await;
+            // If the journaled records were compacted meanwhile, a purge may have left only a state
+            // that includes them already.
+            if held.journaled.is_none() || incarnation.last() == held.last {
+                return loaded;
+            }
         }
+    }
+
+    /// Reads the state of a stream from JetStream, as of the place `held`.
+    async fn load(
+        &self,
+        incarnation: &Arc<Incarnation>,
+        held: &IncarnationState,
+    ) -> Result<Option<Arc<StreamState>>, StorageError> {
         let erasure = self.cache.erasure();
         let groups = match self.source.groups(incarnation, held.base, held.last, u64::MAX).await {
             Ok(groups) => groups,
@@ -95,18 +120,15 @@ impl Streams {
                 state = Some(written.clone());
                 continue;
             }
-            // Records after a gap would give later records positions that are already taken.
-            let tail = state.as_ref().map(|state| state.tail);
-            if tail.is_some_and(|tail| tail != located.label.position) {
-                let name = &incarnation.name;
-                let at = located.label.position;
-                let reason = format!("{name}: records before position {at} are not in JetStream");
-                return Err(StorageError::Corrupt(reason));
-            }
+            check_tail(incarnation, state.as_ref(), located.label.position)?;
             if is_later {
                 break;
             }
             located.group.records.iter().for_each(|r| StreamState::fold(&mut state, r));
+        }
+        if let Some(journaled) = &held.journaled {
+            check_tail(incarnation, state.as_ref(), journaled.position)?;
+            journaled.group()?.records.iter().for_each(|r| StreamState::fold(&mut state, r));
         }
         let lost = || StorageError::Corrupt(format!("{}: no state in JetStream", incarnation.name));
         let state = Arc::new(state.ok_or_else(lost)?);
@@ -136,14 +158,23 @@ impl Streams {
             if from >= until || from >= state.tail {
                 return Ok(Vec::new());
             }
-            let block = self.block(incarnation, from, self.cache.erasure()).await?;
-            // If data begins later than it should, the part before was dropped during the read, or
-            // is lost.
             let start = state.origin.as_ref().map_or(0, |origin| origin.point());
             let kept = state.kept().max(start).max(from);
-            if block.as_ref().is_some_and(|block| block.begin() <= kept) {
-                return Ok(block.map_or(Vec::new(), |block| block.page(from, until, max_bytes)));
+            let journaled = incarnation.held().journaled;
+            if let Some(journaled) = journaled.as_ref().filter(|it| it.position <= kept) {
+                return journaled.complete(Vec::new(), range);
             }
+            let block = self.block(incarnation, from, self.cache.erasure()).await?;
+            if let Some(block) = block.filter(|block| block.begin() <= kept) {
+                let page = block.page(from, until, max_bytes);
+                let end = page.last().map(Chunk::end).filter(|end| *end < until);
+                return match journaled.filter(|journaled| Some(journaled.position) == end) {
+                    Some(journaled) => journaled.complete(page, range),
+                    None => Ok(page),
+                };
+            }
+            // The data begins later than it should. The part before was dropped during the read, or
+            // is lost.
             let now = self.state(incarnation).await?.ok_or(StorageError::NotFound)?;
             if now.kept() == state.kept() {
                 let name = &incarnation.name;
@@ -192,6 +223,22 @@ impl Streams {
         self.cache.insert(incarnation.id, block.clone(), erasure);
         block
     }
+}
+
+/// Fails unless records at a position follow a state. After a gap, they would give later records
+/// positions that are already taken.
+fn check_tail(
+    incarnation: &Incarnation,
+    state: Option<&StreamState>,
+    position: u64,
+) -> Result<(), StorageError> {
+    if state.is_none_or(|state| state.tail == position) {
+        return Ok(());
+    }
+    let name = &incarnation.name;
+    Err(StorageError::Corrupt(format!(
+        "{name}: records before position {position} are not in JetStream"
+    )))
 }
 
 /// Adds the messages of the groups that follow a block.

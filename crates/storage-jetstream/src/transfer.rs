@@ -17,7 +17,9 @@ use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use crate::connect::{self, Connected, Purpose};
 use crate::format::limits::SMALL_BYTES;
 use crate::format::names::parse_subject;
-use crate::format::{FORMAT_KEY, IMPORTING, RESTORE_KEY, SHARDS, label, shards_value};
+use crate::format::{
+    FORMAT_KEY, IMPORTING, RESTORE_KEY, SHARDS, WITH_JOURNAL, label, shards_value,
+};
 use crate::nats::answer::sequence;
 use crate::nats::options::{AcquireError, JetStreamOptions};
 use crate::nats::retry::patiently;
@@ -100,7 +102,8 @@ impl JetStreamSnapshot {
             let mut bytes = 0;
             // Large streams are fetched again, so a shard that consists of them is given up early.
             while next <= last && bytes < count * SMALL_BYTES {
-                for message in patiently(TIMEOUT, || source.in_order(shard, next), |_| true).await?
+                for message in
+                    patiently(TIMEOUT, || source.in_order(shard, ">", next), |_| true).await?
                 {
                     let headers = message.headers.ok_or("a message has no headers")?;
                     let text = |name: &str| headers.get(name).map_or("", |value| value.as_str());
@@ -132,11 +135,16 @@ impl JetStreamSnapshot {
 async fn living(source: &Source, shard: u32) -> Result<Vec<Arc<Incarnation>>, StorageError> {
     let scan = async || -> Result<_, Failure> {
         let all = source.names.all(shard);
-        // The leader answers this. The scan may come from another server, which must have as much.
-        match source.latest(source.names.stream(shard), &all).await? {
-            None => Ok(Vec::new()),
-            Some(last) => takeover::scan(source, shard, &[all], last, false).await,
+        let stream = || source.names.stream(shard);
+        // The leader answers these. The scan may come from another server, which must have as much.
+        let journal = source.latest(stream(), &source.names.journal(shard)).await?;
+        let Some(last) = source.latest(stream(), &all).await? else { return Ok(Vec::new()) };
+        let listing = takeover::scan(source, shard, &[all], last, false).await?;
+        // The scan may end early if a message is purged before its turn.
+        if listing.journal.bounds.last < journal.unwrap_or(0) {
+            return Err("its journal was purged during the scan".into());
         }
+        Ok(listing.incarnations)
     };
     let failed = |error| StorageError::Unavailable(format!("shard {shard}: {error}"));
     let mut incarnations = patiently(TIMEOUT, || scan().map_err(failed), |_| true).await?;
@@ -194,6 +202,8 @@ pub struct JetStreamImport {
     bucket: kv::Store,
     /// The revision of the format in the bucket. A later import changes it, and this one fails.
     revision: u64,
+    /// Whether the cluster existed in a format without a journal, which it keeps.
+    is_older: bool,
 }
 
 impl JetStreamImport {
@@ -207,7 +217,7 @@ impl JetStreamImport {
         let source = connected.source.clone();
         let bucket = connected.bucket.clone();
         let storage = JetStreamStorage::start(connected, options);
-        Ok(Self { storage, source, bucket, revision: 0 })
+        Ok(Self { storage, source, bucket, revision: 0, is_older: false })
     }
 
     /// Removes the data of an interrupted import, and takes over all shards.
@@ -220,7 +230,9 @@ impl JetStreamImport {
             "it has streams already, and nothing was imported: choose another --cluster-name";
         let format = self.bucket.entry(FORMAT_KEY).await?;
         self.revision = format.as_ref().map_or(0, |format| format.revision);
-        let is_repeated = format.is_some_and(|format| format.value == IMPORTING);
+        let has_format = |value| format.as_ref().is_some_and(|format| format.value == value);
+        let is_repeated = has_format(IMPORTING);
+        self.is_older = !is_repeated && !has_format(WITH_JOURNAL);
         if is_repeated {
             self.set_format(IMPORTING).await?;
         }
@@ -272,7 +284,8 @@ impl JetStreamImport {
     ///
     /// Another import has begun, or JetStream does not answer.
     pub async fn finish(mut self, has_restore_points: bool) -> Result<(), Failure> {
-        self.set_format(if has_restore_points { "2" } else { "1" }).await
+        let older = if has_restore_points { "2" } else { "1" };
+        self.set_format(if self.is_older { older } else { WITH_JOURNAL }).await
     }
 
     async fn set_format(&mut self, format: &'static str) -> Result<(), Failure> {

@@ -2,8 +2,11 @@
 
 pub(crate) mod batch;
 pub(crate) mod batch_state;
+mod compact;
 pub(crate) mod inspect;
+pub(crate) mod journal;
 pub(crate) mod publish;
 pub(crate) mod queue;
 pub(crate) mod round;
 pub(crate) mod shard;
+mod staged;

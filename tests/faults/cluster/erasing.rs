@@ -126,9 +126,43 @@ async fn no_node_serves_an_erased_message_and_forks_lose_it() {
         let is_purged = async || stream.get_last_raw_message_by_subject(&replacements).await.err();
         until(DEADLINE, "the purge of the replacements", is_purged).await;
     }
-    let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "2");
-    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=2"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_under_load_leaves_neither_the_text_nor_the_key_of_its_journaled_copy() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let node = world.node("n1");
+    node.until_shards(&[("n1", SHARDS)]).await;
+    let [chat, busy] = [0, 0].map(|shard| on_shard(&node, shard));
+    for stream in [&chat, &busy] {
+        stream.send(&stream.put()).await.expect(201);
+    }
+    let jetstream =
+        async_nats::jetstream::new(async_nats::connect(world.nats.urls()).await.unwrap());
+    let shard = jetstream.get_stream("streamkeeper-0").await.unwrap();
+    let erasures = async {
+        for _ in 0..3 {
+            chat.append(r#"["secret-a","public-b"]"#).await;
+            let key = shard.get_last_raw_message_by_subject("streamkeeper.0._key").await.unwrap();
+            let bytes = key.payload.iter().map(|byte| format!("(?-u:\\x{byte:02x})"));
+            let key = String::from_iter(bytes);
+            assert_eq!(blocks_with(&world.nats, &key).len(), world.nats.urls().len());
+            erase(&chat, "now-2").await.expect(200);
+            let secrets = format!("secret-a|{key}");
+            let is_gone = async || blocks_with(&world.nats, &secrets).is_empty().then_some(());
+            until(DEADLINE, "the overwritten blocks", is_gone).await;
+        }
+    };
+    let load = async {
+        loop {
+            busy.append(r#""more""#).await;
+        }
+    };
+    tokio::select! {
+        () = erasures => {}
+        () = load => {}
+    }
+    assert_eq!(messages(&chat).await, "- public-b - public-b - public-b");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use streamkeeper_client::{Client, RetryPolicy};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_storage_jetstream::{JetStreamOptions, NatsOptions, shard_of};
+use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, shard_of};
 use streamkeeper_testkit::rig::{self, Signal, Tool};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{
@@ -54,6 +54,12 @@ impl World {
         let shards = SHARDS as u32;
         let replicas = self.replicas as u32;
         JetStreamOptions { nats, shards, replicas, ..JetStreamOptions::default() }
+    }
+
+    /// Creates the cluster in the format that has no journal and no replacements.
+    pub(crate) async fn create_in_first_format(&self) {
+        drop(JetStreamStorage::connect(self.options()).await.expect("it connects"));
+        self.nats.set_format("streamkeeper", "1").expect("it is set");
     }
 
     pub(crate) fn node(&self, name: &str) -> Node {

@@ -15,6 +15,8 @@ use crate::cluster::moves;
 const SAMPLE: &str = include_str!("format-1.jsonl");
 /// The same in format 2, with replacements and with the keys of the bucket that they need.
 const ERASED_SAMPLE: &str = include_str!("format-2.jsonl");
+/// The same in format 3. The journal has a record that is also in a group, and one that is not.
+const JOURNAL_SAMPLE: &str = include_str!("format-3.jsonl");
 
 async fn connect(world: &World) -> Context {
     jetstream::new(async_nats::connect(world.nats.urls()).await.unwrap())
@@ -96,21 +98,84 @@ async fn data_of_the_first_format_is_served_and_continued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn journaled_data_of_the_third_format_is_served_backed_up_and_erased() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    let node = serve(&world, JOURNAL_SAMPLE).await;
+    let dir = tempfile::tempdir().unwrap();
+    moves::run(&world, dir.path(), "backup NATS copy").unwrap();
+    for server in [&node.server, &moves::serve(&dir.path().join("copy"))] {
+        let chat = moves::stream(server, "chat");
+        chat.send(&chat.post("0").producer("p", 0, 4)).await.expect(204);
+        chat.send(&chat.post("5").producer("p", 0, 5)).await.expect(200);
+        let erase = Request::new("PATCH", &chat.path).header("Stream-Erase", "message:4");
+        chat.send(&erase).await.expect(200);
+        assert_eq!(chat.text().await.replace(' ', ""), r#"["zero",null,"two","three",null,5]"#);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
+    let Some(world) = World::start(LONG_LEASE) else { return };
+    world.create_in_first_format().await;
+    let jetstream = connect(&world).await;
+    let dir = tempfile::tempdir().unwrap();
+    let upgrade = || moves::run(&world, dir.path(), "cluster --nats NATS upgrade-format");
+    // The name `chat` is on shard 5, which is set up and owned as by an older server.
+    let mut shard = jetstream.get_stream("streamkeeper-5").await.unwrap();
+    let mut config = shard.cached_info().config.clone();
+    let republish = config.republish.as_mut().unwrap();
+    republish.source = "streamkeeper.5.>".to_owned();
+    republish.destination = "streamkeeper-tail.5.>".to_owned();
+    jetstream.update_stream(config).await.unwrap();
+    world.nats.publish(0, ["streamkeeper.5._owner".to_owned()], "Sk-Owner: old").unwrap();
+    let is_announced = async || shard.get_raw_message(1).await.ok();
+    until(DEADLINE, "the announcement", is_announced).await;
+    moves::refused(upgrade(), "shard 5 was last served");
+
+    let node = world.node("n1");
+    node.until_shards(&[("n1", SHARDS)]).await;
+    let chat = moves::stream(&node.server, "chat");
+    chat.send(&chat.put()).await.expect(201);
+    announce_old_node(&world, node.server.url(), json!({})).await;
+    moves::refused(upgrade(), "node old is older than 0.1.5");
+    let is_journaled = async || {
+        chat.append("1").await;
+        shard.get_last_raw_message_by_subject("streamkeeper.5._journal").await.ok()
+    };
+    assert!(is_journaled().await.is_none());
+    let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "1");
+
+    bucket.delete("node.old").await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(upgrade().unwrap(), b"cluster streamkeeper has the latest format\n");
+    }
+    until(DEADLINE, "a journaled append", is_journaled).await;
+    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=3"));
+    let republish = shard.info().await.unwrap().config.republish.clone();
+    assert_eq!(republish.unwrap().source, "streamkeeper.5._owner");
+    let written = chat.text().await;
+    node.server.kill().unwrap();
+    assert_eq!(moves::stream(&world.node("n1").server, "chat").text().await, written);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nodes_refuse_data_of_a_later_format() {
     let Some(world) = World::start(LONG_LEASE) else { return };
     let running = world.node("n1");
     running.until_shards(&[("n1", SHARDS)]).await;
     let jetstream = connect(&world).await;
-    jetstream.get_key_value("streamkeeper").await.unwrap().put("format", "3".into()).await.unwrap();
+    jetstream.get_key_value("streamkeeper").await.unwrap().put("format", "4".into()).await.unwrap();
     jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
     let error = world.try_node("n2").unwrap_err().to_string();
-    assert!(error.contains("has format \"3\"") && error.contains("newer streamkeeper"), "{error}");
+    assert!(error.contains("has format \"4\"") && error.contains("newer streamkeeper"), "{error}");
     running.until_shards(&[("n1", 0)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn filters_and_erasures_are_refused_while_a_node_is_older() {
     let Some(world) = World::start(LONG_LEASE) else { return };
+    world.create_in_first_format().await;
     let node = world.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;
     let stream = node.fresh("g/a", "application/json").await;
@@ -139,6 +204,8 @@ async fn filters_and_erasures_are_refused_while_a_node_is_older() {
     let is_answered = async || (stream.send(&delete).await.status == 400).then_some(());
     until(DEADLINE, "the answer of a cluster without old nodes", is_answered).await;
     stream.send(&erase).await.expect(200);
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "2");
+    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=2"));
 }
 
 /// Writes the heartbeat of a node of 0.1.1 with these shards and terms.
@@ -174,7 +241,7 @@ async fn an_old_owner_gets_no_command_and_no_write_that_is_bound_to_an_incarnati
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_old_node_prevents_erasures_until_it_is_forgotten() {
     let Some(world) = World::start(2 * LEASE) else { return };
-    drop(JetStreamStorage::connect(world.options()).await.unwrap());
+    world.create_in_first_format().await;
     announce_old_node(&world, &format!("http://{}", rig::address()), json!({})).await;
     let node = world.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;

@@ -7,6 +7,9 @@
 //! subscription. Each operation must end in bounded time. Further clients record a
 //! [history](super::history) of each fault, which must be linearizable.
 //!
+//! The cluster begins in the format of older releases, and is upgraded during one of the first
+//! faults.
+//!
 //! | variable | |
 //! |---|---|
 //! | `STREAMKEEPER_CLUSTER_FAULTS` | number of faults (default 1) |
@@ -20,6 +23,7 @@ mod pauses;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::process::Child;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -121,6 +125,7 @@ async fn what_was_acknowledged_survives_faults_of_a_cluster() {
     let kind = std::env::var("STREAMKEEPER_CLUSTER_KIND").ok();
     let is_wanted = |fault: &Fault| kind.as_ref().is_none_or(|kind| *kind == format!("{fault:?}"));
     let kinds: Vec<Fault> = FAULTS.into_iter().filter(is_wanted).collect();
+    let upgrade_at = campaign.rng.random_range(0..faults.div_ceil(10));
     let begun = Instant::now();
     for number in 0..faults {
         if seconds.is_some_and(|seconds| begun.elapsed() > seconds) {
@@ -129,7 +134,8 @@ async fn what_was_acknowledged_survives_faults_of_a_cluster() {
         // Each kind once, then at random.
         let drawn = *kinds.choose(&mut campaign.rng).expect("a fault of this name");
         let fault = kinds.get(number).copied().unwrap_or(drawn);
-        let run = campaign.run_fault(fault, campaign.restores * faults < (number + 1) * restores);
+        let restores = campaign.restores * faults < (number + 1) * restores;
+        let run = campaign.run_fault(fault, restores, number == upgrade_at);
         if timeout(FAULT_WITHIN, run).await.is_err() {
             campaign.fail(&format!("{fault:?} does not end"));
         }
@@ -160,7 +166,7 @@ struct Campaign {
 
 impl Campaign {
     async fn new(seed: u64, lease: &'static str, largest: usize) -> Self {
-        let nodes = Nodes::start(lease).await;
+        let nodes = Nodes::start(lease, Some("1")).await;
         let world = Arc::new(World::new());
         world.has_takeovers.store(true, Ordering::SeqCst);
         probe::create_all(&world, nodes.addresses()[0]).await;
@@ -174,7 +180,7 @@ impl Campaign {
         Self { seed, rng, nodes, world, crowd, eraser, sizes, worker, history, restores: 0, healed }
     }
 
-    async fn run_fault(&mut self, fault: Fault, restores: bool) {
+    async fn run_fault(&mut self, fault: Fault, restores: bool, upgrades: bool) {
         let world = self.world.clone();
         world.ending.store(false, Ordering::SeqCst);
         world.over.store(false, Ordering::SeqCst);
@@ -197,9 +203,13 @@ impl Campaign {
         let appending = spawn(self.sizes.begin_next(addresses[0]));
         // Every other backup meets the fault.
         let backup = (restores && self.restores % 2 == 1).then(|| self.start_backup());
+        let upgrade = upgrades.then(|| self.nodes.upgrade_format());
         let healed = self.inject(fault).await;
         self.healed.push((fault, healed));
         self.nodes.until_complete().await;
+        if let Some(upgrade) = upgrade {
+            self.finish_upgrade(upgrade);
+        }
         world.over.store(true, Ordering::SeqCst);
         self.history.stop();
         self.crowd.join(running).await;
@@ -223,6 +233,15 @@ impl Campaign {
         eprintln!(
             "{number} {fault:?}: healed in {healed:.1?}, checked after {took:.1?}; {history}"
         );
+    }
+
+    /// Waits for an upgrade. One that has met the fault may fail, but the next one may not.
+    fn finish_upgrade(&mut self, mut first: Child) {
+        let succeeds = |upgrade: &mut Child| upgrade.wait().is_ok_and(|status| status.success());
+        let is_upgraded = || succeeds(&mut first) || succeeds(&mut self.nodes.upgrade_format());
+        if !tokio::task::block_in_place(is_upgraded) {
+            self.fail("the format cannot be upgraded");
+        }
     }
 
     fn start_backup(&self) -> Backup {

@@ -3,12 +3,12 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_storage_jetstream::shard_of;
+use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, shard_of};
 use streamkeeper_testkit::rig::{self, Signal};
 use streamkeeper_testkit::{Client, NatsServers, Request, binary};
 use tempfile::TempDir;
@@ -40,12 +40,18 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     /// Starts the nodes. `lease` is the time without heartbeats after which a node is considered
-    /// dead.
-    pub(crate) async fn start(lease: &'static str) -> Self {
+    /// dead. `format` is the stored format, unless it is the latest one.
+    pub(crate) async fn start(lease: &'static str, format: Option<&str>) -> Self {
         let mut links = Links::default();
         let space = format!("max_file_store: {}", disk::SPACE);
         let way = |from, to, port| links.link_servers(from, to, port);
         let nats = NatsServers::start_apart(COUNT, "", &space, way).expect("NATS starts");
+        if let Some(format) = format {
+            let servers = NatsOptions { servers: nats.urls(), ..NatsOptions::default() };
+            let options = JetStreamOptions { nats: servers, shards: SHARDS, ..Default::default() };
+            drop(JetStreamStorage::connect(options).await.expect("the cluster is created"));
+            nats.set_format("streamkeeper", format).expect("the format is set");
+        }
         let urls = (0..COUNT).map(|node| {
             let ports = nats.ports().enumerate();
             let ports = ports.map(|(server, port)| links.link_node(node, server, port));
@@ -75,6 +81,13 @@ impl Nodes {
         let log = self.dir.path().join(format!("{}-{}.log", name(at), self.starts));
         let started = CheckedServer::spawn(&mut command, log);
         self.running[at] = Some(started.unwrap_or_else(|error| panic!("{error}")));
+    }
+
+    /// Starts the command that switches the cluster to the latest format.
+    pub(crate) fn upgrade_format(&self) -> Child {
+        let mut command = Command::new(binary::path().expect("the server is built"));
+        command.args(["cluster", "--nats", &self.nats.urls().join(","), "upgrade-format"]);
+        command.stdout(Stdio::null()).spawn().expect("the command starts")
     }
 
     /// The addresses of all nodes that can respond.

@@ -24,6 +24,11 @@ pub(super) async fn run(action: Action, nats: &NatsConfig) -> Result<(), Failure
         Action::Doctor => doctor(&bucket).await?,
         Action::Drain { node } => drain(&bucket, &node).await?,
         Action::AbandonShard { shard } => abandon(&bucket, shard).await?,
+        Action::UpgradeFormat => {
+            bucket.upgrade_format().await.map_err(Failure::general)?;
+            // Ignore a closed standard output.
+            let _ = writeln!(io::stdout(), "cluster {} has the latest format", nats.cluster_name);
+        }
         Action::Forget { node } => {
             if find(&bucket, &node).await?.lives {
                 let reason = format!("{node} is running: stop it to remove it from the list");
@@ -97,6 +102,11 @@ async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
     let live: Vec<&str> = live.map(|(node, _)| node.as_str()).collect();
     if let Some(warning) = bucket.rule_difference(&live).await.map_err(Failure::general)? {
         findings.report(Severity::Warning, &warning);
+    }
+    if bucket.has_latest_format().await == Some(false) {
+        let text = "the stored format is that of older releases; `upgrade-format` makes appends \
+                    cheaper, once you will not go back";
+        findings.report(Severity::Ok, text);
     }
     let shards = bucket.replicas().await;
     let shards = shards.ok_or_else(|| Failure::general("JetStream does not answer"))?;

@@ -157,6 +157,11 @@ impl ClusterBucket {
         Self::open(NatsLink::connect(nats, "streamkeeper cluster").await, prefix).await
     }
 
+    /// The name of the cluster.
+    pub(crate) fn name(&self) -> &str {
+        &self.store.name
+    }
+
     /// Reads the heartbeats twice to find the live nodes: a live node sends one in between.
     ///
     /// # Errors

@@ -15,6 +15,8 @@ pub(crate) const VERSION: u64 = 3;
 pub(crate) const BINDS_TERMS: u64 = 3;
 /// The first version that accepts the commands of operators from other nodes.
 pub(crate) const RUNS_COMMANDS: u64 = 3;
+/// The first version that reads the journal of a shard.
+pub(crate) const READS_JOURNALS: u64 = 3;
 
 /// A heartbeat: the state that a node reports to the others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

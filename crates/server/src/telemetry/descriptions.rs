@@ -89,6 +89,7 @@ const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Gauge, Later, "streamkeeper_cluster_nodes", "Live nodes, as seen by this one"),
     (Gauge, Later, "streamkeeper_cluster_shards", "Shards that this node serves"),
     (Gauge, Later, "streamkeeper_cluster_shards_without_owner", "Shards that no node serves"),
+    (Gauge, Later, "streamkeeper_cluster_journal_bytes", "Size of the journals of the shards of this node"),
     (Gauge, Later, "streamkeeper_cluster_shards_missing", "Shards whose stream JetStream has lost"),
     (Counter, Later, "streamkeeper_cluster_relayed_total", "Requests forwarded to the node that owns their stream"),
     (Counter, Later, "streamkeeper_auth_failures_total", "Requests that were refused by authentication, by reason"),

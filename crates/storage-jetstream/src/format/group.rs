@@ -25,26 +25,53 @@ pub(crate) struct Group {
     payload: Bytes,
 }
 
-/// Encodes a group. The state is already encoded.
-pub(crate) fn encode(state: Option<&[u8]>, records: &[Record]) -> Bytes {
-    let size = |record: &Record| record.batch().map_or(0, Batch::size);
-    let payload: u64 = records.iter().map(size).sum();
+/// Records in their encoded form, which takes a third of the memory.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Records {
+    count: u64,
+    heads: Vec<u8>,
+    messages: Vec<u8>,
+}
+
+impl Records {
+    pub(crate) const NONE: &Self = &Self { count: 0, heads: Vec::new(), messages: Vec::new() };
+
+    pub(crate) fn push(&mut self, record: &Record) {
+        self.count += 1;
+        encode_head(&mut self.heads, record);
+        self.messages.extend_from_slice(record.batch().map_or(&[][..], |batch| batch.payload()));
+    }
+
+    /// The encoded size in bytes.
+    pub(crate) fn size(&self) -> u64 {
+        (self.heads.len() + self.messages.len()) as u64
+    }
+}
+
+/// Encodes a group with the records `earlier` and `records`. The state is already encoded.
+pub(crate) fn encode(state: Option<&[u8]>, earlier: &Records, records: &[Record]) -> Bytes {
+    let payload: u64 = records.iter().filter_map(Record::batch).map(Batch::size).sum();
     let head = state.map_or(0, <[u8]>::len) + 64 * records.len() + 16;
-    let mut buffer = Vec::with_capacity(head + payload as usize);
+    let mut buffer = Vec::with_capacity(head + (earlier.size() + payload) as usize);
     let mut w = Writer(&mut buffer);
     w.option(state, Writer::bytes);
-    w.varint(records.len() as u64);
-    let mut header = Vec::with_capacity(64);
-    for record in records {
-        header.clear();
-        encode_record(&mut header, record);
-        w.bytes(&header);
-        w.varint(size(record));
-    }
+    w.varint(earlier.count + records.len() as u64);
+    buffer.extend_from_slice(&earlier.heads);
+    records.iter().for_each(|record| encode_head(&mut buffer, record));
+    buffer.extend_from_slice(&earlier.messages);
     for batch in records.iter().filter_map(Record::batch) {
         buffer.extend_from_slice(batch.payload());
     }
     buffer.into()
+}
+
+/// Appends a record without its messages, and their size.
+fn encode_head(buffer: &mut Vec<u8>, record: &Record) {
+    let mut head = Vec::with_capacity(64);
+    encode_record(&mut head, record);
+    let mut w = Writer(buffer);
+    w.bytes(&head);
+    w.varint(record.batch().map_or(0, Batch::size));
 }
 
 /// Decodes a group.
@@ -96,18 +123,21 @@ mod tests {
     fn a_group_is_read_back_and_is_one_chunk() {
         let touched = Record::Touched { at: Timestamp::from_millis(2) };
         let records = vec![appended("one"), touched, appended("two")];
-        let group = decode(&encode(None, &records)).unwrap();
+        let group = decode(&encode(None, Records::NONE, &records)).unwrap();
+        let mut earlier = Records::default();
+        records[..2].iter().for_each(|record| earlier.push(record));
+        assert_eq!(decode(&encode(None, &earlier, &records[2..])).as_ref(), Ok(&group));
         assert_eq!((&group.records, &group.state), (&records, &None));
         let chunk = group.into_chunk(7).unwrap();
         assert_eq!((chunk.position, &chunk.batch.payload()[..]), (7, &b"onetwo"[..]));
         assert_eq!(chunk.batch.count(), 2);
-        let quiet = decode(&encode(None, &records[1..2])).unwrap();
+        let quiet = decode(&encode(None, Records::NONE, &records[1..2])).unwrap();
         assert_eq!(quiet.into_chunk(0), None);
     }
 
     #[test]
     fn damage_is_no_panic() {
-        let whole = encode(None, &[appended("one"), appended("two")]);
+        let whole = encode(None, Records::NONE, &[appended("one"), appended("two")]);
         for end in 0..whole.len() {
             assert!(decode(&whole.slice(..end)).is_err(), "{end}");
         }

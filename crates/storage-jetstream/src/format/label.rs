@@ -1,6 +1,7 @@
 //! The header of a JetStream message. It contains everything that a new owner needs to index a
 //! stream without reading its messages.
 
+use async_nats::HeaderMap;
 use streamkeeper_protocol::StreamName;
 
 /// The name of the header.
@@ -17,6 +18,10 @@ pub(crate) enum Kind {
     Scheduled,
     /// The last group of an incarnation.
     Ended,
+    /// A message of the journal.
+    Journal,
+    /// A key of the journal.
+    Key,
 }
 
 /// The content of the header.
@@ -25,10 +30,11 @@ pub(crate) struct Label {
     pub(crate) kind: Kind,
     /// The term of the owner that wrote the message.
     pub(crate) term: u64,
-    /// The position of the group's first message.
+    /// The position of the group's first message. In the journal: the sequence number of the
+    /// previous journal message.
     pub(crate) position: u64,
     /// The sequence number of the first message of the last group that contains a state, which may
-    /// be this one.
+    /// be this one. In the journal: its floor.
     pub(crate) base: u64,
     /// Number of messages of the group before this one.
     pub(crate) part: u64,
@@ -45,8 +51,15 @@ impl Label {
             Kind::Group => 'g',
             Kind::Scheduled => 's',
             Kind::Ended => 'e',
+            Kind::Journal => 'j',
+            Kind::Key => 'k',
         };
         format!("{kind} {term} {position} {base} {part} {}.", name.as_str())
+    }
+
+    /// The label among the headers of a message; `None` if it is missing or invalid.
+    pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
+        Self::parse(headers.get(HEADER)?.as_str())
     }
 
     /// Parses the text of [`encode`](Self::encode); `None` if it is invalid.
@@ -57,6 +70,8 @@ impl Label {
             "g" => Kind::Group,
             "s" => Kind::Scheduled,
             "e" => Kind::Ended,
+            "j" => Kind::Journal,
+            "k" => Kind::Key,
             _ => return None,
         };
         let mut number = || fields.next()?.parse().ok();
@@ -77,7 +92,9 @@ mod tests {
     fn a_label_is_read_back() {
         for name in ["a", " a b ", "x.", "ü/ß"] {
             let name = StreamName::new(name).unwrap();
-            for kind in [Kind::Part, Kind::Group, Kind::Scheduled, Kind::Ended] {
+            for kind in
+                [Kind::Part, Kind::Group, Kind::Scheduled, Kind::Ended, Kind::Journal, Kind::Key]
+            {
                 let name = name.clone();
                 let label = Label { kind, term: 1, position: u64::MAX, base: 2, part: 3, name };
                 assert_eq!(Label::parse(&label.encode()), Some(label));

@@ -1,4 +1,4 @@
-//! Limits for the sizes of messages, batches and rounds.
+//! Limits for the sizes of messages, batches, rounds and journals.
 
 /// Space for the headers of a message, mostly the name of its stream.
 const HEADER_BYTES: usize = 8 << 10;
@@ -14,6 +14,28 @@ const MAX_ROUND: u64 = 8 << 20;
 
 /// Size in bytes up to which a group, a stream or a read counts as small.
 pub(crate) const SMALL_BYTES: u64 = 256 << 10;
+
+/// Maximum size of a stream's records in one journal message. Larger ones are worth a message of
+/// their own.
+pub(crate) const JOURNAL_ENTRY_BYTES: u64 = 2 << 10;
+/// Maximum size of a stream's records in the whole journal. More are written as a group.
+const JOURNALED_BYTES: u64 = 64 << 10;
+/// Size of the journals of all shards together, in bytes. A node may have to hold all of them.
+const ALL_JOURNALS_BYTES: u64 = 48 << 20;
+/// Minimum and maximum size of one generation of a journal, which has two.
+const GENERATION_BYTES: (u64, u64) = (32 << 10, 2 << 20);
+/// Reading a journal message takes about as long as reading this many bytes of its body.
+const JOURNAL_MESSAGE_BYTES: u64 = 1 << 10;
+
+/// The size at which a generation of a journal is full, in a cluster with a number of shards.
+pub(crate) fn generation_bytes(shards: u32) -> u64 {
+    (ALL_JOURNALS_BYTES / 2 / u64::from(shards)).clamp(GENERATION_BYTES.0, GENERATION_BYTES.1)
+}
+
+/// The bytes that a message with a body of `size` bytes adds to its journal.
+pub(crate) fn journal_cost(size: usize) -> u64 {
+    JOURNAL_MESSAGE_BYTES + size as u64
+}
 
 /// Limits for one write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +63,11 @@ impl Limits {
         MAX_RECORD.min(self.batch_bytes() / 4 * 3)
     }
 
+    /// Maximum size of a stream's records in the journal. Their group fits into any batch.
+    pub(crate) fn journaled_bytes(self) -> u64 {
+        JOURNALED_BYTES.min(self.message_bytes as u64 / 16)
+    }
+
     /// Size in bytes of messages at which a round takes no more commits.
     pub(crate) fn round_bytes(self) -> u64 {
         MAX_ROUND.min(self.batch_bytes() / 8)
@@ -56,7 +83,7 @@ mod tests {
         for payload in [0, 16 << 10, 64 << 10, 1 << 20, 64 << 20] {
             for messages in [1, 8, 100, 1000, 50_000] {
                 let limits = Limits::new(payload, messages);
-                let all = limits.record_bytes() + limits.round_bytes();
+                let all = limits.record_bytes() + limits.round_bytes() + limits.journaled_bytes();
                 assert!(all < limits.batch_bytes(), "{limits:?}");
             }
         }

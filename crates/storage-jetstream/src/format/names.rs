@@ -1,5 +1,6 @@
 //! The names of streams, subjects and buckets in JetStream, and the shard of a stream's name.
 
+use async_nats::jetstream::stream::Republish;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 
@@ -52,6 +53,16 @@ impl ClusterNames {
         self.0.clone()
     }
 
+    /// The JetStream stream of the bucket.
+    pub(crate) fn bucket_stream(&self) -> String {
+        format!("KV_{}", self.0)
+    }
+
+    /// The subject of a key in the bucket.
+    pub(crate) fn key(&self, key: &str) -> String {
+        format!("$KV.{}.{key}", self.0)
+    }
+
     /// The JetStream stream of a shard.
     pub(crate) fn stream(&self, shard: u32) -> String {
         format!("{}-{shard}", self.0)
@@ -77,14 +88,25 @@ impl ClusterNames {
         format!("{}.{shard}.{OWNER}", self.0)
     }
 
+    /// The subject of a shard's journal.
+    pub(crate) fn journal(&self, shard: u32) -> String {
+        format!("{}.{shard}._journal", self.0)
+    }
+
+    /// The subject of the keys of a shard's journal.
+    pub(crate) fn journal_key(&self, shard: u32) -> String {
+        format!("{}.{shard}._key", self.0)
+    }
+
     /// All subjects of a shard.
     pub(crate) fn all(&self, shard: u32) -> String {
         format!("{}.{shard}.>", self.0)
     }
 
-    /// The subjects on which JetStream repeats the headers of stored messages.
-    pub(crate) fn tail(&self, shard: u32) -> String {
-        format!("{}-tail.{shard}.>", self.0)
+    /// The setting with which JetStream repeats the headers of a shard's announcements.
+    pub(crate) fn republish(&self, shard: u32) -> Republish {
+        let destination = format!("{}-tail.{shard}.{OWNER}", self.0);
+        Republish { source: self.owner(shard), destination, headers_only: true }
     }
 
     /// The subject on which snapshots answer as long as they need the data.
@@ -97,7 +119,7 @@ impl ClusterNames {
         format!("{}-snapshot-news", self.0)
     }
 
-    /// The subjects on which it repeats the announcements of the owners of all shards.
+    /// The subjects on which JetStream repeats the announcements of the owners of all shards.
     pub(crate) fn owners(&self) -> String {
         format!("{}-tail.*.{OWNER}", self.0)
     }

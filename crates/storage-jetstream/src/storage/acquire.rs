@@ -1,13 +1,11 @@
 //! The two steps of a takeover: the announcement, and the list of the shard's streams.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryFutureExt;
 use tokio::time::{Instant, sleep};
 
 use crate::streams::fetch::Source;
-use crate::streams::index::Incarnation;
 use crate::streams::{Streams, takeover};
 use crate::write::publish::Failure;
 
@@ -41,7 +39,7 @@ pub(super) async fn scan(
     shard: u32,
     term: u64,
     deadline: Instant,
-) -> Result<Vec<Arc<Incarnation>>, takeover::Failure> {
+) -> Result<takeover::Listing, takeover::Failure> {
     let all = [streams.source.names.all(shard)];
     loop {
         let scan = |()| takeover::scan(&streams.source, shard, &all, term, true);

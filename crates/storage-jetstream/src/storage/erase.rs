@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::{Commit, Eraser, Revision, StorageError};
+use tokio::time::timeout;
 
 use super::JetStreamStorage;
 use crate::format::names::Replaced;
@@ -17,7 +18,7 @@ use crate::streams::fetch::Located;
 use crate::streams::index::Incarnation;
 use crate::streams::overwrite::{ErasureNotifier, failed};
 use crate::write::batch::Replacement;
-use crate::write::queue::Request;
+use crate::write::queue::{Queue, Request};
 
 /// Maximum time to retry a step.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,14 +59,30 @@ impl JetStreamStorage {
         Ok(())
     }
 
-    /// Finds the next group from a position on that changes by an erasure, and moves the position
-    /// behind it.
+    /// Moves the records of a stream out of the journal, and retires the key of their copies there.
+    /// Returns the tail up to which that holds.
+    async fn leave_journal(
+        &self,
+        incarnation: &Arc<Incarnation>,
+        queue: &Queue,
+    ) -> Result<u64, StorageError> {
+        queue.ask(Request::Barrier).await?;
+        let state = self.node.streams.state(incarnation).await;
+        let state = self.node.confirmed(incarnation, state).await?.ok_or(StorageError::NotFound)?;
+        let retired = timeout(2 * TIMEOUT, queue.ask(Request::RetireKey)).await;
+        retired.map_err(|_| failed("JetStream does not answer"))??;
+        Ok(state.tail)
+    }
+
+    /// Finds the next group between two positions that changes by an erasure, and moves the first
+    /// position behind it.
     async fn next_replacement(
         &self,
         incarnation: &Arc<Incarnation>,
         ranges: &[Range<u64>],
         placeholders: &[u64],
         from: &mut u64,
+        until: u64,
     ) -> Result<Option<Replacement>, StorageError> {
         let streams = &self.node.streams;
         let state = streams.state(incarnation).await?.ok_or(StorageError::NotFound)?;
@@ -82,6 +99,9 @@ impl JetStreamStorage {
                 break;
             };
             let Located { sequence, stored_at, label, group } = located;
+            if label.position >= until {
+                break;
+            }
             next = sequence + 1;
             let head = group.head.clone();
             let Some(chunk) = group.into_chunk(label.position) else { continue };
@@ -119,6 +139,7 @@ impl Eraser for JetStreamStorage {
         let queue = self.node.owner_of(&found.name)?.queue.clone();
         // The first lookup may have found the stream of an earlier term.
         let incarnation = streams.index.by_id(id).ok_or(missing)?;
+        let until = self.leave_journal(&incarnation, &queue).await?;
         let mut from = 0;
         let mut is_first = true;
         loop {
@@ -126,7 +147,8 @@ impl Eraser for JetStreamStorage {
             // The replacement of a call that was dropped or has failed may still be in flight.
             queue.ask(Request::Barrier).await?;
             patiently(TIMEOUT, || streams.overwrite(&incarnation), |_| true).await?;
-            let next = self.next_replacement(&incarnation, &ranges, &placeholders, &mut from);
+            let next =
+                self.next_replacement(&incarnation, &ranges, &placeholders, &mut from, until);
             let next = self.node.confirmed(&incarnation, next.await).await;
             if queue.is_closed() {
                 // The next owner may have changed the groups that were just read.

@@ -17,7 +17,7 @@ use streamkeeper_storage::StorageError;
 use tokio::time::{Instant, sleep};
 
 use crate::format::group::{self, Group};
-use crate::format::label::{self, Kind, Label};
+use crate::format::label::{Kind, Label};
 use crate::format::limits::SMALL_BYTES;
 use crate::format::names::ClusterNames;
 use crate::nats::answer::{self, Page, number, sequence};
@@ -221,7 +221,7 @@ impl Source {
         let question = json!({ "multi_last": [self.names.subject(shard, id)] });
         let found = self.ask(Lane::Small, shard, &question).await.ok()?;
         let headers = found.messages.into_iter().next()?.headers?;
-        let Label { kind, base, name, .. } = Label::parse(headers.get(label::HEADER)?.as_str())?;
+        let Label { kind, base, name, .. } = Label::of(&headers)?;
         let held = IncarnationState {
             last: number(&headers, "Nats-Sequence")?,
             base,
@@ -243,7 +243,7 @@ impl Source {
         let page = self.ask(Lane::Small, shard, &question).await?;
         let found = page.messages.into_iter().next().and_then(|message| message.headers);
         let found = found.and_then(|headers| {
-            let label = Label::parse(headers.get(label::HEADER)?.as_str())?;
+            let label = Label::of(&headers)?;
             Some((label, sequence(&headers)))
         });
         match found {
@@ -314,15 +314,16 @@ impl Source {
         Ok(merged)
     }
 
-    /// Requests the messages of all streams of a shard once, from a sequence number on. Fails if
+    /// Requests the messages on some subjects of a shard once, from a sequence number on. Fails if
     /// there are none.
     pub(crate) async fn in_order(
         &self,
         shard: u32,
+        subjects: &str,
         from: u64,
     ) -> Result<Vec<Message>, StorageError> {
         let question = json!({
-            "seq": from, "next_by_subj": ">", "batch": BATCH, "max_bytes": BATCH_BYTES,
+            "seq": from, "next_by_subj": subjects, "batch": BATCH, "max_bytes": BATCH_BYTES,
         });
         let messages = self.ask(Lane::Bulk, shard, &question).await?.messages;
         if messages.is_empty() { Err(lags(from)) } else { Ok(messages) }
@@ -347,7 +348,7 @@ fn lags(sequence: u64) -> StorageError {
 fn stored(incarnation: &Incarnation, message: Message) -> Result<Stored, StorageError> {
     let headers = message.headers.unwrap_or_default();
     let sequence = sequence(&headers);
-    let label = headers.get(label::HEADER).and_then(|label| Label::parse(label.as_str()));
+    let label = Label::of(&headers);
     let label = label.ok_or_else(|| damaged(incarnation, sequence, "it has no label"))?;
     Ok(Stored { sequence, stored_at: sequence, label, payload: message.payload })
 }

@@ -11,8 +11,9 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{StreamId, StreamState};
+use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
 
+use crate::streams::journaled::Journaled;
 use crate::streams::replacements::Replacements;
 
 /// Number of names to check before writers get their turn.
@@ -40,7 +41,10 @@ pub(crate) struct IncarnationState {
     pub(crate) credit: u64,
     pub(crate) scheduled: bool,
     pub(crate) ended: bool,
+    /// The state after all records, journaled ones included.
     pub(crate) state: Option<Arc<StreamState>>,
+    /// The records that follow the message `last`.
+    pub(crate) journaled: Option<Arc<Journaled>>,
 }
 
 impl Incarnation {
@@ -65,6 +69,53 @@ impl Incarnation {
     /// Whether time can change the stream.
     pub(crate) fn is_scheduled(&self) -> bool {
         self.held.lock().scheduled
+    }
+
+    /// The sequence number of the last message on the stream's subject.
+    pub(crate) fn last(&self) -> u64 {
+        self.held.lock().last
+    }
+
+    /// The state, if it is in memory.
+    pub(crate) fn state(&self) -> Option<Arc<StreamState>> {
+        self.held.lock().state.clone()
+    }
+
+    pub(crate) fn has_state(&self) -> bool {
+        self.held.lock().state.is_some()
+    }
+
+    /// The size of the journaled records; `None` if there are none.
+    pub(crate) fn journaled_bytes(&self) -> Option<u64> {
+        self.held.lock().journaled.as_ref().map(|journaled| journaled.records.size())
+    }
+
+    /// Adds durable records of the journal, which begin at a position, and sets the state after
+    /// them. Returns whether they are the first ones.
+    pub(crate) fn add_journaled(
+        &self,
+        position: u64,
+        records: &[Record],
+        state: Option<Arc<StreamState>>,
+    ) -> bool {
+        let mut held = self.held.lock();
+        let is_first = held.journaled.is_none();
+        let journaled = held.journaled.get_or_insert_with(|| Arc::new(Journaled::at(position)));
+        let journaled = Arc::make_mut(journaled);
+        records.iter().for_each(|record| journaled.push(record));
+        held.state = state;
+        is_first
+    }
+
+    /// Drops the state from memory, unless the stream has journaled records. Their group should
+    /// have the state, and [`restore`](Self::restore) would not notice that they are newer.
+    fn evict(&self) -> bool {
+        let mut held = self.held.lock();
+        let is_evicted = held.journaled.is_none();
+        if is_evicted {
+            held.state = None;
+        }
+        is_evicted
     }
 
     pub(crate) fn set(&self, held: IncarnationState) {
@@ -147,13 +198,16 @@ impl Index {
     /// Registers a stream whose state is now in memory. Beyond the limit, evicts the state that was
     /// loaded first.
     pub(crate) fn state_loaded(&self, incarnation: &Arc<Incarnation>) {
-        let evicted = {
-            let mut active = self.active.lock();
-            active.push_back(incarnation.clone());
-            (active.len() > self.max_active).then(|| active.pop_front()).flatten()
-        };
-        if let Some(incarnation) = evicted {
-            incarnation.held.lock().state = None;
+        let mut active = self.active.lock();
+        active.push_back(incarnation.clone());
+        // Two attempts, so that the list shrinks again after streams that could not be evicted.
+        for _ in 0..2 {
+            if active.len() > self.max_active
+                && let Some(oldest) = active.pop_front()
+                && !oldest.evict()
+            {
+                active.push_back(oldest);
+            }
         }
     }
 

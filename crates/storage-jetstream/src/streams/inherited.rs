@@ -27,6 +27,8 @@ const AT_ONCE: usize = 64;
 
 /// Maximum time for a search: the servers that respond may lag behind.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which data that is in no group is looked for in the journal, which costs much more.
+const LAG: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Streams of other nodes, as of the last lookup, each with the latest erasure before it.
@@ -71,7 +73,7 @@ impl Streams {
         shards: u32,
         erasure: u64,
     ) -> Result<Vec<Chunk>, StorageError> {
-        let deadline = Instant::now() + TIMEOUT;
+        let begun = Instant::now();
         let mut known = self.ancestors.get(range.id, erasure);
         loop {
             if let Some(incarnation) = &known {
@@ -80,7 +82,7 @@ impl Streams {
                     return Ok(block.page(range.from, range.until, range.max_bytes));
                 }
             }
-            if Instant::now() > deadline {
+            if begun.elapsed() > TIMEOUT {
                 let reason = format!("no shard has what a fork inherits from {}", range.id);
                 return Err(StorageError::Unavailable(reason));
             }
@@ -93,6 +95,12 @@ impl Streams {
                 incarnation.as_ref().map(|incarnation| incarnation.held().last)
             };
             if last(&found) <= last(&known) {
+                if begun.elapsed() > LAG
+                    && let Some(known) = &known
+                    && let Some(page) = self.read_journaled(known, range).await
+                {
+                    return Ok(page);
+                }
                 sleep(PAUSE).await;
                 continue;
             }
@@ -126,6 +134,20 @@ impl Streams {
         let latest = self.source.latest(names.stream(shard), &subjects[0]).await.ok()?;
         let Some(latest) = latest else { return Some(incarnation) };
         // A group of the stream follows each replacement.
-        takeover::scan(&self.source, shard, &subjects, latest + 1, false).await.ok()?.pop()
+        let listing = takeover::scan(&self.source, shard, &subjects, latest + 1, false).await;
+        listing.ok()?.incarnations.pop()
+    }
+
+    /// Reads a page from the journal of another node. All that a fork inherits is in groups, but a
+    /// program that uses the storage directly can read any acknowledged record by its id.
+    async fn read_journaled(&self, known: &Incarnation, range: &Range) -> Option<Vec<Chunk>> {
+        let names = &self.source.names;
+        let shard = known.shard;
+        let subjects =
+            [names.subject(shard, known.id), names.journal(shard), names.journal_key(shard)];
+        let listing = takeover::scan(&self.source, shard, &subjects, 0, false).await;
+        let journaled = listing.ok()?.incarnations.pop()?.held().journaled?;
+        let page = journaled.complete(Vec::new(), range).ok()?;
+        page.first().is_some_and(|first| first.position <= range.from).then_some(page)
     }
 }

@@ -1,9 +1,11 @@
 //! Completes an erasure once its replacement is stored: has all nodes empty their caches, and then
-//! has JetStream overwrite the original. After a failure or a takeover, the sweeper repeats this.
+//! has JetStream overwrite the original and the key of its copy in the journal. After a failure or
+//! a takeover, the sweeper repeats this.
 
 use std::fmt::Display;
 use std::time::Duration;
 
+use async_nats::jetstream::message::StreamMessage;
 use async_nats::jetstream::stream::LastRawMessageErrorKind::NoMessageFound;
 use async_nats::jetstream::stream::Stream;
 use futures::future::BoxFuture;
@@ -39,19 +41,26 @@ impl Source {
         subject: &str,
     ) -> Result<Option<u64>, StorageError> {
         let stream = self.jetstream(ANSWER).get_stream_no_info(stream).await.map_err(failed)?;
-        match stream.get_last_raw_message_by_subject(subject).await {
-            Err(error) if error.kind() == NoMessageFound => Ok(None),
-            last => Ok(Some(last.map_err(failed)?.sequence)),
-        }
+        Ok(last_message(&stream, subject).await?.map(|last| last.sequence))
+    }
+}
+
+/// The last message with a subject, according to the leader.
+pub(crate) async fn last_message(
+    stream: &Stream<()>,
+    subject: &str,
+) -> Result<Option<StreamMessage>, StorageError> {
+    match stream.get_last_raw_message_by_subject(subject).await {
+        Err(error) if error.kind() == NoMessageFound => Ok(None),
+        last => last.map(Some).map_err(failed),
     }
 }
 
 impl Streams {
     /// Reads the number of the cluster's latest erasure, and drops what was cached before it.
     pub(crate) async fn refresh_erasure(&self) -> Result<(), StorageError> {
-        let bucket = self.source.names.bucket();
-        let subject = format!("$KV.{bucket}.{ERASURE_KEY}");
-        let latest = self.source.latest(format!("KV_{bucket}"), &subject).await?;
+        let names = &self.source.names;
+        let latest = self.source.latest(names.bucket_stream(), &names.key(ERASURE_KEY)).await?;
         self.cache.note_erasure(latest.unwrap_or(0));
         Ok(())
     }
@@ -80,6 +89,8 @@ impl Streams {
                     }
                     self.snapshots.wait(&self.source).await;
                     expect_replicas(&stream).await?;
+                    // First, because a new owner continues only if the original still exists.
+                    self.overwrite_former_keys(incarnation.shard, &stream).await?;
                     stream.delete_message(sequence).await.map_err(failed)?;
                 }
             }

@@ -1,5 +1,5 @@
 //! Lists the streams of a shard for its new owner: reads the header of the last message of each
-//! stream.
+//! stream, and then the journal.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -14,12 +14,13 @@ use streamkeeper_protocol::stream::StreamId;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::format::label::{self, Kind, Label};
+use crate::format::label::{Kind, Label};
 use crate::format::names::{Replaced, parse_replacement, parse_subject};
 use crate::nats::hedging::hedged_request;
 use crate::nats::limit::Lane;
 use crate::streams::fetch::Source;
 use crate::streams::index::{Incarnation, IncarnationState};
+use crate::streams::replay::{JournalBounds, Replayed, replay};
 
 /// The reason why the streams of a shard cannot be listed.
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -33,6 +34,12 @@ const PAUSE: Duration = Duration::from_secs(1);
 static REPEATED: Semaphore = Semaphore::const_new(1);
 const ENDED: &str = "the answer ended early";
 
+/// The streams of a shard, with their journaled records.
+pub(crate) struct Listing {
+    pub(crate) incarnations: Vec<Arc<Incarnation>>,
+    pub(crate) journal: Replayed,
+}
+
 /// Lists the streams on some subjects of a shard, ended ones included, as of the sequence number
 /// `term` or later. Only the owner that has announced itself there `repairs` incomplete groups.
 pub(crate) async fn scan(
@@ -41,7 +48,7 @@ pub(crate) async fn scan(
     subjects: &[String],
     term: u64,
     repairs: bool,
-) -> Result<Vec<Arc<Incarnation>>, Failure> {
+) -> Result<Listing, Failure> {
     let owned = source.clone();
     let subjects = subjects.to_vec();
     let listed = async move { list(&owned, shard, &subjects, term, repairs).await };
@@ -54,7 +61,7 @@ async fn list(
     subjects: &[String],
     term: u64,
     repairs: bool,
-) -> Result<Vec<Arc<Incarnation>>, Failure> {
+) -> Result<Listing, Failure> {
     // JetStream may have no leader to answer, or may choose a dead server for it. It reports
     // neither.
     let (mut next, mut messages) =
@@ -62,6 +69,7 @@ async fn list(
     let mut incarnations: HashMap<StreamId, Arc<Incarnation>> = HashMap::new();
     let mut parts: HashMap<StreamId, IncompleteGroup> = HashMap::new();
     let mut replacements = Vec::new();
+    let mut bounds = JournalBounds::default();
     let mut seen = 0;
     loop {
         let info = next.info()?;
@@ -73,6 +81,11 @@ async fn list(
             }
             Some(Last::Part(incomplete)) => drop(parts.insert(incomplete.id, incomplete)),
             Some(Last::Replacement(id, of, at, kind)) => replacements.push((id, of, at, kind)),
+            Some(Last::Journal { floor }) => {
+                bounds.floor = floor.max(bounds.floor);
+                bounds.last = info.stream_sequence.max(bounds.last);
+            }
+            Some(Last::JournalKey) => bounds.key = info.stream_sequence.max(bounds.key),
             None => {}
         }
         if info.pending == 0 {
@@ -98,7 +111,8 @@ async fn list(
             incarnation.replace(|all| all.obsolete.extend(stored));
         }
     }
-    Ok(incarnations.into_values().collect())
+    let journal = replay(source, shard, bounds, &incarnations).await?;
+    Ok(Listing { incarnations: incarnations.into_values().collect(), journal })
 }
 
 /// Requests the last message of each stream. Returns the first one, and the subscription for the
@@ -128,13 +142,17 @@ async fn begin(
     Ok((first, messages))
 }
 
-/// The last message of a stream.
+/// The last message of a subject.
 enum Last {
     /// The last message completes a group.
     Group(Arc<Incarnation>),
     Part(IncompleteGroup),
     /// A replacement with its sequence numbers, and the kind of its last message.
     Replacement(StreamId, Replaced, RangeInclusive<u64>, Kind),
+    Journal {
+        floor: u64,
+    },
+    JournalKey,
 }
 
 /// A stream whose last group is incomplete: it is being written, or a NATS server without a cluster
@@ -148,7 +166,12 @@ struct IncompleteGroup {
 
 /// `None` for announcements, and for messages that are not ours.
 fn read(shard: u32, message: &Message, sequence: u64) -> Option<Last> {
-    let label = Label::parse(message.headers.as_ref()?.get(label::HEADER)?.as_str())?;
+    let label = Label::of(message.headers.as_ref()?)?;
+    match label.kind {
+        Kind::Journal => return Some(Last::Journal { floor: label.base }),
+        Kind::Key => return Some(Last::JournalKey),
+        _ => {}
+    }
     let stored = sequence.saturating_sub(label.part)..=sequence;
     if let Some((id, replaced)) = parse_replacement(&message.subject) {
         return Some(Last::Replacement(id, replaced, stored, label.kind));

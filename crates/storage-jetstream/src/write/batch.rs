@@ -18,11 +18,18 @@ pub(crate) struct Batch {
 /// A message to be written.
 #[derive(Debug, Clone)]
 pub(crate) struct Outgoing {
-    pub(crate) id: StreamId,
-    /// Set for the messages of a replacement, which have their own subject.
-    pub(crate) replaced: Option<Replaced>,
+    pub(crate) subject: Subject,
     pub(crate) label: Label,
     pub(crate) payload: Bytes,
+}
+
+/// The subject of a message within its shard.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Subject {
+    Stream(StreamId),
+    Replacement(StreamId, Replaced),
+    Journal,
+    JournalKey,
 }
 
 /// A copy of a group with blanks.
@@ -36,8 +43,7 @@ pub(crate) struct Replacement {
 
 /// Divides the body of a group into messages of `size` bytes. `last` is the label of the last one.
 pub(crate) fn divide(
-    id: StreamId,
-    replaced: Option<Replaced>,
+    subject: Subject,
     last: Label,
     body: Bytes,
     size: usize,
@@ -46,14 +52,32 @@ pub(crate) fn divide(
         let kind = if part == last.part { last.kind } else { Kind::Part };
         let [begin, end] = [part, part + 1].map(|part| body.len().min(part as usize * size));
         let label = Label { kind, part, ..last.clone() };
-        Outgoing { id, replaced, label, payload: body.slice(begin..end) }
+        Outgoing { subject, label, payload: body.slice(begin..end) }
     })
 }
 
 /// A message without content, which takes a sequence number. It is labelled as a message of a
 /// stream that has ended, so the next owner drops it.
 pub(crate) fn proof(term: u64, sequence: u64) -> Outgoing {
-    let name = StreamName::stored("proof").unwrap_or_else(|_| unreachable!("it is a name"));
-    let label = Label { kind: Kind::Ended, term, position: 0, base: sequence, part: 0, name };
-    Outgoing { id: StreamId::new(Uuid::nil()), replaced: None, label, payload: Bytes::new() }
+    let label = own_label(Kind::Ended, "proof", term, 0, sequence);
+    let subject = Subject::Stream(StreamId::new(Uuid::nil()));
+    Outgoing { subject, label, payload: Bytes::new() }
+}
+
+/// A message of the journal that follows its message `previous`.
+pub(crate) fn journal_message(term: u64, previous: u64, floor: u64, payload: Bytes) -> Outgoing {
+    let label = own_label(Kind::Journal, "journal", term, previous, floor);
+    Outgoing { subject: Subject::Journal, label, payload }
+}
+
+/// A new key of the journal.
+pub(crate) fn journal_key(term: u64, sequence: u64, payload: Bytes) -> Outgoing {
+    let label = own_label(Kind::Key, "key", term, 0, sequence);
+    Outgoing { subject: Subject::JournalKey, label, payload }
+}
+
+/// The label of a message that belongs to no stream.
+fn own_label(kind: Kind, name: &str, term: u64, position: u64, base: u64) -> Label {
+    let name = StreamName::stored(name).unwrap_or_else(|_| unreachable!("it is a name"));
+    Label { kind, term, position, base, part: 0, name }
 }

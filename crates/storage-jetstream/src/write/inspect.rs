@@ -8,7 +8,7 @@ use futures::stream;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::StorageError;
 
-use crate::format::label::{self, Label};
+use crate::format::label::Label;
 use crate::nats::answer::ANSWER;
 use crate::streams::fetch::Source;
 use crate::write::batch::{Outgoing, proof};
@@ -165,7 +165,6 @@ impl Message {
         if let Some(token) = message.headers.get(OWNER_HEADER) {
             return Self::Owner(token.as_str().to_owned());
         }
-        let label = message.headers.get(label::HEADER);
-        Self::Written(label.and_then(|label| Label::parse(label.as_str())))
+        Self::Written(Label::of(&message.headers))
     }
 }

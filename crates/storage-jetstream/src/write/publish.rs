@@ -13,11 +13,11 @@ use bytes::Bytes;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::format::label;
+use crate::format::{FORMAT_HEADER, LATEST, label};
 use crate::nats::answer::ANSWER;
 use crate::nats::errors::{ApiError, Meaning};
 use crate::streams::fetch::Source;
-use crate::write::batch::Outgoing;
+use crate::write::batch::{Outgoing, Subject};
 
 /// The header with which the owner of a shard announces itself.
 pub(crate) const OWNER_HEADER: &str = "Sk-Owner";
@@ -105,9 +105,11 @@ impl Source {
         let batch = batch.rsplit('.').next().unwrap_or(&batch);
         let mut unanswered = 0;
         for (number, message) in (1..).zip(messages) {
-            let subject = match message.replaced {
-                Some(replaced) => self.names.replacement(shard, message.id, replaced),
-                None => self.names.subject(shard, message.id),
+            let subject = match message.subject {
+                Subject::Stream(id) => self.names.subject(shard, id),
+                Subject::Replacement(id, replaced) => self.names.replacement(shard, id, replaced),
+                Subject::Journal => self.names.journal(shard),
+                Subject::JournalKey => self.names.journal_key(shard),
             };
             let mut headers = HeaderMap::new();
             headers.insert(label::HEADER, value(&message.label.encode()));
@@ -174,6 +176,7 @@ impl Source {
     ) -> Result<u64, Failure> {
         let mut headers = HeaderMap::new();
         headers.insert(OWNER_HEADER, value(token));
+        headers.insert(FORMAT_HEADER, value(&LATEST.to_string()));
         headers.insert("Nats-Expected-Last-Subject-Sequence", value(&follows.to_string()));
         let payload = Bytes::copy_from_slice(node.as_bytes());
         let sent = async {

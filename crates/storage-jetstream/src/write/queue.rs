@@ -12,6 +12,8 @@ use crate::write::batch::Replacement;
 
 /// Maximum number of commits that are written together.
 const MAX_COMMITS: usize = 800;
+/// Maximum number of times that the writer yields to other tasks before a round.
+const MAX_YIELDS: usize = 16;
 
 /// Receives the result when everything before it is durable, or the reason why that is unknown.
 pub(crate) type Barrier = oneshot::Sender<Result<(), StorageError>>;
@@ -24,6 +26,8 @@ pub(crate) enum Request {
     Barrier(Barrier),
     /// Requests proof that a message of this term was stored. It may be a message without content.
     Proof(Barrier),
+    /// Requests that all earlier commits are in groups, and that the journal has an unused key.
+    RetireKey(Barrier),
 }
 
 impl Request {
@@ -31,7 +35,7 @@ impl Request {
     fn committed(&self) -> Option<&StreamName> {
         match self {
             Self::Commit(entry, ..) => Some(&entry.name),
-            Self::Replace(..) | Self::Barrier(_) | Self::Proof(_) => None,
+            Self::Replace(..) | Self::Barrier(_) | Self::Proof(_) | Self::RetireKey(_) => None,
         }
     }
 
@@ -42,7 +46,9 @@ impl Request {
                 completer.complete(Err(why))
             }
             // A caller that has stopped waiting needs no answer.
-            Self::Barrier(passed) | Self::Proof(passed) => drop(passed.send(Err(why))),
+            Self::Barrier(passed) | Self::Proof(passed) | Self::RetireKey(passed) => {
+                drop(passed.send(Err(why)))
+            }
         }
     }
 }
@@ -143,24 +149,39 @@ impl Queue {
         self.state.lock().in_flight.contains_key(name)
     }
 
-    /// Takes the requests of the next round: up to `most` bytes, and the request that exceeds them.
-    /// `None` once the queue is closed and empty. The requests of the previous round must be
-    /// completed: refused, or in the index.
-    pub(crate) async fn take(&self, most: u64) -> Option<Vec<Request>> {
+    /// Waits until a request waits or the queue is closed. The requests of the previous round must
+    /// be completed: refused, or in the index. Cancellation safe.
+    pub(crate) async fn ready(&self) {
         self.state.lock().finish_taken();
-        loop {
-            {
-                let mut state = self.state.lock();
-                if !state.requests.is_empty() {
-                    return Some(state.next_round(most));
-                }
-                if state.closed {
-                    return None;
-                }
-            }
+        while self.waiting() == 0 && !self.is_closed() {
             self.pushed.notified().await;
-            // Tasks that are about to commit can join the round.
+        }
+    }
+
+    /// Takes the requests of the next round once the queue is [ready](Self::ready): up to `most`
+    /// bytes, and the request that exceeds them. `None` once the queue is closed and empty.
+    pub(crate) async fn take(&self, most: u64) -> Option<Vec<Request>> {
+        self.ready().await;
+        self.let_others_join().await;
+        let mut state = self.state.lock();
+        let is_done = state.closed && state.requests.is_empty();
+        (!is_done).then(|| state.next_round(most))
+    }
+
+    fn waiting(&self) -> usize {
+        self.state.lock().requests.len()
+    }
+
+    /// Lets other tasks run as long as they add commits. A batch request wakes hundreds of actors at
+    /// once, and each additional round costs NATS as much as dozens of commits.
+    async fn let_others_join(&self) {
+        let mut waiting = self.waiting();
+        for _ in 0..MAX_YIELDS {
             tokio::task::yield_now().await;
+            let before = std::mem::replace(&mut waiting, self.waiting());
+            if waiting == before || waiting >= MAX_COMMITS {
+                return;
+            }
         }
     }
 }

@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
-use streamkeeper_storage::codec::encode_state;
 use streamkeeper_storage::{Completer, Entry, StorageError};
+use tokio::time::Instant;
 
-use crate::format::group;
-use crate::format::label::{Kind, Label};
-use crate::format::limits::{Limits, SMALL_BYTES};
+use crate::format::journal::Entries;
+use crate::format::limits::Limits;
 use crate::streams::index::{Incarnation, IncarnationState, Index};
-use crate::write::batch::{Batch, Outgoing, Replacement, divide, proof};
+use crate::write::batch::{Batch, Outgoing, Replacement, journal_message, proof};
+use crate::write::journal::Journal;
 use crate::write::queue::Barrier;
+use crate::write::staged::{Change, Staged};
 
 /// Commits that are written together, by stream.
 pub(crate) struct Round {
@@ -30,64 +31,56 @@ pub(crate) struct Round {
     barriers: Vec<Barrier>,
     /// Callers that wait for proof that no other node owns the shard.
     proofs: Vec<Barrier>,
+    /// The journal message of the last batch, which is its first message.
+    in_journal: Option<InJournal>,
+    /// The reason why the commits of some stream were refused by JetStream.
+    pub(crate) refusal: Option<StorageError>,
 }
 
-/// The commits of one stream.
-struct Staged {
-    incarnation: Arc<Incarnation>,
-    /// The place of the stream in JetStream once the round is durable.
-    held: IncarnationState,
-    /// The state after all records; `None` if they end the stream.
-    state: Option<StreamState>,
-    position: u64,
-    records: Vec<Record>,
-    /// Written before the group of the records, with the sequence number of its first message.
-    replacement: Option<(Replacement, u64)>,
-    /// One for each record and for the replacement, in order.
-    completers: Vec<Completer>,
-    is_new: bool,
-    /// The beginning of the group, if a copy of its state follows it.
-    copied_base: Option<u64>,
+/// A journal message with the records of the first streams of a round.
+struct InJournal {
+    sequence: u64,
+    size: usize,
+    streams: usize,
 }
 
 impl Round {
-    pub(crate) fn new(limits: Limits) -> Self {
-        let streams = Vec::new();
-        let ids = HashMap::new();
-        let names = HashMap::new();
-        Self { limits, streams, ids, names, barriers: Vec::new(), proofs: Vec::new() }
+    /// Begins a round with room for a number of streams.
+    pub(crate) fn new(limits: Limits, streams: usize) -> Self {
+        Self {
+            limits,
+            streams: Vec::with_capacity(streams),
+            ids: HashMap::with_capacity(streams),
+            names: HashMap::new(),
+            barriers: Vec::new(),
+            proofs: Vec::new(),
+            in_journal: None,
+            refusal: None,
+        }
     }
 
-    /// Adds a stream that exists, with its state.
+    /// Adds a stream that exists, with its state, unless it was added before.
     pub(crate) fn stage(&mut self, incarnation: Arc<Incarnation>, state: &StreamState) {
-        self.add(incarnation, Some(state.clone()), state.tail, false);
+        if !self.ids.contains_key(&incarnation.id) {
+            self.add(Staged::new(incarnation, Change::Commits, Some(state.clone()), state.tail));
+        }
     }
 
-    fn add(
-        &mut self,
-        incarnation: Arc<Incarnation>,
-        state: Option<StreamState>,
-        position: u64,
-        is_new: bool,
-    ) {
-        self.ids.insert(incarnation.id, self.streams.len());
-        let held = IncarnationState::default();
-        let records = Vec::new();
-        let completers = Vec::new();
-        let replacement = None;
-        let copied_base = None;
-        let staged = Staged {
-            incarnation,
-            held,
-            state,
-            position,
-            records,
-            replacement,
-            completers,
-            is_new,
-            copied_base,
-        };
+    /// Adds a stream whose journaled records are written as a group.
+    pub(crate) fn compact(&mut self, incarnation: Arc<Incarnation>) {
+        let state = incarnation.state().map(Arc::unwrap_or_clone);
+        self.add(Staged::new(incarnation, Change::Compaction, state, 0));
+    }
+
+    fn add(&mut self, staged: Staged) -> usize {
+        self.ids.insert(staged.incarnation.id, self.streams.len());
         self.streams.push(staged);
+        self.streams.len() - 1
+    }
+
+    /// Whether the round has records that belong in a journal.
+    pub(crate) fn wants_journal(&self) -> bool {
+        self.streams.iter().any(|staged| staged.belongs_in_journal(self.limits))
     }
 
     /// Adds a replacement. Its stream must be staged, and gets a group even without records.
@@ -96,8 +89,7 @@ impl Round {
             let why = "the stream has ended, or its state cannot be read".to_owned();
             return completer.complete(Err(StorageError::NotReady(why)));
         };
-        self.streams[*at].replacement = Some((replacement, 0));
-        self.streams[*at].completers.push(completer);
+        self.streams[*at].replace(replacement, completer);
     }
 
     /// Adds a caller that waits until all earlier commits are durable.
@@ -115,12 +107,7 @@ impl Round {
     /// must be staged if it exists.
     pub(crate) fn commit(&mut self, shard: u32, index: &Index, entry: Entry, completer: Completer) {
         match self.check(shard, index, &entry) {
-            Ok(at) => {
-                let staged = &mut self.streams[at];
-                StreamState::fold(&mut staged.state, &entry.record);
-                staged.records.push(entry.record);
-                staged.completers.push(completer);
-            }
+            Ok(at) => self.streams[at].commit(entry.record, completer),
             Err(error) => completer.complete(Err(error)),
         }
     }
@@ -142,15 +129,13 @@ impl Round {
         let Some(position) = position.filter(|_| !is_taken) else {
             return completer.complete(Err(StorageError::Conflict));
         };
-        let is_new = known.is_none();
-        let at = self.streams.len();
+        let change = if known.is_some() { Change::Import } else { Change::Creation };
         let incarnation =
             known.unwrap_or_else(|| Incarnation::new(id, name, shard, IncarnationState::default()));
         // The state does not follow from the records, so it must be written.
         incarnation.set(IncarnationState { credit: 0, ..incarnation.held() });
-        self.add(incarnation, Some(state), position, is_new);
-        self.streams[at].records.push(record);
-        self.streams[at].completers.push(completer);
+        let at = self.add(Staged::new(incarnation, change, Some(state), position));
+        self.streams[at].import(record, completer);
     }
 
     fn check(&mut self, shard: u32, index: &Index, entry: &Entry) -> Result<usize, StorageError> {
@@ -164,7 +149,8 @@ impl Round {
                 Some(id) => Some(*id),
                 None => index.by_name(&entry.name).map(|incarnation| incarnation.id),
             };
-            let ended = |id| self.ids.get(&id).is_some_and(|at| self.streams[*at].state.is_none());
+            let ended =
+                |id| self.ids.get(&id).is_some_and(|at| self.streams[*at].state().is_none());
             if entry.follows != 0
                 || id.is_some_and(|id| !ended(id))
                 || self.ids.contains_key(&entry.id)
@@ -175,11 +161,10 @@ impl Round {
             let incarnation =
                 Incarnation::new(entry.id, entry.name.clone(), shard, IncarnationState::default());
             self.names.insert(entry.name.clone(), entry.id);
-            self.add(incarnation, None, position, true);
-            return Ok(self.streams.len() - 1);
+            return Ok(self.add(Staged::new(incarnation, Change::Creation, None, position)));
         }
         let at = *self.ids.get(&entry.id).ok_or(StorageError::NotFound)?;
-        match &self.streams[at].state {
+        match self.streams[at].state() {
             Some(state) if state.version == entry.follows => Ok(at),
             Some(_) => Err(StorageError::Conflict),
             None => Err(StorageError::NotFound),
@@ -189,13 +174,20 @@ impl Round {
     /// The next messages to write, from as many streams as fit into one batch. The first message
     /// gets the sequence number `first`. `None` if nothing is left. Call [`stored`](Self::stored)
     /// or [`refuse`](Self::refuse) before the next call.
-    pub(crate) fn batch(&mut self, term: u64, first: u64, limits: Limits) -> Option<Batch> {
-        // A stream whose commits were all refused has no records.
-        self.streams.retain(|staged| staged.replacement.is_some() || !staged.records.is_empty());
+    pub(crate) fn batch(
+        &mut self,
+        term: u64,
+        first: u64,
+        limits: Limits,
+        journal: &Journal,
+    ) -> Option<Batch> {
+        // A stream whose commits were all refused has nothing to write.
+        self.streams.retain(Staged::has_changes);
+        self.in_journal = None;
         while !self.streams.is_empty() {
-            let mut messages = Vec::new();
-            let mut streams = 0;
-            for staged in &mut self.streams {
+            let mut messages = Vec::from_iter(self.journal_message(term, first, limits, journal));
+            let mut streams = self.journaled_streams();
+            for staged in &mut self.streams[streams..] {
                 let group = staged.messages(term, first + messages.len() as u64, limits);
                 if messages.len() + group.len() > limits.messages {
                     break;
@@ -207,64 +199,70 @@ impl Round {
                 return Some(Batch { messages, streams });
             }
             // The state may be too large, or the server accepts less than before.
-            let size = self.streams[0].records.iter().map(record_bytes).sum();
+            let size = self.streams[0].size();
             self.refuse(1, &StorageError::TooLarge { size, limit: limits.batch_bytes() });
         }
         let is_proof_needed = !self.proofs.is_empty();
         is_proof_needed.then(|| Batch { messages: vec![proof(term, first)], streams: 0 })
     }
 
-    /// The number of the next streams that end at or before a sequence number, and the end of the
-    /// last one. A group counts without the copy of its state, because readers see it.
-    pub(crate) fn ended_by(&mut self, streams: usize, sequence: u64) -> (usize, Option<u64>) {
-        for Staged { held, copied_base, .. } in &mut self.streams[..streams] {
-            if let Some(base) = copied_base.take_if(|_| held.last == sequence + 1) {
-                (held.last, held.base) = (sequence, base);
-            }
+    /// Puts the records that belong in the journal into one message, and moves their streams to the
+    /// front. None of them begins or ends, so the order of a name's incarnations remains.
+    fn journal_message(
+        &mut self,
+        term: u64,
+        sequence: u64,
+        limits: Limits,
+        journal: &Journal,
+    ) -> Option<Outgoing> {
+        let key = journal.key_if_open()?;
+        let mut entries = Entries::new(limits.message_bytes);
+        let is_left = |staged: &mut Staged| {
+            !(staged.belongs_in_journal(limits) && staged.add_to(&mut entries))
+        };
+        let left: Vec<Staged> = self.streams.extract_if(.., is_left).collect();
+        let streams = self.streams.len();
+        self.streams.extend(left);
+        if entries.is_empty() {
+            return None;
         }
-        let ends = self.streams[..streams].iter().map(|staged| staged.held.last);
-        let ended: Vec<u64> = ends.take_while(|end| *end <= sequence).collect();
-        (ended.len(), ended.last().copied())
+        let body = key.seal(&entries)?;
+        self.in_journal = Some(InJournal { sequence, size: body.len(), streams });
+        Some(journal_message(term, journal.last(), journal.floor(sequence), body))
+    }
+
+    fn journaled_streams(&self) -> usize {
+        self.in_journal.as_ref().map_or(0, |in_journal| in_journal.streams)
+    }
+
+    /// The number of the next streams that end at or before a sequence number, and the end of the
+    /// last one. The first message of the batch must be stored.
+    pub(crate) fn ended_by(&mut self, streams: usize, sequence: u64) -> (usize, Option<u64>) {
+        let mut count = self.journaled_streams();
+        let mut end = self.in_journal.as_ref().map(|in_journal| in_journal.sequence);
+        while count < streams
+            && let Some(last) = self.streams[count].end_by(sequence)
+        {
+            count += 1;
+            end = Some(last);
+        }
+        (count, end)
     }
 
     /// Makes the commits of the next streams visible, which are now durable, and reports their
     /// success. Returns the streams that have data to drop in JetStream.
-    pub(crate) fn stored(&mut self, streams: usize, index: &Index) -> Vec<Arc<Incarnation>> {
-        let mut droppable = Vec::new();
-        for staged in self.streams.drain(..streams) {
-            let Staged {
-                incarnation,
-                mut held,
-                state,
-                records,
-                replacement,
-                completers,
-                is_new,
-                ..
-            } = staged;
-            let frees = |record: &Record| {
-                matches!(record, Record::Truncated { .. } | Record::ForkReleased { .. })
-            };
-            if let Some((Replacement { replaced, label, .. }, begin)) = &replacement {
-                incarnation.replace(|all| all.add(*replaced, *begin..=begin + label.part));
-            }
-            if held.ended || replacement.is_some() || records.iter().any(frees) {
-                droppable.push(incarnation.clone());
-            }
-            held.state = state.map(Arc::new);
-            let ended = held.ended;
-            let was_active = incarnation.held().state.is_some();
-            incarnation.set(held);
-            match (ended, is_new) {
-                (true, _) => index.remove(&incarnation),
-                (false, true) => index.insert([incarnation.clone()]),
-                (false, false) => {}
-            }
-            if !ended && !was_active {
-                index.state_loaded(&incarnation);
-            }
-            completers.into_iter().for_each(|completer| completer.complete(Ok(())));
+    pub(crate) fn stored(
+        &mut self,
+        streams: usize,
+        index: &Index,
+        journal: &mut Journal,
+    ) -> Vec<Arc<Incarnation>> {
+        let mut stored = self.streams.drain(..streams);
+        if let Some(InJournal { sequence, size, streams }) = self.in_journal.take() {
+            let begun = stored.by_ref().take(streams).filter_map(|it| it.stored_in_journal(index));
+            journal.add(sequence, size, begun.collect(), Instant::now());
         }
+        let droppable = stored.filter_map(|staged| staged.stored_as_group(index)).collect();
         // A message of this term was stored. Its content does not matter.
         answer(&mut self.proofs, &Ok(()));
         droppable
@@ -282,83 +280,22 @@ impl Round {
             refused.iter().map(|staged| &staged.incarnation.name).collect();
         let depends = |staged: &mut Staged| names.contains(&staged.incarnation.name);
         let dependent: Vec<Staged> = self.streams.extract_if(.., depends).collect();
-        let completers = refused.into_iter().chain(dependent).flat_map(|staged| staged.completers);
-        completers.for_each(|completer| completer.complete(Err(why.clone())));
+        let outcome = Err(why.clone());
+        refused.into_iter().chain(dependent).for_each(|mut staged| staged.complete(&outcome));
+        self.refusal = outcome.err();
     }
 
     /// Answers all remaining callers.
     pub(crate) fn complete(&mut self, outcome: &Result<(), StorageError>) {
-        let completers =
-            self.streams.iter_mut().flat_map(|staged| std::mem::take(&mut staged.completers));
-        completers.for_each(|completer| completer.complete(outcome.clone()));
+        self.streams.iter_mut().for_each(|staged| staged.complete(outcome));
         answer(&mut self.proofs, outcome);
         answer(&mut self.barriers, outcome);
-    }
-}
-
-impl Staged {
-    /// The messages of the replacement and of the group. The first one gets the sequence number
-    /// `first`.
-    fn messages(&mut self, term: u64, first: u64, limits: Limits) -> Vec<Outgoing> {
-        let mut messages = Vec::new();
-        if let Some((Replacement { id, replaced, label, body }, begin)) = &mut self.replacement {
-            *begin = first;
-            // It has as many messages as the original, whatever the limit is now.
-            let size = body.len().div_ceil(label.part as usize + 1);
-            let last = Label { term, ..label.clone() };
-            messages.extend(divide(*id, Some(*replaced), last, body.clone(), size));
-        }
-        let begin = first + messages.len() as u64;
-        let written: u64 = self.records.iter().map(record_bytes).sum();
-        let held = &mut self.held;
-        *held = self.incarnation.held();
-        // A state is written once it is no larger than the data written since the last one.
-        let state = self.state.as_ref().filter(|_| held.credit <= written).map(encode_state);
-        let payload = group::encode(state.as_deref(), &self.records);
-        let size = limits.message_bytes;
-        let parts = payload.len().div_ceil(size).max(1) as u64;
-        held.last = begin + parts - 1;
-        match &state {
-            Some(state) => (held.base, held.credit) = (begin, state.len() as u64),
-            None => held.credit = held.credit.saturating_sub(written),
-        }
-        held.scheduled = self.state.as_ref().is_some_and(StreamState::is_scheduled);
-        held.ended = self.state.is_none();
-        let kind = match (held.ended, held.scheduled) {
-            (true, _) => Kind::Ended,
-            (false, true) => Kind::Scheduled,
-            (false, false) => Kind::Group,
-        };
-        let position = self.position;
-        let base = held.base;
-        let name = self.incarnation.name.clone();
-        let last = Label { kind, term, position, base, part: parts - 1, name };
-        messages.extend(divide(self.incarnation.id, None, last.clone(), payload, size));
-        self.copied_base = None;
-        // A copy of the state follows a large group, so that loading the stream fetches no data.
-        if let Some((encoded, state)) = state.zip(self.state.as_ref())
-            && written > SMALL_BYTES
-            && encoded.len() < size / 8
-            && messages.len() < limits.messages
-        {
-            held.last += 1;
-            self.copied_base = Some(std::mem::replace(&mut held.base, held.last));
-            let label = Label { position: state.tail, base: held.base, part: 0, ..last };
-            let body = group::encode(Some(&encoded), &[]);
-            messages.extend(divide(self.incarnation.id, None, label, body, size));
-        }
-        messages
     }
 }
 
 fn answer(waiting: &mut Vec<Barrier>, outcome: &Result<(), StorageError>) {
     // A caller that has stopped waiting needs no answer.
     waiting.drain(..).for_each(|barrier| drop(barrier.send(outcome.clone())));
-}
-
-/// The approximate size of a record, including the cost of reading it.
-fn record_bytes(record: &Record) -> u64 {
-    64 + record.batch().map_or(0, |batch| batch.size())
 }
 
 #[cfg(test)]
@@ -368,6 +305,7 @@ mod tests {
     use streamkeeper_storage::Commit;
 
     use super::*;
+    use crate::streams::replay::Replayed;
 
     #[test]
     fn a_large_group_is_stored_with_or_without_the_copy_of_its_state() {
@@ -380,11 +318,12 @@ mod tests {
             let config = StreamConfig::default();
             let record = Record::Created { id, config, origin: None, batch, closed: false, at };
             let entry = Entry { name: StreamName::new("a").unwrap(), id, follows: 0, record };
-            let mut round = Round::new(limits);
+            let mut round = Round::new(limits, 1);
             round.commit(0, &index, entry, Commit::pending().0);
-            assert_eq!(round.batch(1, 10, limits).unwrap().messages.len(), 3);
+            let mut journal = Journal::new(Replayed::default(), 1 << 20, Instant::now());
+            assert_eq!(round.batch(1, 10, limits, &journal).unwrap().messages.len(), 3);
             let (whole, _) = round.ended_by(1, stored);
-            round.stored(whole, &index);
+            round.stored(whole, &index, &mut journal);
             let held = index.by_id(id).map(|incarnation| incarnation.held());
             assert_eq!(held.map(|held| (held.base, held.last)), expected);
         }

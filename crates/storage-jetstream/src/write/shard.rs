@@ -1,7 +1,7 @@
 //! The writer of a shard: gathers commits, writes them in rounds, one batch at a time, and reports
 //! their outcomes.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,12 +9,13 @@ use std::time::Duration;
 use futures::future::join_all;
 use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::Backoff;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::streams::Streams;
 use crate::write::batch::{Batch, Outgoing, proof};
 use crate::write::batch_state::{BatchState, Next, Outcome};
-use crate::write::queue::{Queue, Request};
+use crate::write::journal::Journal;
+use crate::write::queue::{Barrier, Queue, Request};
 use crate::write::round::Round;
 
 /// Time after which a round whose outcome is still unknown is reported as such.
@@ -33,10 +34,19 @@ pub(crate) struct Writer {
     pub(crate) token: String,
     /// The last sequence number of the shard.
     pub(crate) last: u64,
+    pub(crate) journal: Journal,
+}
+
+/// The reason why a write is not complete.
+pub(super) enum Failure {
+    /// JetStream has refused some of it. The term continues.
+    Refused(StorageError),
+    /// The term has ended.
+    Lost(StorageError),
 }
 
 /// A round in progress.
-struct Writing {
+pub(super) struct Writing {
     round: Round,
     deadline: Instant,
     /// Whether its callers were informed that the outcome is unknown. No other requests are taken
@@ -44,35 +54,110 @@ struct Writing {
     timed_out: bool,
 }
 
+impl Writing {
+    pub(super) fn new(round: Round) -> Self {
+        Self { round, deadline: Instant::now() + TIMEOUT, timed_out: false }
+    }
+}
+
+/// The error that ends the term, if there is one.
+fn unless_lost(outcome: &Result<(), Failure>) -> Result<(), StorageError> {
+    match outcome {
+        Err(Failure::Lost(why)) => Err(why.clone()),
+        Ok(()) | Err(Failure::Refused(_)) => Ok(()),
+    }
+}
+
+/// A shard's part of the metric for the size of the journals.
+struct JournalGauge {
+    all: metrics::Gauge,
+    bytes: u64,
+}
+
+impl JournalGauge {
+    fn set(&mut self, bytes: u64) {
+        self.all.increment(bytes as f64 - self.bytes as f64);
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for JournalGauge {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
 impl Writer {
     /// Writes until the queue is closed. Fails if another node takes the shard.
     pub(crate) async fn run(mut self) -> Result<(), StorageError> {
+        let all = metrics::gauge!("streamkeeper_cluster_journal_bytes");
+        let mut gauge = JournalGauge { all, bytes: 0 };
         loop {
-            let most = self.streams.limits().round_bytes();
-            let Some(requests) = self.queue.take(most).await else { return Ok(()) };
-            let round = self.gather(requests).await;
-            let deadline = Instant::now() + TIMEOUT;
-            let mut writing = Writing { round, deadline, timed_out: false };
-            let outcome = self.write(&mut writing).await;
-            writing.round.complete(&outcome);
-            if writing.timed_out {
-                self.queue.resume();
+            gauge.set(self.journal.bytes());
+            let is_ready = match self.journal.due_at() {
+                Some(due) => timeout_at(due, self.queue.ready()).await.is_ok(),
+                None => true,
+            };
+            // Rounds and steps of a compaction take turns.
+            if is_ready {
+                let most = self.streams.limits().round_bytes();
+                let Some(requests) = self.queue.take(most).await else { return Ok(()) };
+                self.serve(requests).await?;
             }
-            outcome?;
+            if self.journal.due_at().is_some_and(|due| due <= Instant::now()) {
+                unless_lost(&self.compact().await)?;
+            }
         }
     }
 
-    /// Checks each commit against the result of those before it.
-    async fn gather(&self, requests: Vec<Request>) -> Round {
-        let mut round = Round::new(self.streams.limits());
+    /// Carries out the requests of one round. An error ends the term.
+    async fn serve(&mut self, requests: Vec<Request>) -> Result<(), StorageError> {
+        let (round, erasures) = self.gather(requests).await;
+        let mut writing = Writing::new(round);
+        let mut outcome = self.commit(&mut writing).await;
+        self.finish(writing, &outcome);
+        if !erasures.is_empty() && unless_lost(&outcome).is_ok() {
+            outcome = self.retire_key().await;
+        }
+        let answer = match &outcome {
+            Ok(()) => Ok(()),
+            Err(Failure::Refused(why) | Failure::Lost(why)) => Err(why.clone()),
+        };
+        // A caller that has stopped waiting needs no answer.
+        erasures.into_iter().for_each(|erasure| drop(erasure.send(answer.clone())));
+        unless_lost(&outcome)
+    }
+
+    /// Writes a round of commits. The first key opens the journal of a shard.
+    async fn commit(&mut self, writing: &mut Writing) -> Result<(), Failure> {
+        if !self.journal.has_key()
+            && self.streams.has_journal.load(Ordering::Relaxed)
+            && writing.round.wants_journal()
+        {
+            // Without a key, the records are written as groups.
+            unless_lost(&self.write_key(writing).await).map_err(Failure::Lost)?;
+        }
+        self.write(writing).await
+    }
+
+    /// Checks each commit against the result of those before it. Also returns the callers that wait
+    /// for a new key.
+    async fn gather(&self, requests: Vec<Request>) -> (Round, Vec<Barrier>) {
+        let mut round = Round::new(self.streams.limits(), requests.len());
         let commits = requests.iter().filter_map(|request| match request {
             Request::Commit(entry, None, _) => Some(entry.id),
             Request::Replace(replacement, _) => Some(replacement.id),
             _ => None,
         });
-        let ids: HashSet<_> = commits.collect();
-        let incarnations = ids.into_iter().filter_map(|id| self.streams.index.by_id(id));
-        let states = incarnations
+        let mut unloaded = HashMap::new();
+        for incarnation in commits.filter_map(|id| self.streams.index.by_id(id)) {
+            match incarnation.state() {
+                Some(state) => round.stage(incarnation, &state),
+                None => drop(unloaded.insert(incarnation.id, incarnation)),
+            }
+        }
+        let states = unloaded
+            .into_values()
             .map(async |incarnation| (self.streams.state(&incarnation).await, incarnation));
         let mut failed = Vec::new();
         for (state, incarnation) in join_all(states).await {
@@ -86,6 +171,7 @@ impl Writer {
                 Err(error) => failed.push((incarnation.id, error.before_it_began())),
             }
         }
+        let mut erasures = Vec::new();
         for request in requests {
             match request {
                 Request::Commit(entry, Some(state), completer) => {
@@ -100,17 +186,19 @@ impl Writer {
                 Request::Replace(replacement, completer) => round.replace(replacement, completer),
                 Request::Barrier(barrier) => round.wait(barrier),
                 Request::Proof(proof) => round.prove(proof),
+                Request::RetireKey(erasure) => erasures.push(erasure),
             }
         }
-        round
+        (round, erasures)
     }
 
-    /// Writes a round, and reports the outcomes of its commits. An error ends the term.
-    async fn write(&mut self, writing: &mut Writing) -> Result<(), StorageError> {
+    /// Writes a round, and reports the outcomes of its commits.
+    pub(super) async fn write(&mut self, writing: &mut Writing) -> Result<(), Failure> {
         loop {
             let limits = self.streams.limits();
-            let Some(batch) = writing.round.batch(self.term, self.last + 1, limits) else {
-                return Ok(());
+            let batch = writing.round.batch(self.term, self.last + 1, limits, &self.journal);
+            let Some(batch) = batch else {
+                return writing.round.refusal.take().map(Failure::Refused).map_or(Ok(()), Err);
             };
             let Batch { messages, streams } = batch;
             match self.settle(BatchState::default(), &messages, writing).await {
@@ -119,9 +207,10 @@ impl Writer {
                     self.stored(writing, streams);
                 }
                 Outcome::Refused(why) => writing.round.refuse(streams, &why),
-                Outcome::Partial(count) => {
-                    self.keep_complete_groups(writing, streams, count).await?
-                }
+                Outcome::Partial(count) => self
+                    .keep_complete_groups(writing, streams, count)
+                    .await
+                    .map_err(Failure::Lost)?,
                 Outcome::Behind => self.last += 1,
                 Outcome::TooManyMessages(most) => {
                     // Lower than now in any case, so that the loop ends.
@@ -129,13 +218,45 @@ impl Writer {
                     tracing::info!(most, "JetStream limits atomic batches to fewer messages");
                     self.streams.batch_messages.store(most, Ordering::Relaxed);
                 }
-                Outcome::Lost(why) => return Err(why),
+                Outcome::Lost(why) => return Err(Failure::Lost(why)),
             }
         }
     }
 
-    fn stored(&self, writing: &mut Writing, streams: usize) {
-        let droppable = writing.round.stored(streams, &self.streams.index);
+    /// Writes a single message, which `message` builds for its sequence number. Returns that number.
+    pub(super) async fn write_one(
+        &mut self,
+        message: impl Fn(&Self, u64) -> Outgoing,
+        writing: &mut Writing,
+    ) -> Result<u64, Failure> {
+        loop {
+            let batch = [message(self, self.last + 1)];
+            match self.settle(BatchState::default(), &batch, writing).await {
+                Outcome::Stored => {
+                    self.last += 1;
+                    return Ok(self.last);
+                }
+                Outcome::Behind => self.last += 1,
+                Outcome::Refused(why) => return Err(Failure::Refused(why)),
+                Outcome::Lost(why) => return Err(Failure::Lost(why)),
+                other @ (Outcome::Partial(_) | Outcome::TooManyMessages(_)) => {
+                    let why = format!("JetStream treats a single message as a batch: {other:?}");
+                    return Err(Failure::Lost(StorageError::Unavailable(why)));
+                }
+            }
+        }
+    }
+
+    /// Answers the remaining callers of a round, and takes requests again after a timeout.
+    pub(super) fn finish(&self, mut writing: Writing, outcome: &Result<(), Failure>) {
+        writing.round.complete(&unless_lost(outcome));
+        if writing.timed_out {
+            self.queue.resume();
+        }
+    }
+
+    fn stored(&mut self, writing: &mut Writing, streams: usize) {
+        let droppable = writing.round.stored(streams, &self.streams.index, &mut self.journal);
         droppable.into_iter().for_each(|incarnation| self.streams.sweeper.add(incarnation));
     }
 

@@ -50,6 +50,6 @@ async fn nothing_is_lost_or_doubled_when_the_leader_is_killed() {
     for writer in writers {
         let (writer, written) = writer.await.expect("no write failed");
         let expected: Vec<_> = (0..written).map(|n: u32| n.to_string()).collect();
-        assert_eq!(writer.read(&storage).await, expected, "{}", writer.name);
+        assert_eq!(writer.read(&*storage).await, expected, "{}", writer.name);
     }
 }

@@ -10,3 +10,14 @@ streamkeeper_storage::storage_contract!({
     }
     Served::new()
 });
+
+mod without_journal {
+    use super::{Served, Tool, rig};
+
+    streamkeeper_storage::storage_contract!({
+        if !rig::require(Tool::Nats) {
+            return;
+        }
+        Served::without_journal()
+    });
+}

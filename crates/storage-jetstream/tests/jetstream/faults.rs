@@ -64,7 +64,7 @@ async fn records_survive_any_owner_and_any_server() {
     for writer in writers {
         let (name, possible) = writer.await.expect("no writer sees an impossible version");
         let state = nodes[0].load(&name).await.expect("it loads");
-        let read = Writer { name: name.clone(), state }.read(&nodes[0]).await;
+        let read = Writer { name: name.clone(), state }.read(&*nodes[0]).await;
         assert!(possible.contains(&read), "{name} has {read:?}\nand not one of {possible:?}");
         written += read.len();
     }

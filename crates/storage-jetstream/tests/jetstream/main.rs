@@ -10,6 +10,7 @@ mod contract;
 mod faults;
 mod in_flight;
 mod inherited;
+mod journal;
 mod lossy;
 mod owners;
 mod pages;

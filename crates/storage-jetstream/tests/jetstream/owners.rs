@@ -8,6 +8,7 @@ use streamkeeper_protocol::StreamSeq;
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::{Range, Storage, StorageError};
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, shard_of};
+use streamkeeper_testkit::DEADLINE;
 use streamkeeper_testkit::rig::{self, Tool};
 use tokio::time::timeout;
 
@@ -144,7 +145,7 @@ async fn large_records_survive_and_ended_streams_are_dropped_by_the_next_owner()
         return;
     }
     let servers = shared();
-    let options = options(&servers, 1);
+    let options = JetStreamOptions { shards: 1, ..options(&servers, 1) };
     let first = owner(&options, "a").await;
     let mut large = Writer::created(&first, "large").await;
     let messages: Vec<_> = (0..3).map(|n| n.to_string().repeat(5_000_000)).collect();
@@ -162,8 +163,8 @@ async fn large_records_survive_and_ended_streams_are_dropped_by_the_next_owner()
     assert_eq!(read.len(), 6);
     assert!(read.iter().step_by(2).eq(&messages), "large messages are whole");
     assert_eq!(second.load(&ended.name).await, Ok(None));
-    // The large stream and the announcements of two shards are left.
-    until(&second, &options, |state| state.subjects_count, 3).await;
+    // The large stream, the announcements, the journal and its key are left.
+    until(&second, &options, |state| state.subjects_count, 4).await;
 }
 
 /// The state of a stream is in a record larger than a NATS message: in its last record, or in an
@@ -187,8 +188,9 @@ async fn a_stream_is_found_whose_state_is_in_a_large_record() {
     writer.append(&second, "last").await.expect("written");
     let before = writer.state.as_ref().expect("a stream").tail;
     writer.write(&second, Record::Truncated { before, messages: 2 }).await.expect("written");
-    // Four announcements of two shards, three parts of the large record, and two more messages.
-    until(&second, &options, |state| state.messages, 9).await;
+    // Four announcements of two shards, three parts of the large record, two more groups, the
+    // journal and its key.
+    until(&second, &options, |state| state.messages, 11).await;
     let third = owner(&options, "c").await;
     assert_eq!(third.load(&writer.name).await, Ok(writer.state.clone()));
 }
@@ -241,7 +243,6 @@ async fn until(
         }
         found
     };
-    while found().await > most {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let is_reached = async || (found().await <= most).then_some(());
+    streamkeeper_testkit::until(4 * DEADLINE, "the purge", is_reached).await;
 }

@@ -51,6 +51,15 @@ impl Served {
         let servers = shared();
         Self { storage: owner(&options(&servers, 1), "a").await, _servers: servers }
     }
+
+    /// The same in the format of older releases.
+    pub(crate) async fn without_journal() -> Self {
+        let servers = shared();
+        let options = options(&servers, 1);
+        drop(JetStreamStorage::connect(options.clone()).await.expect("it connects"));
+        servers.set_format(&options.prefix, "1").expect("it is set");
+        Self { storage: owner(&options, "a").await, _servers: servers }
+    }
 }
 
 impl Deref for Served {
@@ -90,6 +99,7 @@ impl Storage for Served {
 }
 
 /// Writes one stream as its actor would.
+#[derive(Clone)]
 pub(crate) struct Writer {
     pub(crate) name: StreamName,
     pub(crate) state: Option<StreamState>,
@@ -154,13 +164,13 @@ impl Writer {
     }
 
     /// Reads all messages as text.
-    pub(crate) async fn read(&self, storage: &JetStreamStorage) -> Vec<String> {
-        let id = self.state.as_ref().expect("a stream").id;
+    pub(crate) async fn read(&self, storage: &dyn Storage) -> Vec<String> {
+        let &StreamState { id, earliest, tail, .. } = self.state.as_ref().expect("a stream");
         let mut messages = Vec::new();
-        let mut from = 0;
+        let mut from = earliest;
         loop {
             let name = Some(self.name.clone());
-            let range = Range { name, id, from, until: u64::MAX, max_bytes: 1 << 20 };
+            let range = Range { name, id, from, until: tail, max_bytes: 1 << 20 };
             let page = storage.read(range).await.expect("it is read");
             let Some(last) = page.last() else { return messages };
             from = last.end();

@@ -209,6 +209,28 @@ impl NatsServers {
         Err(io::ErrorKind::UnexpectedEof.into())
     }
 
+    /// Sets the stored format of a Streamkeeper cluster that has no streams yet, as if an older
+    /// release had created it.
+    ///
+    /// # Errors
+    ///
+    /// The first server does not store the value.
+    pub fn set_format(&self, cluster: &str, format: &str) -> io::Result<()> {
+        let mut connection = TcpStream::connect(("127.0.0.1", self.servers[0].port))?;
+        connection.set_read_timeout(Some(Duration::from_secs(10)))?;
+        let size = format.len();
+        write!(connection, "CONNECT {{\"verbose\":false}}\r\nSUB reply 1\r\n")?;
+        write!(connection, "PUB $KV.{cluster}.format reply {size}\r\n{format}\r\n")?;
+        for line in BufReader::new(connection).lines() {
+            match line? {
+                line if line.contains("\"error\"") => return Err(io::Error::other(line)),
+                line if line.contains("\"seq\"") => return Ok(()),
+                _ => {}
+            }
+        }
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+
     /// The id of a server's process, for tests that send it signals; `None` if it was killed.
     pub fn pid(&self, at: usize) -> Option<u32> {
         self.servers[at].child.as_ref().map(Child::id)

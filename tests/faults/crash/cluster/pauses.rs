@@ -23,7 +23,7 @@ async fn histories_with_pauses_of_a_node_and_of_nats_are_linearizable() {
     }
     let seed = rig::seed();
     let at = (seed % COUNT as u64) as usize;
-    let mut nodes = Nodes::start("2s").await;
+    let mut nodes = Nodes::start("2s", None).await;
     let mut history = Recording::start(seed, &nodes.addresses());
     for _ in 0..MAX_PAUSES {
         history.read_all(nodes.addresses()[0]).await;

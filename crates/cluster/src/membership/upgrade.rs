@@ -1,0 +1,99 @@
+//! Switches a cluster to the latest stored format, once no node is left that cannot read it.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use streamkeeper_storage_jetstream::StoredFormat;
+use tokio::time::{Instant, sleep};
+
+use crate::membership::bucket::ClusterBucket;
+use crate::membership::roster::READS_JOURNALS;
+
+/// Maximum time to retry. JetStream may elect a leader, and a heartbeat may interrupt an attempt.
+const TIMEOUT: Duration = Duration::from_secs(15);
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// The reason why the format of a cluster was not upgraded.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum UpgradeError {
+    /// A node that has not left the cluster is too old. It may be silent.
+    #[error(
+        "node {0} is older than 0.1.5, so the format remains: upgrade the node, or `forget` it if \
+         it is dead"
+    )]
+    OlderNode(String),
+    /// The latest owner of a shard is too old. It may be a server without a name.
+    #[error(
+        "shard {0} was last served by {1:?}, which is older than 0.1.5, so the format remains: \
+         start the new release in its place first"
+    )]
+    OlderOwner(u32, String),
+    /// This release must not change the data, for this reason.
+    #[error("{0}")]
+    Unreadable(String),
+    /// JetStream does not answer, or refuses. The upgrade may be incomplete.
+    #[error("JetStream: {0}. Run the command again")]
+    JetStream(String),
+}
+
+fn failed(error: impl Display) -> UpgradeError {
+    UpgradeError::JetStream(error.to_string())
+}
+
+impl ClusterBucket {
+    /// Whether the cluster has the latest format; `None` if JetStream does not answer.
+    #[doc(hidden)]
+    pub async fn has_latest_format(&self) -> Option<bool> {
+        self.format().ok()?.has_journal().await.ok()
+    }
+
+    /// Switches the cluster to the latest format while it runs. Older releases cannot open it
+    /// afterwards. The call can be repeated.
+    ///
+    /// # Errors
+    ///
+    /// See [`UpgradeError`].
+    pub async fn upgrade_format(&self) -> Result<(), UpgradeError> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            match self.try_upgrade().await {
+                Err(UpgradeError::JetStream(_)) if Instant::now() < deadline => sleep(PAUSE).await,
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn try_upgrade(&self) -> Result<(), UpgradeError> {
+        let format = self.format()?;
+        if !format.has_journal().await.map_err(failed)? {
+            self.check_nodes(0).await?;
+            if let Some((shard, node)) = format.older_owner().await.map_err(failed)? {
+                return Err(UpgradeError::OlderOwner(shard, node));
+            }
+            let revision = format.prepare_upgrade().await.map_err(failed)?;
+            // An older node may have joined since the first check.
+            self.check_nodes(revision).await?;
+            if !format.upgrade_after(revision).await.map_err(failed)? {
+                return Err(failed("the bucket has changed during each attempt"));
+            }
+        }
+        format.republish_only_owners().await.map_err(failed)
+    }
+
+    /// Fails if the bucket, as of a revision or later, lists an older node.
+    async fn check_nodes(&self, revision: u64) -> Result<(), UpgradeError> {
+        let contents = self.read(revision).await.map_err(failed)?;
+        if let Some(reason) = contents.unreadable {
+            return Err(UpgradeError::Unreadable(reason));
+        }
+        let mut listed = contents.members.into_iter().filter(|(_, member)| member.is_some());
+        let older = listed.find(|(node, _)| contents.versions[node] < READS_JOURNALS);
+        older.map_or(Ok(()), |(node, _)| Err(UpgradeError::OlderNode(node)))
+    }
+
+    fn format(&self) -> Result<StoredFormat, UpgradeError> {
+        let format = StoredFormat::new(self.link.client(), self.name());
+        format.ok_or_else(|| failed("the bucket belongs to no cluster"))
+    }
+}

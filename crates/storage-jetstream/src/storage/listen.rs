@@ -1,0 +1,33 @@
+//! Listens to the announcements of other owners.
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use streamkeeper_storage::StorageError;
+
+use super::Node;
+use crate::format::names::parse_subject;
+use crate::nats::answer::number;
+use crate::streams::Streams;
+use crate::write::publish::OWNER_HEADER;
+
+/// Detects new owners immediately, and not only with the next write. This is only a hint: a write
+/// is the reliable test.
+pub(super) async fn listen(node: Arc<Node>) {
+    let Streams { source, .. } = &*node.streams;
+    let Ok(mut owners) = source.link.client.subscribe(source.names.owners()).await else {
+        return std::future::pending().await;
+    };
+    while let Some(message) = owners.next().await {
+        let Some((shard, None)) = parse_subject(&message.subject) else { continue };
+        let headers = message.headers.unwrap_or_default();
+        let sequence = number(&headers, "Nats-Sequence").unwrap_or(0);
+        let token = headers.get(OWNER_HEADER).map(|token| token.as_str());
+        if let Some(owned) = node.owned(shard)
+            && sequence > owned.term.0
+            && token != Some(&owned.token)
+        {
+            owned.queue.close(StorageError::Fenced);
+        }
+    }
+}

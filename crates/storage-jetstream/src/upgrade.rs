@@ -1,0 +1,146 @@
+//! The version of the format in the bucket: reads it, and raises it to the one with a journal.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use async_nats::Client;
+use async_nats::jetstream::Context;
+use async_nats::jetstream::context::{ContextBuilder, PublishError, PublishErrorKind};
+use async_nats::jetstream::message::PublishMessage;
+use bytes::Bytes;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::format::names::ClusterNames;
+use crate::format::{FORMAT_HEADER, FORMAT_KEY, SHARDS, WITH_JOURNAL, shard_count, shards_value};
+use crate::nats::answer::ANSWER;
+use crate::streams::Streams;
+use crate::streams::overwrite::last_message;
+use crate::streams::takeover::Failure;
+
+/// Interval at which a server of an older cluster looks for the upgrade.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The version of a cluster's format. All requests go to the leaders, and are sent once.
+#[derive(Debug, Clone)]
+pub struct StoredFormat {
+    jetstream: Context,
+    names: ClusterNames,
+}
+
+impl StoredFormat {
+    pub(crate) fn of(client: &Client, names: ClusterNames) -> Self {
+        Self { jetstream: ContextBuilder::new().timeout(ANSWER).build(client.clone()), names }
+    }
+
+    /// The format of the cluster `prefix`; `None` if that is no valid name.
+    pub fn new(client: &Client, prefix: &str) -> Option<Self> {
+        Some(Self::of(client, ClusterNames::new(prefix)?))
+    }
+
+    /// Whether the format has a journal.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer.
+    pub async fn has_journal(&self) -> Result<bool, Failure> {
+        Ok(self.value(FORMAT_KEY).await?.is_some_and(|format| format == WITH_JOURNAL))
+    }
+
+    /// A shard whose latest owner cannot read a journal, with the name of that owner. This also
+    /// finds a server without a name, which writes no heartbeats.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer.
+    pub async fn older_owner(&self) -> Result<Option<(u32, String)>, Failure> {
+        for shard in 0..self.shard_count().await? {
+            let stream = self.jetstream.get_stream_no_info(self.names.stream(shard)).await?;
+            let announcement = last_message(&stream, &self.names.owner(shard)).await?;
+            if let Some(older) = announcement.filter(|it| it.headers.get(FORMAT_HEADER).is_none()) {
+                return Ok(Some((shard, String::from_utf8_lossy(&older.payload).into_owned())));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Keeps out the releases that do not read the version. Returns the revision of the bucket.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer.
+    pub async fn prepare_upgrade(&self) -> Result<u64, Failure> {
+        let value = shards_value(self.shard_count().await?, WITH_JOURNAL);
+        Ok(self.jetstream.publish(self.names.key(SHARDS), value.into()).await?.await?.sequence)
+    }
+
+    /// Sets the format with a journal, unless anything was written to the bucket after a revision.
+    /// Returns whether it did. So an older node either has a heartbeat up to that revision, or reads
+    /// the new version before it takes a shard.
+    ///
+    /// # Errors
+    ///
+    /// JetStream does not answer, or is full.
+    pub async fn upgrade_after(&self, revision: u64) -> Result<bool, PublishError> {
+        let message =
+            PublishMessage::build().payload(WITH_JOURNAL.into()).expected_last_sequence(revision);
+        match self.jetstream.send_publish(self.names.key(FORMAT_KEY), message).await?.await {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == PublishErrorKind::WrongLastSequence => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Has JetStream repeat only the announcements of owners. The shards of older releases repeat
+    /// every message, which costs NATS a quarter more.
+    ///
+    /// # Errors
+    ///
+    /// JetStream refuses, or does not answer.
+    pub async fn republish_only_owners(&self) -> Result<(), Failure> {
+        for shard in 0..self.shard_count().await? {
+            let stream = self.names.stream(shard);
+            // As JSON, so that settings remain which the client library does not know.
+            let mut info = self.request(format!("STREAM.INFO.{stream}"), &json!({})).await?;
+            let config = &mut info["config"];
+            let republish = json!(self.names.republish(shard));
+            if config["republish"] != republish {
+                config["republish"] = republish;
+                self.request(format!("STREAM.UPDATE.{stream}"), config).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn request(&self, subject: String, body: &Value) -> Result<Value, Failure> {
+        let answer: Value = self.jetstream.request(subject, body).await?;
+        match answer["error"]["description"].as_str() {
+            Some(reason) => Err(reason.into()),
+            None => Ok(answer),
+        }
+    }
+
+    async fn shard_count(&self) -> Result<u32, Failure> {
+        let count = self.value(SHARDS).await?.and_then(|value| shard_count(&value));
+        Ok(count.ok_or("the bucket lacks the number of shards")?)
+    }
+
+    async fn value(&self, key: &str) -> Result<Option<Bytes>, Failure> {
+        let bucket = self.jetstream.get_stream_no_info(self.names.bucket_stream()).await?;
+        Ok(last_message(&bucket, &self.names.key(key)).await?.map(|message| message.payload))
+    }
+}
+
+/// Lets the writers use their journals once the cluster is upgraded. Never returns.
+pub(crate) async fn watch(streams: Arc<Streams>) {
+    let format = StoredFormat::of(&streams.source.link.client, streams.source.names.clone());
+    while !streams.has_journal.load(Ordering::Relaxed) {
+        sleep(INTERVAL).await;
+        if format.has_journal().await.unwrap_or(false) {
+            tracing::info!("the cluster was upgraded to format {WITH_JOURNAL}");
+            streams.has_journal.store(true, Ordering::Relaxed);
+        }
+    }
+    std::future::pending().await
+}

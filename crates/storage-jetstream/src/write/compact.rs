@@ -1,0 +1,71 @@
+//! The writer's work on its journal between rounds: compaction, and changes of the key.
+
+use bytes::Bytes;
+use streamkeeper_storage::StorageError;
+use tokio::time::Instant;
+
+use crate::format::journal::JournalKey;
+use crate::write::batch::{journal_key, journal_message};
+use crate::write::round::Round;
+use crate::write::shard::{Failure, Writer, Writing};
+
+impl Writer {
+    /// Does the next step of a compaction: writes the groups of some streams, or raises the floor
+    /// after the last of them.
+    pub(super) async fn compact(&mut self) -> Result<(), Failure> {
+        let mut streams = self.journal.next_streams();
+        let mut round = Round::new(self.streams.limits(), streams.len());
+        streams.iter().for_each(|incarnation| round.compact(incarnation.clone()));
+        let mut writing = Writing::new(round);
+        let outcome = if streams.is_empty() {
+            self.raise_floor(&mut writing).await
+        } else {
+            self.write(&mut writing).await
+        };
+        self.finish(writing, &outcome);
+        if let Err(Failure::Refused(why)) = &outcome {
+            tracing::warn!(self.shard, %why, "cannot compact the journal of a shard yet");
+            streams.retain(|incarnation| incarnation.journaled_bytes().is_some());
+            self.journal.refused(streams, Instant::now());
+        }
+        outcome
+    }
+
+    async fn raise_floor(&mut self, writing: &mut Writing) -> Result<(), Failure> {
+        let message = |writer: &Self, sequence| {
+            let floor = writer.journal.next_floor(sequence);
+            journal_message(writer.term, writer.journal.last(), floor, Bytes::new())
+        };
+        let sequence = self.write_one(message, writing).await?;
+        self.journal.raise_floor(sequence);
+        self.streams.trimmer.add(self.shard);
+        Ok(())
+    }
+
+    /// Compacts the whole journal and changes its key, so that an erasure can overwrite the former
+    /// one. No commits are written meanwhile.
+    pub(super) async fn retire_key(&mut self) -> Result<(), Failure> {
+        if !self.journal.is_key_used() {
+            return Ok(());
+        }
+        while self.journal.due_at().is_some() {
+            self.compact().await?;
+        }
+        let mut writing = Writing::new(Round::new(self.streams.limits(), 0));
+        let outcome = self.write_key(&mut writing).await;
+        self.finish(writing, &outcome);
+        outcome
+    }
+
+    /// Stores a new key for the journal, which must be empty.
+    pub(super) async fn write_key(&mut self, writing: &mut Writing) -> Result<(), Failure> {
+        let no_key = || Failure::Refused(StorageError::NotReady("cannot generate a key".into()));
+        let body = JournalKey::generate().ok_or_else(no_key)?;
+        let key = JournalKey::read(&body).map_err(|_| no_key())?;
+        let message = |writer: &Self, sequence| journal_key(writer.term, sequence, body.clone());
+        let sequence = self.write_one(message, writing).await?;
+        self.journal.set_key(key, sequence);
+        self.streams.trimmer.set_key(self.shard, sequence);
+        Ok(())
+    }
+}
