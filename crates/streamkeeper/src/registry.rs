@@ -73,6 +73,7 @@ use streamkeeper_protocol::stream::{RetentionRules, StreamState};
 use streamkeeper_supervisor::{ChildStartError, DynamicSupervisor, ShutdownReport};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::call::PendingCall;
 use self::crash_reports::CrashReports;
@@ -104,12 +105,20 @@ pub(crate) struct Registry {
     notifier: CommitNotifier,
     hooks: Arc<dyn HookFactory>,
     forks: Forks,
-    /// The current stream supervisor, replaced at each restart.
-    supervisor: watch::Sender<Option<DynamicSupervisor<StreamKey>>>,
+    supervisor: RwLock<CurrentSupervisor>,
     /// Whether that supervisor stops its streams after an escalation.
     is_escalating: AtomicBool,
     /// Reference for tasks and for actors, which are started with a handle to the registry.
     myself: Weak<Self>,
+}
+
+/// The stream supervisor, which is replaced at each restart.
+#[derive(Clone, Default)]
+struct CurrentSupervisor {
+    /// `None` before the first start.
+    handle: Option<DynamicSupervisor<StreamKey>>,
+    /// Not a `watch` channel, which wakes its waiters in random order.
+    replaced: CancellationToken,
 }
 
 impl Registry {
@@ -130,7 +139,7 @@ impl Registry {
             notifier: CommitNotifier::start(),
             hooks,
             forks: Forks::default(),
-            supervisor: watch::Sender::new(None),
+            supervisor: RwLock::default(),
             is_escalating: AtomicBool::new(false),
             myself: myself.clone(),
             runtime,
@@ -143,12 +152,14 @@ impl Registry {
         let seed = self.runtime.next_u64();
         let supervisor = DynamicSupervisor::start(observer, seed, Some(parent)).await?;
         self.is_escalating.store(false, Ordering::Release);
-        self.supervisor.send_replace(Some(supervisor.clone()));
+        let next = CurrentSupervisor { handle: Some(supervisor.clone()), ..Default::default() };
+        let previous = std::mem::replace(&mut *self.supervisor.write(), next);
+        previous.replaced.cancel();
         Ok(supervisor.cell())
     }
 
     pub(crate) fn supervisor(&self) -> Result<DynamicSupervisor<StreamKey>, Unavailable> {
-        self.supervisor.borrow().clone().ok_or_else(|| self.runtime.refusal())
+        self.supervisor.read().handle.clone().ok_or_else(|| self.runtime.refusal())
     }
 
     /// Whether the stream supervisor ends or has ended, so that no actor can start until the next.

@@ -228,6 +228,7 @@ async fn load_all(system: &Arc<SubscriptionSystem>, wanted: &(dyn Fn(&StreamName
         }
     };
     tokio::select! {
+        biased;
         () = all => {}
         () = system.runtime.ending.begun() => {}
     }

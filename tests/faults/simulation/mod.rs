@@ -10,8 +10,7 @@
 //!
 //! The seed chooses a [`plan`]: the length, the clients, the faults and the settings. Each day has
 //! one *shift* of a few minutes, in which the [`clients`] work while one of the [`faults`] strikes.
-//! The rest of the day is skipped. All runs on one thread, so the seed replays a run: exactly with
-//! the features of [`Plan::replayable`], and otherwise up to the order of simultaneous events.
+//! The rest of the day is skipped. All runs on one thread, so the seed replays a run exactly.
 //!
 //! # The rules
 //!
@@ -33,6 +32,7 @@
 //! |---|---|
 //! | `STREAMKEEPER_SEED` | the first seed. Every twentieth seed, from 1 on, lasts a year |
 //! | `STREAMKEEPER_SIMULATIONS` | the number of seeds |
+//! | `STREAMKEEPER_REPLAYS` | the number of seeds that run twice, to compare the transcripts |
 //! | `STREAMKEEPER_SIMULATE` | replaces the seed's features, as in `Rings,Forks,PowerLoss` |
 //!
 //! A failure prints its seed, its plan and the last operations.
@@ -75,11 +75,14 @@ fn a_server_keeps_the_promises_of_its_manual_as_it_ages() {
 
 #[test]
 fn a_seed_replays_its_run_exactly() {
-    let plan = Plan::replayable(rig::seed(), 12);
-    let first = run(plan.clone());
-    let second = run(plan);
-    for (one, other) in first.iter().zip(&second) {
-        assert_eq!(one, other, "the first difference");
+    for seed in rig::seeds("STREAMKEEPER_REPLAYS", 1) {
+        let plan = Plan::complete(seed, 20);
+        let first = run(plan.clone());
+        let second = run(plan);
+        if let Some(line) = first.iter().zip(&second).position(|(one, other)| one != other) {
+            let before = first[line.saturating_sub(20)..line].join("\n");
+            panic!("seed {seed}: after\n{before}\ncomes\n{}\nor\n{}", first[line], second[line]);
+        }
+        assert_eq!(first.len(), second.len(), "seed {seed}");
     }
-    assert_eq!(first.len(), second.len());
 }

@@ -69,13 +69,6 @@ impl Feature {
         Self::Storm,
     ];
 
-    /// The features under which a seed replays a run exactly. The others make the server stop many
-    /// actors, or notify several subscriptions, in the order of a hash map.
-    fn replayable() -> impl Iterator<Item = Self> {
-        let others = [Self::Webhooks, Self::Kills, Self::Crashes, Self::Restarts, Self::BrokenDisk];
-        Self::ALL.into_iter().filter(move |feature| !others.contains(feature))
-    }
-
     fn named(name: &str) -> Self {
         let found = Self::ALL.into_iter().find(|feature| format!("{feature:?}") == name);
         found.unwrap_or_else(|| panic!("{name} is none of {:?}", Self::ALL))
@@ -96,25 +89,26 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Draws the plan of a seed. Every twentieth lasts a year. Every second of those, such as the
-    /// gate's, has the features that replay exactly, without `Cron`, whose large state would hide
-    /// the growth of smaller things.
+    /// Draws the plan of a seed. Every twentieth lasts a year. A quarter of those, such as the
+    /// gate's, have all features. Another quarter lack only `Cron`, whose large state can hide the
+    /// growth of smaller things.
     pub(super) fn draw(seed: u64) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed);
         let days = if seed % 20 == 1 { YEAR } else { pick(&mut rng, &[3, 7, 14, 30]) };
         let features = match rig::setting::<String>("STREAMKEEPER_SIMULATE") {
             Some(names) => names.split(',').map(Feature::named).collect(),
-            None if seed % 40 == 1 => {
-                Feature::replayable().filter(|it| *it != Feature::Cron).collect()
+            None if seed % 80 == 1 => Feature::ALL.into(),
+            None if seed % 80 == 41 => {
+                Feature::ALL.into_iter().filter(|feature| *feature != Feature::Cron).collect()
             }
             None => Feature::ALL.into_iter().filter(|_| rng.random_ratio(2, 3)).collect(),
         };
         Self::with(seed, days, features)
     }
 
-    /// A plan that its seed replays exactly.
-    pub(super) fn replayable(seed: u64, days: u32) -> Self {
-        Self::with(seed, days, Feature::replayable().collect())
+    /// A plan with all features.
+    pub(super) fn complete(seed: u64, days: u32) -> Self {
+        Self::with(seed, days, Feature::ALL.into())
     }
 
     fn with(seed: u64, days: u32, features: BTreeSet<Feature>) -> Self {

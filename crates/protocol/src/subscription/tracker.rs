@@ -1,7 +1,7 @@
 //! The live state of a subscription: its durable state, the tails of its streams, and all
 //! decisions.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 
@@ -86,7 +86,7 @@ impl Tracker {
             callback_url,
             at: now,
         });
-        let seen: HashMap<StreamName, Tail> = seen.into_iter().collect();
+        let seen: BTreeMap<StreamName, Tail> = seen.into_iter().collect();
         for stream in &config.streams {
             tracker.link(stream, LinkType::Explicit, seen.get(stream).copied());
         }

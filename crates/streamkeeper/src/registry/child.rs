@@ -59,6 +59,7 @@ async fn load_again(claim: &Claim) -> Result<Option<StreamState>, ChildStartErro
                 tracing::warn!(stream = %name, %error, attempt, "stream not loaded; retrying");
                 let wait = stream::wait_before(attempt, runtime.next_u64());
                 tokio::select! {
+                    biased;
                     () = tokio::time::sleep(wait) => {}
                     () = runtime.ending.begun() => {}
                 }

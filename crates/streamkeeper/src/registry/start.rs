@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::claim::Claim;
-use super::{Registry, child};
+use super::{CurrentSupervisor, Registry, child};
 use crate::error::Unavailable;
 use crate::runtime::SupervisionEvent;
 use crate::stream::{self, CallError, Host, StreamKey};
@@ -38,12 +38,13 @@ impl Registry {
         self.runtime.tasks.spawn("restart_patience", async move {
             let runtime = &registry.runtime;
             tokio::select! {
+                biased;
+                () = timer.cancelled() => {}
+                () = runtime.ending.begun() => {}
                 () = registry.restart_is_overdue() => {
                     let queue = registry.slots.take_timed_queue(&name, &timer);
                     registry.turn_away(&name, queue, &Unavailable::Restarting.into());
                 }
-                () = timer.cancelled() => {}
-                () = runtime.ending.begun() => {}
             }
         });
     }
@@ -52,10 +53,10 @@ impl Registry {
     /// may take longer: it is no fault of this stream, and takes time for each other stream.
     async fn restart_is_overdue(&self) {
         let config = &self.runtime.config;
-        let mut supervisors = self.supervisor.subscribe();
+        let replaced = self.supervisor.read().replaced.clone();
         sleep(config.restart_patience).await;
-        if self.is_replacing_supervisor() || supervisors.has_changed().unwrap_or(false) {
-            _ = timeout(config.start_timeout, supervisors.changed()).await;
+        if self.is_replacing_supervisor() || replaced.is_cancelled() {
+            _ = timeout(config.start_timeout, replaced.cancelled()).await;
             sleep(config.restart_patience).await;
         }
     }
@@ -108,8 +109,8 @@ async fn start(claim: Arc<Claim>) {
 async fn supervise(claim: &Arc<Claim>, state: Option<StreamState>) -> Result<(), Unavailable> {
     let Claim { registry, key, .. } = &**claim;
     let runtime = &registry.runtime;
-    let mut supervisors = registry.supervisor.subscribe();
-    let supervisor = supervisors.borrow_and_update().clone().ok_or_else(|| runtime.refusal())?;
+    let CurrentSupervisor { handle, replaced } = registry.supervisor.read().clone();
+    let supervisor = handle.ok_or_else(|| runtime.refusal())?;
     if let Some(state) = &state {
         recall(claim, state);
         runtime.events.publish(SupervisionEvent::Woken { name: key.name.clone() });
@@ -122,7 +123,7 @@ async fn supervise(claim: &Arc<Claim>, state: Option<StreamState>) -> Result<(),
     tokio::select! {
         biased;
         () = runtime.ending.begun() => return Err(runtime.refusal()),
-        next = timeout(runtime.config.start_timeout, supervisors.changed()) => {
+        next = timeout(runtime.config.start_timeout, replaced.cancelled()) => {
             if next.is_err() {
                 return Err(Unavailable::Restarting);
             }

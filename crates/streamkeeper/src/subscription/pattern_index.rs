@@ -184,8 +184,8 @@ impl MatchedSubscriptions {
         let mut matches = self.patterns.index.read().matches(self.stream.as_str());
         matches.extend(self.patterns.of_readers.read().matches(self.stream.as_str()));
         // Notify another system once, even if several of its subscriptions match.
-        matches.sort_unstable_by_key(Arc::as_ptr);
-        matches.dedup_by(|a, b| Arc::ptr_eq(a, b));
+        matches.sort_unstable_by_key(|updates| updates.number());
+        matches.dedup_by_key(|updates| updates.number());
         let update = |updates| (updates, TailUpdate::new(&self.stream, self.incarnation));
         self.updates = matches.into_iter().map(update).collect();
         self.version = version;

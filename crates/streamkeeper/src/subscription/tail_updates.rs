@@ -42,6 +42,8 @@ pub(crate) struct TailUpdate {
 /// The queue of updates that a subscription has not processed yet.
 #[derive(Debug)]
 pub(crate) struct TailUpdates {
+    /// Unique, and higher for a later queue.
+    number: u64,
     consumer: Consumer,
     listening: AtomicBool,
     pending: Mutex<Pending>,
@@ -96,8 +98,15 @@ impl TailUpdates {
     }
 
     fn with_consumer(consumer: Consumer) -> Arc<Self> {
+        static QUEUES: AtomicU64 = AtomicU64::new(0);
+        let number = QUEUES.fetch_add(1, Ordering::Relaxed);
         let listening = AtomicBool::new(false);
-        Arc::new(Self { consumer, listening, pending: Mutex::default() })
+        Arc::new(Self { number, consumer, listening, pending: Mutex::default() })
+    }
+
+    /// A key that orders queues by their age, and so in the same way in each run of a seed.
+    pub(crate) fn number(&self) -> u64 {
+        self.number
     }
 
     /// Reports the new tail of the update's stream, or its deletion if `position` is `None`.

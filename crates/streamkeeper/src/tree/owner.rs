@@ -108,6 +108,7 @@ impl Run {
     async fn into_child(self, context: TaskContext) -> Result<(), ChildFailure> {
         let Self { stop, mut ended } = self;
         let reason = tokio::select! {
+            biased;
             reason = &mut ended => reason,
             () = context.drain_requested() => {
                 let _ = stop.send(());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::child::Phase;
+use super::child::{Child, Phase};
 use super::children::Children;
 use super::message::Message;
 use crate::deadline::deadline_after;
@@ -139,12 +139,20 @@ impl<K: Key> Children<K> {
     }
 
     fn targets(&self) -> Vec<StopTarget> {
-        self.by_key.iter().filter_map(|(key, child)| child.target(key)).collect()
+        self.oldest_first(|_| true).filter_map(|(key, child)| child.target(key)).collect()
     }
 
     fn keys_of(&self, wanted: impl Fn(&Phase) -> bool) -> Vec<K> {
-        let wanted = self.by_key.iter().filter(|(_, child)| wanted(&child.phase));
-        wanted.map(|(key, _)| key.clone()).collect()
+        self.oldest_first(wanted).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Returns the `wanted` children in the order of their last starts. The order of the map
+    /// differs between runs with the same seed.
+    fn oldest_first(&self, wanted: impl Fn(&Phase) -> bool) -> impl Iterator<Item = (&K, &Child)> {
+        let all = self.by_key.iter().map(|(key, child)| (key, &**child));
+        let mut children: Vec<_> = all.filter(|(_, child)| wanted(&child.phase)).collect();
+        children.sort_by_cached_key(|(_, child)| child.generation);
+        children.into_iter()
     }
 
     fn is_starting(&self) -> bool {
@@ -155,5 +163,14 @@ impl<K: Key> Children<K> {
     fn shutdown_timeout(&self) -> Duration {
         let children = self.by_key.values();
         children.map(|child| shutdown_timeout(child.spec.shutdown)).max().unwrap_or_default()
+    }
+}
+
+impl<K: Key> Drop for Children<K> {
+    /// Drops the specs of a killed supervisor oldest first, because that can wake other tasks.
+    fn drop(&mut self) {
+        let mut children: Vec<_> = mem::take(&mut self.by_key).into_values().collect();
+        children.sort_by_cached_key(|child| child.generation);
+        drop(children);
     }
 }

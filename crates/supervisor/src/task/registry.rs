@@ -61,8 +61,12 @@ impl<L: Clone> Registry<L> {
         self.tasks.lock().running.values().map(|(label, _)| label.clone()).collect()
     }
 
+    /// The running tasks, oldest first.
     pub(super) fn running(&self) -> Vec<TaskRef> {
-        self.tasks.lock().running.values().map(|(_, task)| task.clone()).collect()
+        let mut running: Vec<TaskRef> =
+            self.tasks.lock().running.values().map(|(_, task)| task.clone()).collect();
+        running.sort_by_cached_key(TaskRef::id);
+        running
     }
 
     pub(super) fn kill_all(&self) {

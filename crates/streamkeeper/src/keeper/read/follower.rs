@@ -362,6 +362,7 @@ impl Follower {
 /// Waits until a suspension changes or live reads end.
 async fn until_resumed(keeper: &Streamkeeper, suspension: &Suspension) {
     tokio::select! {
+        biased;
         () = suspension.changed() => {}
         () = keeper.closing() => {}
     }

@@ -186,8 +186,9 @@ impl Streamkeeper {
                 }
             }
             tokio::select! {
-                () = returned => {}
+                biased;
                 () = self.closing() => return Err(self.closing_error().into()),
+                () = returned => {}
             }
         }
     }

@@ -299,8 +299,9 @@ impl LiveAppend {
                 }
             }
             tokio::select! {
-                waited = timeout_at(deadline, returned) => waited.map_err(|_| overloaded.clone())?,
+                biased;
                 () = self.keeper.closing() => return Err(self.keeper.closing_error().into()),
+                waited = timeout_at(deadline, returned) => waited.map_err(|_| overloaded.clone())?,
             }
         }
     }
