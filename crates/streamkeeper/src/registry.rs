@@ -18,7 +18,8 @@
 //! passivation    stops idle actors; expiry and startup_scan keep their deadlines
 //! uses           counts refused and delayed requests towards TTLs; unstored_uses stores them
 //! active_limit   limits the number of actors
-//! peek, forks    read a dormant stream without an actor; release the sources of ended forks
+//! peek           reads a dormant stream without an actor
+//! forks          knows which forks exist; releases frees the sources of the others
 //! handover       passes streams to other systems, and takes them over
 //! ```
 //!
@@ -55,6 +56,7 @@ mod passivation;
 mod peek;
 mod policies;
 mod quarantine;
+mod releases;
 mod slots;
 mod start;
 mod startup_scan;
@@ -81,6 +83,7 @@ use self::expiry::Deadlines;
 use self::forks::Forks;
 use self::observer::SlotObserver;
 pub(crate) use self::policies::Policies;
+use self::releases::Retries;
 use self::slots::Slots;
 pub(crate) use self::slots::{Intent, SlotActivity, SlotSnapshot, Source, Suspension};
 use self::unstored_uses::UnstoredUses;
@@ -105,6 +108,7 @@ pub(crate) struct Registry {
     notifier: CommitNotifier,
     hooks: Arc<dyn HookFactory>,
     forks: Forks,
+    release_retries: Retries,
     supervisor: RwLock<CurrentSupervisor>,
     /// Whether that supervisor stops its streams after an escalation.
     is_escalating: AtomicBool,
@@ -139,6 +143,7 @@ impl Registry {
             notifier: CommitNotifier::start(),
             hooks,
             forks: Forks::default(),
+            release_retries: Retries::default(),
             supervisor: RwLock::default(),
             is_escalating: AtomicBool::new(false),
             myself: myself.clone(),

@@ -19,12 +19,13 @@ mod steady;
 pub(crate) mod timers;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::Storage;
-use streamkeeper_supervisor::{TaskFailure, TaskScope};
+use streamkeeper_supervisor::{Backoff, TaskFailure, TaskScope};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -213,5 +214,12 @@ impl Runtime {
 
     pub(crate) fn next_u64(&self) -> u64 {
         self.rng.next_u64()
+    }
+
+    /// The delay before a retry, with jitter that the seed determines.
+    pub(crate) fn retry_delay(&self, backoff: Backoff, attempt: u32) -> Duration {
+        #[expect(clippy::cast_precision_loss, reason = "chance needs no precision")]
+        let chance = self.next_u64() as f64 / u64::MAX as f64;
+        backoff.delay(attempt, chance)
     }
 }

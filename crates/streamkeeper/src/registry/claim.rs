@@ -107,7 +107,7 @@ impl Host for Claim {
     }
 
     fn actor_ended(&self, remains: Remains) {
-        let Remains { mut requests, orphans, crash } = remains;
+        let Remains { mut requests, orphans, ending_forks, crash } = remains;
         let registry = &self.registry;
         // At the end of a system, the deadline for these commits has passed already.
         let orphans = orphans.filter(|_| !registry.runtime.ending.has_begun());
@@ -119,6 +119,9 @@ impl Host for Claim {
         // This comes first: a read after an orphan's answer must not find the old view.
         if let Some(timer) = registry.slots.actor_ended(&self.key, requests, crash) {
             registry.limit_wait(&self.key.name, timer);
+        }
+        for (origin, fork) in ending_forks {
+            registry.resolve_fork(self.key.name.clone(), origin.source, fork);
         }
         let Some(orphans) = orphans else { return };
         let sources = registry.clone();

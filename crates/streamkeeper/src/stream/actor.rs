@@ -276,7 +276,9 @@ impl Drop for StreamActor {
             commits_in_flight: self.commits.records(),
             uptime: self.started.elapsed(),
         });
+        let mut ending_forks: Vec<_> = self.commits.ending_forks().collect();
         let orphans = OrphanedCommits::adopt(&mut self.commits, self.outage.error());
-        self.environment.host.actor_ended(Remains { requests, orphans, crash });
+        ending_forks.extend(self.outage.end().fork);
+        self.environment.host.actor_ended(Remains { requests, orphans, ending_forks, crash });
     }
 }

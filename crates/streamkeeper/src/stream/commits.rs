@@ -16,7 +16,7 @@ use super::view::View;
 use crate::error::Unavailable;
 
 /// A fork that has ended, with the source that holds a reference for it.
-pub(super) type EndedFork = (Box<Origin>, StreamId);
+pub(crate) type EndedFork = (Box<Origin>, StreamId);
 
 /// The effects of a record on other parts of the system, once it is durable.
 #[derive(Debug, Default)]
@@ -67,6 +67,11 @@ impl Commits {
     /// Number of commits.
     pub(super) fn records(&self) -> usize {
         self.queue.iter().filter(|entry| entry.effect.is_some()).count()
+    }
+
+    /// The forks that the commits end.
+    pub(super) fn ending_forks(&self) -> impl Iterator<Item = EndedFork> {
+        self.queue.iter().filter_map(|entry| entry.effect.as_ref()?.ended_fork.clone())
     }
 
     /// Frees the memory of an empty queue. Most queues are empty most of the time.

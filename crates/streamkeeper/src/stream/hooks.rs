@@ -7,6 +7,7 @@ use std::time::Duration;
 use streamkeeper_protocol::stream::{Origin, StreamId, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
 
+use super::commits::EndedFork;
 use super::last_access::{LastAccess, LastAccessCell};
 use super::message::Message;
 use super::orphans::OrphanedCommits;
@@ -81,6 +82,8 @@ pub(crate) struct Remains {
     /// The requests that the actor has not begun, in order of arrival.
     pub(crate) requests: VecDeque<Message>,
     pub(crate) orphans: Option<OrphanedCommits>,
+    /// The forks whose end was submitted, and may or may not be durable.
+    pub(crate) ending_forks: Vec<EndedFork>,
     /// `None` after an orderly end.
     pub(crate) crash: Option<CrashContext>,
 }

@@ -80,15 +80,7 @@ async fn a_fork_that_storage_refuses_leaks_nothing() {
         let request = CreateRequest { body: "own".into(), ..fork_of(&s) };
         assert!(keeper.create(name("fork"), request).await.is_err());
         storage.calm();
-        if fault == Fault::Panic {
-            // The outcome is unknown until the source restarts.
-            keeper.shutdown(Duration::from_secs(1)).await;
-            let next = crate::kit::keeper(&storage).await;
-            next.metadata(&s).await.unwrap();
-            assert_free(&storage, &next, &s).await;
-        } else {
-            assert_free(&storage, &keeper, &s).await;
-        }
+        assert_free(&storage, &keeper, &s).await;
     }
 }
 
@@ -162,6 +154,52 @@ async fn fork_release_is_retried_until_durable() {
         keeper.delete(&fork).await.unwrap();
         assert_free(&storage, &keeper, &s).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_source_ends_after_an_outage_of_any_length() {
+    for restarts in [false, true] {
+        let storage = Scripted::new();
+        let mut system = keeper(&storage).await;
+        let s = source(&system).await;
+        system.create(name("fork"), fork_of(&s)).await.unwrap();
+        system.delete(&s).await.unwrap();
+        storage.script(when("source", "release", Fault::Refuse(StorageError::Full)));
+        system.delete(name("fork")).await.unwrap();
+        if restarts {
+            assert!(system.shutdown(Duration::from_secs(1)).await.is_clean());
+            system = keeper(&storage).await;
+        }
+        tokio::time::sleep(Duration::from_secs(600)).await;
+        assert!(storage.state(&s).is_some(), "still held");
+        storage.calm();
+        tokio::time::sleep(Duration::from_secs(31)).await;
+        assert!(storage.state(&s).is_none(), "restarts: {restarts}");
+        assert!(system.create(&s, stream()).await.unwrap().fresh);
+    }
+}
+
+/// The deletion is durable, but reported as failed. The actor dies before it can find that out.
+#[tokio::test(start_paused = true)]
+async fn a_fork_that_crashes_during_a_doubtful_deletion_releases_its_source() {
+    let storage = Scripted::new();
+    let keeper = keeper(&storage).await;
+    let s = source(&keeper).await;
+    let fork = name("fork");
+    keeper.create(&fork, fork_of(&s)).await.unwrap();
+    keeper.delete(&s).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let lost = StorageError::Unavailable("injected".into());
+    storage.script(when("fork", "delete", Fault::LoseAck(lost.clone())));
+    storage.fail_all_loads(Some(lost));
+    assert!(keeper.delete(&fork).await.is_err());
+    assert!(keeper.kill(&fork));
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    storage.fail_all_loads(None);
+    storage.calm();
+    tokio::time::sleep(Duration::from_secs(31)).await;
+    assert!(storage.state(&fork).is_none());
+    assert!(storage.state(&s).is_none());
 }
 
 /// The process died between the end of a fork and the release of its source.

@@ -18,9 +18,7 @@ pub const LISTENER_BACKOFF: Backoff =
 impl Streamkeeper {
     /// Returns the delay before retry number `attempt`, counted from zero.
     pub(super) fn retry_delay(&self, backoff: Backoff, attempt: u32) -> Duration {
-        #[expect(clippy::cast_precision_loss, reason = "chance needs no precision")]
-        let chance = self.next_random() as f64 / u64::MAX as f64;
-        backoff.delay(attempt, chance)
+        self.system.runtime.retry_delay(backoff, attempt)
     }
 }
 

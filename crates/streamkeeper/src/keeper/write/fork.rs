@@ -96,17 +96,9 @@ impl Streamkeeper {
         };
         match &created {
             Ok(created) if created.fresh => registry.fork_settled(id),
-            // The fork may still be created. The reference stays until the source starts again: an
-            // unneeded reference is better than a missing one.
-            Err(CreateError::Unavailable(Unavailable::OutcomeUnknown)) => {}
             // The fork may exist even so.
-            Err(CreateError::Unavailable(Unavailable::Storage(error)))
-                if error.outcome_unknown() =>
-            {
-                if registry.has_left_nothing(name, id).await {
-                    registry.fork_settled(id);
-                    registry.release_source(source, id);
-                }
+            Err(error) if error.outcome_unknown() => {
+                registry.resolve_fork(name.clone(), source, id)
             }
             // The fork was not created, so its reference must be released here.
             Ok(_) | Err(_) => {
