@@ -79,9 +79,7 @@ pub(super) async fn cut_power(world: &World) -> Ending {
 
 /// Shuts the server down in order.
 pub(super) async fn shut_down(world: &World) -> Ending {
-    world.begin(Trouble::Shutdown);
-    world.server().shut_down().await;
-    world.end(Trouble::Shutdown);
+    world.server().shut_down(world).await;
     Ending::Shutdown
 }
 

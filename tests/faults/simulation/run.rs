@@ -116,7 +116,7 @@ impl Calendar {
         }
         self.costs.check_growth(&world);
         audit::delete_everything(&world).await;
-        world.server().shut_down().await;
+        world.server().shut_down(&world).await;
         None
     }
 

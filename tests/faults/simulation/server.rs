@@ -17,7 +17,7 @@ use streamkeeper_testkit::{Connection, spawn};
 use tokio::io::{DuplexStream, duplex};
 
 use super::crashes;
-use super::world::World;
+use super::world::{Trouble, World};
 use crate::storm::kit::{Fate, FaultConfig, FaultInjector};
 
 /// The directory of the log on the simulated disk.
@@ -79,10 +79,14 @@ impl Server {
     }
 
     /// Stops in order, as after SIGTERM.
-    pub(super) async fn shut_down(&self) {
+    pub(super) async fn shut_down(&self, world: &World) {
+        world.begin(Trouble::Shutdown);
         let report = self.keeper.shutdown(Duration::from_secs(10)).await;
         assert!(report.is_clean(), "{report:?}");
+        world.begin(Trouble::ClosingLog);
         self.log.close().await;
+        world.end(Trouble::ClosingLog);
+        world.end(Trouble::Shutdown);
     }
 }
 

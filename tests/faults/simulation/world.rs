@@ -48,6 +48,8 @@ pub(super) enum Trouble {
     FullDisk,
     BrokenDisk,
     Shutdown,
+    /// The owner of the log closes it after the shutdown, while reads may still be running.
+    ClosingLog,
     /// A stream crashes more often than its policy allows.
     Crashes,
 }
@@ -59,6 +61,7 @@ impl Trouble {
             Self::FullDisk => &["storage_full"],
             Self::BrokenDisk => &["storage_unavailable", "storage_not_ready"],
             Self::Shutdown => &["shutting_down"],
+            Self::ClosingLog => &["storage_not_ready"],
             Self::Crashes => &["quarantined"],
         }
     }
