@@ -84,27 +84,49 @@ impl Engine {
         }
         // Before the lock of the segments, because the reserve is locked while it grows.
         let lendable = self.reserve.lendable();
+        let room = self.free_bytes().saturating_add(lendable).saturating_add(self.spare_bytes());
         let compacted = self.compacted.read();
         let all: Vec<(Cover, &CompactedSegment)> =
             compacted.iter().map(|(cover, segment)| (*cover, segment)).collect();
         let width = self.options.merge_width.max(2);
         // Only neighbours, because a merged segment must cover a range of numbers without gaps.
-        let alike = |width: usize| all.windows(width).filter(|group| self.are_alike(group));
+        let alike = |width: usize| {
+            all.windows(width).filter(|group| self.are_alike(group) && self.fits(group, room))
+        };
         let group = alike(width).find(|group| !has_long_runs(group));
         let group = group.or_else(|| alike(width * LONG_WIDTH_FACTOR).next());
-        let group = group.or_else(|| self.repeated_states(&all, width));
-        let is_due = |segment: &CompactedSegment| {
-            (self.is_mostly_garbage(segment) && self.can_fetch(segment))
+        let group = group.or_else(|| self.repeated_states(&all, width, room));
+        let is_due = |alone: &Group<'_>| {
+            let (_, segment) = alone[0];
+            (self.is_mostly_garbage(segment) && self.can_fetch(segment) && self.fits(alone, room))
                 || self.averts_shortage(segment, lendable)
         };
-        let group = group.or_else(|| all.chunks(1).find(|alone| is_due(alone[0].1)));
+        let group = group.or_else(|| all.chunks(1).find(|alone| is_due(alone)));
         group.map(|group| group.iter().map(|(cover, _)| *cover).collect())
+    }
+
+    /// Whether the result of a merge fits into `room` bytes. A merge that fails for lack of space
+    /// would be chosen again and again, in place of the rewrites that free space.
+    fn fits(&self, group: &Group<'_>, room: u64) -> bool {
+        let live =
+            group.iter().map(|(_, segment)| segment.size.saturating_sub(self.frees(segment)));
+        live.sum::<u64>() <= room
+    }
+
+    /// The free space of the disk; unlimited if it is unknown.
+    fn free_bytes(&self) -> u64 {
+        self.env.space(&self.dir).map_or(u64::MAX, |disk| disk.free)
     }
 
     /// Finds a segment that consists mostly of outdated states and garbage, with the next one of a
     /// similar size. Only a merge drops such states, and no merge of the usual width includes these
     /// two if they are too large, or if much smaller segments lie between them.
-    fn repeated_states<'a>(&self, all: &'a Group<'a>, width: usize) -> Option<&'a Group<'a>> {
+    fn repeated_states<'a>(
+        &self,
+        all: &'a Group<'a>,
+        width: usize,
+        room: u64,
+    ) -> Option<&'a Group<'a>> {
         (0..all.len()).find_map(|first| {
             let (cover, older) = all[first];
             let outdated = self.ledger.balance(cover).outdated_entries;
@@ -118,7 +140,8 @@ impl Engine {
             let usual_bytes = (older.size + newer.size).saturating_mul(width as u64) / 2;
             let is_left_out = between > 0 || usual_bytes > self.options.max_filed_bytes;
             let is_pair = self.is_near(older, newer.size);
-            (is_left_out && is_pair && self.can_merge(group)).then_some(group)
+            (is_left_out && is_pair && self.can_merge(group) && self.fits(group, room))
+                .then_some(group)
         })
     }
 
@@ -159,8 +182,8 @@ impl Engine {
     /// nor hold up other merges while the store fails.
     fn can_fetch(&self, segment: &CompactedSegment) -> bool {
         let Some(offloaded) = segment.reader.file.offloaded() else { return true };
-        let free = self.env.space(&self.dir).map_or(u64::MAX, |disk| disk.free);
-        !offloaded.is_failing && segment.size.saturating_sub(self.frees(segment)) <= free / 2
+        let live = segment.size.saturating_sub(self.frees(segment));
+        !offloaded.is_failing && live <= self.free_bytes() / 2
     }
 
     /// Whether segments have a similar size, and can be merged.

@@ -159,6 +159,23 @@ fn deleting_small_streams_frees_a_full_disk() {
 }
 
 #[test]
+fn a_merge_without_room_does_not_hold_up_a_rewrite_that_frees_space() {
+    let mut world = opened(6);
+    for name in ["a", "b", "c"] {
+        world.batch(|batch| batch.create(name, 50_000));
+        world.settle_files();
+    }
+    world.batch(|batch| batch.create("d", 10_000).create("garbage", 40_000));
+    // Enough to compact the journal, but not to merge the four segments.
+    world.space(Some(70_000));
+    world.settle_files();
+    world.batch(|batch| batch.delete("garbage"));
+    world.settle_files();
+    assert!(world.segment_bytes() < 170_000, "{} bytes remain", world.segment_bytes());
+    assert_eq!(world.stats.full_steps, 0, "no merge has filled the disk in vain");
+}
+
+#[test]
 fn a_fork_keeps_only_what_it_inherits_from_a_ring_buffer() {
     let mut world = opened(4);
     world.batch(|batch| batch.create("ring", 5).fork("ring", "early"));
