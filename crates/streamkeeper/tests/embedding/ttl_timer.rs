@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use streamkeeper::{CreateRequest, DeleteError, Expiry, ReadError, ReadFrom, Streamkeeper};
 use streamkeeper::{StreamName, Timestamp};
+use streamkeeper_storage::StorageError;
 use streamkeeper_testkit::spawn;
 
 use streamkeeper_protocol::stream::DeleteRejection;
@@ -37,6 +38,21 @@ async fn a_live_reader_is_notified_of_the_expiry() {
     assert_eq!(waiter.await.unwrap().unwrap_err(), ReadError::NotFound);
     assert_eq!(subscription.next().await.unwrap_err(), ReadError::NotFound);
     assert!(storage.state(&s).is_none(), "it is reclaimed without anybody's asking");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expiry_that_the_storage_refuses_is_repeated() {
+    let storage = Scripted::new();
+    let clock = TestClock::at(0);
+    let keeper = keeper_at(&storage, &clock).await;
+    let s = name("s");
+    keeper.create(&s, CreateRequest { expiry: ttl(2), ..stream() }).await.unwrap();
+    storage.script(when("s", "delete", Fault::Refuse(StorageError::Full)));
+    clock.pass(3 * SECOND).await;
+    assert!(storage.state(&s).is_some(), "the deletion was refused");
+    storage.calm();
+    clock.pass(2 * SECOND).await;
+    assert!(storage.state(&s).is_none());
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,6 +3,8 @@
 //! After a temporary error, writes fail at once and reads continue. The actor reloads its state at
 //! growing intervals until that succeeds, and then resumes. Every other error is a crash.
 
+use std::time::Duration;
+
 use streamkeeper_protocol::stream::{Record, StreamState};
 use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::ChildFailure;
@@ -14,6 +16,9 @@ use crate::stream::commits::Effect;
 use crate::stream::message::Message;
 use crate::stream::outage::{is_outage, is_passing, is_refusal, wait_before};
 use crate::stream::pending_reply::PendingReply;
+
+/// Delay after which an actor tries again to end its expired stream.
+const EXPIRY_RETRY: Duration = Duration::from_secs(1);
 
 impl StreamActor {
     /// Handles a record that the storage has rejected at once, before the actor applied it.
@@ -29,6 +34,10 @@ impl StreamActor {
             }
             Record::Touched { .. } => self.use_not_stored(),
             _ => {}
+        }
+        if matches!(reply, PendingReply::Expired) && is_refusal(&error) {
+            // No reload follows a refusal, so nothing else would end the stream.
+            self.timer.start(EXPIRY_RETRY);
         }
         reply.fail(error.clone().into());
         if is_outage(&error) {
