@@ -53,8 +53,14 @@ impl Engine {
         Garbage { runs, entries: balance.dead_entries }
     }
 
-    /// Number of bytes that a rewrite of a segment would save.
+    /// Number of bytes that a rewrite of a segment alone would save.
     fn frees(&self, segment: &CompactedSegment) -> u64 {
+        let growth = self.ledger.balance(segment.reader.cover).entry_growth;
+        self.droppable(segment).saturating_sub(growth)
+    }
+
+    /// Number of bytes of garbage that a merge of a segment would leave out.
+    fn droppable(&self, segment: &CompactedSegment) -> u64 {
         let Garbage { runs, entries } = self.garbage_of(segment);
         let uncut = if runs < segment.runs.bytes { segment.runs.uncut } else { 0 };
         runs.saturating_sub(uncut) + entries
@@ -130,7 +136,7 @@ impl Engine {
         (0..all.len()).find_map(|first| {
             let (cover, older) = all[first];
             let outdated = self.ledger.balance(cover).outdated_entries;
-            if outdated <= older.size / 4 || outdated + self.frees(older) <= older.size / 2 {
+            if outdated <= older.size / 4 || outdated + self.droppable(older) <= older.size / 2 {
                 return None;
             }
             let mut later = all[first + 1..].iter();

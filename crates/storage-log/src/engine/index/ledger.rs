@@ -54,6 +54,8 @@ pub(crate) struct Balance {
     pub(crate) dead_entries: u64,
     /// Entries that a merge with later segments would drop, because those have newer ones.
     pub(crate) outdated_entries: u64,
+    /// The amount by which a rewrite would enlarge those entries, because it writes current states.
+    pub(crate) entry_growth: u64,
 }
 
 impl Ledger {
@@ -101,6 +103,7 @@ impl Ledger {
         }
         self.move_bytes(&before.runs, &after.runs, |balance| &mut balance.needed_runs);
         self.move_bytes(&before.outdated, &after.outdated, |balance| &mut balance.outdated_entries);
+        self.move_bytes(&before.growth, &after.growth, |balance| &mut balance.entry_growth);
     }
 
     /// Replaces sizes by segment in one field of the balances.

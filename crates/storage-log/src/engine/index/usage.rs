@@ -19,6 +19,8 @@ pub(crate) struct Usage {
     pub(crate) runs: Vec<(Cover, u64)>,
     /// The entries of which a later segment has a newer one, by segment.
     pub(crate) outdated: Vec<(Cover, u64)>,
+    /// The bytes by which the newest entry is larger than such an entry, by segment.
+    pub(crate) growth: Vec<(Cover, u64)>,
     /// The streams that keep messages only for forks.
     pub(crate) sources: Vec<StreamId>,
 }
@@ -44,9 +46,7 @@ impl Usage {
             self.for_forks += hidden.end - hidden.start - unread.sum::<u64>();
             self.sources.push(id);
         }
-        let newest = slot.entries.iter().map(|(cover, _)| *cover).max();
-        let outdated = slot.entries.iter().filter(|(cover, _)| Some(*cover) != newest);
-        self.outdated.extend(outdated.map(|(cover, bytes)| (*cover, u64::from(*bytes))));
+        self.add_entries(&slot.entries);
         let mut all = 0;
         for (cover, run) in &slot.compacted {
             let bytes = needed_bytes(run, kept, &slot.unread);
@@ -57,6 +57,17 @@ impl Usage {
             all += bytes;
         }
         all
+    }
+
+    /// Adds the entries of one stream, each with its segment and its size.
+    fn add_entries(&mut self, entries: &[(Cover, u32)]) {
+        let Some(&(newest, newest_bytes)) = entries.iter().max() else { return };
+        for &(cover, bytes) in entries.iter().filter(|(cover, _)| *cover != newest) {
+            self.outdated.push((cover, u64::from(bytes)));
+            if newest_bytes > bytes {
+                self.growth.push((cover, u64::from(newest_bytes - bytes)));
+            }
+        }
     }
 }
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use streamkeeper_protocol::stream::{Record, StreamId};
+use streamkeeper_protocol::{Batch, Producer, ProducerId};
 use streamkeeper_storage::Entry;
 use uuid::Uuid;
 
-use super::draw::{created, name};
+use super::draw::{appended, created, name};
 use super::steps::Commits;
 use super::world::{World, submissions};
 use crate::LogOptions;
@@ -173,6 +174,25 @@ fn a_merge_without_room_does_not_hold_up_a_rewrite_that_frees_space() {
     world.settle_files();
     assert!(world.segment_bytes() < 170_000, "{} bytes remain", world.segment_bytes());
     assert_eq!(world.stats.full_steps, 0, "no merge has filled the disk in vain");
+}
+
+#[test]
+fn a_segment_is_not_rewritten_if_a_grown_state_would_outweigh_its_garbage() {
+    let mut world = opened(7);
+    world.batch(|batch| batch.create("jobs", 1).create("garbage", 5_000));
+    world.settle_files();
+    let by_producer = |batch: Commits, number: u32| {
+        let id = ProducerId::parse(format!("{number:0100}").as_bytes()).expect("a valid id");
+        let producer = Producer { id, epoch: 0, seq: 0 };
+        batch.record("jobs", appended(Batch::one("x".into()), Some(producer)))
+    };
+    world.batch(|batch| (0..200).fold(batch, by_producer));
+    world.settle_files();
+    let before = world.segment_bytes();
+    world.batch(|batch| batch.delete("garbage"));
+    world.settle_files();
+    assert!(world.segment_bytes() < before + 1000, "{before}, then {}", world.segment_bytes());
+    world.delete_all();
 }
 
 #[test]
