@@ -57,7 +57,7 @@ enum Action {
         /// The number of the shard, as `doctor` reports it
         shard: u32,
     },
-    /// Switch a running cluster to the latest stored format. Older releases cannot open it afterwards
+    /// Switch a running cluster to the latest stored format, which older releases cannot open
     UpgradeFormat,
 }
 

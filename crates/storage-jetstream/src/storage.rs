@@ -55,7 +55,8 @@ pub struct JetStreamStorage {
     node: Arc<Node>,
     nats: NatsOptions,
     restore: Option<RestoreId>,
-    /// The tasks that free space, and those that watch for other owners, lost shards and an upgrade.
+    /// The tasks that free space, and those that watch for other owners, lost shards and an
+    /// upgrade.
     _background: [Background; 5],
 }
 

@@ -49,7 +49,8 @@ pub(crate) struct Streams {
     pub(crate) ancestors: Ancestors,
     /// Maximum number of messages in an atomic batch, as reported by the servers so far.
     pub(crate) batch_messages: AtomicUsize,
-    /// Whether the format of the cluster lets a shard begin a journal. One that exists is always read.
+    /// Whether the format of the cluster lets a shard begin a journal. One that exists is always
+    /// read.
     pub(crate) has_journal: AtomicBool,
     /// Locked by each step of an erasure, and shared by sweeps: a message that is purged cannot be
     /// overwritten any more.

@@ -76,8 +76,8 @@ impl StoredFormat {
     }
 
     /// Sets the format with a journal, unless anything was written to the bucket after a revision.
-    /// Returns whether it did. So an older node either has a heartbeat up to that revision, or reads
-    /// the new version before it takes a shard.
+    /// Returns whether it did. So an older node either has a heartbeat up to that revision, or
+    /// reads the new version before it takes a shard.
     ///
     /// # Errors
     ///

@@ -132,7 +132,7 @@ async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
     until(DEADLINE, "the announcement", is_announced).await;
     moves::refused(upgrade(), "shard 5 was last served");
 
-    let node = world.node("n1");
+    let node = world.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
     node.until_shards(&[("n1", SHARDS)]).await;
     let chat = moves::stream(&node.server, "chat");
     chat.send(&chat.put()).await.expect(201);
@@ -151,6 +151,12 @@ async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
         assert_eq!(upgrade().unwrap(), b"cluster streamkeeper has the latest format\n");
     }
     until(DEADLINE, "a journaled append", is_journaled).await;
+    let mut operator = Connection::open(node.operators_address().await).await;
+    let metrics = operator.send(&Request::new("GET", "/metrics")).await;
+    let metrics = metrics.text();
+    let size =
+        metrics.lines().find_map(|it| it.strip_prefix("streamkeeper_cluster_journal_bytes "));
+    assert_ne!(size.unwrap(), "0");
     assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=3"));
     let republish = shard.info().await.unwrap().config.republish.clone();
     assert_eq!(republish.unwrap().source, "streamkeeper.5._owner");

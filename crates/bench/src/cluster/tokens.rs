@@ -1,5 +1,5 @@
-//! The load of applications that stream answers: each worker sends the next token of all its answers
-//! in one batch request, as the packages do.
+//! The load of applications that stream answers: each worker sends the next token of all its
+//! answers in one batch request, as the packages do.
 
 use std::io;
 use std::net::SocketAddr;

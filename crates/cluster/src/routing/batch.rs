@@ -48,7 +48,7 @@ struct Routed {
     streams: Vec<StreamEntries>,
 }
 
-/// A [`BatchRequest`](streamkeeper::protocol::batch_request::BatchRequest) that borrows its entries.
+/// The body of a batch request, with borrowed entries.
 #[derive(Serialize)]
 struct Outgoing<'a> {
     entries: Vec<&'a BatchEntry>,

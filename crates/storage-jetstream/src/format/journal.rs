@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The encryption keeps no secret, because the key is stored in the same shard. It serves erasing:
-//! JetStream cannot overwrite the journal messages that were purged, but it can overwrite their key.
+//! JetStream cannot overwrite the journal messages that were purged, but it can overwrite their
+//! key.
 
 use bytes::Bytes;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};

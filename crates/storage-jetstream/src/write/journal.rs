@@ -6,8 +6,8 @@
 //! as one group.
 //!
 //! The journal consists of at most two *generations*. The current one grows until it is full or
-//! old. It then becomes the previous one, whose streams are compacted between rounds. After the last
-//! of them, an empty message raises the *floor*, and the journal is purged below that.
+//! old. It then becomes the previous one, whose streams are compacted between rounds. After the
+//! last of them, an empty message raises the *floor*, and the journal is purged below that.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -172,8 +172,8 @@ impl Queue {
         self.state.lock().requests.len()
     }
 
-    /// Lets other tasks run as long as they add commits. A batch request wakes hundreds of actors at
-    /// once, and each additional round costs NATS as much as dozens of commits.
+    /// Lets other tasks run as long as they add commits. A batch request wakes hundreds of actors
+    /// at once, and each additional round costs NATS as much as dozens of commits.
     async fn let_others_join(&self) {
         let mut waiting = self.waiting();
         for _ in 0..MAX_YIELDS {

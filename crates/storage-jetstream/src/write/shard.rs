@@ -223,7 +223,8 @@ impl Writer {
         }
     }
 
-    /// Writes a single message, which `message` builds for its sequence number. Returns that number.
+    /// Writes a single message, which `message` builds for its sequence number. Returns that
+    /// number.
     pub(super) async fn write_one(
         &mut self,
         message: impl Fn(&Self, u64) -> Outgoing,

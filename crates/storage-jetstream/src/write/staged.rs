@@ -132,7 +132,7 @@ impl Staged {
         let journaled = held.journaled.take();
         let position = journaled.as_ref().map_or(self.position, |journaled| journaled.position);
         let (earlier, records) = match &journaled {
-            // Nobody reads these records, and a deletion must fit into a storage that is nearly full.
+            // These records are never read, and a deletion must fit into a nearly full storage.
             Some(_) if held.ended => (Records::NONE, &self.records[self.records.len() - 1..]),
             Some(journaled) => (&journaled.records, &self.records[..]),
             None => (Records::NONE, &self.records[..]),

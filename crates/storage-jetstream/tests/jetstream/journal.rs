@@ -1,5 +1,5 @@
-//! The journal: whatever is journaled, compacted or purged meanwhile, every reader of JetStream sees
-//! each acknowledged record.
+//! The journal: whatever is journaled, compacted or purged meanwhile, every reader of JetStream
+//! sees each acknowledged record.
 //!
 //! `STREAMKEEPER_JOURNAL_STEPS` changes the length of the generated test (default: 150).
 
