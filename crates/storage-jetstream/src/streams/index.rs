@@ -18,6 +18,8 @@ use crate::streams::replacements::Replacements;
 
 /// Number of names to check before writers get their turn.
 const LIST_STEP: usize = 1024;
+/// Minimum number of ended streams that are remembered for the reads that were under way.
+const MIN_ENDED: usize = 8192;
 
 /// One incarnation of a stream.
 #[derive(Debug)]
@@ -146,6 +148,8 @@ pub(crate) struct Index {
 struct Found {
     names: BTreeSet<ByName>,
     ids: HashSet<ById>,
+    /// The streams that have ended last, in two generations: the newer one first.
+    ended: [HashSet<StreamId>; 2],
 }
 
 impl Index {
@@ -166,6 +170,11 @@ impl Index {
         self.by_id(incarnation.id).is_some_and(|found| Arc::ptr_eq(&found, incarnation))
     }
 
+    /// Whether a stream has recently ended on this node.
+    pub(crate) fn has_ended(&self, id: StreamId) -> bool {
+        self.found.read().ended.iter().any(|generation| generation.contains(&id))
+    }
+
     pub(crate) fn insert(&self, incarnations: impl IntoIterator<Item = Arc<Incarnation>>) {
         let mut found = self.found.write();
         for incarnation in incarnations {
@@ -174,8 +183,14 @@ impl Index {
         }
     }
 
+    /// Removes a stream that has ended.
     pub(crate) fn remove(&self, incarnation: &Arc<Incarnation>) {
         let mut found = self.found.write();
+        let [newer, older] = &mut found.ended;
+        if newer.len() >= MIN_ENDED {
+            *older = std::mem::take(newer);
+        }
+        newer.insert(incarnation.id);
         found.ids.remove(&incarnation.id);
         if found
             .names

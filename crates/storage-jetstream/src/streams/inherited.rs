@@ -4,6 +4,9 @@
 //! it. So it is read from JetStream directly, without the owner of the shard, and stays readable
 //! while that node is down. Only the id of the stream is known: its shard is searched once.
 //! Only an erasure changes the data, and each one has the stream looked up again.
+//!
+//! A reader also asks for a stream of this node by its id, perhaps just after its deletion. A
+//! search would then find what is not purged yet, or wait in vain.
 
 use std::collections::HashMap;
 use std::ops::Range as Shards;
@@ -56,6 +59,9 @@ impl Streams {
         range: &Range,
         shards: u32,
     ) -> Result<Vec<Chunk>, StorageError> {
+        if self.index.has_ended(range.id) {
+            return Err(StorageError::NotFound);
+        }
         loop {
             let erasure = self.cache.erasure();
             let page = self.read_ancestor(range, shards, erasure).await;
@@ -111,6 +117,9 @@ impl Streams {
 
     /// Finds a stream on a shard of another node, as of its last lookup.
     pub(crate) async fn ancestor(&self, id: StreamId, shards: u32) -> Option<Arc<Incarnation>> {
+        if self.index.has_ended(id) {
+            return None;
+        }
         let erasure = self.cache.erasure();
         let known = self.ancestors.get(id, erasure);
         if known.is_some() {

@@ -1,7 +1,9 @@
 //! Data that forks inherit from streams on shards of other nodes.
 
+use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::{Range, Storage, StorageError};
-use streamkeeper_storage_jetstream::JetStreamStorage;
+use streamkeeper_storage_jetstream::{JetStreamStorage, shard_of};
 use streamkeeper_testkit::rig::{self, Tool};
 
 use crate::world::{Writer, options, owner, shared};
@@ -34,4 +36,25 @@ async fn data_is_read_by_its_id_without_the_owner_of_the_shard() {
     for (shard, term) in (0..).zip(terms) {
         assert_eq!(first.acquire(shard, "a").await.expect("it has it").0, term);
     }
+}
+
+/// A reader that has found a stream reads it by its id, perhaps after its deletion.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_stream_is_not_looked_for_on_the_shards_of_other_nodes() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let servers = shared();
+    let options = options(&servers, 1);
+    let name = StreamName::new("x").expect("a name");
+    let shard = shard_of(&name, options.shards);
+    let storage = JetStreamStorage::connect(options).await.expect("it connects");
+    storage.acquire(shard, "a").await.expect("the shard is free");
+    let mut writer = Writer::created(&storage, name.as_str()).await;
+    let id = writer.state.as_ref().expect("a stream").id;
+    writer.append(&storage, "abcd").await.expect("its owner writes");
+    writer.write(&storage, Record::Deleted).await.expect("it is deleted");
+    let range = Range { name: None, id, from: 0, until: 4, max_bytes: 1 << 20 };
+    assert_eq!(storage.read(range).await, Err(StorageError::NotFound));
+    assert_eq!(storage.numbered_before(None, id, 2).await, Err(StorageError::NotFound));
 }

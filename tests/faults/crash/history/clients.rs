@@ -216,7 +216,7 @@ fn outcome(call: Call, response: &Response) -> Option<Outcome> {
         _ => (u64::from(response.status), response.code()),
     };
     Some(match (call, status, code.as_str()) {
-        // A page may end early, for example if its stream is deleted during the read.
+        // A page may end early, for example if its shard moves during the read.
         (Call::Read, 200, _) if response.header("stream-up-to-date").is_none() => return None,
         (Call::Read, 200, _) => {
             let text = response.text();
