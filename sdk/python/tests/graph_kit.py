@@ -238,10 +238,13 @@ def after_question(messages):
 
 async def expected_outlines(seed, history):
     """The answer that LangGraph itself returns at each interrupt and at the end."""
-    graph = Generator(seed).graph()
+    generator = Generator(seed)
+    graph = generator.graph()
     config = {"configurable": {"thread_id": "reference"}}
     prompt = [{**it, "id": f"old{n}"} for n, it in enumerate(history)]
-    input = {"messages": [*prompt, {"role": "user", "content": "question", "id": "old"}]}
+    prompt.append({"role": "user", "content": "question", "id": "old"})
+    # A chat passes its history in the form that the state declares.
+    input = {"messages": convert_to_messages(prompt) if generator.state == "objects" else prompt}
     outlines = []
     while True:
         result = await graph.ainvoke(input, config)
