@@ -66,7 +66,10 @@ async function populate({ name: owner, random, pick, steps }, withoutChat = FORE
     await CHATS[kind]?.(chat)
     const possible = kind ? BESIDE_A_CHAT : withoutChat
     const offered = possible.filter(({ path }) => path || kind !== "kept")
-    const streams = Array.from({ length: 3 }, () => pick(offered))
+    const picked = Array.from({ length: 3 }, () => pick(offered))
+    // An answer of `keep` with an empty history is a chat.
+    const hasAnswer = picked.some(({ needsNoChat }) => needsNoChat)
+    const streams = picked.filter(({ isEmptyLog }) => !(isEmptyLog && hasAnswer))
     checks.push(await putForeign(chat.stream, streams))
     for (const stream of streams.toReversed())
       foreign.set(chat.name.join("/") + stream.path, stream)
@@ -121,12 +124,15 @@ test("`delete` removes an answer of `keep` whose messages were never saved", asy
 })
 
 test("records that name a build or a time do not make their streams a chat's", async () => {
-  for (const member of ["run", "end"]) {
-    const chat = world.chat(`builder-${member}`)
+  for (const [index, member] of [{ run: "17" }, { run: "18" }, { end: "17" }].entries()) {
+    const chat = world.chat(`builder${index}`)
     const checkForeign = await putForeign(chat.stream, [
-      { path: "/history", body: [{ from: 0, messages: ["passed"], [member]: "17" }] },
+      { path: "/history", body: [{ from: 0, messages: ["passed"], ...member }] },
       { path: "/runs/17", body: "data: a build log\n\n", headers: EVENTS },
     ])
+    // A read ends a run whose stream is missing, which would make the history look like a chat's.
+    await chat.load()
+    await chat.call("remove", "q")
     await chat.call("delete")
     await world.call("erase", [chat.name.slice(0, -1)])
     await checkForeign()

@@ -83,11 +83,12 @@
 const EMPTY = { from: 0, messages: [] }
 
 /**
- * A chat has a run in progress exactly if its last record is a turn.
+ * A chat has a run in progress exactly if its last record is a turn. An application's own record
+ * may also have `run`, and must not receive an end.
  * @param {LogRecord} record
  * @returns {record is Turn}
  */
-const isTurn = (record) => record.run !== undefined
+const isTurn = (record) => record.run !== undefined && record.reply !== undefined
 
 /**
  * Whether a record replaces all earlier ones.

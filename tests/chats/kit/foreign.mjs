@@ -16,7 +16,7 @@ const UUID = "0123456789abcdef".repeat(2)
  */
 export const FOREIGN = [
   { path: "/history", body: [{ invoice: 1 }], isDoubtful: true },
-  { path: "/history", body: [], isDoubtful: true },
+  { path: "/history", body: [], isDoubtful: true, isEmptyLog: true },
   { path: "/history", body: [{ invoice: 1 }, null], isDoubtful: true },
   { path: "/history", body: [{ invoice: 1 }, { from: 0, messages: [] }], isDoubtful: true },
   { path: "/history", body: [{ from: 7, to: 8, messages: ["a text"] }], isDoubtful: true },

@@ -33,8 +33,11 @@ NO_CHAT = State([], EMPTY, {}, frozenset())
 
 
 def is_turn(record: Record) -> bool:
-    """A chat has a run in progress exactly if its last record is a turn."""
-    return "run" in record
+    """A chat has a run in progress exactly if its last record is a turn.
+
+    An application's own record may also have `run`, and must not receive an end.
+    """
+    return "run" in record and "reply" in record
 
 
 def is_checkpoint(record: Record | None) -> bool:
