@@ -130,7 +130,7 @@ test("records that name a build or a time do not make their streams a chat's", a
       { path: "/history", body: [{ from: 0, messages: ["passed"], ...member }] },
       { path: "/runs/17", body: "data: a build log\n\n", headers: EVENTS },
     ])
-    // A read ends a run whose stream is missing, which would make the history look like a chat's.
+    // A read must not end a run whose stream is missing: the history would look like a chat's.
     await chat.load()
     await chat.call("remove", "q")
     await chat.call("delete")
