@@ -239,7 +239,7 @@ function decideEnd(format, turn, events, closedAs) {
  */
 function decideStop(format, last, id) {
   if (last.reply !== id) return { stopped: false }
-  if (last.run !== undefined) return { close: last.run }
+  if (isTurn(last)) return { close: last.run }
   const message = withAnswers(format, last.messages, last.answers).at(-1)
   if (last.how !== "done" || message?.id !== id || !format.isWaiting(message))
     return { stopped: last.how === "stopped" }
