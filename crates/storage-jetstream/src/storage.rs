@@ -4,6 +4,7 @@ mod acquire;
 mod damage;
 mod erase;
 mod listen;
+mod shard;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,18 +13,18 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
-use parking_lot::Mutex;
 use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
     StreamSize,
 };
-use tokio::sync::{Mutex as TurnMutex, broadcast, watch};
+use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
 use self::acquire::{PAUSE, announce, scan};
 use self::listen::listen;
+use self::shard::{Owned, Shard};
 use crate::connect::{self, Connected, Purpose};
 use crate::format::limits::generation_bytes;
 use crate::format::names::shard_of;
@@ -36,6 +37,7 @@ use crate::streams::takeover::Listing;
 use crate::streams::{sweep, trim};
 use crate::task::{self, Background};
 use crate::upgrade;
+use crate::write::inspect::Announcement;
 use crate::write::journal::Journal;
 use crate::write::queue::{Queue, Request};
 use crate::write::shard::Writer;
@@ -65,40 +67,6 @@ struct Node {
     shards: Vec<Shard>,
     lost: broadcast::Sender<u32>,
     has_lost: AtomicBool,
-}
-
-#[derive(Default)]
-struct Shard {
-    /// Locked while the shard is taken over or released.
-    turn: TurnMutex<()>,
-    owned: Mutex<Option<Arc<Owned>>>,
-}
-
-/// A shard that this node owns.
-struct Owned {
-    term: Term,
-    token: String,
-    queue: Arc<Queue>,
-    /// Whether the shard was released.
-    released: AtomicBool,
-    /// Closed once the writer has ended.
-    ended: watch::Sender<()>,
-}
-
-impl Shard {
-    fn current(&self) -> Option<Arc<Owned>> {
-        self.owned.lock().clone()
-    }
-}
-
-impl Owned {
-    /// Waits until the writer has ended and its streams are forgotten.
-    async fn end(self: Arc<Self>) {
-        let mut ended = self.ended.subscribe();
-        drop(self);
-        // This fails once all senders are dropped. The writer has the last one.
-        while ended.changed().await.is_ok() {}
-    }
 }
 
 impl JetStreamStorage {
@@ -157,7 +125,8 @@ impl JetStreamStorage {
     ///
     /// # Errors
     ///
-    /// JetStream does not answer within 20 s, or there is no such shard.
+    /// JetStream does not answer within 20 s, another node takes the shard over meanwhile, or there
+    /// is no such shard.
     pub async fn acquire(&self, shard: u32, node: &str) -> Result<Term, AcquireError> {
         let count = self.shard_count();
         let slot = self.node.shards.get(shard as usize);
@@ -173,9 +142,15 @@ impl JetStreamStorage {
         let source = &self.node.streams.source;
         let token = source.link.client.new_inbox();
         let deadline = Instant::now() + TIMEOUT;
+        // The terms of a lost shard start again when it is replaced.
+        *slot.heard.lock() = Announcement::default();
         loop {
             let reason = match announce(source, shard, &token, node).await {
                 Ok(term) => match scan(&self.node.streams, shard, term, deadline).await {
+                    Ok(_) if slot.has_successor(term, &token) => {
+                        let reason = "another node has taken it over meanwhile".to_owned();
+                        return Err(AcquireError::Unavailable { shard, reason });
+                    }
                     Ok(listing) => return Ok(self.begin(shard, term, token, listing)),
                     Err(error) => format!("its streams cannot be listed: {error}"),
                 },
@@ -212,7 +187,9 @@ impl JetStreamStorage {
             released: AtomicBool::new(false),
             ended: watch::Sender::new(()),
         });
-        *self.node.shards[shard as usize].owned.lock() = Some(owned.clone());
+        let slot = &self.node.shards[shard as usize];
+        *slot.owned.lock() = Some(owned.clone());
+        slot.yield_to_successor();
         let journal = Journal::new(journal, generation_bytes(self.shard_count()), Instant::now());
         let streams = streams.clone();
         let writer = Writer { shard, streams, queue, term, token, last: term, journal };
@@ -389,8 +366,9 @@ impl Storage for JetStreamStorage {
         }
         match owned {
             Some((name, owned)) => self.node.still_owns(name, &owned?)?,
-            // The stream may be on a shard of another node.
-            None if !self.owns_all() => {
+            // The stream may be on a shard of another node. A search for one that has ended here
+            // would find what is not purged yet, or wait in vain.
+            None if !self.owns_all() && !self.node.streams.index.has_ended(range.id) => {
                 return if range.from < range.until {
                     self.node.streams.read_inherited(&range, self.shard_count()).await
                 } else {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use futures::StreamExt;
-use streamkeeper_storage::StorageError;
 
 use super::Node;
 use crate::format::names::parse_subject;
 use crate::nats::answer::number;
 use crate::streams::Streams;
+use crate::write::inspect::Announcement;
 use crate::write::publish::OWNER_HEADER;
 
 /// Detects new owners immediately, and not only with the next write. This is only a hint: a write
@@ -20,14 +20,12 @@ pub(super) async fn listen(node: Arc<Node>) {
     };
     while let Some(message) = owners.next().await {
         let Some((shard, None)) = parse_subject(&message.subject) else { continue };
+        let Some(slot) = node.shards.get(shard as usize) else { continue };
         let headers = message.headers.unwrap_or_default();
-        let sequence = number(&headers, "Nats-Sequence").unwrap_or(0);
-        let token = headers.get(OWNER_HEADER).map(|token| token.as_str());
-        if let Some(owned) = node.owned(shard)
-            && sequence > owned.term.0
-            && token != Some(&owned.token)
-        {
-            owned.queue.close(StorageError::Fenced);
-        }
+        let term = number(&headers, "Nats-Sequence").unwrap_or(0);
+        let token = headers.get(OWNER_HEADER).map(ToString::to_string).unwrap_or_default();
+        // A takeover that is under way looks at it when it has listed the streams.
+        *slot.heard.lock() = Announcement { term, token };
+        slot.yield_to_successor();
     }
 }

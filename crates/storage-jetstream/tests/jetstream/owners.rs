@@ -8,8 +8,8 @@ use streamkeeper_protocol::StreamSeq;
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::{Range, Storage, StorageError};
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, shard_of};
-use streamkeeper_testkit::DEADLINE;
 use streamkeeper_testkit::rig::{self, Tool};
+use streamkeeper_testkit::{DEADLINE, eventually};
 use tokio::time::timeout;
 
 use crate::world::{Writer, options, owner, shared};
@@ -55,6 +55,31 @@ async fn a_new_owner_fences_the_old_one_and_nothing_acknowledged_is_lost() {
     shards.sort_unstable();
     assert_eq!(shards, [0, 1]);
     assert_eq!(first.health().writable(), Err(StorageError::Fenced));
+}
+
+/// A node that relied on its next write to notice the other one would serve old data until then.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_two_takeovers_at_once_only_one_lasts() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let servers = shared();
+    let options = options(&servers, 1);
+    let first = JetStreamStorage::connect(options.clone()).await.expect("it connects");
+    let second = JetStreamStorage::connect(options).await.expect("it connects");
+    for delay in 0..20 {
+        // One of these delays ends while the first node lists the streams.
+        let later = async {
+            for _ in 0..delay {
+                second.latest_terms().await;
+            }
+            second.acquire(0, "b").await
+        };
+        let (one, other) = tokio::join!(first.acquire(0, "a"), later);
+        assert!(one.is_ok() || other.is_ok(), "{one:?} {other:?}");
+        eventually("one node owns the shard", async || first.owns(0) != second.owns(0)).await;
+        tokio::join!(first.release(0), second.release(0));
+    }
 }
 
 /// A shard can be released to another node, and acquired again.
