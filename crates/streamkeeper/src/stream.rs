@@ -84,7 +84,7 @@ pub(crate) use self::last_access::{LastAccess, LastAccessCell, OUTAGE_GRACE};
 pub(crate) use self::load::load;
 pub(crate) use self::message::{CallError, Dropped, ForkError, Message, Permits, Removal};
 pub(crate) use self::outage::{is_passing, wait_before};
-pub(crate) use self::read::{find_in_files, read_through};
+pub(crate) use self::read::{find_in_files, read_through, unless_deleted};
 pub(crate) use self::start::{Start, serve_once, start};
 pub(crate) use self::tail_cache::TailCache;
 pub(crate) use self::view::{Incarnation, Live, View};

@@ -4,9 +4,6 @@
 //! it. So it is read from JetStream directly, without the owner of the shard, and stays readable
 //! while that node is down. Only the id of the stream is known: its shard is searched once.
 //! Only an erasure changes the data, and each one has the stream looked up again.
-//!
-//! A reader also asks for a stream of this node by its id, perhaps just after its deletion. A
-//! search would then find what is not purged yet, or wait in vain.
 
 use std::collections::HashMap;
 use std::ops::Range as Shards;
@@ -59,9 +56,6 @@ impl Streams {
         range: &Range,
         shards: u32,
     ) -> Result<Vec<Chunk>, StorageError> {
-        if self.index.has_ended(range.id) {
-            return Err(StorageError::NotFound);
-        }
         loop {
             let erasure = self.cache.erasure();
             let page = self.read_ancestor(range, shards, erasure).await;

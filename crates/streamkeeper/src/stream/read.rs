@@ -2,11 +2,44 @@
 
 use std::iter::once;
 use std::ops;
+use std::time::Duration;
 
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::{Chunk, FilePart, Range, Storage, StorageError};
 
 use super::view::Live;
+use crate::runtime::timers::sleep;
+
+/// Interval at which a slow read of a fork checks that the fork still exists.
+const FORK_CHECK: Duration = Duration::from_millis(100);
+
+/// Runs reads of storage for a view. Those of a fork end with `NotFound` when it is deleted.
+///
+/// Its ancestors may then be dropped. To a storage that reads them from other machines, that looks
+/// like a replica that lags, so it would wait for their messages.
+pub(crate) async fn unless_deleted<T, E: From<StorageError>>(
+    storage: &dyn Storage,
+    live: &Live,
+    reads: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    if live.lineage.is_none() {
+        return reads.await;
+    }
+    let is_deleted = async {
+        loop {
+            sleep(FORK_CHECK).await;
+            let nothing = Range { name: None, id: live.id, from: 0, until: 0, max_bytes: 0 };
+            if storage.read(nothing).await == Err(StorageError::NotFound) {
+                break;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        outcome = reads => outcome,
+        () = Box::pin(is_deleted) => Err(StorageError::NotFound.into()),
+    }
+}
 
 /// Reads a page from storage. A fork's page may start in its ancestors and end in its own data. If
 /// retention has dropped data meanwhile, the page starts later than requested or is empty.
@@ -25,7 +58,7 @@ pub(crate) async fn read_through(
             continue;
         }
         let range = Range { name: None, id, from: at, until, max_bytes: remaining };
-        let chunks = storage.read(range).await?;
+        let chunks = unless_deleted(storage, live, storage.read(range)).await?;
         if page.is_empty() && chunks.is_empty() {
             // The fork has dropped all messages of this ancestor meanwhile.
             at = until;

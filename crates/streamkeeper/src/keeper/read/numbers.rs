@@ -6,7 +6,7 @@ use streamkeeper_protocol::stream::{NumberSearch, Numbered, StreamId, Trimmed};
 use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 use streamkeeper_storage::{Chunk, Range, StorageError};
 
-use crate::stream::Live;
+use crate::stream::{Live, unless_deleted};
 use crate::{IntoStreamName, ReadError, Streamkeeper};
 
 /// Number of bytes that are read at first to count messages. Each read is twice as large as the one
@@ -71,12 +71,22 @@ impl Streamkeeper {
     ) -> Result<NumberedOffset, ReadError> {
         let name = &name.into_stream_name()?;
         let (_, live) = self.find_live(name).await?;
-        let parts = self.parts(&live).await?;
+        let search = self.find_number(name, &live, number);
+        unless_deleted(&*self.system.runtime.storage, &live, search).await
+    }
+
+    async fn find_number(
+        &self,
+        name: &StreamName,
+        live: &Live,
+        number: u64,
+    ) -> Result<NumberedOffset, ReadError> {
+        let parts = self.parts(live).await?;
         let end = parts[parts.len() - 1].number + live.written;
         if number >= end {
             return Ok(NumberedOffset { offset: live.offset(live.tail), number: end });
         }
-        let earliest = self.number_at(name, &live, &parts, live.earliest).await?;
+        let earliest = self.number_at(name, live, &parts, live.earliest).await?;
         let trimmed = Trimmed { earliest: live.offset(live.earliest) };
         if number < earliest {
             return Err(trimmed.into());
@@ -124,8 +134,11 @@ impl Streamkeeper {
         let name = &name.into_stream_name()?;
         let (_, live) = self.find_live(name).await?;
         let position = live.start(ReadFrom::At(offset))?;
-        let parts = self.parts(&live).await?;
-        self.number_at(name, &live, &parts, position).await
+        let count = async {
+            let parts = self.parts(&live).await?;
+            self.number_at(name, &live, &parts, position).await
+        };
+        unless_deleted(&*self.system.runtime.storage, &live, count).await
     }
 
     /// See [`ServerExt::message_number_after`](crate::server::ServerExt::message_number_after).
