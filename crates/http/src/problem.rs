@@ -27,6 +27,8 @@ use crate::header;
 /// The content type of all error bodies.
 pub(crate) const PROBLEM_JSON: HeaderValue = HeaderValue::from_static("application/problem+json");
 
+const OFFSET_STALE: &str = "offset_stale";
+
 /// The challenges of RFC 6750, section 3.1.
 const INVALID_TOKEN: HeaderValue = HeaderValue::from_static("Bearer error=\"invalid_token\"");
 const INSUFFICIENT_SCOPE: HeaderValue =
@@ -129,6 +131,13 @@ impl Problem {
         let detail =
             "Transfer-Encoding supports only `chunked`; use Content-Encoding for compression";
         Self::new(StatusCode::NOT_IMPLEMENTED, "unsupported_transfer_encoding", detail)
+    }
+
+    /// The failure of a read from an offset that the server has found during the same request. If
+    /// that offset is stale, the stream has been deleted and created again.
+    pub(crate) fn of_own_offset(error: impl Into<Self>) -> Self {
+        let problem = error.into();
+        if problem.code == OFFSET_STALE { Self::stream_not_found() } else { problem }
     }
 
     fn stream_not_found() -> Self {
@@ -451,7 +460,7 @@ impl From<ReadError> for Problem {
 
 impl From<Stale> for Problem {
     fn from(stale: Stale) -> Self {
-        Self::new(StatusCode::GONE, "offset_stale", stale.to_string())
+        Self::new(StatusCode::GONE, OFFSET_STALE, stale.to_string())
     }
 }
 

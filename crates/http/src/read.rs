@@ -69,7 +69,8 @@ async fn numbered(
             return from_offset(api, target, name, query).await;
         }
         Err(ReadError::Trimmed(trimmed)) => {
-            let earliest = api.keeper.message_number(name, trimmed.earliest).await?;
+            let earliest = api.keeper.message_number(name, trimmed.earliest).await;
+            let earliest = earliest.map_err(Problem::of_own_offset)?;
             return Err(Problem::from(trimmed).with(header::STREAM_EARLIEST_MESSAGE, earliest));
         }
         found => found?,
@@ -77,7 +78,8 @@ async fn numbered(
     // The holder of a signed URL with a filter may not know how much others write.
     let counts = query.projection.filter.is_none();
     query.begin_at(found.into());
-    let mut response = from_offset(api, target, name, query).await?;
+    let response = from_offset(api, target, name, query).await;
+    let mut response = response.map_err(Problem::of_own_offset)?;
     let headers = response.headers_mut();
     if found.number < number && headers.remove(ETAG).is_some() {
         // The message does not exist yet, so the same request will have another answer.
@@ -90,7 +92,7 @@ async fn numbered(
         None => found.number,
         Some(end) => match api.keeper.message_number_after(name, found, end).await {
             Err(ReadError::Trimmed(_)) => return Ok(response),
-            next => next?,
+            next => next.map_err(Problem::of_own_offset)?,
         },
     };
     headers.insert(header::STREAM_NEXT_MESSAGE, header::value(next));

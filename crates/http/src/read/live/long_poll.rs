@@ -76,14 +76,17 @@ async fn wait(
     }
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
-        let news = api.keeper.read_live(name, from, read.most.min(SMALL_BYTES), left).await?;
+        let news = match api.keeper.read_live(name, from, read.most.min(SMALL_BYTES), left).await {
+            Err(error) if start.is_some() => return Err(Problem::of_own_offset(error)),
+            news => news?,
+        };
         let size = news.size() as u64;
         let again = ReadFrom::At(news.start);
         let mut open = if news.up_to_date && size <= SMALL_BYTES {
             read.small(news)
         } else {
             drop(news);
-            Box::pin(read.open(name, again, size)).await?
+            Box::pin(read.open(name, again, size)).await.map_err(Problem::of_own_offset)?
         };
         let page = &mut open.page;
         (page.start, from) = (*start.get_or_insert(page.start), ReadFrom::At(page.next_offset));
