@@ -123,20 +123,44 @@ test("`delete` removes an answer of `keep` whose messages were never saved", asy
   assert.deepEqual(await namesOf("unsaved"), [])
 })
 
+/** The operations that must leave an application's history and its other streams as they are. */
+const OPERATIONS = [
+  (chat) => chat.load(),
+  (chat) => fetch(`${chat.url()}&tab=t&live=false`).then((response) => response.text()),
+  (chat) => chat.call("stop"),
+  (chat) => world.call("write", [{ name: chat.name, run: "17" }]),
+  (chat) => chat.call("remove", "q"),
+  (chat) => chat.call("delete"),
+  (chat) => world.call("erase", [chat.name.slice(0, -1)]),
+]
+const BUILD = { path: "/runs/17", body: "data: a build log\n\n", headers: EVENTS }
+
 test("records that name a build or a time do not make their streams a chat's", async () => {
-  for (const [index, member] of [{ run: "17" }, { run: "18" }, { end: "17" }].entries()) {
+  const builds = [{ run: "17" }, { run: "18" }, { run: 17 }, { run: null }, { end: "17" }]
+  const replies = [{}, { reply: null }, { reply: true }]
+  const members = builds.flatMap((build) => replies.map((reply) => ({ ...build, ...reply })))
+  for (const [index, member] of members.entries()) {
     const chat = world.chat(`builder${index}`)
-    const checkForeign = await putForeign(chat.stream, [
-      { path: "/history", body: [{ from: 0, messages: ["passed"], ...member }] },
-      { path: "/runs/17", body: "data: a build log\n\n", headers: EVENTS },
-    ])
+    const history = { path: "/history", body: [{ from: 0, messages: ["passed"], ...member }] }
+    const checkBuild = await putForeign(chat.stream, [BUILD])
+    const checkHistory = await putForeign(chat.stream, [history])
     // A read must not end a run whose stream is missing: the history would look like a chat's.
-    await chat.load()
-    await chat.call("remove", "q")
+    for (const operation of OPERATIONS) await operation(chat)
+    await checkHistory()
+    // A question makes the history a chat's, but no other stream.
+    await asked(chat)
     await chat.call("delete")
-    await world.call("erase", [chat.name.slice(0, -1)])
-    await checkForeign()
+    await checkBuild()
   }
+})
+
+test("text that looks like a turn is not a chat's history", async () => {
+  const chat = world.chat("quoter")
+  const body = JSON.stringify([turnOf("17")])
+  const history = { path: "/history", body, headers: { "Content-Type": "text/plain" } }
+  const checkForeign = await putForeign(chat.stream, [history, BUILD])
+  for (const operation of OPERATIONS) await operation(chat).catch(unlessRefused)
+  await checkForeign()
 })
 
 test("a listed chat whose history has foreign records is left, and not reported as erased", async () => {

@@ -83,12 +83,19 @@
 const EMPTY = { from: 0, messages: [] }
 
 /**
- * A chat has a run in progress exactly if its last record is a turn. An application's own record
- * may also have `run`, and must not receive an end.
+ * Whether a record is a turn or an end. An application's own record may also have `run` or `end`.
+ * It must not receive an end, and the stream that it names must not be changed.
+ * @param {LogRecord} record
+ */
+const namesRun = ({ run, end, reply, how }) =>
+  typeof (run ?? end) === "string" && typeof (reply ?? how) === "string"
+
+/**
+ * A chat has a run in progress exactly if its last record is a turn.
  * @param {LogRecord} record
  * @returns {record is Turn}
  */
-const isTurn = (record) => record.run !== undefined && record.reply !== undefined
+const isTurn = (record) => typeof record.run === "string" && typeof record.reply === "string"
 
 /**
  * Whether a record replaces all earlier ones.
@@ -100,7 +107,7 @@ const isCheckpoint = (record) => record?.claims !== undefined && record.from ===
  * The newest run at the time of a record.
  * @param {LogRecord} record
  */
-const runOf = (record) => record.run ?? record.end ?? null
+const runOf = (record) => (namesRun(record) && (record.run ?? record.end)) || null
 
 /**
  * The ids of messages. Saved messages may lack one.
@@ -188,4 +195,15 @@ function promptOf({ forModel }, messages, turn) {
 const draftOf = (format, turn) =>
   format.draft(turn.reply, turn.kind === "continue" ? turn.messages.at(-1) : undefined)
 
-module.exports = { EMPTY, apply, draftOf, idsOf, isCheckpoint, isTurn, promptOf, replay, runOf }
+module.exports = {
+  EMPTY,
+  apply,
+  draftOf,
+  idsOf,
+  isCheckpoint,
+  isTurn,
+  namesRun,
+  promptOf,
+  replay,
+  runOf,
+}

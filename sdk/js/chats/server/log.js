@@ -20,6 +20,10 @@ const { EMPTY } = require("../records.js")
 
 const JSON_TYPE = { "Content-Type": "application/json" }
 
+/** @param {Incarnation} incarnation */
+const isJson = ({ contentType }) =>
+  contentType.split(";")[0].trim().toLowerCase() === JSON_TYPE["Content-Type"]
+
 /** Attempts to append while other workers change the log. */
 const ROUNDS = 20
 
@@ -145,6 +149,7 @@ async function readLog(stream, offset = "-1", wait) {
   const stored = await readAll(stream, offset, wait)
   if (!stored) return undefined
   const records = stored.texts.flatMap((text) => recordsOf(stream, text))
+  if (records.length && !isJson(stored.incarnation)) throw new ForeignLog(stream)
   const last = records.filter((record) => record !== null).at(-1) ?? EMPTY
   const bytes = stored.texts.reduce((sum, text) => sum + byteLength(text), 0)
   return { incarnation: stored.incarnation, offset: stored.offset, records, last, bytes }
@@ -245,6 +250,7 @@ module.exports = {
   eraseBefore,
   eraseDeleted,
   erasePrefix,
+  isJson,
   readAll,
   readLast,
   readLog,

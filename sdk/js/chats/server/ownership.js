@@ -8,8 +8,8 @@ const { isMissing } = require("../../answers/stored.js")
 const { GONE, find } = require("../../client/lives.js")
 const { readPage } = require("../../client/pages.js")
 const { request } = require("../../client/request.js")
-const { EMPTY, replay, runOf } = require("../records.js")
-const { ForeignLog, JSON_TYPE, readAll, readLast, readLog } = require("./log.js")
+const { EMPTY, namesRun, replay, runOf } = require("../records.js")
+const { ForeignLog, isJson, readAll, readLast, readLog } = require("./log.js")
 const { changesOf, fold } = require("./table.js")
 
 /** @typedef {import("./options.js").Address} Address */
@@ -32,9 +32,6 @@ const RUN_ID = /^([0-9a-z]{20,24}|[0-9a-f]{32})$/
 const PLAIN = ["from", "messages", "same", "claims", "dropped"]
 
 const ROW_TYPES = ["chat", "title", "order"]
-
-/** @param {Incarnation} incarnation */
-const isJson = ({ contentType }) => contentType.split(";")[0] === JSON_TYPE["Content-Type"]
 
 /**
  * @param {Incarnation} incarnation
@@ -59,13 +56,6 @@ async function judgeList(stream) {
 
 /** @param {Address} chat */
 const isListed = async (chat) => Boolean((await judgeList(chat.list))?.ids.includes(chat.id))
-
-/**
- * Whether a record is a turn or an end. An application's own may also have `run` or `end`.
- * @param {LogRecord} record
- */
-const namesRun = (record) =>
-  typeof runOf(record) === "string" && typeof (record.reply ?? record.how) === "string"
 
 /**
  * Whether a record is one that the package writes. An application's own may also have `from` and

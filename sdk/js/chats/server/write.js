@@ -7,7 +7,7 @@ const { hasStatus } = require("../../client/error.js")
 const { find } = require("../../client/lives.js")
 const { isEqual } = require("../json.js")
 const { metadataOf } = require("../metadata.js")
-const { promptOf } = require("../records.js")
+const { isTurn, promptOf } = require("../records.js")
 const { readHistory } = require("./history.js")
 const { FULL } = require("./http.js")
 const { readLog } = require("./log.js")
@@ -121,7 +121,7 @@ async function abandon(address, history, error) {
  */
 async function writeJob(chat, { run, body = {} }, answer) {
   const [history, incarnation] = await Promise.all([readHistory(chat), find(chat.run(run))])
-  if (!incarnation || history?.last.run !== run) return null
+  if (!incarnation || !history || !isTurn(history.last) || history.last.run !== run) return null
   return write(chat, history, incarnation, body, answer)
 }
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 from typing import AbstractSet, Any, Dict, NamedTuple, Sequence
 
 from ._extensions import for_model
-from ._json import Members, member, pick
+from ._json import Members, are_texts, member, pick
 from ._types import ChatFormat, Draft, Message
 
 Record = Dict[str, Any]
@@ -32,12 +32,20 @@ class State(NamedTuple):
 NO_CHAT = State([], EMPTY, {}, frozenset())
 
 
-def is_turn(record: Record) -> bool:
-    """A chat has a run in progress exactly if its last record is a turn.
+def names_run(record: Record) -> bool:
+    """Whether a record is a turn or an end.
 
-    An application's own record may also have `run`, and must not receive an end.
+    An application's own record may also have `run` or `end`. It must not receive an end, and the
+    stream that it names must not be changed.
     """
-    return "run" in record and "reply" in record
+    return are_texts(
+        member(record, "run", record.get("end")), member(record, "reply", record.get("how"))
+    )
+
+
+def is_turn(record: Record) -> bool:
+    """A chat has a run in progress exactly if its last record is a turn."""
+    return are_texts(record.get("run"), record.get("reply"))
 
 
 def is_checkpoint(record: Record | None) -> bool:
@@ -47,7 +55,7 @@ def is_checkpoint(record: Record | None) -> bool:
 
 def run_of(record: Record) -> str | None:
     """The newest run at the time of a record."""
-    return record.get("run") or record.get("end")
+    return (record.get("run") or record.get("end")) if names_run(record) else None
 
 
 def ids_of(messages: Sequence[Message]) -> list[str]:

@@ -84,6 +84,11 @@ def tail_of(stream: Stream, pages: list[Page]) -> Incarnation:
     return Incarnation(stream, pages[0].incarnation, pages[-1].offset, pages[0].content_type)
 
 
+def is_json(incarnation: Incarnation) -> bool:
+    """Whether a stream has the content type of logs and lists."""
+    return incarnation.content_type.partition(";")[0].strip().lower() == JSON_TYPE["content-type"]
+
+
 def _records_of(stream: Stream, data: bytes) -> list[Record | None]:
     with suppress(ValueError, TypeError, KeyError):
         records: list[Record | None] = list(json.loads(data or b"[]"))
@@ -100,9 +105,13 @@ def _is_record(record: Record) -> bool:
 async def read_log(stream: Stream, offset: str = START, wait: float = 0) -> Log | None:
     """The records after an offset, unless it is gone."""
     pages = await read_all(stream, offset, wait)
+    if not pages:
+        return None
     records = [record for page in pages for record in _records_of(stream, page.data)]
-    size = sum(len(page.data) for page in pages)
-    return Log(tail_of(stream, pages), records, size) if pages else None
+    log = Log(tail_of(stream, pages), records, sum(len(page.data) for page in pages))
+    if records and not is_json(log.tail):
+        raise foreign_log(stream)
+    return log
 
 
 async def create_log(stream: Stream, record: Record) -> Incarnation | None:

@@ -13,10 +13,10 @@ from typing import Callable, Literal, NamedTuple, Sequence
 
 from ..._answers.framing import kind_of
 from ..._client.stream import MISSING, START, Incarnation, Stream
-from .._json import are_texts, member
-from .._records import EMPTY, Record, replay, run_of
+from .._json import member
+from .._records import EMPTY, Record, names_run, replay, run_of
 from .address import Address
-from .log import JSON_TYPE, LAST, ForeignLog, find, read_all, read_log, request
+from .log import LAST, ForeignLog, find, is_json, read_all, read_log, request
 from .table import fold
 
 _RUN_ID = re.compile(r"[0-9a-z]{20,24}|[0-9a-f]{32}")
@@ -88,7 +88,7 @@ async def judge_chat(chat: Address, listed: list[str], *, is_named: bool = False
 async def judge_list(stream: Stream) -> Judged | None:
     """Judges a list, or its spare stream."""
     incarnation = await find(stream)
-    if not incarnation or not _is_json(incarnation):
+    if not incarnation or not is_json(incarnation):
         return Judged(incarnation, "foreign") if incarnation else None
     pages = await read_all(stream)
     changes = [change for page in pages for change in json.loads(page.data or b"[]")]
@@ -106,11 +106,11 @@ async def is_listed(chat: Address) -> bool:
 async def judge_log(chat: Address) -> Judged | None:
     """Reads only the last record, if that names a run."""
     incarnation = await find(chat.log)
-    if not incarnation or not _is_json(incarnation):
+    if not incarnation or not is_json(incarnation):
         return Judged(incarnation, "foreign") if incarnation else None
     try:
         log = await read_log(chat.log, LAST)
-        if log and not _names_run(log.last):
+        if log and not names_run(log.last):
             log = await read_log(chat.log)
     except ForeignLog:
         return _judged(incarnation, False)
@@ -182,20 +182,11 @@ async def _named_runs(chat: Address, last: Record, listed: list[str]) -> list[st
     return [newest, *(claim["run"] for claim in claims)]
 
 
-def _names_run(record: Record) -> bool:
-    """Whether a record is a turn or an end. An application's own may also have `run` or `end`."""
-    return are_texts(run_of(record), member(record, "reply", record.get("how")))
-
-
 def _is_typical(record: Record | None) -> bool:
     """Whether a record is one that the package writes. An application's own may also have `from`
     and `messages`.
     """
-    return record is not None and (_names_run(record) or record.keys() <= _PLAIN)
-
-
-def _is_json(incarnation: Incarnation) -> bool:
-    return incarnation.content_type.partition(";")[0] == JSON_TYPE["content-type"]
+    return record is not None and (names_run(record) or record.keys() <= _PLAIN)
 
 
 def _judged(incarnation: Incarnation, is_own: bool) -> Judged:

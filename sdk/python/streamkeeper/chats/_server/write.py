@@ -12,7 +12,7 @@ from ..._client.errors import AnswerError
 from ..._client.stream import Incarnation
 from ..._client.tasks import spawn
 from .._json import Members, is_equal, serialize
-from .._records import Record, prompt_of
+from .._records import Record, is_turn, prompt_of
 from .._types import Answer, Ending, Job, Message, Turn
 from .address import Address
 from .cache import History
@@ -75,7 +75,9 @@ async def write_job(chat: Address, job: Job, answer: Answer) -> Ending | None:
     history, incarnation, run = await asyncio.gather(
         read_history(chat), find(chat.run(id)), read_run(chat, id)
     )
-    if not (history and incarnation and run and run.is_empty and history.last.get("run") == id):
+    if not (history and is_turn(history.last) and history.last["run"] == id):
+        return None
+    if not (incarnation and run and run.is_empty):
         return None
     return await write(chat, history, incarnation, job.get("body", {}), answer, is_job=True)
 
