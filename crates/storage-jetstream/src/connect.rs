@@ -67,10 +67,10 @@ pub(crate) async fn open(
     let jetstream = jetstream::new(link.client.clone());
     let bucket = open_bucket(&jetstream, &names, options, purpose).await?;
     let format = StoredFormat::of(&link.client, names.clone());
-    let has_journal = agree_on_format(&bucket, &format, purpose).await?;
-    let shards = agree_on_shards(&bucket, options.shards, has_journal, purpose).await?;
-    let stored_id = number(&bucket, ID_KEY).await?;
-    let restore = number(&bucket, RESTORE_KEY).await?;
+    let has_journal = agree_on_format(&link, &bucket, &format, purpose).await?;
+    let shards = agree_on_shards(&link, &bucket, options.shards, has_journal, purpose).await?;
+    let stored_id = number(&link, &bucket, ID_KEY).await?;
+    let restore = number(&link, &bucket, RESTORE_KEY).await?;
     let may_create = stored_id.is_none() && purpose != Purpose::Read;
     let streams = ShardStreams::of(&link.client, names.clone(), shards);
     streams.open(may_create.then_some(options.replicas)).await?;
@@ -144,14 +144,15 @@ fn bucket_error(name: &str, reason: String) -> ConnectError {
 
 /// Checks the format, and returns whether it has a journal. A new cluster gets the latest format.
 async fn agree_on_format(
+    link: &NatsLink,
     bucket: &kv::Store,
     stored: &StoredFormat,
     purpose: Purpose,
 ) -> Result<bool, ConnectError> {
-    let found = patiently(TIMEOUT, || bucket.get(FORMAT_KEY), |_| true).await;
+    let found = patiently(TIMEOUT, || link.value(bucket, FORMAT_KEY), |_| true).await;
     match found.map_err(|error| bucket_error(&bucket.name, reason(&error)))? {
-        Some(format) if purpose == Purpose::Import && format == IMPORTING => Ok(false),
-        Some(format) => {
+        Some((format, _)) if purpose == Purpose::Import && format == IMPORTING => Ok(false),
+        Some((format, _)) => {
             check_format(&format).map_err(ConnectError::Format)?;
             Ok(format == WITH_JOURNAL)
         }
@@ -177,6 +178,7 @@ async fn agree_on_format(
 
 /// The number of shards: the one in the bucket, or `wanted` if this is the first node.
 async fn agree_on_shards(
+    link: &NatsLink,
     bucket: &kv::Store,
     wanted: u32,
     has_journal: bool,
@@ -185,7 +187,7 @@ async fn agree_on_shards(
     let failed = |reason| bucket_error(&bucket.name, reason);
     let wanted_value = shards_value(wanted, if has_journal { WITH_JOURNAL } else { "1" });
     for _ in 0..ATTEMPTS {
-        if let Ok(Some(value)) = bucket.get(SHARDS).await {
+        if let Ok(Some((value, _))) = link.value(bucket, SHARDS).await {
             let invalid = || failed(format!("the key {SHARDS} holds {value:?}"));
             return shard_count(&value).ok_or_else(invalid);
         }
@@ -201,10 +203,14 @@ async fn agree_on_shards(
 }
 
 /// Reads a number from the bucket.
-async fn number(bucket: &kv::Store, key: &str) -> Result<Option<u64>, ConnectError> {
+async fn number(
+    link: &NatsLink,
+    bucket: &kv::Store,
+    key: &str,
+) -> Result<Option<u64>, ConnectError> {
     let failed = |reason| ConnectError::JetStream { what: format!("the key {key}"), reason };
-    let value = patiently(TIMEOUT, || bucket.get(key), |_| true).await;
-    let parse = |value: Bytes| {
+    let value = patiently(TIMEOUT, || link.value(bucket, key), |_| true).await;
+    let parse = |(value, _): (Bytes, u64)| {
         String::from_utf8_lossy(&value).parse().map_err(|_| failed(format!("it holds {value:?}")))
     };
     value.map_err(|error| failed(reason(&error)))?.map(parse).transpose()

@@ -1,10 +1,12 @@
 //! The stored format: the names in JetStream, and the headers and bodies of its messages.
 
+pub(crate) mod checkpoint;
 pub(crate) mod group;
 pub(crate) mod journal;
 pub(crate) mod label;
 pub(crate) mod limits;
 pub(crate) mod names;
+pub(crate) mod places;
 
 /// The key in the bucket that has the version of the format. `FORMAT.md` lists the versions.
 #[doc(hidden)]
@@ -15,6 +17,10 @@ pub(crate) const LATEST: u32 = 3;
 pub(crate) const WITH_JOURNAL: &str = "3";
 /// The header of an announcement with the latest version that the owner reads.
 pub(crate) const FORMAT_HEADER: &str = "Sk-Format";
+/// The header of an announcement whose owner keeps the checkpoints of its shard valid, and their
+/// version.
+pub(crate) const CHECKPOINTS_HEADER: &str = "Sk-Checkpoints";
+pub(crate) const CHECKPOINTS: &str = "1";
 /// The value of [`FORMAT_KEY`] while an import is incomplete.
 pub(crate) const IMPORTING: &str = "importing";
 

@@ -9,6 +9,8 @@
 //!   subject PREFIX.7.<id>.4.4        the replacement of its group 4, after an erasure
 //!   subject PREFIX.7._journal        the latest small appends of all its streams
 //!   subject PREFIX.7._key            the key with which the journal is encrypted
+//!   subject PREFIX.7._checkpoint     all its streams, with the places of their groups
+//!   subject PREFIX.7._forks.<id>     the places of one stream, for its forks on other nodes
 //!   subject PREFIX.7._owner          announcements of the shard's owners
 //! bucket PREFIX                      the number of shards, and the version of the format
 //! ```
@@ -26,12 +28,12 @@
 //!   memory, until it writes those of each stream as one group and purges the journal. A new owner
 //!   replays the journal, whose size is bounded.
 //! * **No separate snapshots.** A group contains the state after it if at least the size of the
-//!   state was written since the last one. Otherwise it refers to the last one. Headers contain the
-//!   name and the position. So a new owner reads only the header of the last message of each
-//!   stream, and nothing else until a stream is used.
-//! * **No separate index.** JetStream finds the next message of a subject from any sequence number,
-//!   so a position is found by binary search.
-//! * **Dropping.** Ended streams and truncated beginnings are purged. After a crash this is
+//!   state was written since the last one. Otherwise it refers to the last one.
+//! * **Places.** The owner knows the sequence number of each group, and reads and deletes by it.
+//!   So the cost of an operation does not depend on the size of the shard.
+//! * **Checkpoints.** Now and then, the owner stores the list of all streams and places. A new
+//!   owner reads that list, and the headers of all later messages from two replicas.
+//! * **Dropping.** Ended streams and truncated beginnings are deleted. After a crash this is
 //!   repeated.
 //! * **Erasing.** A group is replaced by a copy with blanks, and then JetStream overwrites it.
 //!   The copy in the journal becomes unreadable, because JetStream also overwrites its key.
@@ -56,6 +58,8 @@ pub use nats::link::NatsLink;
 pub use nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
 pub use nats::retry::patiently;
 pub use replicas::{ShardReplicas, replicas};
+#[doc(hidden)]
+pub use replicas::{replica_differences, version_warning};
 #[doc(hidden)]
 pub use shards::ShardStreams;
 pub use storage::JetStreamStorage;

@@ -10,6 +10,7 @@ pub(crate) mod limit;
 pub(crate) mod link;
 pub(crate) mod options;
 pub(crate) mod retry;
+pub(crate) mod scan;
 pub(crate) mod version;
 
 use std::fmt;

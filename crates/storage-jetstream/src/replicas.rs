@@ -1,14 +1,18 @@
-//! The replicas of the shards in JetStream, for operators.
+//! The replicas of the shards in JetStream: which of them keep up, and whether they differ.
+
+mod compare;
 
 use std::time::Duration;
 
 use async_nats::Client;
 use async_nats::jetstream::context::ContextBuilder;
 use async_nats::jetstream::stream::{Info, PeerInfo};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryFutureExt, stream};
 
 use crate::format::names::ClusterNames;
 use crate::format::{SHARDS, shard_count};
+use crate::nats::scan::ScanError;
+use crate::nats::version::{RISK, Support};
 
 /// Maximum time to wait for a response from JetStream. A shard without a leader does not respond.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -40,6 +44,59 @@ pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas
         ShardReplicas::of(stream.as_ref().map(|stream| stream.cached_info()), MAX_SILENCE)
     });
     Some(found.buffered(AT_ONCE).collect().await)
+}
+
+/// Compares the replicas of a shard of the cluster `prefix`, or else those of its bucket. NATS reads
+/// all their files for that. Returns a sentence for each difference, which names the server.
+///
+/// # Errors
+///
+/// The reason why a server cannot be asked.
+#[doc(hidden)]
+pub async fn replica_differences(
+    client: &Client,
+    prefix: &str,
+    shard: Option<u32>,
+) -> Result<Vec<String>, String> {
+    let names = ClusterNames::new(prefix).ok_or("that is not the name of a cluster")?;
+    let stream = shard.map_or_else(|| names.bucket_stream(), |shard| names.stream(shard));
+    // The last message may be deleted during the first attempt.
+    let compare = || compare::differences(client, &stream);
+    match compare().or_else(|_| compare()).await {
+        Err(error) if matches!(error.downcast_ref(), Some(ScanError::Server { .. })) => {
+            Ok(vec![error.to_string()])
+        }
+        differences => differences.map_err(|error| error.to_string()),
+    }
+}
+
+/// A warning if the server of a connection has a version with known faults.
+#[doc(hidden)]
+pub fn version_warning(client: &Client) -> Option<String> {
+    let server = client.server_info();
+    let warning =
+        format!("the NATS server {} has version {}; {RISK}", server.server_name, server.version);
+    (Support::of(&server.version) != Support::Good).then_some(warning)
+}
+
+/// The names of the servers that replicate a stream. Without a cluster, the name may be empty.
+pub(crate) struct Servers {
+    /// The leader, and the servers that keep up with it.
+    pub(crate) current: Vec<String>,
+    pub(crate) behind: Vec<String>,
+}
+
+impl Servers {
+    pub(crate) fn of(info: &Info) -> Self {
+        let behind = ShardReplicas::of(Some(info), MAX_SILENCE).behind;
+        let cluster = info.cluster.as_ref();
+        let leader = cluster.and_then(|cluster| cluster.leader.clone()).unwrap_or_default();
+        let others = cluster.iter().flat_map(|it| &it.replicas).map(|server| server.name.clone());
+        let mut current: Vec<String> = others.filter(|server| !behind.contains(server)).collect();
+        current.push(leader);
+        current.sort_unstable();
+        Self { current, behind }
+    }
 }
 
 impl ShardReplicas {

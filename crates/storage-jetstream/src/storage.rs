@@ -15,6 +15,7 @@ use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
 use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName};
+use streamkeeper_storage::codec::decode_state;
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
     StreamSize,
@@ -26,6 +27,7 @@ use self::acquire::{PAUSE, announce, scan};
 use self::listen::listen;
 use self::shard::{Owned, Shard};
 use crate::connect::{self, Connected, Purpose};
+use crate::format::checkpoint::Summary;
 use crate::format::limits::generation_bytes;
 use crate::format::names::shard_of;
 use crate::nats::NatsOptions;
@@ -33,10 +35,12 @@ use crate::nats::link::NatsLink;
 use crate::nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
 use crate::shards::ShardStreams;
 use crate::streams::Streams;
-use crate::streams::takeover::Listing;
+use crate::streams::listing::Listing;
+use crate::streams::replay::Replayed;
 use crate::streams::{sweep, trim};
 use crate::task::{self, Background};
 use crate::upgrade;
+use crate::write::checkpoints::Checkpoints;
 use crate::write::inspect::Announcement;
 use crate::write::journal::Journal;
 use crate::write::queue::{Queue, Request};
@@ -147,11 +151,11 @@ impl JetStreamStorage {
         loop {
             let reason = match announce(source, shard, &token, node).await {
                 Ok(term) => match scan(&self.node.streams, shard, term, deadline).await {
-                    Ok(_) if slot.has_successor(term, &token) => {
+                    Ok((listing, _)) if listing.last > term || slot.has_successor(term, &token) => {
                         let reason = "another node has taken it over meanwhile".to_owned();
                         return Err(AcquireError::Unavailable { shard, reason });
                     }
-                    Ok(listing) => return Ok(self.begin(shard, term, token, listing)),
+                    Ok(content) => return Ok(self.begin(shard, term, token, content)),
                     Err(error) => format!("its streams cannot be listed: {error}"),
                 },
                 Err(reason) => reason,
@@ -163,18 +167,21 @@ impl JetStreamStorage {
         }
     }
 
-    fn begin(&self, shard: u32, term: u64, token: String, listing: Listing) -> Term {
-        let Listing { incarnations, journal } = listing;
+    fn begin(&self, shard: u32, term: u64, token: String, content: (Listing, Replayed)) -> Term {
+        let (mut listing, journal) = content;
         let streams = &self.node.streams;
         let (ended, mut alive): (Vec<_>, Vec<_>) =
-            incarnations.into_iter().partition(|incarnation| incarnation.held().ended);
+            listing.streams.values().cloned().partition(|incarnation| incarnation.has_ended());
+        let Summary { keys, garbage, .. } = std::mem::take(&mut listing.summary);
+        streams.sweeper.take_over(shard);
+        streams.sweeper.discard(shard, garbage);
         // The previous owner stopped before it had dropped them.
         ended.into_iter().for_each(|incarnation| streams.sweeper.add(incarnation));
         tracing::debug!(shard, term, streams = alive.len(), "took over a shard");
         // The index is sorted by name. Inserting in this order is faster, because neighbours are
         // already in the processor's cache.
         alive.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-        streams.trimmer.take_over(shard, journal.bounds);
+        streams.trimmer.take_over(shard, keys);
         streams.index.insert(alive.iter().cloned());
         // It may also have stopped in the middle of an erasure.
         alive.retain(|incarnation| incarnation.replacements.get().is_some());
@@ -192,7 +199,9 @@ impl JetStreamStorage {
         slot.yield_to_successor();
         let journal = Journal::new(journal, generation_bytes(self.shard_count()), Instant::now());
         let streams = streams.clone();
-        let writer = Writer { shard, streams, queue, term, token, last: term, journal };
+        let checkpoints = Checkpoints::new(listing, Instant::now());
+        let writer =
+            Writer { shard, streams, queue, term, token, last: term, journal, checkpoints };
         let node = self.node.clone();
         task::run(writer.run(), move |ended| {
             let why = match ended {
@@ -321,6 +330,7 @@ impl Node {
         owned.queue.close(StorageError::Fenced);
         owned.queue.refuse(&StorageError::Fenced);
         self.streams.index.forget(shard);
+        self.streams.sweeper.forget(shard);
         *self.shards[shard as usize].owned.lock() = None;
         if !owned.released.load(Ordering::Relaxed) {
             tracing::warn!(shard, term = owned.term.0, "lost a shard: {why}");
@@ -346,6 +356,20 @@ impl Storage for JetStreamStorage {
         let state = self.node.streams.state(&incarnation).await;
         let state = self.node.confirmed(&incarnation, state).await?;
         Ok(state.map(Arc::unwrap_or_clone))
+    }
+
+    async fn load_without_producers(
+        &self,
+        name: &StreamName,
+    ) -> Result<Option<StreamState>, StorageError> {
+        let owned = self.node.owner_of(name)?;
+        if !owned.queue.has_in_flight(name)
+            && let Some(incarnation) = self.node.streams.index.by_name(name)
+            && let Some(Ok(state)) = incarnation.held().outline.as_deref().map(decode_state)
+        {
+            return Ok(Some(state));
+        }
+        self.load(name).await
     }
 
     fn commit(&self, entry: Entry) -> Commit {
@@ -409,7 +433,7 @@ impl Storage for JetStreamStorage {
         after: Option<&StreamName>,
         limit: usize,
     ) -> Result<Vec<(StreamName, StreamSize)>, StorageError> {
-        // The state of a dormant stream is a round trip away.
+        // The state of a dormant stream without an outline is a round trip away.
         const CONCURRENT_LOADS: usize = 32;
         let names = futures::stream::iter(self.list(prefix, after, limit).await?);
         let load = |name| async move { StreamSize::load(self, &name).await.map(|it| (name, it)) };

@@ -5,6 +5,8 @@ pub(crate) mod fetch;
 pub(crate) mod index;
 pub(crate) mod inherited;
 pub(crate) mod journaled;
+pub(crate) mod layout;
+pub(crate) mod listing;
 pub(crate) mod numbers;
 pub(crate) mod overwrite;
 pub(crate) mod replacements;
@@ -23,6 +25,7 @@ use streamkeeper_storage::{Chunk, Range, StorageError};
 use tokio::sync::RwLock;
 
 use crate::format::limits::{BATCH_MESSAGES, Limits};
+use crate::format::places::Start;
 use crate::nats::options::JetStreamOptions;
 use crate::streams::blocks::{Block, Cache};
 use crate::streams::fetch::{Located, Source};
@@ -93,9 +96,10 @@ impl Streams {
                 return Ok(held.state);
             }
             let loaded = self.load(incarnation, &held).await;
-            // If the journaled records were compacted meanwhile, a purge may have left only a state
-            // that includes them already.
-            if held.journaled.is_none() || incarnation.last() == held.last {
+            // If the stream has a later group now, the groups that were read may be deleted, and the
+            // journaled records are part of it.
+            let is_valid = loaded.is_ok() && held.journaled.is_none();
+            if is_valid || incarnation.last() == held.last {
                 return loaded;
             }
         }
@@ -108,23 +112,22 @@ impl Streams {
         held: &IncarnationState,
     ) -> Result<Option<Arc<StreamState>>, StorageError> {
         let erasure = self.cache.erasure();
-        let groups = match self.source.groups(incarnation, held.base, held.last, u64::MAX).await {
+        let groups = match self
+            .source
+            .groups(incarnation, Start::Sequence(held.base), held.last, u64::MAX)
+            .await
+        {
             Ok(groups) => groups,
             Err(StorageError::NotFound) => return Ok(None),
             Err(error) => return Err(error),
         };
         let mut state: Option<StreamState> = None;
         for located in &groups {
-            // JetStream may have later groups than the index.
-            let is_later = located.sequence > held.last && state.is_some();
-            if let Some(written) = located.group.state.as_ref().filter(|_| !is_later) {
+            if let Some(written) = &located.group.state {
                 state = Some(written.clone());
                 continue;
             }
             check_tail(incarnation, state.as_ref(), located.label.position)?;
-            if is_later {
-                break;
-            }
             located.group.records.iter().for_each(|r| StreamState::fold(&mut state, r));
         }
         if let Some(journaled) = &held.journaled {
@@ -156,34 +159,51 @@ impl Streams {
         let &Range { from, until, max_bytes, .. } = range;
         loop {
             let state = self.state(incarnation).await?.ok_or(StorageError::NotFound)?;
-            if from >= until || from >= state.tail {
-                return Ok(Vec::new());
-            }
             let start = state.origin.as_ref().map_or(0, |origin| origin.point());
             let kept = state.kept().max(start).max(from);
+            if kept >= until.min(state.tail) {
+                return Ok(Vec::new());
+            }
             let journaled = incarnation.held().journaled;
             if let Some(journaled) = journaled.as_ref().filter(|it| it.position <= kept) {
                 return journaled.complete(Vec::new(), range);
             }
-            let block = self.block(incarnation, from, self.cache.erasure()).await?;
-            if let Some(block) = block.filter(|block| block.begin() <= kept) {
-                let page = block.page(from, until, max_bytes);
-                let end = page.last().map(Chunk::end).filter(|end| *end < until);
-                return match journaled.filter(|journaled| Some(journaled.position) == end) {
-                    Some(journaled) => journaled.complete(page, range),
-                    None => Ok(page),
-                };
-            }
-            // The data begins later than it should. The part before was dropped during the read, or
-            // is lost.
+            let damage = match self.block(incarnation, kept, self.cache.erasure()).await {
+                Ok(Some(block)) if block.begin() <= kept => {
+                    let page = block.page(from, until, max_bytes);
+                    let end = page.last().map(Chunk::end).filter(|end| *end < until);
+                    return match journaled.filter(|journaled| Some(journaled.position) == end) {
+                        Some(journaled) => journaled.complete(page, range),
+                        None => Ok(page),
+                    };
+                }
+                Ok(_) => {
+                    let name = &incarnation.name;
+                    format!("{name}: messages from position {kept} on are not in JetStream")
+                }
+                Err(StorageError::Corrupt(damage)) => damage,
+                Err(error) => return Err(error),
+            };
+            // The data was dropped during the read, or is lost.
             let now = self.state(incarnation).await?.ok_or(StorageError::NotFound)?;
             if now.kept() == state.kept() {
-                let name = &incarnation.name;
-                let reason =
-                    format!("{name}: messages from position {kept} on are not in JetStream");
-                return Err(StorageError::Corrupt(reason));
+                return Err(StorageError::Corrupt(damage));
             }
         }
+    }
+
+    /// The sequence number at which the first group begins that a stream still needs. Earlier ones
+    /// may be deleted at any time.
+    pub(crate) async fn first_needed(
+        &self,
+        incarnation: &Arc<Incarnation>,
+    ) -> Result<u64, StorageError> {
+        let kept = self.state(incarnation).await?.map_or(0, |state| state.kept());
+        if kept == 0 {
+            return Ok(0);
+        }
+        // The last state must stay, even if no message before it does.
+        Ok(self.source.locate(incarnation, kept).await?.min(incarnation.held().base))
     }
 
     /// The block that contains a position, or the first block after it. `incarnation` has the
@@ -195,27 +215,28 @@ impl Streams {
         erasure: u64,
     ) -> Result<Option<Arc<Block>>, StorageError> {
         let last = incarnation.held().last;
-        let (chunks, next) = match self.cache.find(incarnation.id, from) {
+        let (chunks, mut start) = match self.cache.find(incarnation.id, from) {
             Some(block) if block.end() > from => {
                 if block.next > last || block.size() >= BLOCK_BYTES {
                     return Ok(Some(block));
                 }
                 // The block ended at the tail of the stream, which has grown since.
-                (block.chunks.clone(), block.next)
+                (block.chunks.clone(), Start::Sequence(block.next))
             }
-            Some(block) => (Vec::new(), block.next),
-            None if from == 0 => (Vec::new(), 1),
-            None => (Vec::new(), self.source.locate(incarnation, from).await?),
+            _ => (Vec::new(), Start::Position(from)),
         };
-        let mut block = Block { chunks, next };
-        while block.next <= last {
-            let groups = self.source.groups(incarnation, block.next, last, BLOCK_BYTES).await?;
+        let mut block = Block { chunks, next: 0 };
+        loop {
+            let groups = self.source.groups(incarnation, start, last, BLOCK_BYTES).await?;
+            if groups.is_empty() {
+                return Ok(None);
+            }
             add_groups(&mut block, groups);
             if block.end() > from {
                 return Ok(Some(self.keep(incarnation, block, erasure)));
             }
+            start = Start::Sequence(block.next);
         }
-        Ok(None)
     }
 
     /// Caches a block that was read after the erasure with a number.
@@ -247,7 +268,7 @@ fn add_groups(block: &mut Block, groups: Vec<Located>) {
     for located in groups {
         block.next = located.sequence + 1;
         let Some(chunk) = located.group.into_chunk(located.label.position) else { continue };
-        // Data before a gap was dropped during the read.
+        // Data before a gap is lost, or was dropped during the read.
         if block.end() != chunk.position {
             block.chunks.clear();
         }

@@ -1,6 +1,7 @@
 //! Moves all streams out of JetStream and into it: a snapshot of a cluster that may be running, and
 //! an import into an empty one.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +11,15 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{TryFutureExt, TryStreamExt};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{RestoreId, StreamState};
+use streamkeeper_protocol::stream::{RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::subscription::SubscriptionId;
 use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 
 use crate::connect::{self, Connected, Purpose};
+use crate::format::label::{Kind, Label};
 use crate::format::limits::SMALL_BYTES;
 use crate::format::names::parse_subject;
-use crate::format::{
-    FORMAT_KEY, IMPORTING, RESTORE_KEY, SHARDS, WITH_JOURNAL, label, shards_value,
-};
+use crate::format::{FORMAT_KEY, IMPORTING, RESTORE_KEY, SHARDS, WITH_JOURNAL, shards_value};
 use crate::nats::answer::sequence;
 use crate::nats::options::{AcquireError, JetStreamOptions};
 use crate::nats::retry::patiently;
@@ -36,6 +36,8 @@ use crate::task::Background;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of shards that are taken over concurrently.
 const AT_ONCE: usize = 16;
+/// Size of a file of NATS, which it reads whole for any of its messages.
+const FILE_BYTES: u64 = 8 << 20;
 
 /// The streams of a cluster, read-only, with everything that was acknowledged before the snapshot
 /// was taken. Its nodes keep running.
@@ -98,21 +100,35 @@ impl JetStreamSnapshot {
         let Streams { source, index, .. } = &self.streams;
         let mut spool = Spool::new(file);
         for (shard, &(count, last)) in (0..).zip(&self.shards) {
+            let mut sizes: HashMap<StreamId, u64> = HashMap::new();
             let mut next = 1;
             let mut bytes = 0;
-            // Large streams are fetched again, so a shard that consists of them is given up early.
-            while next <= last && bytes < count * SMALL_BYTES {
-                for message in
-                    patiently(TIMEOUT, || source.in_order(shard, ">", next), |_| true).await?
-                {
+            // Large streams are fetched again. So a shard is given up once it would be cheaper to
+            // fetch each stream on its own.
+            while next <= last && bytes < count * FILE_BYTES {
+                let page =
+                    patiently(TIMEOUT, || source.in_order(shard, ">", next), |_| true).await?;
+                // A message that this replica lacks is fetched when it is needed.
+                if page.is_empty() {
+                    break;
+                }
+                for message in page {
                     let headers = message.headers.ok_or("a message has no headers")?;
-                    let text = |name: &str| headers.get(name).map_or("", |value| value.as_str());
-                    let id = parse_subject(text("Nats-Subject")).and_then(|(_, id)| id);
                     let at = sequence(&headers);
-                    if let Some(incarnation) = id.and_then(|id| index.by_id(id)) {
-                        spool.add(&incarnation, at, text(label::HEADER), &message.payload)?;
+                    next = at + 1;
+                    bytes += message.length as u64;
+                    let Some(label) = Label::of(&headers) else { continue };
+                    let subject = headers.get("Nats-Subject").map_or("", |it| it.as_str());
+                    let id = parse_subject(subject).and_then(|(_, id)| index.by_id(id?));
+                    let is_small = id.is_some_and(|incarnation| {
+                        let size = sizes.entry(incarnation.id).or_default();
+                        *size += message.payload.len() as u64;
+                        *size <= SMALL_BYTES
+                    });
+                    // Index pages are among the messages of checkpoints.
+                    if is_small || (label.kind == Kind::Checkpoint && label.position == 0) {
+                        spool.add(shard, at, &label, &message.payload)?;
                     }
-                    (next, bytes) = (at + 1, bytes + message.length as u64);
                 }
             }
         }
@@ -127,29 +143,17 @@ impl JetStreamSnapshot {
     ///
     /// JetStream does not answer.
     pub async fn value(&self, key: &str) -> Result<Option<Bytes>, Failure> {
-        Ok(patiently(TIMEOUT, || self.bucket.get(key), |_| true).await?)
+        let value = || self.streams.source.link.value(&self.bucket, key);
+        Ok(patiently(TIMEOUT, value, |_| true).await?.map(|(value, _)| value))
     }
 }
 
 /// Lists the streams of a shard with all their acknowledged records, without writing to it.
 async fn living(source: &Source, shard: u32) -> Result<Vec<Arc<Incarnation>>, StorageError> {
-    let scan = async || -> Result<_, Failure> {
-        let all = source.names.all(shard);
-        let stream = || source.names.stream(shard);
-        // The leader answers these. The scan may come from another server, which must have as much.
-        let journal = source.latest(stream(), &source.names.journal(shard)).await?;
-        let Some(last) = source.latest(stream(), &all).await? else { return Ok(Vec::new()) };
-        let listing = takeover::scan(source, shard, &[all], last, false).await?;
-        // The scan may end early if a message is purged before its turn.
-        if listing.journal.bounds.last < journal.unwrap_or(0) {
-            return Err("its journal was purged during the scan".into());
-        }
-        Ok(listing.incarnations)
-    };
     let failed = |error| StorageError::Unavailable(format!("shard {shard}: {error}"));
-    let mut incarnations = patiently(TIMEOUT, || scan().map_err(failed), |_| true).await?;
-    incarnations.retain(|incarnation| !incarnation.held().ended);
-    Ok(incarnations)
+    let look = || takeover::look(source, shard).map_err(failed);
+    let streams = patiently(TIMEOUT, look, |_| true).await?.streams.into_values();
+    Ok(streams.filter(|incarnation| !incarnation.has_ended()).collect())
 }
 
 #[async_trait]

@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod batch_state;
+pub(crate) mod checkpoints;
 mod compact;
 pub(crate) mod inspect;
 pub(crate) mod journal;
@@ -10,3 +11,4 @@ pub(crate) mod queue;
 pub(crate) mod round;
 pub(crate) mod shard;
 mod staged;
+mod store_checkpoint;

@@ -107,6 +107,12 @@ async fn data_that_the_release_0_1_5_wrote_is_served_backed_up_and_erased() {
     back_up_and_erase(include_str!("release-0.1.5.jsonl")).await;
 }
 
+/// The sample has an index page, places for forks, a replacement, and messages after a checkpoint.
+#[tokio::test(flavor = "multi_thread")]
+async fn data_with_checkpoints_is_served_backed_up_and_erased() {
+    back_up_and_erase(include_str!("checkpoints-1.jsonl")).await;
+}
+
 async fn back_up_and_erase(sample: &str) {
     let Some(world) = World::start(LONG_LEASE) else { return };
     let node = serve(&world, sample).await;

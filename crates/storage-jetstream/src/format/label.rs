@@ -22,6 +22,10 @@ pub(crate) enum Kind {
     Journal,
     /// A key of the journal.
     Key,
+    /// A part of a checkpoint, or an index page.
+    Checkpoint,
+    /// The places of a stream that has forks.
+    ForForks,
 }
 
 /// The content of the header.
@@ -30,11 +34,11 @@ pub(crate) struct Label {
     pub(crate) kind: Kind,
     /// The term of the owner that wrote the message.
     pub(crate) term: u64,
-    /// The position of the group's first message. In the journal: the sequence number of the
-    /// previous journal message.
+    /// The position of the group's first message. In the journal and in a checkpoint: the sequence
+    /// number of its previous message.
     pub(crate) position: u64,
     /// The sequence number of the first message of the last group that contains a state, which may
-    /// be this one. In the journal: its floor.
+    /// be this one. In the journal: its floor. In a checkpoint: the end of the last complete one.
     pub(crate) base: u64,
     /// Number of messages of the group before this one.
     pub(crate) part: u64,
@@ -53,6 +57,8 @@ impl Label {
             Kind::Ended => 'e',
             Kind::Journal => 'j',
             Kind::Key => 'k',
+            Kind::Checkpoint => 'c',
+            Kind::ForForks => 'f',
         };
         format!("{kind} {term} {position} {base} {part} {}.", name.as_str())
     }
@@ -72,6 +78,8 @@ impl Label {
             "e" => Kind::Ended,
             "j" => Kind::Journal,
             "k" => Kind::Key,
+            "c" => Kind::Checkpoint,
+            "f" => Kind::ForForks,
             _ => return None,
         };
         let mut number = || fields.next()?.parse().ok();
@@ -92,9 +100,8 @@ mod tests {
     fn a_label_is_read_back() {
         for name in ["a", " a b ", "x.", "ü/ß"] {
             let name = StreamName::new(name).unwrap();
-            for kind in
-                [Kind::Part, Kind::Group, Kind::Scheduled, Kind::Ended, Kind::Journal, Kind::Key]
-            {
+            use Kind::*;
+            for kind in [Part, Group, Scheduled, Ended, Journal, Key, Checkpoint, ForForks] {
                 let name = name.clone();
                 let label = Label { kind, term: 1, position: u64::MAX, base: 2, part: 3, name };
                 assert_eq!(Label::parse(&label.encode()), Some(label));

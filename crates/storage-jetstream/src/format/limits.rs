@@ -24,17 +24,17 @@ const JOURNALED_BYTES: u64 = 64 << 10;
 const ALL_JOURNALS_BYTES: u64 = 48 << 20;
 /// Minimum and maximum size of one generation of a journal, which has two.
 const GENERATION_BYTES: (u64, u64) = (32 << 10, 2 << 20);
-/// Reading a journal message takes about as long as reading this many bytes of its body.
-const JOURNAL_MESSAGE_BYTES: u64 = 1 << 10;
+/// Reading a message takes about as long as reading this many bytes of its body.
+const MESSAGE_BYTES: u64 = 1 << 10;
 
 /// The size at which a generation of a journal is full, in a cluster with a number of shards.
 pub(crate) fn generation_bytes(shards: u32) -> u64 {
     (ALL_JOURNALS_BYTES / 2 / u64::from(shards)).clamp(GENERATION_BYTES.0, GENERATION_BYTES.1)
 }
 
-/// The bytes that a message with a body of `size` bytes adds to its journal.
-pub(crate) fn journal_cost(size: usize) -> u64 {
-    JOURNAL_MESSAGE_BYTES + size as u64
+/// The cost of reading a message with a body of `bytes`, in bytes.
+pub(crate) fn reading_cost(bytes: u64) -> u64 {
+    MESSAGE_BYTES + bytes
 }
 
 /// Limits for one write.

@@ -6,6 +6,8 @@ use streamkeeper_protocol::stream::StreamId;
 
 /// The last token of the subject on which the owners of a shard announce themselves.
 const OWNER: &str = "_owner";
+/// The token before the id in the subject of the places for forks.
+const FOR_FORKS: &str = "_forks";
 
 /// The shard of a name among `count` shards. The result never changes, because it decides where
 /// data is stored.
@@ -98,6 +100,16 @@ impl ClusterNames {
         format!("{}.{shard}._key", self.0)
     }
 
+    /// The subject of a shard's checkpoints and index pages.
+    pub(crate) fn checkpoint(&self, shard: u32) -> String {
+        format!("{}.{shard}._checkpoint", self.0)
+    }
+
+    /// The subject on which other nodes find the places of an incarnation that has forks.
+    pub(crate) fn for_forks(&self, shard: u32, id: StreamId) -> String {
+        format!("{}.{shard}.{FOR_FORKS}.{}", self.0, id.as_uuid().simple())
+    }
+
     /// All subjects of a shard.
     pub(crate) fn all(&self, shard: u32) -> String {
         format!("{}.{shard}.>", self.0)
@@ -135,6 +147,12 @@ pub(crate) fn parse_subject(subject: &str) -> Option<(u32, Option<StreamId>)> {
         OWNER => Some((shard, None)),
         id => Some((shard, Some(StreamId::new(uuid::Uuid::try_parse(id).ok()?)))),
     }
+}
+
+/// Parses the subject of the places for forks.
+pub(crate) fn parse_for_forks(subject: &str) -> Option<StreamId> {
+    let (_, id) = subject.rsplit_once('.')?;
+    Some(StreamId::new(uuid::Uuid::try_parse(id).ok()?))
 }
 
 /// Parses the subject of a replacement.

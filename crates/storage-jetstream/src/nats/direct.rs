@@ -11,6 +11,7 @@ use std::time::Duration;
 use async_nats::{Client, Message, Subscriber};
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::try_join_all;
 use serde_json::{Value, json};
 use streamkeeper_storage::StorageError;
 use tokio::sync::Semaphore;
@@ -41,6 +42,8 @@ pub(crate) const ASKED_KIB: u32 = 12 << 10;
 /// A server ends an answer with the message that reaches the limit. That message may have up to 1
 /// MiB.
 const LARGEST_MESSAGE: u64 = 1 << 20;
+/// A request for one message counts as this many bytes at least, which limits their number.
+const LEAST_COST: u64 = 256 << 10;
 
 /// Maximum number of messages in one page of [`read_all`], and of bytes.
 const PAGE: u32 = 4096;
@@ -73,10 +76,46 @@ pub(crate) async fn read(
     stream: &str,
     question: &Value,
 ) -> Result<Page, StorageError> {
+    read_within(link, lane, stream, question, kib(question)).await
+}
+
+/// Reads the message with a sequence number, which has about `bytes`. `None` if the replica that
+/// answers does not have it.
+pub(crate) async fn read_one(
+    link: &NatsLink,
+    lane: Lane,
+    stream: &str,
+    sequence: u64,
+    bytes: u64,
+) -> Result<Option<Message>, StorageError> {
+    let cost = (bytes.clamp(LEAST_COST, LARGEST_MESSAGE) >> 10) as u32;
+    Ok(read_within(link, lane, stream, &json!({ "seq": sequence }), cost).await?.messages.pop())
+}
+
+/// See [`NatsLink::newest`].
+pub(crate) async fn newest(
+    link: &NatsLink,
+    stream: &str,
+    subject: &str,
+    lookups: usize,
+) -> Result<Option<Message>, StorageError> {
+    let question = json!({ "last_by_subj": subject });
+    let pages = try_join_all((0..lookups).map(|_| read(link, Lane::Small, stream, &question)));
+    let messages = pages.await?.into_iter().flat_map(|page| page.messages);
+    Ok(messages.max_by_key(|message| message.headers.as_ref().map(sequence)))
+}
+
+/// Sends a request once an answer of `cost` KiB fits into the limit of the connection.
+async fn read_within(
+    link: &NatsLink,
+    lane: Lane,
+    stream: &str,
+    question: &Value,
+    cost: u32,
+) -> Result<Page, StorageError> {
     let client = link.client.clone();
     let repeated = link.repeated.clone();
     let stream = stream.to_owned();
-    let cost = kib(question);
     let question = question.clone();
     let read = async move { page(&client, &repeated, &stream, &question).await };
     link.asked.run(lane, cost, read).await?

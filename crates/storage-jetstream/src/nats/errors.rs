@@ -4,7 +4,15 @@
 //! the code in `server/stream.go`, `server/jetstream_cluster.go` and `server/jetstream_api.go` that
 //! sends them.
 
+use std::fmt::Display;
+
 use serde_json::Value;
+use streamkeeper_storage::StorageError;
+
+/// A failure of JetStream or of another node.
+pub(crate) fn failed(error: impl Display) -> StorageError {
+    StorageError::Unavailable(error.to_string())
+}
 
 /// The meaning of an error for its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +67,10 @@ const TABLE: &[(u64, Meaning)] = &[
 const INCOMPLETE: u64 = 10176;
 /// An atomic batch has more messages than the server accepts.
 const TOO_LARGE_BATCH: u64 = 10199;
+/// The message that should be deleted does not exist.
+const NO_SUCH_SEQUENCE: u64 = 10043;
+/// A message cannot be deleted. The text tells whether it exists.
+const DELETION_FAILED: u64 = 10057;
 /// The store refused a message because of a limit of the stream or because of the disk.
 const STORE_FAILED: u64 = 10077;
 
@@ -110,6 +122,12 @@ impl ApiError {
     /// Whether the server dropped a batch without reporting which message was the cause.
     pub(crate) fn is_incomplete_batch(&self) -> bool {
         self.code == INCOMPLETE
+    }
+
+    /// Whether a deletion has failed only because the message is gone already.
+    pub(crate) fn is_missing_message(&self) -> bool {
+        self.code == NO_SUCH_SEQUENCE
+            || (self.code == DELETION_FAILED && self.text.contains("no message found"))
     }
 
     /// The maximum number of messages in a batch, if the batch had too many.

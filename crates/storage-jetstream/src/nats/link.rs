@@ -5,18 +5,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_nats::connection::State;
+use async_nats::jetstream::kv;
 use async_nats::{Client, Message};
+use bytes::Bytes;
 use streamkeeper_storage::StorageError;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::nats::NatsOptions;
-use crate::nats::answer::ANSWER;
+use crate::nats::answer::{ANSWER, sequence};
 use crate::nats::confirmations::{Confirmations, Target};
 use crate::nats::direct::{self, ASKED_KIB, REPEATED};
 use crate::nats::limit::Limit;
 use crate::nats::options::ConnectError;
-use crate::nats::version::Support;
+use crate::nats::version::{RISK, Support};
 
 /// Interval at which the link checks for a new connection.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -26,6 +28,9 @@ const SENT_KIB: usize = 16 << 10;
 /// Number of shards that are scanned concurrently. More would only delay JetStream's answers,
 /// heartbeats included.
 const SCANS: u32 = 4;
+/// Number of requests for a value in a bucket. All of them go to the same one of three replicas
+/// about once in a billion times.
+const LOOKUPS: usize = 20;
 
 /// A connection to NATS and its known properties.
 ///
@@ -92,6 +97,38 @@ impl NatsLink {
         direct::read_all(self, stream, filter).await
     }
 
+    /// The last message of a subject, as the newest among the answers to `lookups` requests. NATS
+    /// chooses the replica for each at random.
+    pub(crate) async fn newest(
+        &self,
+        stream: &str,
+        subject: &str,
+        lookups: usize,
+    ) -> Result<Option<Message>, StorageError> {
+        direct::newest(self, stream, subject, lookups).await
+    }
+
+    /// The value of a key in a bucket, with its revision. One replica that has lost the key does
+    /// not make it look absent.
+    ///
+    /// # Errors
+    ///
+    /// No server answers within 2 s.
+    #[doc(hidden)]
+    pub async fn value(
+        &self,
+        bucket: &kv::Store,
+        key: &str,
+    ) -> Result<Option<(Bytes, u64)>, StorageError> {
+        let subject = format!("{}{key}", bucket.prefix);
+        let Some(last) = self.newest(&bucket.stream_name, &subject, LOOKUPS).await? else {
+            return Ok(None);
+        };
+        let headers = last.headers.unwrap_or_default();
+        let is_deleted = headers.get("KV-Operation").is_some_and(|it| it.as_str() != "PUT");
+        Ok((!is_deleted).then(|| (last.payload, sequence(&headers))))
+    }
+
     /// Records a confirmed write.
     pub(crate) fn confirmed(&self, target: Target) {
         self.confirmations.confirmed(target, Instant::now());
@@ -134,10 +171,7 @@ impl NatsLink {
         let version = self.client.server_info().version;
         match Support::of(&version) {
             Support::Good => {}
-            Support::Risky => tracing::warn!(
-                version,
-                "this version of nats-server can crash while it catches up; 2.12.12 and 2.14.3 have the fix"
-            ),
+            Support::Risky => tracing::warn!(version, "{RISK}"),
             Support::Refused => tracing::error!(
                 version,
                 "this version of nats-server can stall under load: upgrade it to 2.12.2 or newer"

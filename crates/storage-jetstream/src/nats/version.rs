@@ -5,9 +5,13 @@ use std::fmt;
 /// The first version without a deadlock between batched reads and writes.
 const LEAST: Version = Version(2, 12, 2);
 
-/// The first versions, by minor version, whose servers do not panic when they catch up in the
-/// middle of an atomic batch.
-const SOUND: [Version; 2] = [Version(2, 12, 12), Version(2, 14, 3)];
+/// The first version without the known faults that lose acknowledged messages or bring deleted ones
+/// back. Decision 014 lists them.
+const SOUND: Version = Version(2, 14, 6);
+
+/// The warning about a [risky](Support::Risky) server.
+pub(crate) const RISK: &str = "versions of nats-server before 2.14.6 can lose acknowledged data in \
+    a power failure, or bring deleted data back after a crash: upgrade it";
 
 /// The number of a release: major, minor, patch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,7 +21,7 @@ struct Version(u32, u32, u32);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Support {
     Good,
-    /// The server works, but has a known fault that ends its process.
+    /// The server works, but may have known faults.
     Risky,
     /// The server lacks atomic batches, or hangs under load.
     Refused,
@@ -48,8 +52,7 @@ impl Support {
         if version < LEAST {
             return Self::Refused;
         }
-        let sound = SOUND.iter().rfind(|sound| (sound.0, sound.1) <= (version.0, version.1));
-        if sound.is_some_and(|sound| version >= *sound) { Self::Good } else { Self::Risky }
+        if version < SOUND { Self::Risky } else { Self::Good }
     }
 }
 
@@ -63,10 +66,10 @@ mod tests {
         {
             assert_eq!(Support::of(version), Support::Refused, "{version}");
         }
-        for version in ["2.12.2", "2.12.11", "2.14.0", "2.14.2", "2.14.2-RC.1", "main", ""] {
+        for version in ["2.12.2", "2.12.15", "2.14.0", "2.14.5", "2.14.2-RC.1", "main", ""] {
             assert_eq!(Support::of(version), Support::Risky, "{version}");
         }
-        for version in ["2.12.12", "2.12.15", "2.14.3", "2.15.1", "3.0.0", "2.100.0"] {
+        for version in ["2.14.6", "2.14.10", "2.15.1", "3.0.0", "2.100.0"] {
             assert_eq!(Support::of(version), Support::Good, "{version}");
         }
     }

@@ -6,6 +6,8 @@ use futures::TryFutureExt;
 use tokio::time::{Instant, sleep};
 
 use crate::streams::fetch::Source;
+use crate::streams::listing::Listing;
+use crate::streams::replay::Replayed;
 use crate::streams::{Streams, takeover};
 use crate::write::publish::Failure;
 
@@ -39,10 +41,9 @@ pub(super) async fn scan(
     shard: u32,
     term: u64,
     deadline: Instant,
-) -> Result<takeover::Listing, takeover::Failure> {
-    let all = [streams.source.names.all(shard)];
+) -> Result<(Listing, Replayed), takeover::Failure> {
     loop {
-        let scan = |()| takeover::scan(&streams.source, shard, &all, term, true);
+        let scan = |()| takeover::take_over(&streams.source, shard, term);
         match streams.refresh_erasure().err_into().and_then(scan).await {
             Err(error) if Instant::now() < deadline => {
                 tracing::debug!(shard, %error, "its streams are not listed yet");

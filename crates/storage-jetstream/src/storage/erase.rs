@@ -11,12 +11,14 @@ use tokio::time::timeout;
 
 use super::JetStreamStorage;
 use crate::format::names::Replaced;
+use crate::format::places::Start;
 use crate::format::{FORMAT_KEY, SHARDS, shards_value};
 use crate::nats::answer::ANSWER;
+use crate::nats::errors::failed;
 use crate::nats::retry::patiently;
 use crate::streams::fetch::Located;
 use crate::streams::index::Incarnation;
-use crate::streams::overwrite::{ErasureNotifier, failed};
+use crate::streams::overwrite::ErasureNotifier;
 use crate::write::batch::Replacement;
 use crate::write::queue::{Queue, Request};
 
@@ -48,12 +50,12 @@ impl JetStreamStorage {
         }
         let jetstream = streams.source.jetstream(ANSWER);
         let bucket = jetstream.get_key_value(self.prefix()).await.map_err(failed)?;
-        let format = bucket.entry(FORMAT_KEY).await.map_err(failed)?;
-        if format.as_ref().is_none_or(|format| format.value == "1") {
+        let format = streams.source.link.value(&bucket, FORMAT_KEY).await?;
+        if format.as_ref().is_none_or(|(format, _)| format == "1") {
             streams.notify().await?;
             let shards = shards_value(self.shard_count(), "2");
             bucket.put(SHARDS, shards.into()).await.map_err(failed)?;
-            let revision = format.map_or(0, |format| format.revision);
+            let revision = format.map_or(0, |(_, revision)| revision);
             bucket.update(FORMAT_KEY, "2".into(), revision).await.map_err(failed)?;
         }
         Ok(())
@@ -88,16 +90,12 @@ impl JetStreamStorage {
         let state = streams.state(incarnation).await?.ok_or(StorageError::NotFound)?;
         let source = &streams.source;
         let last = incarnation.held().last;
-        let mut next = 0;
+        let mut next = streams.first_needed(incarnation).await?;
         while let Some(range) = ranges.get(ranges.partition_point(|range| range.end <= *from)) {
-            if next == 0 || range.start > *from {
-                *from = range.start.max(*from);
-                next = source.locate(incarnation, *from).await?.max(next);
-            }
-            let Some(located) = source.groups(incarnation, next, last, 1).await?.into_iter().next()
-            else {
-                break;
-            };
+            *from = range.start.max(*from);
+            next = source.locate(incarnation, *from).await?.max(next);
+            let mut groups = source.groups(incarnation, Start::Sequence(next), last, 1).await?;
+            let Some(located) = groups.pop() else { break };
             let Located { sequence, stored_at, label, group } = located;
             if label.position >= until {
                 break;

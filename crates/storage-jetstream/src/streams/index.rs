@@ -9,15 +9,20 @@ use std::hash::{Hash, Hasher};
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
+use streamkeeper_storage::codec::{encode_state, without_producers};
 
+use crate::format::checkpoint::Entry;
 use crate::streams::journaled::Journaled;
+use crate::streams::layout::Layout;
 use crate::streams::replacements::Replacements;
 
 /// Number of names to check before writers get their turn.
 const LIST_STEP: usize = 1024;
+/// Maximum size of an [outline](IncarnationState::outline). Most have about 80 bytes.
+const MAX_OUTLINE_BYTES: usize = 2048;
 /// Minimum number of ended streams that are remembered for the reads that were under way.
 const MIN_ENDED: usize = 8192;
 
@@ -28,6 +33,7 @@ pub(crate) struct Incarnation {
     pub(crate) name: StreamName,
     pub(crate) shard: u32,
     held: Mutex<IncarnationState>,
+    layout: Mutex<Layout>,
     /// Set by the first erasure. Boxed, because most streams have none.
     pub(crate) replacements: OnceLock<Box<Mutex<Replacements>>>,
 }
@@ -47,6 +53,24 @@ pub(crate) struct IncarnationState {
     pub(crate) state: Option<Arc<StreamState>>,
     /// The records that follow the message `last`.
     pub(crate) journaled: Option<Arc<Journaled>>,
+    /// The encoded state without producers, while the state is not in memory. Deadlines, retention
+    /// rules and quotas need it for every stream after a takeover. Without it, NATS would read
+    /// most files of the shard.
+    pub(crate) outline: Option<Arc<[u8]>>,
+}
+
+impl IncarnationState {
+    /// The outline as of the message `last`, if it is known and small.
+    fn outline(&self) -> Option<Arc<[u8]>> {
+        match &self.state {
+            _ if self.journaled.is_some() => None,
+            Some(state) => {
+                let outline = without_producers(&encode_state(state)).ok();
+                outline.filter(|outline| outline.len() <= MAX_OUTLINE_BYTES).map(Arc::from)
+            }
+            None => self.outline.clone(),
+        }
+    }
 }
 
 impl Incarnation {
@@ -56,7 +80,56 @@ impl Incarnation {
         shard: u32,
         held: IncarnationState,
     ) -> Arc<Self> {
-        Arc::new(Self { id, name, shard, held: Mutex::new(held), replacements: OnceLock::new() })
+        let held = Mutex::new(held);
+        let layout = Mutex::default();
+        Arc::new(Self { id, name, shard, held, layout, replacements: OnceLock::new() })
+    }
+
+    /// The stream of an entry in a checkpoint.
+    pub(crate) fn of_entry(shard: u32, entry: Entry) -> Arc<Self> {
+        let Entry { scheduled, ended, last, base, outline, copies, obsolete, .. } = entry;
+        let held = IncarnationState { last, base, scheduled, ended, outline, ..Default::default() };
+        let incarnation = Self::new(entry.id, entry.name, shard, held);
+        *incarnation.layout() = Layout::new(entry.places, entry.for_forks);
+        if !copies.is_empty() || !obsolete.is_empty() {
+            incarnation.replace(|all| *all = Replacements::of(&copies, obsolete));
+        }
+        incarnation
+    }
+
+    /// Its entry for a checkpoint. Also takes the unused messages, to which the entry does not
+    /// refer.
+    pub(crate) fn to_entry(&self) -> (Entry, Vec<u64>) {
+        let held = self.held();
+        let mut layout = self.layout();
+        let replacements = self.replacements.get().map(|replacements| replacements.lock());
+        let entry = Entry {
+            id: self.id,
+            name: self.name.clone(),
+            scheduled: held.scheduled,
+            ended: held.ended,
+            last: held.last,
+            base: held.base,
+            places: layout.places.clone(),
+            outline: held.outline(),
+            for_forks: layout.for_forks(),
+            copies: replacements.as_ref().map_or_else(Vec::new, |all| all.copies()),
+            obsolete: replacements.map_or_else(Vec::new, |all| all.obsolete.clone()),
+        };
+        (entry, std::mem::take(&mut layout.unused))
+    }
+
+    pub(crate) fn layout(&self) -> MutexGuard<'_, Layout> {
+        self.layout.lock()
+    }
+
+    /// The sequence number of the message that replaces one of the stream.
+    pub(crate) fn copy_of(&self, original: u64) -> Option<u64> {
+        self.replacements.get()?.lock().copy_of(original)
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.held.lock().ended
     }
 
     /// Changes the replacements of the stream.
@@ -106,6 +179,7 @@ impl Incarnation {
         let journaled = Arc::make_mut(journaled);
         records.iter().for_each(|record| journaled.push(record));
         held.state = state;
+        held.outline = None;
         is_first
     }
 
@@ -115,6 +189,7 @@ impl Incarnation {
         let mut held = self.held.lock();
         let is_evicted = held.journaled.is_none();
         if is_evicted {
+            held.outline = held.outline();
             held.state = None;
         }
         is_evicted
@@ -130,6 +205,7 @@ impl Incarnation {
         let restores = held.last == last && held.state.is_none() && !held.ended;
         if restores {
             held.state = Some(state.clone());
+            held.outline = None;
         }
         restores
     }

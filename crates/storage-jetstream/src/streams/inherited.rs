@@ -2,22 +2,28 @@
 //!
 //! Such data was durable before the fork was created, and does not change while the fork refers to
 //! it. So it is read from JetStream directly, without the owner of the shard, and stays readable
-//! while that node is down. Only the id of the stream is known: its shard is searched once.
-//! Only an erasure changes the data, and each one has the stream looked up again.
+//! while that node is down. Only an erasure changes the data, and each one has the stream looked up
+//! again.
+//!
+//! The owner stores the places of a stream's groups together with each new fork. If they are
+//! missing or outdated, this node lists the stream's shard, which costs as much as a takeover.
 
 use std::collections::HashMap;
-use std::ops::Range as Shards;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_nats::Message;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::{Chunk, Range, StorageError};
 use tokio::time::{Instant, sleep};
 
+use crate::format::label::Label;
+use crate::format::places::Places;
+use crate::nats::errors::failed;
 use crate::streams::Streams;
-use crate::streams::index::Incarnation;
+use crate::streams::index::{Incarnation, IncarnationState};
 use crate::streams::takeover;
 
 /// Maximum number of cached streams. Beyond it, the cache is cleared.
@@ -25,10 +31,8 @@ const MAX_KNOWN: usize = 65_536;
 /// Number of shards that are searched concurrently.
 const AT_ONCE: usize = 64;
 
-/// Maximum time for a search: the servers that respond may lag behind.
+/// Maximum time for a search: the servers that respond may lag behind, or elect a leader.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Time after which data that is in no group is looked for in the journal, which costs much more.
-const LAG: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Streams of other nodes, as of the last lookup, each with the latest erasure before it.
@@ -59,53 +63,69 @@ impl Streams {
         loop {
             let erasure = self.cache.erasure();
             let page = self.read_ancestor(range, shards, erasure).await;
-            let begin = page.as_ref().ok().and_then(|page| Some(page.first()?.position));
-            // A group that was replaced during the read looks like a gap.
-            if begin.is_some_and(|begin| begin <= range.from) || erasure == self.cache.erasure() {
+            // A group that was replaced during the read looks like a lost one.
+            if page.is_ok() || erasure == self.cache.erasure() {
                 return page;
             }
         }
     }
 
+    /// Tries what is known of the stream, then its places for forks, and then its shard's listing.
     async fn read_ancestor(
         &self,
         range: &Range,
         shards: u32,
         erasure: u64,
     ) -> Result<Vec<Chunk>, StorageError> {
-        let begun = Instant::now();
-        let mut known = self.ancestors.get(range.id, erasure);
-        loop {
-            if let Some(incarnation) = &known {
-                let block = self.block(incarnation, range.from, erasure).await?;
-                if let Some(block) = block.filter(|block| block.end() > range.from) {
-                    return Ok(block.page(range.from, range.until, range.max_bytes));
-                }
+        let id = range.id;
+        let mut shard = None;
+        if let Some(known) = self.ancestors.get(id, erasure) {
+            if let Some(page) = self.page_of(&known, range, erasure).await? {
+                return Ok(page);
             }
-            if begun.elapsed() > TIMEOUT {
-                let reason = format!("no shard has what a fork inherits from {}", range.id);
-                return Err(StorageError::Unavailable(reason));
+            shard = Some(known.shard);
+        }
+        let candidates = shard.map_or(0..shards, |shard| shard..shard + 1);
+        if let Some(found) = self.find_for_forks(id, candidates).await {
+            self.ancestors.insert(&found, erasure);
+            if let Some(page) = self.page_of(&found, range, erasure).await? {
+                return Ok(page);
             }
-            // The stream is not known yet, or has grown since the last lookup.
-            let candidates = known
-                .as_ref()
-                .map_or(0..shards, |incarnation| incarnation.shard..incarnation.shard + 1);
-            let found = self.find(range.id, candidates).await;
-            let last = |incarnation: &Option<Arc<Incarnation>>| {
-                incarnation.as_ref().map(|incarnation| incarnation.held().last)
-            };
-            if last(&found) <= last(&known) {
-                if begun.elapsed() > LAG
-                    && let Some(known) = &known
-                    && let Some(page) = self.read_journaled(known, range).await
-                {
-                    return Ok(page);
-                }
-                sleep(PAUSE).await;
-                continue;
+            shard = Some(found.shard);
+        }
+        let deadline = Instant::now() + TIMEOUT;
+        let missing = || failed(format!("no shard has what a fork inherits from {id}"));
+        let listed = loop {
+            match self.find_in_listing(id, shard, shards).await {
+                Some(listed) => break listed.ok_or_else(missing)?,
+                None if Instant::now() > deadline => return Err(missing()),
+                None => sleep(PAUSE).await,
             }
-            found.iter().for_each(|incarnation| self.ancestors.insert(incarnation, erasure));
-            known = found;
+        };
+        self.ancestors.insert(&listed, erasure);
+        self.page_of(&listed, range, erasure).await?.ok_or_else(missing)
+    }
+
+    /// Reads a page of a stream; `None` if its known places do not lead to one.
+    async fn page_of(
+        &self,
+        incarnation: &Arc<Incarnation>,
+        range: &Range,
+        erasure: u64,
+    ) -> Result<Option<Vec<Chunk>>, StorageError> {
+        // All that a fork inherits is in groups, but a program that uses the storage directly can
+        // read any acknowledged record by its id.
+        if let Some(journaled) = incarnation.held().journaled
+            && journaled.position <= range.from
+        {
+            return Ok(Some(journaled.complete(Vec::new(), range)?).filter(|it| !it.is_empty()));
+        }
+        match self.block(incarnation, range.from, erasure).await {
+            Ok(block) => {
+                Ok(block.map(|block| block.page(range.from, range.until, range.max_bytes)))
+            }
+            Err(StorageError::Corrupt(_)) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 
@@ -119,38 +139,69 @@ impl Streams {
         if known.is_some() {
             return known;
         }
-        let found = self.find(id, 0..shards).await;
-        found.iter().for_each(|incarnation| self.ancestors.insert(incarnation, erasure));
-        found
+        let found = match self.find_for_forks(id, 0..shards).await {
+            Some(found) => found,
+            None => self.find_in_listing(id, None, shards).await??,
+        };
+        self.ancestors.insert(&found, erasure);
+        Some(found)
     }
 
-    async fn find(&self, id: StreamId, shards: Shards<u32>) -> Option<Arc<Incarnation>> {
-        let lookups = stream::iter(shards.map(|shard| self.source.last(shard, id)));
-        let found = lookups.buffer_unordered(AT_ONCE).filter_map(std::future::ready);
-        let incarnation = std::pin::pin!(found).next().await?;
-        if self.cache.erasure() == 0 {
-            return Some(incarnation);
+    /// A stream as of its latest fork, unless it has replacements.
+    async fn find_for_forks(
+        &self,
+        id: StreamId,
+        shards: std::ops::Range<u32>,
+    ) -> Option<Arc<Incarnation>> {
+        let names = &self.source.names;
+        let (shard, message) = self.search(shards, |shard| names.for_forks(shard, id)).await?;
+        if self.cache.erasure() > 0 {
+            let replacements = names.replacements(shard, id);
+            let Ok(None) = self.source.latest(names.stream(shard), &replacements).await else {
+                return None;
+            };
         }
-        let names = &self.source.names;
-        let shard = incarnation.shard;
-        let subjects = [names.replacements(shard, id), names.subject(shard, id)];
-        let latest = self.source.latest(names.stream(shard), &subjects[0]).await.ok()?;
-        let Some(latest) = latest else { return Some(incarnation) };
-        // A group of the stream follows each replacement.
-        let listing = takeover::scan(&self.source, shard, &subjects, latest + 1, false).await;
-        listing.ok()?.incarnations.pop()
+        let places = Places::decode(&message.payload).ok()?;
+        let last = *places.iter().last()?.messages().end();
+        let name = Label::of(&message.headers?)?.name;
+        let held = IncarnationState { last, ..IncarnationState::default() };
+        let incarnation = Incarnation::new(id, name, shard, held);
+        incarnation.layout().places = places;
+        Some(incarnation)
     }
 
-    /// Reads a page from the journal of another node. All that a fork inherits is in groups, but a
-    /// program that uses the storage directly can read any acknowledged record by its id.
-    async fn read_journaled(&self, known: &Incarnation, range: &Range) -> Option<Vec<Chunk>> {
-        let names = &self.source.names;
-        let shard = known.shard;
-        let subjects =
-            [names.subject(shard, known.id), names.journal(shard), names.journal_key(shard)];
-        let listing = takeover::scan(&self.source, shard, &subjects, 0, false).await;
-        let journaled = listing.ok()?.incarnations.pop()?.held().journaled?;
-        let page = journaled.complete(Vec::new(), range).ok()?;
-        page.first().is_some_and(|first| first.position <= range.from).then_some(page)
+    /// A stream with all its acknowledged records; `Some(None)` if it has ended, and `None` if its
+    /// shard cannot be found or listed now.
+    async fn find_in_listing(
+        &self,
+        id: StreamId,
+        shard: Option<u32>,
+        shards: u32,
+    ) -> Option<Option<Arc<Incarnation>>> {
+        let shard = match shard {
+            Some(shard) => shard,
+            None => self.search(0..shards, |shard| self.source.names.subject(shard, id)).await?.0,
+        };
+        let mut listing = takeover::look(&self.source, shard).await.ok()?;
+        Some(listing.streams.remove(&id).filter(|incarnation| !incarnation.has_ended()))
+    }
+
+    /// Asks one replica of each shard for the last message of a subject.
+    async fn search(
+        &self,
+        shards: std::ops::Range<u32>,
+        subject: impl Fn(u32) -> String,
+    ) -> Option<(u32, Message)> {
+        let source = &self.source;
+        let lookup = |shard| {
+            let subject = subject(shard);
+            async move {
+                let last = source.link.newest(&source.names.stream(shard), &subject, 1).await;
+                Some((shard, last.ok()??))
+            }
+        };
+        let lookups = stream::iter(shards.map(lookup).collect::<Vec<_>>());
+        let found = lookups.buffer_unordered(AT_ONCE).filter_map(std::future::ready);
+        std::pin::pin!(found).next().await
     }
 }

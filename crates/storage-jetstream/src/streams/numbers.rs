@@ -6,7 +6,9 @@ use streamkeeper_protocol::Batch;
 use streamkeeper_protocol::stream::{Numbered, Record, StreamId};
 use streamkeeper_storage::StorageError;
 
+use crate::format::places::Start;
 use crate::streams::Streams;
+use crate::streams::fetch::Located;
 use crate::streams::index::Incarnation;
 
 impl Streams {
@@ -19,7 +21,7 @@ impl Streams {
         shards: u32,
     ) -> Result<Option<Numbered>, StorageError> {
         let ancestor = self.ancestor(id, shards).await.ok_or(StorageError::NotFound)?;
-        self.number_of_state(&ancestor, position).await
+        self.number_of_state(&ancestor, position, 0).await
     }
 
     /// Does the same for a stream of this node.
@@ -33,28 +35,35 @@ impl Streams {
         if position >= state.tail || position < state.kept() {
             return Ok(near);
         }
-        let found = self.number_of_state(incarnation, position).await?;
+        let first = self.first_needed(incarnation).await?;
+        let found = self.number_of_state(incarnation, position, first).await?;
         let found = found.filter(|found| found.position >= state.kept());
         Ok(found.into_iter().chain(near).max_by_key(|found| found.position))
     }
 
     /// The last boundary before a position at which JetStream has the state of the stream, with its
-    /// number. `None` if the state was dropped. States are written so often that there are few
+    /// number. `None` if the state was dropped, as all before the sequence number `first` may be. States are written so often that there are few
     /// messages in between.
     async fn number_of_state(
         &self,
         incarnation: &Incarnation,
         position: u64,
+        first: u64,
     ) -> Result<Option<Numbered>, StorageError> {
-        let (begin, base) = self.source.locate_with_base(incarnation, position).await?;
-        let groups = self.source.groups(incarnation, base, incarnation.held().last, 1).await?;
-        let Some(found) = groups.into_iter().next().filter(|found| found.sequence >= base) else {
+        let Some(containing) = self.group(incarnation, Start::Position(position)).await? else {
             return Ok(None);
         };
+        let begin = containing.sequence - containing.label.part;
+        let base = containing.label.base;
+        let found = match base {
+            _ if base == begin => Some(containing),
+            _ if base < first => None,
+            _ => self.group(incarnation, Start::Sequence(base)).await?,
+        };
+        let Some(found) = found else { return Ok(None) };
         let Some(state) = found.group.state else { return Ok(None) };
         let numbered = if base == begin {
             // The state is the one after the group that contains the position.
-
             let batches = found.group.records.iter().filter_map(Record::batch);
             let count: u64 = batches.map(Batch::count).sum();
             Numbered::new(found.label.position, state.messages.saturating_sub(count))
@@ -62,5 +71,17 @@ impl Streams {
             Numbered::new(state.tail, state.messages)
         };
         Ok(Some(numbered).filter(|numbered| numbered.position <= position))
+    }
+
+    /// One group; `None` if a trim has deleted it. A read reports it if it is lost instead.
+    async fn group(
+        &self,
+        incarnation: &Incarnation,
+        start: Start,
+    ) -> Result<Option<Located>, StorageError> {
+        match self.source.groups(incarnation, start, incarnation.last(), 1).await {
+            Err(StorageError::Corrupt(_)) => Ok(None),
+            groups => Ok(groups?.pop()),
+        }
     }
 }

@@ -2,7 +2,6 @@
 //! has JetStream overwrite the original and the key of its copy in the journal. After a failure or
 //! a takeover, the sweeper repeats this.
 
-use std::fmt::Display;
 use std::time::Duration;
 
 use async_nats::jetstream::message::StreamMessage;
@@ -14,24 +13,19 @@ use tokio::time::{Instant, sleep};
 
 use crate::format::ERASURE_KEY;
 use crate::nats::answer::ANSWER;
+use crate::nats::errors::failed;
 use crate::replicas::ShardReplicas;
 use crate::streams::Streams;
 use crate::streams::fetch::Source;
 use crate::streams::index::Incarnation;
+use crate::streams::sweep::Deletion;
 
-/// Timeout for overwriting a message. Each NATS server rewrites a file of up to 8 MiB for it.
-const OVERWRITE: Duration = Duration::from_secs(10);
 /// Pause before the leader is asked again about its replicas.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Passes the number of an erasure to all nodes. Fails unless the owners of all shards have it.
 pub(crate) type ErasureNotifier =
     Box<dyn Fn(u64) -> BoxFuture<'static, Result<(), StorageError>> + Send + Sync>;
-
-/// A failure of JetStream or of another node.
-pub(crate) fn failed(error: impl Display) -> StorageError {
-    StorageError::Unavailable(error.to_string())
-}
 
 impl Source {
     /// The sequence number of the last message with a subject, according to the leader.
@@ -74,24 +68,23 @@ impl Streams {
     /// Overwrites the obsolete messages of a stream. The caller holds [`Streams::erasing`].
     pub(crate) async fn overwrite(&self, incarnation: &Incarnation) -> Result<(), StorageError> {
         let Some(replacements) = incarnation.replacements.get() else { return Ok(()) };
-        let jetstream = self.source.jetstream(OVERWRITE);
-        let name = self.source.names.stream(incarnation.shard);
-        let stream = jetstream.get_stream_no_info(name).await.map_err(failed)?;
+        let shard = incarnation.shard;
         let obsolete = replacements.lock().obsolete.clone();
         for sequence in obsolete {
-            match stream.get_raw_message(sequence).await {
-                Err(error) if error.kind() == NoMessageFound => {}
+            match self.source.message(shard, sequence).await {
+                // No replica has it any more.
+                Err(StorageError::Corrupt(_)) => {}
                 found => {
-                    found.map_err(failed)?;
+                    found?;
                     if !replacements.lock().is_announced {
                         self.announce_erasure().await?;
                         replacements.lock().is_announced = true;
                     }
                     self.snapshots.wait(&self.source).await;
-                    expect_replicas(&stream).await?;
+                    expect_replicas(&self.source, shard).await?;
                     // First, because a new owner continues only if the original still exists.
-                    self.overwrite_former_keys(incarnation.shard, &stream).await?;
-                    stream.delete_message(sequence).await.map_err(failed)?;
+                    self.overwrite_former_keys(shard).await?;
+                    self.source.delete(shard, sequence, Deletion::Overwrite).await?;
                 }
             }
             replacements.lock().obsolete.retain(|other| *other != sequence);
@@ -109,7 +102,9 @@ impl Streams {
 
 /// Fails unless each replica of a shard is current, or answers its leader during the call. A server
 /// that catches up from a snapshot of Raft would not overwrite.
-async fn expect_replicas(stream: &Stream<()>) -> Result<(), StorageError> {
+async fn expect_replicas(source: &Source, shard: u32) -> Result<(), StorageError> {
+    let stream = source.jetstream(ANSWER).get_stream_no_info(source.names.stream(shard)).await;
+    let stream = stream.map_err(failed)?;
     let begun = Instant::now();
     loop {
         let waited = begun.elapsed();

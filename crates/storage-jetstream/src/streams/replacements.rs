@@ -28,17 +28,24 @@ impl Replacements {
         self.is_announced = false;
     }
 
-    /// The first replaced message among some sequence numbers, and its copy.
-    pub(crate) fn first_in(&self, sequences: RangeInclusive<u64>) -> Option<(u64, u64)> {
-        let first = self.copies.range(sequences.start()..).next();
-        first.map(|(original, copy)| (*original, *copy)).filter(|it| it.0 <= *sequences.end())
+    /// The replacements of a checkpoint, whose `copies` are as [`copies`](Self::copies) returns them.
+    pub(crate) fn of(copies: &[u64], obsolete: Vec<u64>) -> Self {
+        let copies = copies.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+        Self { copies, obsolete, is_announced: false }
     }
 
-    /// Removes a copy that is not in JetStream any more, unless it has a successor.
-    pub(crate) fn forget(&mut self, original: u64, copy: u64) {
-        if self.copies.get(&original) == Some(&copy) {
-            self.copies.remove(&original);
-        }
+    /// The sequence numbers of the replaced messages, each followed by that of its copy.
+    pub(crate) fn copies(&self) -> Vec<u64> {
+        self.copies.iter().flat_map(|(original, copy)| [*original, *copy]).collect()
+    }
+
+    pub(crate) fn copy_of(&self, original: u64) -> Option<u64> {
+        self.copies.get(&original).copied()
+    }
+
+    /// Forgets the deleted copies of the messages up to a sequence number.
+    pub(crate) fn forget_until(&mut self, original: u64) {
+        self.copies = self.copies.split_off(&(original + 1));
     }
 }
 
@@ -50,12 +57,11 @@ mod tests {
     fn the_latest_copy_is_read_and_makes_the_one_before_obsolete() {
         let mut all = Replacements::default();
         all.add(Replaced { original: 4, previous: 4 }, 10..=11);
-        assert_eq!((all.first_in(1..=3), all.first_in(1..=9)), (None, Some((4, 10))));
+        assert_eq!((all.copy_of(3), all.copy_of(4)), (None, Some(10)));
         assert_eq!(all.obsolete, [4, 5]);
         all.add(Replaced { original: 4, previous: 10 }, 20..=21);
         assert_eq!(all.obsolete, [10, 11]);
-        all.forget(4, 10);
-        all.forget(5, 21);
-        assert_eq!((all.first_in(4..=4), all.first_in(5..=9)), (Some((4, 20)), None));
+        all.forget_until(4);
+        assert_eq!((all.copy_of(4), all.copy_of(5)), (None, Some(21)));
     }
 }

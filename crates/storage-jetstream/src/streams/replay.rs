@@ -1,27 +1,24 @@
 //! Reads the journal of a shard, and gives each stream the records that are in none of its groups.
 //!
 //! The last journal message names the first one that is needed, and each names its predecessor. So
-//! a missing message is noticed. A new owner finds all of them. A snapshot may be overtaken by a
-//! purge, and then starts again.
+//! a missing message is noticed, and another replica is asked for it. A new owner finds all of
+//! them. A snapshot may be overtaken by a purge, and then starts again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_nats::Message;
 use streamkeeper_protocol::stream::StreamId;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::format::journal::{JournalEntry, JournalKey};
 use crate::format::label::Label;
-use crate::format::limits::journal_cost;
-use crate::nats::answer::{ANSWER, sequence};
-use crate::streams::fetch::Source;
+use crate::format::limits::reading_cost;
+use crate::nats::answer::sequence;
+use crate::streams::fetch::{MAX_MISSES, MISS_PAUSE, Source};
 use crate::streams::index::Incarnation;
+use crate::streams::listing::Listing;
 use crate::streams::takeover::Failure;
-
-/// Pause before a server is asked again that does not have a message yet.
-const PAUSE: Duration = Duration::from_millis(20);
 
 /// The sequence numbers that delimit a journal. Each is 0 if there is no such message.
 #[derive(Debug, Clone, Copy, Default)]
@@ -29,8 +26,6 @@ pub(crate) struct JournalBounds {
     /// The first message that may have records which are in no group.
     pub(crate) floor: u64,
     pub(crate) last: u64,
-    /// The last key.
-    pub(crate) key: u64,
 }
 
 /// A journal that was read.
@@ -44,38 +39,44 @@ pub(crate) struct Replayed {
     pub(crate) streams: Vec<Arc<Incarnation>>,
 }
 
-/// Replays a journal for the streams that were listed together with its bounds.
+/// Replays the journal of a shard for the streams of its listing.
 pub(crate) async fn replay(
     source: &Source,
     shard: u32,
-    bounds: JournalBounds,
-    incarnations: &HashMap<StreamId, Arc<Incarnation>>,
+    listing: &Listing,
 ) -> Result<Replayed, Failure> {
+    let bounds = listing.journal;
     let mut replayed = Replayed { bounds, ..Replayed::default() };
-    if bounds.key > 0 {
-        let found = messages(source, shard, &source.names.journal_key(shard), bounds.key).await?;
-        let key = found.first().filter(|message| sequence_of(message) == bounds.key);
-        replayed.key = Some(JournalKey::read(&key.ok_or("the journal's key is missing")?.payload)?);
+    if let Some(key) = listing.summary.keys.last() {
+        let found = source.message(shard, *key).await;
+        let found = found.map_err(|error| format!("the journal's key: {error}"))?;
+        replayed.key = Some(JournalKey::read(&found.payload)?);
     }
     let subject = source.names.journal(shard);
     let mut previous = None;
+    let mut misses = 0;
     while previous.unwrap_or(0) < bounds.last {
         let from = previous.map_or(bounds.floor, |previous| previous + 1);
-        for message in messages(source, shard, &subject, from).await? {
-            if previous == Some(bounds.last) {
-                break;
-            }
+        if misses > MAX_MISSES {
+            return Err(format!("no replica has the message of the journal from {from} on").into());
+        }
+        if misses > 0 {
+            sleep(MISS_PAUSE * misses).await;
+        }
+        misses += 1;
+        for message in source.in_order(shard, &subject, from).await? {
             let at = sequence_of(&message);
             let is_next = match previous {
                 Some(previous) => predecessor(&message) == Some(previous),
                 None => at == bounds.floor,
             };
-            if !is_next {
-                return Err(format!("a message of the journal before {at} is missing").into());
+            if !is_next || at > bounds.last {
+                break;
             }
-            let added = replayed.add(&message.payload, incarnations);
+            let added = replayed.add(&message.payload, &listing.streams);
             added.map_err(|error| format!("message {at} of the journal: {error}"))?;
             previous = Some(at);
+            misses = 0;
         }
     }
     Ok(replayed)
@@ -91,7 +92,7 @@ impl Replayed {
         if body.is_empty() {
             return Ok(());
         }
-        self.bytes += journal_cost(body.len());
+        self.bytes += reading_cost(body.len() as u64);
         let key = self.key.as_ref().ok_or("the journal has no key")?;
         for JournalEntry { id, follows, position, record } in key.open(body)? {
             let incarnation = incarnations.get(&id).filter(|it| it.last() == follows);
@@ -102,22 +103,6 @@ impl Replayed {
             }
         }
         Ok(())
-    }
-}
-
-/// At least one message of a subject, from a sequence number on.
-async fn messages(
-    source: &Source,
-    shard: u32,
-    subject: &str,
-    from: u64,
-) -> Result<Vec<Message>, Failure> {
-    let deadline = Instant::now() + ANSWER;
-    loop {
-        match source.in_order(shard, subject, from).await {
-            Err(_) if Instant::now() < deadline => sleep(PAUSE).await,
-            found => return Ok(found?),
-        }
     }
 }
 

@@ -1,236 +1,200 @@
-//! Lists the streams of a shard for its new owner: reads the header of the last message of each
-//! stream, and then the journal.
+//! Lists the streams of a shard: reads its last checkpoint, the headers of all later messages, and
+//! the journal.
+//!
+//! The headers come from two replicas, so a message that one of them has lost still counts. A
+//! checkpoint only saves time: without one that can be used, all headers of the shard are read.
 
-use std::collections::HashMap;
-use std::ops::RangeInclusive;
-use std::sync::Arc;
-use std::time::Duration;
-
-use async_nats::jetstream::Message;
-use async_nats::jetstream::consumer::{DeliverPolicy, pull};
-use futures::StreamExt;
-use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::StreamId;
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use async_nats::HeaderMap;
+use streamkeeper_storage::StorageError;
 
 use crate::format::label::{Kind, Label};
-use crate::format::names::{Replaced, parse_replacement, parse_subject};
-use crate::nats::hedging::hedged_request;
+use crate::format::{CHECKPOINTS, CHECKPOINTS_HEADER};
+use crate::nats::answer::{ANSWER, number};
 use crate::nats::limit::Lane;
+use crate::nats::scan::{Scan, ScanError, ScanRequest, Scanned};
+use crate::replicas::Servers;
 use crate::streams::fetch::Source;
-use crate::streams::index::{Incarnation, IncarnationState};
-use crate::streams::replay::{JournalBounds, Replayed, replay};
+use crate::streams::listing::Listing;
+use crate::streams::replay::{Replayed, replay};
 
 /// The reason why the streams of a shard cannot be listed.
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Maximum time without a message from JetStream.
-const SILENCE: Duration = Duration::from_secs(5);
-/// Time after which an unanswered request is repeated.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Limits the shards whose requests are repeated concurrently. JetStream goes through all streams
-/// of the shard for each request.
-static REPEATED: Semaphore = Semaphore::const_new(1);
-const ENDED: &str = "the answer ended early";
+/// Number of replicas that are read. One of two is intact if only one server is damaged.
+const REPLICAS: usize = 2;
+/// Number of requests for the last checkpoint. An outdated answer only costs time.
+const LOOKUPS: usize = 3;
 
-/// The streams of a shard, with their journaled records.
-pub(crate) struct Listing {
-    pub(crate) incarnations: Vec<Arc<Incarnation>>,
-    pub(crate) journal: Replayed,
-}
-
-/// Lists the streams on some subjects of a shard, ended ones included, as of the sequence number
-/// `term` or later. Only the owner that has announced itself there `repairs` incomplete groups.
-pub(crate) async fn scan(
+/// Lists the streams of a shard for the owner that has announced itself at `term`.
+pub(crate) async fn take_over(
     source: &Source,
     shard: u32,
-    subjects: &[String],
     term: u64,
-    repairs: bool,
-) -> Result<Listing, Failure> {
-    let owned = source.clone();
-    let subjects = subjects.to_vec();
-    let listed = async move { list(&owned, shard, &subjects, term, repairs).await };
-    source.link.scans.run(Lane::Small, 1, listed).await?
+) -> Result<(Listing, Replayed), Failure> {
+    if term == 1 {
+        return Ok((Listing::empty(shard), Replayed::default()));
+    }
+    let (mut listing, journal) = list(source, shard, term, Lane::Small).await?;
+    if listing.last > term {
+        // The shard has another owner already.
+        return Ok((listing, journal));
+    }
+    if !listing.incomplete.is_empty() {
+        tracing::warn!(shard, "dropping an incomplete group of records");
+        source.drop_messages(shard, listing.incomplete.clone()).await?;
+    }
+    // The previous owner has deleted these in ascending order.
+    if let Some(highest) = listing.summary.garbage.last()
+        && source.at_leader(shard, *highest).await?.is_none()
+    {
+        listing.summary.garbage.clear();
+    }
+    Ok((listing, journal))
 }
 
+/// Lists the streams of a shard with all their acknowledged records, without writing to it.
+pub(crate) async fn look(source: &Source, shard: u32) -> Result<Listing, Failure> {
+    match source.latest(source.names.stream(shard), &source.names.all(shard)).await? {
+        Some(last) => Ok(list(source, shard, last, Lane::Bulk).await?.0),
+        None => Ok(Listing::empty(shard)),
+    }
+}
+
+/// Lists a shard as of the sequence number `until` or later.
 async fn list(
     source: &Source,
     shard: u32,
-    subjects: &[String],
-    term: u64,
-    repairs: bool,
-) -> Result<Listing, Failure> {
-    // JetStream may have no leader to answer, or may choose a dead server for it. It reports
-    // neither.
-    let (mut next, mut messages) =
-        hedged_request(PAUSE, &REPEATED, || begin(source, shard, subjects)).await?;
-    let mut incarnations: HashMap<StreamId, Arc<Incarnation>> = HashMap::new();
-    let mut parts: HashMap<StreamId, IncompleteGroup> = HashMap::new();
-    let mut replacements = Vec::new();
-    let mut bounds = JournalBounds::default();
-    let mut seen = 0;
-    loop {
-        let info = next.info()?;
-        seen = seen.max(info.stream_sequence);
-        match read(shard, &next, info.stream_sequence) {
-            Some(Last::Group(incarnation)) => {
-                parts.remove(&incarnation.id);
-                incarnations.insert(incarnation.id, incarnation);
-            }
-            Some(Last::Part(incomplete)) => drop(parts.insert(incomplete.id, incomplete)),
-            Some(Last::Replacement(id, of, at, kind)) => replacements.push((id, of, at, kind)),
-            Some(Last::Journal { floor }) => {
-                bounds.floor = floor.max(bounds.floor);
-                bounds.last = info.stream_sequence.max(bounds.last);
-            }
-            Some(Last::JournalKey) => bounds.key = info.stream_sequence.max(bounds.key),
-            None => {}
-        }
-        if info.pending == 0 {
-            break;
-        }
-        next = timeout(SILENCE, messages.next()).await?.ok_or(ENDED)??;
-    }
-    // Each server answers from its own data. One that lags behind does not have the announcement
-    // yet.
-    if seen < term {
-        return Err("the server that answered lags behind".into());
-    }
-    for incomplete in parts.into_values() {
-        let incarnation = incomplete.skip(source, shard, repairs.then_some(term)).await?;
-        incarnations.insert(incarnation.id, incarnation);
-    }
-    for (id, replaced, stored, kind) in replacements {
-        let Some(incarnation) = incarnations.get(&id) else { continue };
-        // A server without a cluster may have had no space for the rest of the batch.
-        if kind != Kind::Part && *stored.end() < incarnation.held().last {
-            incarnation.replace(|all| all.add(replaced, stored));
-        } else {
-            incarnation.replace(|all| all.obsolete.extend(stored));
-        }
-    }
-    let journal = replay(source, shard, bounds, &incarnations).await?;
-    Ok(Listing { incarnations: incarnations.into_values().collect(), journal })
+    until: u64,
+    lane: Lane,
+) -> Result<(Listing, Replayed), Failure> {
+    let owned = source.clone();
+    let listed = async move {
+        let listing = Lister { source: &owned, shard, until, failed: None }.run().await?;
+        let journal = replay(&owned, shard, &listing).await?;
+        Ok((listing, journal))
+    };
+    source.link.scans.run(lane, 1, listed).await?
 }
 
-/// Requests the last message of each stream. Returns the first one, and the subscription for the
-/// others.
-async fn begin(
-    source: &Source,
+struct Lister<'a> {
+    source: &'a Source,
     shard: u32,
-    subjects: &[String],
-) -> Result<(Message, pull::Ordered), Failure> {
-    let jetstream = source.jetstream(SILENCE);
-    let stream = jetstream.get_stream_no_info(source.names.stream(shard)).await?;
-    // JetStream has a faster search for a single filter.
-    let (filter_subject, filter_subjects) = match subjects {
-        [one] => (one.clone(), Vec::new()),
-        _ => (String::new(), subjects.to_vec()),
-    };
-    let config = pull::OrderedConfig {
-        deliver_policy: DeliverPolicy::LastPerSubject,
-        filter_subject,
-        filter_subjects,
-        headers_only: true,
-        ..Default::default()
-    };
-    let mut messages = stream.create_consumer(config).await?.messages().await?;
-    // There is at least one message: the announcement.
-    let first = timeout(SILENCE, messages.next()).await?.ok_or(ENDED)??;
-    Ok((first, messages))
+    until: u64,
+    /// A server whose scan has failed, with the error.
+    failed: Option<(String, String)>,
 }
 
-/// The last message of a subject.
-enum Last {
-    /// The last message completes a group.
-    Group(Arc<Incarnation>),
-    Part(IncompleteGroup),
-    /// A replacement with its sequence numbers, and the kind of its last message.
-    Replacement(StreamId, Replaced, RangeInclusive<u64>, Kind),
-    Journal {
-        floor: u64,
-    },
-    JournalKey,
+/// The result of reading the headers that follow a checkpoint.
+enum Tail {
+    Complete,
+    /// There is a later checkpoint, which ends at this sequence number.
+    Superseded(u64),
+    /// An older release has owned the shard, which purges the ends of streams at once.
+    Unusable,
 }
 
-/// A stream whose last group is incomplete: it is being written, or a NATS server without a cluster
-/// had no space for the rest.
-struct IncompleteGroup {
-    id: StreamId,
-    name: StreamName,
-    /// The sequence numbers of the parts that were stored.
-    parts: RangeInclusive<u64>,
-}
-
-/// `None` for announcements, and for messages that are not ours.
-fn read(shard: u32, message: &Message, sequence: u64) -> Option<Last> {
-    let label = Label::of(message.headers.as_ref()?)?;
-    match label.kind {
-        Kind::Journal => return Some(Last::Journal { floor: label.base }),
-        Kind::Key => return Some(Last::JournalKey),
-        _ => {}
-    }
-    let stored = sequence.saturating_sub(label.part)..=sequence;
-    if let Some((id, replaced)) = parse_replacement(&message.subject) {
-        return Some(Last::Replacement(id, replaced, stored, label.kind));
-    }
-    let id = parse_subject(&message.subject)?.1?;
-    Some(match label.kind {
-        Kind::Part => Last::Part(IncompleteGroup { id, name: label.name, parts: stored }),
-        _ => Last::Group(incarnation(shard, id, label, sequence)),
-    })
-}
-
-/// A stream, built from the label of its last group.
-fn incarnation(shard: u32, id: StreamId, label: Label, last: u64) -> Arc<Incarnation> {
-    let Label { kind, base, name, .. } = label;
-    let scheduled = kind == Kind::Scheduled;
-    let ended = kind == Kind::Ended;
-    Incarnation::new(
-        id,
-        name,
-        shard,
-        IncarnationState { last, base, scheduled, ended, ..IncarnationState::default() },
-    )
-}
-
-impl IncompleteGroup {
-    /// Returns the stream as it was before the incomplete group. A new owner passes its term, and
-    /// drops the group: its announcement follows the group, so no writer can complete it any more.
-    async fn skip(
-        self,
-        source: &Source,
-        shard: u32,
-        term: Option<u64>,
-    ) -> Result<Arc<Incarnation>, Failure> {
-        let Self { id, name, mut parts } = self;
-        if let Some(term) = term
-            && !source.is_last(shard, id, *parts.end(), term).await
-        {
-            return Err("the server that answered knows only a part of a group".into());
-        }
+impl Lister<'_> {
+    async fn run(mut self) -> Result<Listing, Failure> {
+        let mut latest = self.last_checkpoint().await?;
+        let mut is_usable = latest > 0;
         loop {
-            if term.is_some() {
-                tracing::warn!(shard, %name, "dropping an incomplete group of records");
-                if !source.drop_messages(shard, parts.clone()).await {
-                    return Err("the beginning of a group cannot be dropped".into());
-                }
+            let stored = if is_usable { self.read_checkpoint(latest).await? } else { None };
+            if is_usable && stored.is_none() {
+                // The owner deletes a checkpoint as soon as the next one is complete.
+                let later = self.last_checkpoint().await?;
+                is_usable = later > latest;
+                latest = later.max(latest);
+                continue;
             }
-            let Some((label, last)) = source.last_until(shard, id, *parts.start()).await? else {
-                // The stream was never created. Ended streams are purged.
-                let held = IncarnationState {
-                    last: *parts.end(),
-                    ended: true,
-                    ..IncarnationState::default()
-                };
-                return Ok(Incarnation::new(id, name, shard, held));
-            };
-            if label.kind != Kind::Part {
-                return Ok(incarnation(shard, id, label, last));
+            let mut listing = stored.unwrap_or_else(|| Listing::empty(self.shard));
+            match self.read_tail(&mut listing, latest).await {
+                Ok(Tail::Complete) => return Ok(listing),
+                Ok(Tail::Superseded(later)) => (latest, is_usable) = (later, true),
+                Ok(Tail::Unusable) => is_usable = false,
+                Err(error) => match (error.downcast_ref(), &self.failed) {
+                    (Some(ScanError::Server { server, .. }), None) => {
+                        tracing::warn!(self.shard, %error, "reading other replicas of a shard");
+                        self.failed = Some((server.clone(), error.to_string()));
+                    }
+                    (_, Some((_, first))) => return Err(format!("{first}; {error}").into()),
+                    (_, None) => return Err(error),
+                },
             }
-            parts = last.saturating_sub(label.part)..=last;
         }
     }
+
+    /// The sequence number at which the last complete checkpoint ends, or 0.
+    async fn last_checkpoint(&self) -> Result<u64, StorageError> {
+        let Source { link, names, .. } = self.source;
+        let stream = names.stream(self.shard);
+        let last = link.newest(&stream, &names.checkpoint(self.shard), LOOKUPS).await?;
+        let label = last.and_then(|message| Label::of(&message.headers?));
+        Ok(label.map_or(0, |label| label.base))
+    }
+
+    /// Reads the checkpoint that ends at a sequence number; `None` if it is damaged.
+    async fn read_checkpoint(&self, last: u64) -> Result<Option<Listing>, StorageError> {
+        let mut messages = Vec::new();
+        let mut bodies = Vec::new();
+        let mut next = last;
+        while next > 0 {
+            let part = match self.source.message(self.shard, next).await {
+                Ok(part) if part.label.kind == Kind::Checkpoint && part.label.position < next => {
+                    part
+                }
+                Ok(_) | Err(StorageError::Corrupt(_)) => return Ok(None),
+                Err(error) => return Err(error),
+            };
+            messages.insert(0, next);
+            bodies.insert(0, part.payload);
+            next = part.label.position;
+        }
+        Ok(Listing::of(self.shard, messages, &bodies.concat()).ok())
+    }
+
+    /// Applies all headers that follow the checkpoint of a listing. Checkpoints up to the sequence
+    /// number `latest` were tried.
+    async fn read_tail(&self, listing: &mut Listing, latest: u64) -> Result<Tail, Failure> {
+        let announcements = self.source.names.owner(self.shard);
+        let mut scan = self.open_scan(listing.summary.begin).await?;
+        while let Some(Scanned { sequence, message, .. }) = scan.next().await? {
+            let headers = message.headers.unwrap_or_default();
+            let label = Label::of(&headers);
+            let ends_checkpoint = |it: &Label| it.kind == Kind::Checkpoint && it.base == sequence;
+            if label.as_ref().is_some_and(ends_checkpoint)
+                && (latest + 1..=self.until).contains(&sequence)
+            {
+                return Ok(Tail::Superseded(sequence));
+            }
+            if listing.checkpoint.last() > 0
+                && *message.subject == *announcements
+                && !keeps_checkpoints(&headers)
+            {
+                return Ok(Tail::Unusable);
+            }
+            let bytes = number(&headers, "Nats-Msg-Size").unwrap_or(0);
+            listing.add(sequence, &message.subject, label, bytes);
+        }
+        listing.finish();
+        Ok(Tail::Complete)
+    }
+
+    async fn open_scan(&self, from: u64) -> Result<Scan, Failure> {
+        let stream = self.source.names.stream(self.shard);
+        let info = self.source.jetstream(ANSWER).get_stream(&stream).await?;
+        let Servers { mut current, behind } = Servers::of(info.cached_info());
+        let wanted = REPLICAS.min(current.len() + behind.len());
+        current.retain(|server| self.failed.as_ref().is_none_or(|failed| failed.0 != *server));
+        if current.len() < wanted {
+            let behind = behind.join(", ");
+            return Err(format!("too few replicas can be read (away or behind: {behind})").into());
+        }
+        let request =
+            ScanRequest { stream: &stream, servers: &current, wanted, from, until: self.until };
+        Ok(Scan::open(&self.source.link.client, request).await?)
+    }
+}
+
+fn keeps_checkpoints(announcement: &HeaderMap) -> bool {
+    announcement.get(CHECKPOINTS_HEADER).is_some_and(|version| version.as_str() == CHECKPOINTS)
 }

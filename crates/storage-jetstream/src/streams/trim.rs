@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_nats::jetstream::stream::Stream;
 use parking_lot::Mutex;
 use streamkeeper_storage::StorageError;
 use tokio::sync::Notify;
@@ -13,8 +12,8 @@ use tokio::time::sleep;
 
 use crate::format::label::Label;
 use crate::streams::Streams;
-use crate::streams::overwrite::{failed, last_message};
-use crate::streams::replay::JournalBounds;
+use crate::streams::overwrite::last_message;
+use crate::streams::sweep::Deletion;
 use crate::streams::takeover::Failure;
 
 /// Timeout of a purge.
@@ -28,20 +27,17 @@ pub(crate) struct Trimmer {
     /// The shards whose journals may have messages below their floors.
     due: Mutex<BTreeSet<u32>>,
     added: Notify,
-    /// The sequence number of the current key of each shard that has one.
-    keys: Mutex<BTreeMap<u32, u64>>,
+    /// The sequence numbers of the keys of each shard, the current one last.
+    keys: Mutex<BTreeMap<u32, Vec<u64>>>,
 }
 
 impl Trimmer {
     /// Continues the work of a shard's previous owner.
-    pub(crate) fn take_over(&self, shard: u32, JournalBounds { last, key, .. }: JournalBounds) {
-        if last > 0 {
+    pub(crate) fn take_over(&self, shard: u32, keys: Vec<u64>) {
+        if !keys.is_empty() {
             self.add(shard);
         }
-        match key {
-            0 => drop(self.keys.lock().remove(&shard)),
-            _ => self.set_key(shard, key),
-        }
+        self.keys.lock().insert(shard, keys);
     }
 
     /// Has the journal of a shard purged below its floor.
@@ -50,9 +46,14 @@ impl Trimmer {
         self.added.notify_one();
     }
 
-    /// Records the sequence number of a journal's current key.
-    pub(crate) fn set_key(&self, shard: u32, key: u64) {
-        self.keys.lock().insert(shard, key);
+    /// Records the sequence number of a journal's new key.
+    pub(crate) fn add_key(&self, shard: u32, key: u64) {
+        self.keys.lock().entry(shard).or_default().push(key);
+    }
+
+    /// The keys of a journal that are not overwritten yet, the current one last.
+    pub(crate) fn keys(&self, shard: u32) -> Vec<u64> {
+        self.keys.lock().get(&shard).cloned().unwrap_or_default()
     }
 }
 
@@ -88,7 +89,10 @@ async fn purge(streams: &Streams, shard: u32) -> Result<(), Failure> {
     let Some(last) = last_message(&stream, &subject).await? else { return Ok(()) };
     // Without a sequence number, JetStream would purge all.
     if let Some(label) = Label::of(&last.headers).filter(|label| label.base > 1) {
-        stream.purge().filter(subject).sequence(label.base).await?;
+        stream.purge().filter(&subject).sequence(label.base).await?;
+        // A purge reads all files from the one in which NATS believes the subject to begin. This
+        // one removes nothing, but makes each replica correct that belief.
+        stream.purge().filter(subject).keep(i64::MAX as u64).await?;
     }
     Ok(())
 }
@@ -96,20 +100,12 @@ async fn purge(streams: &Streams, shard: u32) -> Result<(), Failure> {
 impl Streams {
     /// Overwrites the keys of a journal before its current one. No file of NATS then has a readable
     /// copy of the records that were written with them.
-    pub(crate) async fn overwrite_former_keys(
-        &self,
-        shard: u32,
-        stream: &Stream<()>,
-    ) -> Result<(), StorageError> {
-        let Some(current) = self.trimmer.keys.lock().get(&shard).copied() else { return Ok(()) };
-        let subject = self.source.names.journal_key(shard);
-        loop {
-            let first = stream.get_first_raw_message_by_subject(&subject, 1).await;
-            let first = first.map_err(failed)?.sequence;
-            if first >= current {
-                return Ok(());
-            }
-            stream.delete_message(first).await.map_err(failed)?;
-        }
+    pub(crate) async fn overwrite_former_keys(&self, shard: u32) -> Result<(), StorageError> {
+        let mut former = self.trimmer.keys(shard);
+        former.pop();
+        self.source.delete_all(shard, former.clone(), Deletion::Overwrite).await?;
+        let mut keys = self.trimmer.keys.lock();
+        keys.entry(shard).or_default().retain(|key| !former.contains(key));
+        Ok(())
     }
 }

@@ -23,6 +23,12 @@ pub(crate) struct Outgoing {
     pub(crate) payload: Bytes,
 }
 
+impl Outgoing {
+    pub(crate) fn is_proof(&self) -> bool {
+        matches!(self.subject, Subject::Stream(id) if id.as_uuid().is_nil())
+    }
+}
+
 /// The subject of a message within its shard.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Subject {
@@ -30,6 +36,8 @@ pub(crate) enum Subject {
     Replacement(StreamId, Replaced),
     Journal,
     JournalKey,
+    Checkpoint,
+    ForForks(StreamId),
 }
 
 /// A copy of a group with blanks.
@@ -57,7 +65,7 @@ pub(crate) fn divide(
 }
 
 /// A message without content, which takes a sequence number. It is labelled as a message of a
-/// stream that has ended, so the next owner drops it.
+/// stream that has ended, so older releases drop it too.
 pub(crate) fn proof(term: u64, sequence: u64) -> Outgoing {
     let label = own_label(Kind::Ended, "proof", term, 0, sequence);
     let subject = Subject::Stream(StreamId::new(Uuid::nil()));
@@ -74,6 +82,18 @@ pub(crate) fn journal_message(term: u64, previous: u64, floor: u64, payload: Byt
 pub(crate) fn journal_key(term: u64, sequence: u64, payload: Bytes) -> Outgoing {
     let label = own_label(Kind::Key, "key", term, 0, sequence);
     Outgoing { subject: Subject::JournalKey, label, payload }
+}
+
+/// An index page, or a part of a checkpoint that follows its part `previous`. The last complete
+/// checkpoint ends at the sequence number `complete`.
+pub(crate) fn checkpoint_message(
+    term: u64,
+    previous: u64,
+    complete: u64,
+    payload: Bytes,
+) -> Outgoing {
+    let label = own_label(Kind::Checkpoint, "checkpoint", term, previous, complete);
+    Outgoing { subject: Subject::Checkpoint, label, payload }
 }
 
 /// The label of a message that belongs to no stream.

@@ -34,10 +34,10 @@ impl Writer {
     async fn raise_floor(&mut self, writing: &mut Writing) -> Result<(), Failure> {
         let message = |writer: &Self, sequence| {
             let floor = writer.journal.next_floor(sequence);
-            journal_message(writer.term, writer.journal.last(), floor, Bytes::new())
+            vec![journal_message(writer.term, writer.journal.last(), floor, Bytes::new())]
         };
-        let sequence = self.write_one(message, writing).await?;
-        self.journal.raise_floor(sequence);
+        let sequence = self.write_own(message, writing).await?;
+        self.journal.raise_floor(sequence, Instant::now());
         self.streams.trimmer.add(self.shard);
         Ok(())
     }
@@ -48,10 +48,10 @@ impl Writer {
         if !self.journal.is_key_used() {
             return Ok(());
         }
-        while self.journal.due_at().is_some() {
+        while !self.journal.is_empty() {
             self.compact().await?;
         }
-        let mut writing = Writing::new(Round::new(self.streams.limits(), 0));
+        let mut writing = Writing::without_commits(self.streams.limits());
         let outcome = self.write_key(&mut writing).await;
         self.finish(writing, &outcome);
         outcome
@@ -62,10 +62,11 @@ impl Writer {
         let no_key = || Failure::Refused(StorageError::NotReady("cannot generate a key".into()));
         let body = JournalKey::generate().ok_or_else(no_key)?;
         let key = JournalKey::read(&body).map_err(|_| no_key())?;
-        let message = |writer: &Self, sequence| journal_key(writer.term, sequence, body.clone());
-        let sequence = self.write_one(message, writing).await?;
-        self.journal.set_key(key, sequence);
-        self.streams.trimmer.set_key(self.shard, sequence);
+        let message =
+            |writer: &Self, sequence| vec![journal_key(writer.term, sequence, body.clone())];
+        let sequence = self.write_own(message, writing).await?;
+        self.journal.set_key(key);
+        self.streams.trimmer.add_key(self.shard, sequence);
         Ok(())
     }
 }

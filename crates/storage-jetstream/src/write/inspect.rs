@@ -3,9 +3,6 @@
 
 use async_nats::jetstream::message::StreamMessage;
 use async_nats::jetstream::stream::{LastRawMessageErrorKind, Stream};
-use futures::StreamExt;
-use futures::stream;
-use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::StorageError;
 
 use crate::format::label::Label;
@@ -14,9 +11,6 @@ use crate::streams::fetch::Source;
 use crate::write::batch::{Outgoing, proof};
 use crate::write::batch_state::Found;
 use crate::write::publish::OWNER_HEADER;
-
-/// Number of messages that are dropped concurrently.
-const AT_ONCE: usize = 8;
 
 /// The last announcement on a shard.
 #[derive(Debug, Default)]
@@ -119,33 +113,6 @@ impl Source {
             true => Found::Partial(count),
             false => Found::Torn,
         })
-    }
-
-    /// Whether a stream has no message after `sequence`, according to the leader, which must know
-    /// the announcement `term`.
-    pub(crate) async fn is_last(&self, shard: u32, id: StreamId, sequence: u64, term: u64) -> bool {
-        let stream = self.jetstream(ANSWER).get_stream(self.names.stream(shard)).await;
-        let Ok(stream) = stream else { return false };
-        let subject = self.names.subject(shard, id);
-        let last = stream.get_last_raw_message_by_subject(&subject).await;
-        stream.cached_info().state.last_sequence >= term
-            && last.is_ok_and(|last| last.sequence == sequence)
-    }
-
-    /// Drops messages of groups that will never be complete. The last one is dropped first, because
-    /// a restarted NATS server completes a batch from its last message on.
-    pub(crate) async fn drop_messages(
-        &self,
-        shard: u32,
-        messages: std::ops::RangeInclusive<u64>,
-    ) -> bool {
-        let stream = self.jetstream(ANSWER).get_stream_no_info(self.names.stream(shard)).await;
-        let Ok(stream) = stream else { return false };
-        let dropped = stream::iter(messages.rev()).map(|sequence| {
-            let stream = &stream;
-            async move { stream.delete_message(sequence).await.is_ok() }
-        });
-        dropped.buffered(AT_ONCE).all(std::future::ready).await
     }
 }
 

@@ -17,12 +17,15 @@ use streamkeeper_protocol::stream::StreamId;
 use tokio::time::Instant;
 
 use crate::format::journal::JournalKey;
-use crate::format::limits::journal_cost;
+use crate::format::limits::reading_cost;
 use crate::streams::index::Incarnation;
 use crate::streams::replay::Replayed;
 
 /// Age at which a generation is compacted although it is not full.
 const MAX_AGE: Duration = Duration::from_secs(30);
+/// Bytes that the shard stores before a compaction is due in any case. NATS reads all files that
+/// the journal spans when it replays or purges it.
+const MAX_SPAN: u64 = 32 << 20;
 /// Pause after JetStream has refused a part of a compaction. Each attempt delays commits.
 const PAUSE: Duration = Duration::from_secs(5);
 /// Maximum number of streams that are compacted between two rounds, and their size in bytes.
@@ -34,10 +37,14 @@ pub(crate) struct Journal {
     /// The size at which a generation is full.
     generation_bytes: u64,
     key: Option<JournalKey>,
-    /// The sequence number of the key, or 0.
-    key_sequence: u64,
+    /// Whether the key may have encrypted a message. An operator may have purged those of an
+    /// earlier term.
+    is_key_used: bool,
     /// The sequence number of the last message, or 0.
     last: u64,
+    /// The bytes that the shard has stored since the floor was last raised, and the time of that.
+    span: u64,
+    raised_at: Instant,
     previous: Option<Generation>,
     current: Option<Generation>,
     /// The end of the pause after a refusal.
@@ -74,9 +81,11 @@ impl Journal {
         current.add(bytes, streams);
         Self {
             generation_bytes,
+            is_key_used: key.is_some(),
             key,
-            key_sequence: bounds.key,
             last: bounds.last,
+            span: 0,
+            raised_at: now,
             previous: None,
             current: (bytes > 0).then_some(current),
             paused_until: None,
@@ -98,12 +107,13 @@ impl Journal {
 
     /// Whether the key may have encrypted a message.
     pub(crate) fn is_key_used(&self) -> bool {
-        self.last > self.key_sequence
+        self.is_key_used
     }
 
     /// Changes the key. No message may need the former one.
-    pub(crate) fn set_key(&mut self, key: JournalKey, sequence: u64) {
-        (self.key, self.key_sequence) = (Some(key), sequence);
+    pub(crate) fn set_key(&mut self, key: JournalKey) {
+        self.key = Some(key);
+        self.is_key_used = false;
     }
 
     /// The key for the next message. `None` while the journal is full: records are then written as
@@ -137,15 +147,41 @@ impl Journal {
         now: Instant,
     ) {
         let current = self.current.get_or_insert_with(|| Generation::new(sequence, now));
-        current.add(journal_cost(size), streams);
+        current.add(reading_cost(size as u64), streams);
+        self.last = sequence;
+        self.is_key_used = true;
+    }
+
+    /// Records a stored message without records, which names the [floor](Self::floor).
+    pub(crate) fn add_empty(&mut self, sequence: u64) {
+        if self.is_empty() {
+            self.span = 0;
+        }
         self.last = sequence;
     }
 
-    /// The time for the next step of a compaction; `None` if the journal is empty.
+    /// Records that the shard has stored a message of any kind.
+    pub(crate) fn pass(&mut self, bytes: u64) {
+        if self.last > 0 {
+            self.span += bytes;
+        }
+    }
+
+    /// Whether all its records are in groups.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.generations().next().is_none()
+    }
+
+    /// The time for the next step of a compaction; `None` if none is needed.
     pub(crate) fn due_at(&self) -> Option<Instant> {
-        let oldest = self.generations().next()?;
-        let is_due = self.previous.is_some() || oldest.bytes >= self.generation_bytes;
-        let due = if is_due { oldest.begun } else { oldest.begun + MAX_AGE };
+        let due = match self.generations().next() {
+            _ if self.span >= MAX_SPAN => self.raised_at,
+            None => return None,
+            Some(oldest) if self.previous.is_some() || oldest.bytes >= self.generation_bytes => {
+                oldest.begun
+            }
+            Some(oldest) => oldest.begun + MAX_AGE,
+        };
         Some(self.paused_until.map_or(due, |until| until.max(due)))
     }
 
@@ -179,8 +215,10 @@ impl Journal {
     }
 
     /// Records the stored message that names the [next floor](Self::next_floor).
-    pub(crate) fn raise_floor(&mut self, sequence: u64) {
+    pub(crate) fn raise_floor(&mut self, sequence: u64, now: Instant) {
         self.previous = None;
+        self.span = 0;
+        self.raised_at = now;
         self.last = sequence;
     }
 }
@@ -197,7 +235,7 @@ mod tests {
 
     fn journal(now: Instant) -> Journal {
         let mut journal = Journal::new(Replayed::default(), GENERATION, now);
-        journal.set_key(JournalKey::read(&[0; 32]).unwrap(), 2);
+        journal.set_key(JournalKey::read(&[0; 32]).unwrap());
         journal
     }
 
@@ -232,7 +270,7 @@ mod tests {
         assert_eq!(journal.next_streams().len(), 300 - STEP_STREAMS);
         assert!(journal.next_streams().is_empty());
         assert_eq!(journal.next_floor(400), 300);
-        journal.raise_floor(400);
+        journal.raise_floor(400, now);
         assert_eq!((journal.floor(401), journal.last()), (300, 400));
     }
 
@@ -245,6 +283,6 @@ mod tests {
                 journal.add(sequence, 1, Vec::new(), now);
             }
         }
-        assert!((2 * GENERATION..2 * GENERATION + journal_cost(1)).contains(&journal.bytes()));
+        assert!((2 * GENERATION..2 * GENERATION + reading_cost(1)).contains(&journal.bytes()));
     }
 }

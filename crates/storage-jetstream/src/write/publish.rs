@@ -13,7 +13,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::format::{FORMAT_HEADER, LATEST, label};
+use crate::format::{CHECKPOINTS, CHECKPOINTS_HEADER, FORMAT_HEADER, LATEST, label};
 use crate::nats::answer::ANSWER;
 use crate::nats::errors::{ApiError, Meaning};
 use crate::streams::fetch::Source;
@@ -110,6 +110,8 @@ impl Source {
                 Subject::Replacement(id, replaced) => self.names.replacement(shard, id, replaced),
                 Subject::Journal => self.names.journal(shard),
                 Subject::JournalKey => self.names.journal_key(shard),
+                Subject::Checkpoint => self.names.checkpoint(shard),
+                Subject::ForForks(id) => self.names.for_forks(shard, id),
             };
             let mut headers = HeaderMap::new();
             headers.insert(label::HEADER, value(&message.label.encode()));
@@ -177,6 +179,7 @@ impl Source {
         let mut headers = HeaderMap::new();
         headers.insert(OWNER_HEADER, value(token));
         headers.insert(FORMAT_HEADER, value(&LATEST.to_string()));
+        headers.insert(CHECKPOINTS_HEADER, CHECKPOINTS);
         headers.insert("Nats-Expected-Last-Subject-Sequence", value(&follows.to_string()));
         let payload = Bytes::copy_from_slice(node.as_bytes());
         let sent = async {

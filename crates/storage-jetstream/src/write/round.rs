@@ -13,6 +13,7 @@ use crate::format::journal::Entries;
 use crate::format::limits::Limits;
 use crate::streams::index::{Incarnation, IncarnationState, Index};
 use crate::write::batch::{Batch, Outgoing, Replacement, journal_message, proof};
+use crate::write::checkpoints::Checkpoints;
 use crate::write::journal::Journal;
 use crate::write::queue::Barrier;
 use crate::write::staged::{Change, Staged};
@@ -256,13 +257,15 @@ impl Round {
         streams: usize,
         index: &Index,
         journal: &mut Journal,
+        checkpoints: &mut Checkpoints,
     ) -> Vec<Arc<Incarnation>> {
         let mut stored = self.streams.drain(..streams);
         if let Some(InJournal { sequence, size, streams }) = self.in_journal.take() {
             let begun = stored.by_ref().take(streams).filter_map(|it| it.stored_in_journal(index));
             journal.add(sequence, size, begun.collect(), Instant::now());
         }
-        let droppable = stored.filter_map(|staged| staged.stored_as_group(index)).collect();
+        let droppable =
+            stored.filter_map(|staged| staged.stored_as_group(index, checkpoints)).collect();
         // A message of this term was stored. Its content does not matter.
         answer(&mut self.proofs, &Ok(()));
         droppable
@@ -305,6 +308,7 @@ mod tests {
     use streamkeeper_storage::Commit;
 
     use super::*;
+    use crate::streams::listing::Listing;
     use crate::streams::replay::Replayed;
 
     #[test]
@@ -323,7 +327,8 @@ mod tests {
             let mut journal = Journal::new(Replayed::default(), 1 << 20, Instant::now());
             assert_eq!(round.batch(1, 10, limits, &journal).unwrap().messages.len(), 3);
             let (whole, _) = round.ended_by(1, stored);
-            round.stored(whole, &index, &mut journal);
+            let mut checkpoints = Checkpoints::new(Listing::empty(0), Instant::now());
+            round.stored(whole, &index, &mut journal, &mut checkpoints);
             let held = index.by_id(id).map(|incarnation| incarnation.held());
             assert_eq!(held.map(|held| (held.base, held.last)), expected);
         }

@@ -11,9 +11,11 @@ use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::format::limits::Limits;
 use crate::streams::Streams;
 use crate::write::batch::{Batch, Outgoing, proof};
 use crate::write::batch_state::{BatchState, Next, Outcome};
+use crate::write::checkpoints::Checkpoints;
 use crate::write::journal::Journal;
 use crate::write::queue::{Barrier, Queue, Request};
 use crate::write::round::Round;
@@ -35,6 +37,7 @@ pub(crate) struct Writer {
     /// The last sequence number of the shard.
     pub(crate) last: u64,
     pub(crate) journal: Journal,
+    pub(crate) checkpoints: Checkpoints,
 }
 
 /// The reason why a write is not complete.
@@ -57,6 +60,11 @@ pub(super) struct Writing {
 impl Writing {
     pub(super) fn new(round: Round) -> Self {
         Self { round, deadline: Instant::now() + TIMEOUT, timed_out: false }
+    }
+
+    /// For messages of the writer itself.
+    pub(super) fn without_commits(limits: Limits) -> Self {
+        Self::new(Round::new(limits, 0))
     }
 }
 
@@ -94,11 +102,12 @@ impl Writer {
         let mut gauge = JournalGauge { all, bytes: 0 };
         loop {
             gauge.set(self.journal.bytes());
-            let is_ready = match self.journal.due_at() {
-                Some(due) => timeout_at(due, self.queue.ready()).await.is_ok(),
-                None => true,
-            };
-            // Rounds and steps of a compaction take turns.
+            let is_ready =
+                match self.journal.due_at().into_iter().chain(self.checkpoints.due_at()).min() {
+                    Some(due) => timeout_at(due, self.queue.ready()).await.is_ok(),
+                    None => true,
+                };
+            // Rounds, steps of a compaction and steps of a checkpoint take turns.
             if is_ready {
                 let most = self.streams.limits().round_bytes();
                 let Some(requests) = self.queue.take(most).await else { return Ok(()) };
@@ -106,6 +115,9 @@ impl Writer {
             }
             if self.journal.due_at().is_some_and(|due| due <= Instant::now()) {
                 unless_lost(&self.compact().await)?;
+            }
+            if self.checkpoints.due_at().is_some_and(|due| due <= Instant::now()) {
+                unless_lost(&self.checkpoint().await)?;
             }
         }
     }
@@ -212,40 +224,49 @@ impl Writer {
                     .await
                     .map_err(Failure::Lost)?,
                 Outcome::Behind => self.last += 1,
-                Outcome::TooManyMessages(most) => {
-                    // Lower than now in any case, so that the loop ends.
-                    let most = most.min(messages.len() - 1).max(1);
-                    tracing::info!(most, "JetStream limits atomic batches to fewer messages");
-                    self.streams.batch_messages.store(most, Ordering::Relaxed);
-                }
+                Outcome::TooManyMessages(most) => self.limit_batches(most, &messages),
                 Outcome::Lost(why) => return Err(Failure::Lost(why)),
             }
         }
     }
 
-    /// Writes a single message, which `message` builds for its sequence number. Returns that
-    /// number.
-    pub(super) async fn write_one(
+    /// Writes messages of the writer itself as one batch, which `build` makes for its first sequence
+    /// number. Returns that number.
+    pub(super) async fn write_own(
         &mut self,
-        message: impl Fn(&Self, u64) -> Outgoing,
+        build: impl Fn(&Self, u64) -> Vec<Outgoing>,
         writing: &mut Writing,
     ) -> Result<u64, Failure> {
         loop {
-            let batch = [message(self, self.last + 1)];
+            let first = self.last + 1;
+            let batch = build(self, first);
             match self.settle(BatchState::default(), &batch, writing).await {
                 Outcome::Stored => {
-                    self.last += 1;
-                    return Ok(self.last);
+                    self.last += batch.len() as u64;
+                    return Ok(first);
                 }
                 Outcome::Behind => self.last += 1,
                 Outcome::Refused(why) => return Err(Failure::Refused(why)),
                 Outcome::Lost(why) => return Err(Failure::Lost(why)),
-                other @ (Outcome::Partial(_) | Outcome::TooManyMessages(_)) => {
-                    let why = format!("JetStream treats a single message as a batch: {other:?}");
-                    return Err(Failure::Lost(StorageError::Unavailable(why)));
+                Outcome::Partial(count) => {
+                    self.keep_complete_groups(writing, 0, count).await.map_err(Failure::Lost)?;
+                    return Err(Failure::Refused(StorageError::Full));
+                }
+                Outcome::TooManyMessages(most) => {
+                    self.limit_batches(most, &batch);
+                    let why = "JetStream has refused a batch of so many messages".to_owned();
+                    return Err(Failure::Refused(StorageError::NotReady(why)));
                 }
             }
         }
+    }
+
+    /// Records that JetStream has refused a batch, and accepts `most` messages in one.
+    fn limit_batches(&self, most: usize, refused: &[Outgoing]) {
+        // Lower than now in any case, so that a later attempt succeeds.
+        let most = most.min(refused.len() - 1).max(1);
+        tracing::info!(most, "JetStream limits atomic batches to fewer messages");
+        self.streams.batch_messages.store(most, Ordering::Relaxed);
     }
 
     /// Answers the remaining callers of a round, and takes requests again after a timeout.
@@ -257,7 +278,9 @@ impl Writer {
     }
 
     fn stored(&mut self, writing: &mut Writing, streams: usize) {
-        let droppable = writing.round.stored(streams, &self.streams.index, &mut self.journal);
+        let index = &self.streams.index;
+        let droppable =
+            writing.round.stored(streams, index, &mut self.journal, &mut self.checkpoints);
         droppable.into_iter().for_each(|incarnation| self.streams.sweeper.add(incarnation));
     }
 
@@ -275,12 +298,11 @@ impl Writer {
         let first_incomplete = end.map_or(begin, |end| end + 1);
         self.stored(writing, whole);
         let source = &self.streams.source;
-        // This makes space for the proof. Remaining messages are skipped by readers, and dropped by
-        // the next owner.
-        if first_incomplete <= self.last
-            && !source.drop_messages(self.shard, first_incomplete..=self.last).await
-        {
+        // This makes space for the proof.
+        let incomplete: Vec<u64> = (first_incomplete..=self.last).collect();
+        if source.drop_messages(self.shard, incomplete.clone()).await.is_err() {
             tracing::debug!(self.shard, "the beginning of a batch is not dropped yet");
+            self.checkpoints.add_garbage(incomplete);
         }
         // A restarted NATS server completes the batch unless another message follows it.
         match self.settle(BatchState::abandoned(StorageError::Full), &[], writing).await {
@@ -321,7 +343,12 @@ impl Writer {
                 Next::Inspect => progress
                     .found(source.inspect_batch(shard, follows, expected, &self.token).await),
                 Next::Done(outcome) => {
-                    self.last += u64::from(progress.is_replaced);
+                    if outcome == Outcome::Stored {
+                        self.count(expected);
+                    } else if progress.is_replaced {
+                        self.count(&proof);
+                        self.last += 1;
+                    }
                     return outcome;
                 }
             };
@@ -331,6 +358,18 @@ impl Writer {
                 }
                 sleep(PAUSE.full(retries)).await;
                 retries += 1;
+            }
+        }
+    }
+
+    /// Records stored messages that follow the message `self.last`.
+    fn count(&mut self, messages: &[Outgoing]) {
+        for (sequence, message) in (self.last + 1..).zip(messages) {
+            let bytes = message.payload.len() as u64;
+            self.journal.pass(bytes);
+            self.checkpoints.add_message(bytes);
+            if message.is_proof() {
+                self.checkpoints.add_garbage([sequence]);
             }
         }
     }

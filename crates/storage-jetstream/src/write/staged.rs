@@ -11,8 +11,10 @@ use crate::format::group::{self, Records};
 use crate::format::journal::Entries;
 use crate::format::label::{Kind, Label};
 use crate::format::limits::{JOURNAL_ENTRY_BYTES, Limits, SMALL_BYTES};
+use crate::format::places::{Place, Places};
 use crate::streams::index::{Incarnation, IncarnationState, Index};
 use crate::write::batch::{Outgoing, Replacement, Subject, divide};
+use crate::write::checkpoints::Checkpoints;
 
 /// The reason why a stream is in a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +45,10 @@ pub(super) struct Staged {
     completers: Vec<Completer>,
     /// The beginning of the group, if a copy of its state follows it.
     copied_base: Option<u64>,
+    /// The places of the group, and of that copy.
+    places: Vec<Place>,
+    /// The sequence number of the places for forks that precede the group.
+    for_forks: Option<u64>,
 }
 
 impl Staged {
@@ -62,6 +68,8 @@ impl Staged {
             replacement: None,
             completers: Vec::new(),
             copied_base: None,
+            places: Vec::new(),
+            for_forks: None,
         }
     }
 
@@ -125,7 +133,9 @@ impl Staged {
             let last = Label { term, ..label.clone() };
             messages.extend(divide(Subject::Replacement(*id, *replaced), last, body.clone(), size));
         }
-        let begin = first + messages.len() as u64;
+        let known = self.places_for_forks(limits).filter(|_| messages.is_empty());
+        self.for_forks = known.as_ref().map(|_| first);
+        let begin = first + messages.len() as u64 + u64::from(known.is_some());
         let mut held = self.incarnation.held();
         held.ended = self.state.is_none() && self.change != Change::Compaction;
         held.scheduled = self.state.as_ref().map_or(held.scheduled, StreamState::is_scheduled);
@@ -133,7 +143,7 @@ impl Staged {
         let position = journaled.as_ref().map_or(self.position, |journaled| journaled.position);
         let (earlier, records) = match &journaled {
             // These records are never read, and a deletion must fit into a nearly full storage.
-            Some(_) if held.ended => (Records::NONE, &self.records[self.records.len() - 1..]),
+            _ if held.ended => (Records::NONE, &self.records[self.records.len() - 1..]),
             Some(journaled) => (&journaled.records, &self.records[..]),
             None => (Records::NONE, &self.records[..]),
         };
@@ -159,6 +169,16 @@ impl Staged {
         let subject = Subject::Stream(self.incarnation.id);
         let name = self.incarnation.name.clone();
         let last = Label { kind, term, position, base: held.base, part: parts - 1, name };
+        let place = Place::group(begin..=held.last, position, payload.len() as u64);
+        self.places = vec![place];
+        if let Some(mut places) = known {
+            places.push(place);
+            messages.push(Outgoing {
+                subject: Subject::ForForks(self.incarnation.id),
+                label: Label { kind: Kind::ForForks, part: 0, ..last.clone() },
+                payload: places.encoded().to_vec().into(),
+            });
+        }
         messages.extend(divide(subject, last.clone(), payload, size));
         self.copied_base = None;
         // A copy of the state follows a large group, so that loading the stream fetches no data.
@@ -172,10 +192,23 @@ impl Staged {
             self.copied_base = Some(std::mem::replace(&mut held.base, held.last));
             let label = Label { position: state.tail, base: held.base, part: 0, ..last };
             let body = group::encode(Some(&encoded), Records::NONE, &[]);
+            self.places.push(Place::group(held.last..=held.last, state.tail, body.len() as u64));
             messages.extend(divide(subject, label, body, size));
         }
         self.held = held;
         messages
+    }
+
+    /// The places of the stream's groups so far, if its records add a fork and there is room for
+    /// them.
+    fn places_for_forks(&self, limits: Limits) -> Option<Places> {
+        let adds_fork = |record| matches!(record, &Record::ForkAdded { .. });
+        if !self.records.iter().any(adds_fork) || limits.messages < 2 {
+            return None;
+        }
+        let places = self.incarnation.layout().places.clone();
+        let max_bytes = (limits.message_bytes / 2).min(SMALL_BYTES as usize);
+        Some(places).filter(|places| places.encoded().len() <= max_bytes)
     }
 
     /// The end of the group if the batch is stored up to a sequence number, and the group with it.
@@ -184,6 +217,7 @@ impl Staged {
         let held = &mut self.held;
         if let Some(base) = self.copied_base.take_if(|_| held.last == sequence + 1) {
             (held.last, held.base) = (sequence, base);
+            self.places.pop();
         }
         Some(held.last).filter(|last| *last <= sequence)
     }
@@ -203,15 +237,33 @@ impl Staged {
 
     /// Makes the group visible, and reports the success of its records. Returns the stream if it
     /// has data to drop in JetStream.
-    pub(super) fn stored_as_group(mut self, index: &Index) -> Option<Arc<Incarnation>> {
+    pub(super) fn stored_as_group(
+        mut self,
+        index: &Index,
+        checkpoints: &mut Checkpoints,
+    ) -> Option<Arc<Incarnation>> {
         let incarnation = self.incarnation.clone();
         if let Some((Replacement { replaced, label, .. }, begin)) = self.replacement.as_deref() {
             incarnation.replace(|all| all.add(*replaced, *begin..=begin + label.part));
         }
+        let mut layout = incarnation.layout();
+        self.places.iter().for_each(|place| layout.places.push(*place));
+        self.for_forks.iter().for_each(|sequence| layout.set_for_forks(*sequence));
+        drop(layout);
+        if self.change == Change::Creation {
+            checkpoints.add_stream(incarnation.clone());
+        }
         let ended = self.held.ended;
+        if ended {
+            checkpoints.note_end();
+        }
         let state = self.state.take().map(Arc::new);
         let is_loaded = state.is_some() && !incarnation.has_state();
-        incarnation.set(IncarnationState { state, ..std::mem::take(&mut self.held) });
+        incarnation.set(IncarnationState {
+            state,
+            outline: None,
+            ..std::mem::take(&mut self.held)
+        });
         match (ended, self.change) {
             (true, _) => index.remove(&incarnation),
             (false, Change::Creation) => index.insert([incarnation.clone()]),

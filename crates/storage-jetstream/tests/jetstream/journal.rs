@@ -23,30 +23,31 @@ const STREAMS: usize = 150;
 const JOURNAL_BYTES: u64 = 5 << 20;
 
 /// A stream, and the messages that it must have.
-struct Expected {
-    writer: Writer,
-    messages: Vec<String>,
+pub(crate) struct Expected {
+    pub(crate) writer: Writer,
+    pub(crate) messages: Vec<String>,
 }
 
 impl Expected {
-    async fn created(storage: &JetStreamStorage, number: usize) -> Self {
+    pub(crate) async fn created(storage: &JetStreamStorage, number: usize) -> Self {
         let writer = Writer::created(storage, &format!("s/{number}")).await;
         Self { writer, messages: Vec::new() }
     }
 
-    async fn append(
+    pub(crate) async fn append(
         &mut self,
         storage: &JetStreamStorage,
         size: usize,
     ) -> Result<(), StorageError> {
-        let text = format!("{:x<size$}", self.messages.len());
+        let number = self.messages.len().to_string();
+        let text = number.clone() + &"x".repeat(size.saturating_sub(number.len()));
         self.writer.append(storage, &text).await?;
         self.messages.push(text);
         Ok(())
     }
 
     /// Removes the first half of the messages.
-    async fn truncate(&mut self, storage: &JetStreamStorage) {
+    pub(crate) async fn truncate(&mut self, storage: &JetStreamStorage) {
         let state = self.writer.state.as_ref().expect("a stream");
         let count = self.messages.len() / 2;
         let size: usize = self.messages.drain(..count).map(|message| message.len()).sum();
@@ -55,7 +56,7 @@ impl Expected {
         self.writer.write(storage, record).await.expect("it is truncated");
     }
 
-    async fn erase_last(&mut self, storage: &JetStreamStorage) {
+    pub(crate) async fn erase_last(&mut self, storage: &JetStreamStorage) {
         let state = self.writer.state.as_ref().expect("a stream");
         let Some(last) = self.messages.last_mut() else { return };
         let range = state.tail - last.len() as u64..state.tail;
@@ -80,15 +81,15 @@ async fn append_to_all(storage: &JetStreamStorage, streams: &mut [Expected], siz
     assert!(appended.iter().all(Result::is_ok), "{appended:?}");
 }
 
-async fn check_all(storage: &dyn Storage, streams: &[Expected]) {
+pub(crate) async fn check_all(storage: &dyn Storage, streams: &[Expected]) {
     join_all(streams.iter().map(|stream| stream.check(storage))).await;
 }
 
-fn one_shard(servers: &NatsServers) -> JetStreamOptions {
+pub(crate) fn one_shard(servers: &NatsServers) -> JetStreamOptions {
     JetStreamOptions { shards: 1, ..options(servers, 1) }
 }
 
-async fn shard(storage: &JetStreamStorage) -> Stream {
+pub(crate) async fn shard(storage: &JetStreamStorage) -> Stream {
     let jetstream = async_nats::jetstream::new(storage.client());
     jetstream.get_stream(format!("{}-0", storage.prefix())).await.expect("the shard exists")
 }
@@ -222,7 +223,16 @@ async fn a_shard_is_not_served_without_a_message_of_its_journal() {
 
     // An operator gives up the journal.
     shard.purge().filter(format!("{}.0._journal", options.prefix)).await.expect("it is purged");
-    assert_eq!(owner(&options, "c").await.load(&stream.writer.name).await, Ok(created));
+    let third = owner(&options, "c").await;
+    assert_eq!(third.load(&stream.writer.name).await, Ok(created));
+
+    // The files of NATS still have the purged messages, so an erasure must overwrite their key.
+    let keys = format!("{}.0._key", options.prefix);
+    let key = shard.get_last_raw_message_by_subject(&keys).await.expect("a key").sequence;
+    let mut large = Expected::created(&third, 1).await;
+    large.append(&third, 5000).await.expect("it is written");
+    large.erase_last(&third).await;
+    assert!(shard.get_raw_message(key).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,10 +4,13 @@
 //! Without Python's pip, which installs `nats-server`, everything here is skipped, and says so;
 //! with `CI=true` it fails.
 
+mod checkpoints;
 mod cluster;
 mod cold;
 mod contract;
+mod damage;
 mod faults;
+mod history;
 mod in_flight;
 mod inherited;
 mod journal;

@@ -188,8 +188,8 @@ async fn large_records_survive_and_ended_streams_are_dropped_by_the_next_owner()
     assert_eq!(read.len(), 6);
     assert!(read.iter().step_by(2).eq(&messages), "large messages are whole");
     assert_eq!(second.load(&ended.name).await, Ok(None));
-    // The large stream, the announcements, the journal and its key are left.
-    until(&second, &options, |state| state.subjects_count, 4).await;
+    // The large stream, the announcements, the journal, its key and a checkpoint are left.
+    until(&second, &options, |state| state.subjects_count, 5).await;
 }
 
 /// The state of a stream is in a record larger than a NATS message: in its last record, or in an

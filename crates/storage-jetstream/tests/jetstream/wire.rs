@@ -10,13 +10,13 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-/// A message with this text can be lost, although it is not part of a batch.
+/// A message with this text can be lost, although it has no label.
 pub(crate) const FRAGILE: &str = "fragile";
 
 /// A way to the port of a NATS server.
 pub(crate) struct Wire {
     port: u16,
-    /// How many messages of batches still pass before one is lost; 0: none is lost.
+    /// How many messages with a label and a body still pass before one is lost; 0: none is lost.
     pub(crate) until_loss: Arc<AtomicU32>,
 }
 
@@ -66,8 +66,8 @@ async fn carry(
             }
         }
         let start = String::from_utf8_lossy(&operation[..operation.len().min(4096)]);
-        let is_of_batch = start.contains("Sk: ") && start.contains("Nats-Num-Pending");
-        let is_lost = (is_of_batch || start.contains(FRAGILE))
+        let is_read = start.contains("Sk: ") && start.contains("Nats-Sequence");
+        let is_lost = (is_read || start.contains(FRAGILE))
             && until_loss
                 .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
                 .is_ok_and(|left| left == 1);

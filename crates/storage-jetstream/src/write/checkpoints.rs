@@ -1,0 +1,241 @@
+//! The checkpoints of a shard, as its writer sees them: decides when one is due, and prepares its
+//! messages. Pure: the caller passes the time.
+//!
+//! A checkpoint lists all streams with the places of their groups, so that a new owner reads only
+//! the headers of later messages. It is written in steps between rounds. An entry may therefore
+//! include messages that follow the checkpoint's *begin*, and a reader skips those.
+//!
+//! Until a checkpoint is complete, a new owner would start from the previous one. So all that the
+//! previous one needs is deleted only afterwards: its messages, the index pages that it refers to,
+//! and the last group of each ended stream.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use crate::format::checkpoint::Summary;
+use crate::format::limits::reading_cost;
+use crate::format::places::Run;
+use crate::streams::index::Incarnation;
+use crate::streams::listing::{Listing, StoredCheckpoint};
+
+/// A checkpoint is due when reading the later messages costs this many bytes, and this many times
+/// its own size.
+const MIN_TAIL_BYTES: u64 = 8 << 20;
+const TAIL_FACTOR: u64 = 16;
+/// If messages wait for their deletion, it is also due after this time, and a further second for so
+/// many bytes of its size.
+const MIN_AGE: Duration = Duration::from_secs(5);
+const BYTES_PER_SECOND: u64 = 4 << 10;
+/// Pause after JetStream has refused a message of a checkpoint. Each attempt delays commits.
+const PAUSE: Duration = Duration::from_secs(10);
+/// Maximum number of streams in which one step looks for places to fold.
+const STEP_STREAMS: usize = 4096;
+
+/// The checkpoints of one shard in one term.
+pub(crate) struct Checkpoints {
+    /// All streams that have messages, except those that a draft has yet to list.
+    streams: Vec<Arc<Incarnation>>,
+    stored: StoredCheckpoint,
+    stored_at: Instant,
+    /// The cost of reading the messages that follow the begin of the stored checkpoint.
+    tail_cost: u64,
+    /// Messages that can be deleted after the next checkpoint.
+    garbage: Vec<u64>,
+    /// Whether one of the streams has ended.
+    has_ended: bool,
+    draft: Option<Draft>,
+    /// The end of the pause after a refusal.
+    paused_until: Instant,
+}
+
+/// A checkpoint that is being written.
+#[derive(Default)]
+struct Draft {
+    begin: u64,
+    /// The cost of the messages before its begin.
+    covered_cost: u64,
+    /// The streams that are not listed yet, and how many of them have no places left to fold.
+    unlisted: Vec<Arc<Incarnation>>,
+    folded: usize,
+    /// The part of its body that is not written yet, and whether that includes the summary.
+    body: Vec<u8>,
+    has_summary: bool,
+    written: StoredCheckpoint,
+    garbage: Vec<u64>,
+}
+
+/// The next step of a checkpoint.
+pub(crate) enum Step {
+    Begin,
+    /// Stores index pages, of which there may be none.
+    Fold(Vec<(Arc<Incarnation>, Run)>),
+    /// Stores the next message of its body, which follows the message `previous`.
+    Write {
+        body: Bytes,
+        previous: u64,
+        is_last: bool,
+    },
+}
+
+/// The limits of a step, and what the summary needs from others.
+pub(crate) struct StepContext<F> {
+    pub(crate) max_pages: usize,
+    pub(crate) max_bytes: usize,
+    /// Returns the keys of the journal, and the discarded messages that are not deleted yet.
+    pub(crate) pending: F,
+}
+
+impl Checkpoints {
+    /// Continues with the content that a takeover has found.
+    pub(crate) fn new(listing: Listing, now: Instant) -> Self {
+        let streams: Vec<_> = listing.streams.into_values().collect();
+        Self {
+            has_ended: streams.iter().any(|incarnation| incarnation.has_ended()),
+            streams,
+            stored: listing.checkpoint,
+            stored_at: now,
+            tail_cost: listing.cost,
+            garbage: listing.garbage,
+            draft: None,
+            paused_until: now,
+        }
+    }
+
+    /// The sequence number at which the last complete checkpoint ends, or 0.
+    pub(crate) fn last(&self) -> u64 {
+        self.stored.last()
+    }
+
+    /// Records a stored message with a body of `bytes`.
+    pub(crate) fn add_message(&mut self, bytes: u64) {
+        self.tail_cost += reading_cost(bytes);
+    }
+
+    /// Records messages that nobody needs after the next checkpoint.
+    pub(crate) fn add_garbage(&mut self, messages: impl IntoIterator<Item = u64>) {
+        self.garbage.extend(messages);
+    }
+
+    /// Records a stream whose first group is stored.
+    pub(crate) fn add_stream(&mut self, incarnation: Arc<Incarnation>) {
+        self.streams.push(incarnation);
+    }
+
+    /// Records that a stream has ended.
+    pub(crate) fn note_end(&mut self) {
+        self.has_ended = true;
+    }
+
+    /// The time for the next step; `None` if no checkpoint is needed.
+    pub(crate) fn due_at(&self) -> Option<Instant> {
+        let bytes = self.stored.bytes;
+        if self.draft.is_some() || self.tail_cost >= MIN_TAIL_BYTES.max(TAIL_FACTOR * bytes) {
+            return Some(self.paused_until);
+        }
+        let age = MIN_AGE + Duration::from_secs(bytes / BYTES_PER_SECOND);
+        let is_needed = self.has_ended || !self.garbage.is_empty();
+        is_needed.then(|| self.paused_until.max(self.stored_at + age))
+    }
+
+    /// Begins a checkpoint that includes all messages before a sequence number.
+    pub(crate) fn begin(&mut self, begin: u64) {
+        self.has_ended = false;
+        self.draft = Some(Draft {
+            begin,
+            covered_cost: self.tail_cost,
+            unlisted: std::mem::take(&mut self.streams),
+            garbage: std::mem::take(&mut self.garbage),
+            ..Draft::default()
+        });
+    }
+
+    /// Prepares the next step. After it, call [`written`](Self::written) for a message of the body,
+    /// or [`abandon`](Self::abandon).
+    pub(crate) fn next_step(
+        &mut self,
+        context: StepContext<impl FnOnce() -> (Vec<u64>, Vec<u64>)>,
+    ) -> Step {
+        let Some(draft) = &mut self.draft else { return Step::Begin };
+        if draft.folded < draft.unlisted.len() {
+            return Step::Fold(draft.next_runs(context.max_pages));
+        }
+        while draft.body.len() < context.max_bytes
+            && let Some(incarnation) = draft.unlisted.pop()
+        {
+            if draft.list(&incarnation) {
+                self.has_ended |= incarnation.has_ended();
+                self.streams.push(incarnation);
+            }
+        }
+        if draft.unlisted.is_empty() && !draft.has_summary {
+            let (keys, discarded) = (context.pending)();
+            let mut garbage = [&draft.garbage[..], &self.stored.messages, &discarded].concat();
+            garbage.sort_unstable();
+            Summary { begin: draft.begin, keys, garbage }.encode(&mut draft.body);
+            draft.has_summary = true;
+        }
+        let rest = draft.body.split_off(draft.body.len().min(context.max_bytes));
+        let body = Bytes::from(std::mem::replace(&mut draft.body, rest));
+        draft.written.bytes += body.len() as u64;
+        let is_last = draft.has_summary && draft.body.is_empty();
+        Step::Write { body, previous: draft.written.last(), is_last }
+    }
+
+    /// Records a stored message of the body. After the last one, returns the messages that can be
+    /// deleted now.
+    pub(crate) fn written(&mut self, sequence: u64, now: Instant) -> Vec<u64> {
+        self.draft.iter_mut().for_each(|draft| draft.written.messages.push(sequence));
+        let is_complete = |draft: &mut Draft| draft.has_summary && draft.body.is_empty();
+        let Some(draft) = self.draft.take_if(is_complete) else { return Vec::new() };
+        self.tail_cost -= draft.covered_cost;
+        self.stored_at = now;
+        [draft.garbage, std::mem::replace(&mut self.stored, draft.written).messages].concat()
+    }
+
+    /// Gives up the checkpoint that JetStream has refused. Returns its messages, which can be
+    /// deleted now.
+    pub(crate) fn abandon(&mut self, now: Instant) -> Vec<u64> {
+        self.paused_until = now + PAUSE;
+        let Some(draft) = self.draft.take() else { return Vec::new() };
+        self.has_ended |= draft.unlisted.iter().any(|incarnation| incarnation.has_ended());
+        self.streams.extend(draft.unlisted);
+        self.garbage.extend(draft.garbage);
+        draft.written.messages
+    }
+}
+
+impl Draft {
+    /// Finds up to `count` runs of places that become index pages.
+    fn next_runs(&mut self, count: usize) -> Vec<(Arc<Incarnation>, Run)> {
+        let mut runs = Vec::new();
+        let mut is_folded = true;
+        for incarnation in self.unlisted[self.folded..].iter().take(STEP_STREAMS) {
+            let found = incarnation.layout().places.runs();
+            runs.extend(found.into_iter().map(|run| (incarnation.clone(), run)));
+            // The new pages of a stream may form a run themselves, so it is looked at again.
+            is_folded &= runs.is_empty();
+            self.folded += usize::from(is_folded);
+            if runs.len() >= count {
+                break;
+            }
+        }
+        runs.truncate(count);
+        runs
+    }
+
+    /// Adds a stream to the body. Returns `false` if nothing remains of it after this checkpoint.
+    fn list(&mut self, incarnation: &Incarnation) -> bool {
+        let has_ended_before = incarnation.has_ended() && incarnation.last() < self.begin;
+        if has_ended_before && let Some(remains) = incarnation.layout().remains() {
+            self.garbage.extend(remains);
+            return false;
+        }
+        let (entry, unused) = incarnation.to_entry();
+        entry.encode(&mut self.body);
+        self.garbage.extend(unused);
+        true
+    }
+}

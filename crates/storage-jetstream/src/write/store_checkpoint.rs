@@ -1,0 +1,100 @@
+//! The writer's work on a checkpoint between rounds.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use crate::format::limits::SMALL_BYTES;
+use crate::format::places::Run;
+use crate::streams::index::Incarnation;
+use crate::write::batch::{checkpoint_message, journal_message};
+use crate::write::checkpoints::{Step, StepContext};
+use crate::write::shard::{Failure, Writer, Writing};
+
+/// Maximum number of index pages that are written between two rounds.
+const STEP_PAGES: usize = 64;
+
+impl Writer {
+    /// Does the next step of a checkpoint.
+    pub(super) async fn checkpoint(&mut self) -> Result<(), Failure> {
+        let limits = self.streams.limits();
+        let streams = &self.streams;
+        let shard = self.shard;
+        let step = self.checkpoints.next_step(StepContext {
+            max_pages: STEP_PAGES.min(limits.messages),
+            max_bytes: limits.message_bytes.min(SMALL_BYTES as usize),
+            pending: || (streams.trimmer.keys(shard), streams.sweeper.garbage(shard, usize::MAX)),
+        });
+        let mut writing = Writing::without_commits(limits);
+        let outcome = match step {
+            Step::Begin => self.begin_checkpoint(&mut writing).await,
+            Step::Fold(runs) => self.fold(runs, &mut writing).await,
+            Step::Write { body, previous, is_last } => {
+                self.write_part(body, previous, is_last, &mut writing).await
+            }
+        };
+        self.finish(writing, &outcome);
+        if let Err(Failure::Refused(why)) = &outcome {
+            tracing::warn!(shard, %why, "cannot write a checkpoint of a shard yet");
+            self.streams.sweeper.discard(shard, self.checkpoints.abandon(Instant::now()));
+        }
+        outcome
+    }
+
+    /// A message of the journal follows the begin, so that a new owner finds the journal's floor
+    /// among the later messages.
+    async fn begin_checkpoint(&mut self, writing: &mut Writing) -> Result<(), Failure> {
+        let begin = self.last + 1;
+        if self.journal.last() > 0 {
+            let message = |writer: &Self, sequence| {
+                let floor = writer.journal.floor(sequence);
+                vec![journal_message(writer.term, writer.journal.last(), floor, Bytes::new())]
+            };
+            let sequence = self.write_own(message, writing).await?;
+            self.journal.add_empty(sequence);
+            self.streams.trimmer.add(self.shard);
+        }
+        self.checkpoints.begin(begin);
+        Ok(())
+    }
+
+    async fn fold(
+        &mut self,
+        runs: Vec<(Arc<Incarnation>, Run)>,
+        writing: &mut Writing,
+    ) -> Result<(), Failure> {
+        if runs.is_empty() {
+            tokio::task::yield_now().await;
+            return Ok(());
+        }
+        let page = |(_, run): &(_, Run)| {
+            checkpoint_message(self.term, 0, self.checkpoints.last(), run.encode().into())
+        };
+        let pages: Vec<_> = runs.iter().map(page).collect();
+        let first = self.write_own(|_, _| pages.clone(), writing).await?;
+        for (stored_at, (incarnation, run)) in (first..).zip(runs) {
+            if !run.fold(&mut incarnation.layout().places, stored_at) {
+                self.checkpoints.add_garbage([stored_at]);
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_part(
+        &mut self,
+        body: Bytes,
+        previous: u64,
+        is_last: bool,
+        writing: &mut Writing,
+    ) -> Result<(), Failure> {
+        let message = |writer: &Self, sequence| {
+            let complete = if is_last { sequence } else { writer.checkpoints.last() };
+            vec![checkpoint_message(writer.term, previous, complete, body.clone())]
+        };
+        let sequence = self.write_own(message, writing).await?;
+        let garbage = self.checkpoints.written(sequence, Instant::now());
+        self.streams.sweeper.discard(self.shard, garbage);
+        Ok(())
+    }
+}
