@@ -8,6 +8,7 @@ mod authority;
 mod batches;
 mod compose;
 mod cut_off;
+mod damage;
 mod deletions;
 pub(crate) mod erasing;
 mod fork_storm;

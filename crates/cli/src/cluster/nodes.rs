@@ -15,6 +15,7 @@ use crate::terminal::exit::Failure;
 const LOOK: Duration = Duration::from_millis(2500);
 /// Maximum number of checks while a node is drained. They take about a minute in total.
 const DRAIN_LOOKS: usize = 24;
+const REMEDY: &str = "see \"A damaged replica\" in docs/operations/cluster.md";
 
 pub(super) async fn run(action: Action, nats: &NatsConfig) -> Result<(), Failure> {
     let next = "--nats names the NATS servers of the cluster";
@@ -129,6 +130,13 @@ async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
             findings.report(Severity::Warning, &text);
         }
     }
+    if let Some(warning) = bucket.version_warning() {
+        findings.report(Severity::Warning, &warning);
+    }
+    let replicated = (0..).zip(&shards).filter(|(_, replicas)| replicas.count > 1);
+    for shard in [None].into_iter().chain(replicated.map(|(shard, _)| Some(shard))) {
+        compare_replicas(bucket, shard, &mut findings).await;
+    }
     // Shards that do not answer are reported above.
     let fewest = shards.iter().map(|it| it.count).filter(|count| *count > 0).min().unwrap_or(0);
     let (severity, hint) = if fewest < 3 {
@@ -138,6 +146,17 @@ async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
     };
     findings.report(severity, &format!("{} shards with {fewest} replicas{hint}", shards.len()));
     if findings.is_fine() { Ok(()) } else { Err(Failure::quiet()) }
+}
+
+/// Compares the replicas of a shard, or else those of the bucket.
+async fn compare_replicas(bucket: &ClusterBucket, shard: Option<u32>, findings: &mut Findings) {
+    let what = shard.map_or("the bucket".to_owned(), |shard| format!("shard {shard}"));
+    match bucket.replica_differences(shard).await {
+        Ok(differences) => differences.iter().for_each(|difference| {
+            findings.report(Severity::Error, &format!("{what}: {difference}; {REMEDY}"));
+        }),
+        Err(why) => findings.report(Severity::Warning, &format!("{what} is not checked: {why}")),
+    }
 }
 
 async fn find(bucket: &ClusterBucket, node: &str) -> Result<Sighting, Failure> {

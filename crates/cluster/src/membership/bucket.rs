@@ -23,7 +23,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use streamkeeper_storage_jetstream::{
     ConnectError, FORMAT_KEY, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, ShardStreams,
-    check_format, patiently, replicas,
+    check_format, patiently, replica_differences, replicas, version_warning,
 };
 use tokio::time::sleep;
 
@@ -238,6 +238,19 @@ impl ClusterBucket {
         replicas(self.link.client(), &self.store.name).await
     }
 
+    /// Compares the replicas of a shard, or else those of the bucket. Returns a sentence for each
+    /// difference, or the reason why they cannot be read.
+    #[doc(hidden)]
+    pub async fn replica_differences(&self, shard: Option<u32>) -> Result<Vec<String>, String> {
+        replica_differences(self.link.client(), &self.store.name, shard).await
+    }
+
+    /// A warning if the connected NATS server has a version with known faults.
+    #[doc(hidden)]
+    pub fn version_warning(&self) -> Option<String> {
+        version_warning(self.link.client())
+    }
+
     /// The shards among `count` whose stream JetStream has lost, each with its error.
     #[doc(hidden)]
     pub async fn lost_shards(
@@ -329,11 +342,11 @@ impl ClusterBucket {
     ) -> Result<Agreed, BucketError> {
         let mut reason = "no answer".to_owned();
         for _ in 0..MAX_ATTEMPTS {
-            match self.store.entry(key).await {
-                Ok(Some(kv::Entry { value, revision, operation: kv::Operation::Put, .. })) => {
+            match self.link.value(&self.store, key).await {
+                Ok(Some((value, revision))) => {
                     return Ok(Agreed { value: value.to_vec(), revision });
                 }
-                Ok(_) => {
+                Ok(None) => {
                     let value = draw();
                     // Fails if another node was first.
                     if let Ok(revision) = self.store.create(key, value.clone().into()).await {

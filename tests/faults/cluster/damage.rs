@@ -1,0 +1,47 @@
+//! `doctor` names the NATS server with a damaged replica, and the manual's remedy repairs it.
+
+use streamkeeper_testkit::rig::nats::Damage;
+use streamkeeper_testkit::{DEADLINE, until};
+use tokio::task::block_in_place;
+
+use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::moves::stream;
+use crate::cluster::operators::cluster;
+
+/// Waits until `doctor` has an exit status and prints a text.
+async fn until_doctor_says(world: &World, is_fine: bool, text: &str) {
+    let says_it = async || {
+        let output = block_in_place(|| cluster(world, &["doctor"]));
+        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        eprintln!("{said}");
+        (output.status.success() == is_fine && said.contains(text)).then_some(())
+    };
+    until(6 * DEADLINE, text, says_it).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_a_damaged_server_until_it_is_emptied() {
+    let Some(mut world) = World::with_servers(3, LONG_LEASE) else { return };
+    let node = world.node("n1");
+    node.until_shards(&[("n1", SHARDS)]).await;
+    // This name is on shard 5.
+    let chat = stream(&node.server, "chat");
+    let text = format!("[\"{}\"]", "x".repeat(100_000));
+    chat.send(&chat.put().body(text.as_str())).await.expect(201);
+    let last = chat.append("1").await;
+    assert!(node.server.terminate(DEADLINE).unwrap().success());
+    until_doctor_says(&world, true, "with 3 replicas").await;
+
+    block_in_place(|| world.nats.stop(1)).unwrap();
+    world.nats.damage(1, "streamkeeper-5", Damage::FlippedBit, 50_000 << 16).unwrap();
+    world.nats.restart(1).unwrap();
+    until_doctor_says(&world, false, "shard 5: the NATS server n1 lacks").await;
+    let node = world.node("n1");
+    node.until_shards(&[("n1", SHARDS)]).await;
+    let chat = stream(&node.server, "chat");
+    assert_eq!(chat.tail().await, last);
+    assert!(chat.text().await == text.replace(']', ",1]"));
+
+    block_in_place(|| world.nats.empty(1)).unwrap();
+    until_doctor_says(&world, true, "with 3 replicas").await;
+}
