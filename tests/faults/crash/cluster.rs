@@ -1,5 +1,6 @@
 //! Cluster faults under the load of the same clients: nodes and NATS servers are killed, paused,
-//! cut off and restarted, a disk is full, a link is slow, and readers stall.
+//! cut off and restarted, a disk is full, a link is slow, and readers stall. Servers compete for the
+//! shards, and a third of the faults damage the files of a NATS server.
 //!
 //! After each fault the cluster must recover by itself. Then its data is compared with all
 //! responses that clients got. The clients continue during the fault as long as they get responses.
@@ -19,6 +20,7 @@
 //! | `STREAMKEEPER_CLUSTER_KIND` | only this fault, such as `NatsSplit` |
 //! | `STREAMKEEPER_SEED` | seed of all random choices |
 
+mod damage;
 mod pauses;
 
 use std::collections::BTreeMap;
@@ -32,6 +34,7 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use streamkeeper_testkit::link::Way;
+use streamkeeper_testkit::rig::nats::Damage;
 use streamkeeper_testkit::rig::{self, Signal, Tool};
 use streamkeeper_testkit::spawn;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -88,10 +91,15 @@ enum Fault {
     SlowLink,
     /// Readers of uncached history stop receiving.
     StalledReaders,
+    /// Further servers take the shards from the nodes and from each other.
+    Competition,
+    /// A file of a shard is damaged on one NATS server, and then the shard's owner is killed.
+    Damaged(Damage),
 }
 
-const FAULTS: [Fault; 13] = [
+const FAULTS: [Fault; 14] = [
     Fault::BothKilled,
+    Fault::Competition,
     Fault::SlowLink,
     Fault::StalledReaders,
     Fault::NodeKilled,
@@ -123,17 +131,19 @@ async fn what_was_acknowledged_survives_faults_of_a_cluster() {
     eprintln!("cluster: {faults} faults, STREAMKEEPER_SEED={seed}");
     let mut campaign = Campaign::new(seed, lease, largest).await;
     let kind = std::env::var("STREAMKEEPER_CLUSTER_KIND").ok();
-    let is_wanted = |fault: &Fault| kind.as_ref().is_none_or(|kind| *kind == format!("{fault:?}"));
-    let kinds: Vec<Fault> = FAULTS.into_iter().filter(is_wanted).collect();
+    let is_wanted =
+        |fault: &Fault| kind.as_ref().is_none_or(|kind| format!("{fault:?}").starts_with(kind));
+    // Each kind of damage follows two other faults.
+    let damages = Damage::ALL.into_iter().cycle().map(Fault::Damaged);
+    let triples = FAULTS.chunks(2).zip(damages).map(|(two, damage)| [two, &[damage]].concat());
+    let kinds: Vec<Fault> = triples.flatten().filter(is_wanted).collect();
     let upgrade_at = campaign.rng.random_range(0..faults.div_ceil(10));
     let begun = Instant::now();
     for number in 0..faults {
         if seconds.is_some_and(|seconds| begun.elapsed() > seconds) {
             break;
         }
-        // Each kind once, then at random.
-        let drawn = *kinds.choose(&mut campaign.rng).expect("a fault of this name");
-        let fault = kinds.get(number).copied().unwrap_or(drawn);
+        let fault = *kinds.iter().cycle().nth(number).expect("a fault of this name");
         let restores = campaign.restores * faults < (number + 1) * restores;
         let run = campaign.run_fault(fault, restores, number == upgrade_at);
         if timeout(FAULT_WITHIN, run).await.is_err() {
@@ -160,6 +170,8 @@ struct Campaign {
     /// The history of the current fault.
     history: Recording,
     restores: usize,
+    /// The NATS server whose files are damaged.
+    damaged: Option<usize>,
     /// Time from each fault until all shards answered again.
     healed: Vec<(Fault, Duration)>,
 }
@@ -177,7 +189,20 @@ impl Campaign {
         let eraser = Eraser::default();
         let healed = Vec::new();
         let history = Recording::default();
-        Self { seed, rng, nodes, world, crowd, eraser, sizes, worker, history, restores: 0, healed }
+        Self {
+            seed,
+            rng,
+            nodes,
+            world,
+            crowd,
+            eraser,
+            sizes,
+            worker,
+            history,
+            restores: 0,
+            damaged: None,
+            healed,
+        }
     }
 
     async fn run_fault(&mut self, fault: Fault, restores: bool, upgrades: bool) {
@@ -228,6 +253,7 @@ impl Campaign {
         sleep(SETTLED).await;
         world.ending.store(false, Ordering::SeqCst);
         self.check(false).await;
+        self.repair().await;
         let number = self.healed.len();
         let took = begun.elapsed();
         eprintln!(
@@ -345,6 +371,8 @@ impl Campaign {
                 disk::free(&urls).await;
                 healed
             }
+            Fault::Competition => self.compete().await,
+            Fault::Damaged(kind) => self.damage(at, kind).await,
             Fault::RollingRestart => {
                 let mut longest = Duration::ZERO;
                 for at in 0..COUNT {

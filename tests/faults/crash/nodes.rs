@@ -20,7 +20,7 @@ use crate::crash::server::CheckedServer;
 
 /// Number of nodes, and of NATS servers.
 pub(crate) const COUNT: usize = 3;
-const SHARDS: u32 = 6;
+pub(crate) const SHARDS: u32 = 6;
 /// Maximum time until all shards answer again. Only a cluster failure comes near it.
 const HEALED_WITHIN: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(20);
