@@ -29,6 +29,9 @@ pub(crate) enum Command {
     Security(Security),
     /// Compare clusters of three nodes: ours on NATS servers, and Ursula's
     Cluster(Cluster),
+    /// Fill a shard of a cluster to several sizes; print what operations on small, old streams make
+    /// NATS read
+    Shard(Shard),
     /// Create very many streams and one long one; print their cost and the effect of a restart
     Scale(Scale),
     /// List all scenarios with their descriptions
@@ -211,6 +214,22 @@ pub(crate) struct Cluster {
     /// Directory in which `install-peers` installed the known peers
     #[arg(long, env = "STREAMKEEPER_BENCH_PEERS", default_value = PEERS_DIR, value_name = "DIR")]
     pub(crate) peers_dir: PathBuf,
+}
+
+/// Options of the measurement of a large shard.
+#[derive(Debug, Args)]
+pub(crate) struct Shard {
+    /// Sizes of the shard
+    #[arg(long, default_value = "300,3000", value_delimiter = ',', value_name = "MB", value_parser = parse::count)]
+    pub(crate) megabytes: Vec<usize>,
+
+    /// Number of streams, at each size
+    #[arg(long, default_value_t = 1000, value_name = "N", value_parser = parse::count)]
+    pub(crate) streams: usize,
+
+    /// Number of NATS servers
+    #[arg(long, default_value_t = 1, value_name = "N", value_parser = parse::count)]
+    pub(crate) servers: usize,
 }
 
 /// Options of the scaling measurement.

@@ -18,6 +18,7 @@ mod scale;
 mod scenario;
 mod security;
 mod servers;
+mod shard;
 mod stats;
 mod target;
 mod versus;
@@ -35,6 +36,7 @@ pub fn run() -> ExitCode {
         Command::Versus(versus) => versus::run(&versus),
         Command::Security(security) => security::run(&security),
         Command::Cluster(cluster) => cluster::run(&cluster),
+        Command::Shard(shard) => shard::run(&shard),
         Command::Scale(scale) => scale::run(&scale),
         Command::List => {
             report::table::list();

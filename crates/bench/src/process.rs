@@ -42,6 +42,12 @@ pub(crate) fn cpu_seconds_of_named(pid: u32, prefix: &str) -> f64 {
     threads.filter_map(nanos).sum::<u64>() as f64 / 1e9
 }
 
+/// Returns the bytes that a process has read from files and sockets; 0 if unknown.
+pub(crate) fn bytes_read(pid: u32) -> f64 {
+    let counters = fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
+    field(&counters, "rchar").and_then(|bytes| bytes.trim().parse().ok()).unwrap_or(0.0)
+}
+
 /// Returns the resident memory of a process, in MiB; 0 if unknown.
 pub(crate) fn resident_mib(pid: u32) -> f64 {
     memory_mib(pid, "VmRSS")
