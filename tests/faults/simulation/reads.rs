@@ -229,6 +229,10 @@ fn see_page(
         Start::Beginning | Start::Last(_) | Start::Time(_) if begin > wanted => {
             see_earliest(stream, begin, now)
         }
+        // A live read from the future starts at the end, and receives what arrives while it waits.
+        Start::Time(at) if matches!(read.mode, Mode::LongPoll | Mode::Sse) => {
+            check_earliness(stream, begin, at.min(read.sent), now)
+        }
         Start::Time(at) => check_earliness(stream, begin, at, now),
         _ => Err(format!("it begins at {begin}, not at {wanted}")),
     }
