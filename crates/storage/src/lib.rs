@@ -53,3 +53,9 @@ pub use storage::{Entry, Range, Storage};
 /// The beginning of the names of the streams in which a server leaves notes for its successor.
 #[doc(hidden)]
 pub const NOTES_PREFIX: &str = "__ds/notes/";
+
+/// Whether a stream contains such a note. Totals for operators leave these streams out.
+#[doc(hidden)]
+pub fn is_note(name: &str) -> bool {
+    name.starts_with(NOTES_PREFIX)
+}

@@ -8,9 +8,8 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
 
-use streamkeeper_storage::NOTES_PREFIX;
 use streamkeeper_storage_log::env::{Env, RealEnv};
-use streamkeeper_storage_log::{Repair, check, check_format, export};
+use streamkeeper_storage_log::{Repair, check, check_format};
 use tokio::time::sleep;
 
 use super::ArchiveOptions;
@@ -95,13 +94,7 @@ fn is_unused(dir: &Path) -> bool {
     bytes <= UNUSED_BYTES
         && Directory(dir.to_owned()).complete_until().is_none()
         && check(dir, Repair::Nothing, &mut |_, _| {})
-            .is_ok_and(|log| log.is_clean() && Some(log.streams) == count_notes(dir))
-}
-
-/// Counts the streams in which a server has stored its notes, such as its retention rules.
-fn count_notes(dir: &Path) -> Option<u64> {
-    let report = export(dir, NOTES_PREFIX, &mut io::sink(), &mut |_, _| {});
-    report.ok().map(|report| report.streams)
+            .is_ok_and(|log| log.is_clean() && log.streams == 0)
 }
 
 /// Whether a directory has a log. A log that was not restored completely does not count.

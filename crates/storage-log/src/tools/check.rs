@@ -101,13 +101,14 @@ pub(crate) fn check_loaded(catalog: &mut Catalog) -> (BTreeMap<StreamId, Coverag
 fn report(catalog: &Catalog) -> CheckReport {
     let streams = &catalog.fold.streams;
     let facts = |id| streams.get(&id)?.state.as_ref().map(ForkFacts::from);
-    let states = streams.values().filter_map(|stream| stream.state.as_ref());
+    let counted = || streams.values().filter(|stream| !stream.is_note());
+    let states = counted().filter_map(|stream| stream.state.as_ref());
     let sizes = states.map(|it| StreamSize::without_unread(it, || forks::unread(it.id, facts)));
     let sizes: Vec<StreamSize> = sizes.collect();
     let ranges = streams.values().flat_map(|stream| &stream.ranges);
     let used: u64 = ranges.map(fold::StoredRange::compacted_bytes).sum();
     CheckReport {
-        streams: streams.len() as u64,
+        streams: counted().count() as u64,
         messages: sizes.iter().map(|size| size.messages).sum(),
         message_bytes: sizes.iter().map(|size| size.bytes).sum(),
         journal_segments: catalog.journals.len() as u64,

@@ -89,7 +89,7 @@ pub enum ExportTarget {
     V0_1_4,
 }
 
-/// The totals of an export.
+/// The totals of an export, without the server's notes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ExportReport {
     /// Number of streams.
@@ -218,7 +218,12 @@ fn write(
         })?;
     }
     writer.finish()?;
-    Ok(ExportReport { streams: chosen.len() as u64, bytes, ancestors })
+    let mut report = ExportReport { streams: chosen.len() as u64, bytes, ancestors };
+    for id in chosen.iter().filter(|id| catalog.stream(**id).is_some_and(Stream::is_note)) {
+        report.streams -= 1;
+        report.bytes -= size(&catalog, &coverage, *id);
+    }
+    Ok(report)
 }
 
 type AllCoverage = BTreeMap<StreamId, Coverage>;

@@ -79,6 +79,11 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
+    /// Whether the stream contains a note of the server.
+    pub(crate) fn is_note(&self) -> bool {
+        self.name.as_ref().is_some_and(|name| streamkeeper_storage::is_note(name.as_str()))
+    }
+
     /// The name of the stream, or its id if the name is unknown.
     pub(crate) fn label(&self, id: StreamId) -> String {
         self.name.as_ref().map_or_else(|| id.to_string(), |name| name.to_string())

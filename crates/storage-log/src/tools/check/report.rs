@@ -24,7 +24,7 @@ pub enum Repair {
 /// The findings of a check, and the repairs made.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CheckReport {
-    /// Number of streams, including soft-deleted ones.
+    /// Number of streams, including soft-deleted ones, but not the server's notes.
     pub streams: u64,
     /// Number of their messages, without trimmed ones.
     pub messages: u64,

@@ -4,6 +4,8 @@ use std::io::BufRead;
 use std::path::Path;
 use std::sync::Arc;
 
+use streamkeeper_storage::is_note;
+
 use super::{ImportError, ImportReport};
 use crate::OpenError;
 use crate::codec;
@@ -36,25 +38,32 @@ pub(super) fn stage(
     let mut export = ExportReader::new(input)?;
     let mut report = ImportReport::default();
     let mut restore = None;
+    let mut all_streams = 0;
+    let mut all_bytes = 0;
     while let Some(stream) = export.next_stream()? {
         restore = restore.max(stream.state.last_restore());
+        let bytes_before = all_bytes;
         while let Some(piece) = export.next_piece()? {
             let written = match piece {
                 Piece::Omitted(gap) => writer.add_gap(gap),
                 Piece::Messages(chunk) => {
-                    report.bytes += chunk.batch.size();
+                    all_bytes += chunk.batch.size();
                     writer.add(&chunk)
                 }
             };
             written.map_err(ImportError::Write)?;
-            progress(report.bytes, export.total_bytes());
+            progress(all_bytes, export.total_bytes());
         }
         let mut state = codec::encode_state(&stream.state);
         if let Some(reason) = &stream.damaged {
             state = codec::mark_corrupt(reason, &state).into_vec();
         }
         writer.end_stream(stream.state.id, &stream.name, &state).map_err(ImportError::Write)?;
-        report.streams += 1;
+        all_streams += 1;
+        if !is_note(stream.name.as_str()) {
+            report.streams += 1;
+            report.bytes += all_bytes - bytes_before;
+        }
     }
     writer.finish().map_err(|unfinished| ImportError::Write(unfinished.error))?;
     if let Some(restore) = restore {
@@ -69,7 +78,7 @@ pub(super) fn stage(
     }
     env.sync_dir(dir).map_err(ImportError::Write)?;
     drop(lock);
-    verify(env, dir, report.streams)?;
+    verify(env, dir, all_streams)?;
     Ok(report)
 }
 
