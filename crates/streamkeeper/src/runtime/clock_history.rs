@@ -63,6 +63,10 @@ impl Corrections {
         state
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.lags.read().len()
+    }
+
     pub(crate) fn doubts(&self, now: Timestamp) -> Vec<ClockDoubt> {
         self.lags.read().doubts(now).collect()
     }
@@ -80,6 +84,8 @@ pub(crate) struct ClockHistory {
 
 struct Note {
     began: Timestamp,
+    /// Whether the storage has answered the read of the note. Until then, it must not be replaced.
+    is_read: bool,
     stored: Lags,
     /// The lags that should be stored.
     wanted: Lags,
@@ -115,22 +121,39 @@ impl Runtime {
         if note.is_some() {
             return;
         }
-        let ClockOptions { shared, previous } = &self.clock_history.options;
-        let notes = self.notes();
-        let stored: Lags = within_limit(notes.load(NOTE)).await.unwrap_or_else(|error| {
-            tracing::error!(%error, "cannot read the note about earlier steps of the clock");
-            Lags::default()
-        });
         let began = self.clock.now();
-        let mut inherited = stored.clone().seen_at(began, shared.is_some());
-        if let Some((process, time)) = *previous {
-            let lag = began.as_millis().saturating_sub(time.as_millis());
-            inherited.replace_previous(process, lag, began);
+        let first =
+            Note { began, is_read: false, stored: Lags::default(), wanted: Lags::default() };
+        if let Err(error) = within_limit(self.inherit(note.insert(first))).await {
+            tracing::error!(%error, "cannot read the note about earlier steps of the clock; ages count from now until it is read");
+            self.attached.corrections.set(Lags::unknown(began));
+            return;
         }
-        self.attached.corrections.set(inherited.clone());
-        *note = Some(Note { began, stored, wanted: inherited });
         drop(note);
         self.store_clock_lag().await;
+    }
+
+    /// Reads the note, and corrects stored times by its lags.
+    async fn inherit(&self, note: &mut Note) -> Result<(), StorageError> {
+        let ClockOptions { shared, previous } = &self.clock_history.options;
+        let began = note.began;
+        match self.notes().load(NOTE).await {
+            Err(error @ StorageError::Corrupt(_)) => {
+                tracing::error!(%error, "the note about earlier steps of the clock is unreadable; all ages count from now");
+                note.wanted = Lags::unknown(began);
+            }
+            stored => {
+                note.stored = stored?;
+                note.wanted = note.stored.clone().seen_at(began, shared.is_some());
+            }
+        }
+        if let Some((process, time)) = *previous {
+            let lag = began.as_millis().saturating_sub(time.as_millis());
+            note.wanted.replace_previous(process, lag, began);
+        }
+        self.attached.corrections.set(note.wanted.clone());
+        note.is_read = true;
+        Ok(())
     }
 
     /// Keeps the note up to date until the future is dropped.
@@ -161,6 +184,9 @@ impl Runtime {
     }
 
     async fn update(&self, note: &mut Note) -> Result<(), StorageError> {
+        if !note.is_read {
+            self.inherit(note).await?;
+        }
         let notes = self.notes();
         let is_shared = self.clock_history.options.shared.is_some();
         if is_shared && self.clock_history.settled().is_some() {

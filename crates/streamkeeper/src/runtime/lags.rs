@@ -25,6 +25,9 @@ const LEASE: i64 = 60_000;
 /// Maximum number of lags. Beyond it, the oldest two are joined.
 const MAX_LAGS: usize = 16;
 
+/// The lag that stands for an unreadable note. It exceeds every real one.
+const UNKNOWN: i64 = i64::MAX / 2;
+
 /// Longest time for which a date does not count as passed after the clock has skipped it.
 const DATE_DOUBT: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -45,6 +48,15 @@ struct Lag {
 pub(super) struct Lags(Vec<Lag>);
 
 impl Lags {
+    /// The lags to assume if the stored ones cannot be read: all ages begin again.
+    pub(super) fn unknown(now: Timestamp) -> Self {
+        Self(vec![Lag { process: 0, millis: UNKNOWN, until: now.as_millis(), is_open: false }])
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -139,7 +151,8 @@ impl Lags {
             let from = Timestamp::from_millis(lag.until.saturating_sub(lag.millis));
             ClockDoubt { from, to, ends: to.plus(to.since(from).min(DATE_DOUBT)) }
         };
-        self.0.iter().map(doubt).filter(move |doubt| now < doubt.ends)
+        let known = self.0.iter().filter(|lag| lag.millis < UNKNOWN / 2);
+        known.map(doubt).filter(move |doubt| now < doubt.ends)
     }
 }
 

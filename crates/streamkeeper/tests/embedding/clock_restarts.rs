@@ -142,7 +142,7 @@ async fn a_date_that_the_clock_has_skipped_leaves_time_to_correct_the_clock() {
 async fn the_stored_form_of_the_note_remains_readable() {
     let note = r#"{"version":1,"content":[
         {"process":1700000000000,"millis":864000000,"until":1800864000000,"is_open":true}]}"#;
-    for (version, expected) in [("1,", 3), ("2,", 0)] {
+    for (version, doubts) in [("1,", 1), ("2,", 0)] {
         let machine = Machine::new();
         let keeper = machine.start().await;
         create(&keeper, "").await;
@@ -150,6 +150,12 @@ async fn the_stored_form_of_the_note_remains_readable() {
         let note = note.replacen("1,", version, 1).into();
         StoredNotes(machine.storage.clone()).write("clock", note, keeper.now()).await.unwrap();
         machine.clock.step(10 * DAY);
-        assert_eq!(intact(&machine.start().await, "").await, expected);
+        let keeper = machine.start().await;
+        assert_eq!(keeper.clock_status().doubts.len(), doubts);
+        assert_eq!(intact(&keeper, "").await, 3, "also if the version is unknown");
+        sleep(LIMIT * 2 / 3).await;
+        let keeper = machine.restart(keeper).await;
+        sleep(LIMIT * 2 / 3).await;
+        assert_eq!(intact(&keeper, "").await, 0, "the ages begin again only once");
     }
 }
