@@ -36,16 +36,21 @@ impl Limits {
         let replaces_own_limits = rule.is_some_and(|rule| rule.replaces_own_limits);
         let from_stream = if replaces_own_limits { Retention::default() } else { config.retention };
         let expiry = if replaces_own_limits { Expiry::Never } else { config.expiry };
+        // The settings of the stream that take precedence over those of the rule.
+        let (preferred, preferred_expiry) = match rule {
+            Some(rule) if rule.only_supplies => (config.retention, config.expiry),
+            _ => (from_stream, expiry),
+        };
         // A folded table would lose rows.
         let offered = rule.filter(|_| !config.folded).map(|rule| rule.retention);
         let offered = offered.unwrap_or_default();
         let from_rule = Retention {
-            max_age: offered.max_age.filter(|_| from_stream.max_age.is_none()),
-            max_messages: offered.max_messages.filter(|_| from_stream.max_messages.is_none()),
-            max_bytes: offered.max_bytes.filter(|_| from_stream.max_bytes.is_none()),
+            max_age: offered.max_age.filter(|_| preferred.max_age.is_none()),
+            max_messages: offered.max_messages.filter(|_| preferred.max_messages.is_none()),
+            max_bytes: offered.max_bytes.filter(|_| preferred.max_bytes.is_none()),
         };
         let delete_after = rule.and_then(|rule| rule.delete_after);
-        let delete_after = delete_after.filter(|_| expiry == Expiry::Never);
+        let delete_after = delete_after.filter(|_| preferred_expiry == Expiry::Never);
         Self { from_stream, from_rule, expiry, delete_after, replaces_own_limits }
     }
 

@@ -32,6 +32,8 @@ pub struct RetentionRule {
     pub delete_after: Option<MaxAge>,
     /// Whether the streams' own retention limits and their expiry are ignored.
     pub replaces_own_limits: bool,
+    /// Whether the rule supplies only the limits that a stream lacks, even if it ignores the rest.
+    pub(super) only_supplies: bool,
 }
 
 /// Error for a prefix that a [`RetentionRule`] cannot have.
@@ -68,6 +70,7 @@ impl RetentionRule {
             retention: Retention::default(),
             delete_after: None,
             replaces_own_limits: false,
+            only_supplies: false,
         }
     }
 
@@ -90,6 +93,15 @@ impl RetentionRule {
     #[must_use]
     pub fn replace_own_limits(self) -> Self {
         Self { replaces_own_limits: true, ..self }
+    }
+
+    /// Ignores the streams' own retention limits and their expiry, but leaves the effect of the
+    /// rule's limits on each stream unchanged. So it only keeps more data.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn suspend_own_limits(self) -> Self {
+        let only_supplies = self.only_supplies || !self.replaces_own_limits;
+        Self { replaces_own_limits: true, only_supplies, ..self }
     }
 
     /// The prefix; empty for all streams.
@@ -206,7 +218,7 @@ impl RetentionRules {
                 max_bytes: laxer(old.max_bytes, new.max_bytes),
             };
             let delete_after = laxer(former.delete_after, successor.delete_after);
-            RetentionRule { retention, delete_after, ..former.clone() }
+            RetentionRule { retention, delete_after, ..successor.clone() }
         } else {
             // The limits of a rule cannot be compared with those of unknown streams.
             unlimited.replace_own_limits()
@@ -226,7 +238,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::stream::{Limits, StreamConfig};
+    use crate::Ttl;
+    use crate::stream::{Expiry, Limits, StreamConfig};
 
     proptest! {
         #[test]
@@ -268,6 +281,25 @@ mod tests {
             let protection = RetentionRules::from_iter(successor.clone()).protection(&former);
             let in_effect = protection.as_ref().or(successor.as_ref());
             prop_assert!(kept(in_effect) >= kept(Some(&former)).max(kept(successor.as_ref())));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn suspending_own_limits_leaves_only_what_the_rule_had_supplied(
+            rule in any_rule("a/"),
+            retention in any_limit(),
+            has_ttl: bool,
+        ) {
+            let day = Duration::from_secs(86_400);
+            let rule = rule.delete_after(day);
+            let expiry = if has_ttl { Expiry::Ttl(Ttl::saturating(day)) } else { Expiry::Never };
+            let config = StreamConfig { retention, expiry, ..StreamConfig::default() };
+            let before = Limits::of(&config, Some(&rule));
+            let after = Limits::of(&config, Some(&rule.suspend_own_limits()));
+            prop_assert_eq!(after.retention(), before.from_rule);
+            prop_assert_eq!(after.delete_after, before.delete_after);
+            prop_assert_eq!(after.expiry, Expiry::Never);
         }
     }
 
