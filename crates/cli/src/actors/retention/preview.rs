@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Command};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
-use streamkeeper_protocol::stream::RetentionRules;
+use streamkeeper_protocol::stream::{RetentionRule, RetentionRules};
 use streamkeeper_server::config::file::ConfigFile;
 use streamkeeper_server::config::{RetentionRuleList, retention_rule};
 use streamkeeper_server::{RuleEffect, RulePreview, ServerConfig, StreamPreview};
@@ -18,6 +18,9 @@ use crate::actors::{print_json, print_lines};
 use crate::remote::admin::{Admin, AdminFlags, escape};
 use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
+
+/// Maximum size of the rules in one URL, in bytes. A URL cannot exceed 64 KiB.
+const MAX_QUERY_BYTES: usize = 32 << 10;
 
 #[derive(Debug, Args)]
 pub(super) struct Preview {
@@ -39,12 +42,21 @@ pub(super) struct Preview {
 
 impl Preview {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let lists = self.file.as_deref().map_or(Ok(self.rules), rules_in)?;
+        let mut lists = self.file.as_deref().map_or(Ok(self.rules), rules_in)?;
         if let Some(contradiction) = retention_rule::contradiction(&lists) {
             return Err(Failure::usage(contradiction));
         }
-        let mut summary = Summary::new(retention_rule::all(&lists).collect(), self.file.is_some());
-        summary.collect(&self.admin.connect()?, self.limit).await?;
+        let admin = self.admin.connect()?;
+        let mut hidden_by = None;
+        if self.file.is_some()
+            && let ServerRules { file_override: Some(found) } = admin.get("retention-rules").await?
+        {
+            lists = parse_all(&found.rules)?;
+            hidden_by = Some(found.source);
+        }
+        let summary = Summary::new(retention_rule::all(&lists).collect(), self.file.is_some());
+        let mut summary = Summary { hidden_by, ..summary };
+        summary.collect(&admin, self.limit).await?;
         match self.admin.output {
             Format::Json => print_json(&json!(summary)),
             Format::Text => print_lines(&summary.lines()),
@@ -55,8 +67,46 @@ impl Preview {
 fn rules_in(path: &Path) -> Result<Vec<RetentionRuleList>, Failure> {
     let flags = ServerConfig::augment_args(Command::new("streamkeeper"));
     let file = ConfigFile::read(path, &flags).map_err(Failure::usage)?;
-    let texts = file.values_of("retention-rule").iter();
-    texts.map(|text| text.parse().map_err(Failure::usage)).collect()
+    parse_all(file.values_of("retention-rule"))
+}
+
+fn parse_all(texts: &[String]) -> Result<Vec<RetentionRuleList>, Failure> {
+    texts.iter().map(|text| text.parse().map_err(Failure::usage)).collect()
+}
+
+/// The part of `GET /retention-rules` that decides what a reload does.
+#[derive(Deserialize)]
+struct ServerRules {
+    file_override: Option<FileOverride>,
+}
+
+/// A flag or variable of the server, whose rules apply instead of those in its file.
+#[derive(Deserialize)]
+struct FileOverride {
+    source: String,
+    rules: Vec<String>,
+}
+
+/// Splits rules into groups that each fit into a URL. Returns at least one group.
+fn groups(rules: &RetentionRules) -> Vec<RetentionRules> {
+    let mut groups = Vec::new();
+    let mut group = RetentionRules::default();
+    let mut bytes = 0;
+    for rule in rules.iter() {
+        let size = escape(&format!("{rule} ")).len();
+        if bytes + size > MAX_QUERY_BYTES {
+            groups.push(std::mem::take(&mut group));
+            bytes = 0;
+        }
+        group.insert(rule.clone());
+        bytes += size;
+    }
+    groups.push(group);
+    groups
+}
+
+fn texts(rules: &RetentionRules) -> Vec<String> {
+    rules.iter().map(RetentionRule::to_string).collect()
 }
 
 /// The effect of rules on all of their streams.
@@ -69,6 +119,9 @@ struct Summary {
     replaces: bool,
     /// All rules, with spaces between them.
     rule: String,
+    /// The flag or variable whose rules these are, because it hides those of the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hidden_by: Option<String>,
     /// The rules that apply to no stream.
     unmatched: BTreeSet<String>,
     /// The number of streams that the rules apply to, or that lose their rule.
@@ -89,7 +142,7 @@ struct Summary {
 
 impl Summary {
     fn new(rules: RetentionRules, replaces: bool) -> Self {
-        let texts: Vec<String> = rules.iter().map(ToString::to_string).collect();
+        let texts = texts(&rules);
         let rule = texts.join(" ");
         Self { rules, replaces, rule, unmatched: texts.into_iter().collect(), ..Self::default() }
     }
@@ -97,16 +150,24 @@ impl Summary {
     /// Reads all pages of a preview, and keeps the `limit` largest removals.
     async fn collect(&mut self, admin: &Admin, limit: usize) -> Result<(), Failure> {
         let replace = if self.replaces { "&replace=true" } else { "" };
-        let first = format!("retention-preview?rule={}{replace}", escape(&self.rule));
-        let mut route = first.clone();
-        loop {
-            let page: RulePreview = admin.get(&route).await?;
-            page.streams.into_iter().for_each(|stream| self.add(stream));
-            self.largest.sort_by_key(|stream| Reverse(stream.removed_bytes));
-            self.largest.truncate(limit);
-            let Some(next) = page.next else { return Ok(()) };
-            route = format!("{first}&after={}", escape(&next));
+        for (index, group) in groups(&self.rules).iter().enumerate() {
+            let first =
+                format!("retention-preview?rule={}{replace}", escape(&texts(group).join(" ")));
+            let mut route = Some(first.clone());
+            while let Some(current) = route {
+                let mut page: RulePreview = admin.get(&current).await?;
+                // The effect on a stream depends only on its rule, so that rule's group decides.
+                page.streams.retain(|stream| match self.rules.of(&stream.name) {
+                    Some(rule) => group.get(rule.prefix()).is_some(),
+                    None => index == 0,
+                });
+                page.streams.into_iter().for_each(|stream| self.add(stream));
+                self.largest.sort_by_key(|stream| Reverse(stream.removed_bytes));
+                self.largest.truncate(limit);
+                route = page.next.map(|next| format!("{first}&after={}", escape(&next)));
+            }
         }
+        Ok(())
     }
 
     fn add(&mut self, stream: StreamPreview) {
@@ -127,6 +188,16 @@ impl Summary {
     }
 
     fn lines(&self) -> Vec<String> {
+        let hidden = self.hidden_by.iter().map(|source| {
+            format!(
+                "the file's rules have no effect on this server, because {source} replaces the \
+                 whole list; this preview uses that list"
+            )
+        });
+        hidden.chain(self.effect_lines()).collect()
+    }
+
+    fn effect_lines(&self) -> Vec<String> {
         let Self { trimmed_streams, deleted_streams, .. } = self;
         let unmatched =
             self.unmatched.iter().map(|rule| format!("{rule} applies to no existing stream"));
