@@ -71,6 +71,7 @@ pub(crate) fn refuse_long_names(request: &Parts, path: &str) -> Option<Response>
     let is_long =
         |name: &&str| parameter(request, name).is_some_and(|it| it.len() > MAX_NAME_BYTES);
     let name = NAME_PARAMETERS.into_iter().find(is_long)?;
+    metrics::counter!("streamkeeper_long_parameters_refused_total").increment(1);
     let reason = format!("`{name}` is longer than a stream's name can be, {MAX_NAME_BYTES} bytes.");
     let mut page = crate::layout::message(path, "Invalid name", maud::html! { p { (reason) } });
     *page.status_mut() = http::StatusCode::BAD_REQUEST;

@@ -6,6 +6,7 @@ use streamkeeper::Streamkeeper;
 use streamkeeper_storage::Storage;
 
 use crate::archive::Archive;
+use crate::clock::ClockStart;
 use crate::cluster::ClusterNode;
 use crate::protection::Protections;
 
@@ -16,6 +17,8 @@ pub(crate) struct Backend {
     pub(crate) storage: Arc<dyn Storage>,
     /// The retention rules that were lost, and still keep their data.
     pub(crate) protections: Arc<Protections>,
+    /// The clock at the start, compared with that of the previous server.
+    pub(crate) clock: ClockStart,
     /// The archive of the log, if it has one.
     pub(crate) archive: Option<Arc<Archive>>,
     /// This server as a node of a cluster, if it is one.

@@ -3,7 +3,7 @@
 //! A retention rule may keep data: it suspends the streams' own limits, or exempts them from a rule
 //! with a shorter prefix. If such a rule is missing, the data is removed within seconds. So the
 //! server remembers its rules and their source. A rule that is lost by what looks like an accident
-//! becomes a *protection*, which keeps its data for another day.
+//! becomes a *protection*, which keeps its data until the server has run for another day.
 //!
 //! ```text
 //! memory   the remembered rules, and the decision which losses are accidents. Pure
@@ -14,6 +14,7 @@
 //! # Invariants
 //!
 //! * A protection only keeps data. It removes nothing that the configured rules would keep.
+//! * While the remembered rules cannot be read, any of them may be lost, so nothing is removed.
 //! * No change of the rules waits for the storage, so a rule can free a full disk.
 
 mod guard;
@@ -21,5 +22,6 @@ mod memory;
 mod outlook;
 
 pub use self::guard::RuleGuard;
+pub use self::memory::Lost;
 pub(crate) use self::outlook::{Protection, Protections};
 pub use crate::config::sources::{RuleOrigin, RuleSource};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use streamkeeper::SETTING_EVENT;
 use streamkeeper_http::StreamService;
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
@@ -176,7 +177,7 @@ impl Reloader {
         backend.protections.check().await;
         report.warnings = new.warnings().to_vec();
         report.warnings.extend(PrefixSettings::of(&new.config).warnings(backend).await);
-        report.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        report.warnings.iter().for_each(|warning| tracing::warn!(name: SETTING_EVENT, "{warning}"));
         // Protections write to the log themselves.
         report.warnings.extend(backend.protections.list().into_iter().map(|lost| lost.detail));
     }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use axum::Router;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use streamkeeper::{Clock, Streamkeeper, SystemClock};
+use streamkeeper::Streamkeeper;
 use tokio::sync::oneshot;
 
 use self::background::Background;
@@ -25,6 +25,7 @@ use self::sockets::Sockets;
 use crate::archive::Archive;
 use crate::auth::Gatekeeper;
 use crate::backend::Backend;
+use crate::clock::ClockStart;
 use crate::config::{ServerConfig, Settings, retention_rule};
 use crate::connection::ConnectionLimits;
 use crate::error::{RunError, ServerStartError};
@@ -98,9 +99,10 @@ impl Server {
                 Some(log) => Some(Arc::new(Archive::start(config, log).await?)),
                 None => None,
             };
-            let guard = RuleGuard::open(notes, &rules, origin, SystemClock.now()).await;
+            let guard = RuleGuard::open(notes, &rules, origin).await;
             let streams = system_builder(config, &guard.in_effect());
-            let streams = opened.configure(streams, &config.storage);
+            let clock = config.storage.directory().and_then(ClockStart::of).unwrap_or_default();
+            let streams = opened.configure(streams, clock);
             let keeper = streams.webhooks(webhooks).start().await;
             let keeper =
                 keeper.map_err(|error| ServerStartError::System { reason: error.to_string() })?;
@@ -127,8 +129,9 @@ impl Server {
             let addresses = sockets.addresses();
             node.iter().for_each(|node| node.announce_quotas(&config.limits.quota));
             let protections = Arc::new(Protections::new(guard, keeper.clone()));
-            let backend = Backend { keeper, storage: opened.storage, protections, archive, node };
-            let mut background = Background::new(config, shared_keys);
+            let backend =
+                Backend { keeper, storage: opened.storage, protections, clock, archive, node };
+            let mut background = Background::new(config, clock, shared_keys);
             background.remember_start(&backend).await;
             let data_dir = config.storage.directory().map(Into::into);
             let health =

@@ -9,9 +9,10 @@ use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError, OpenReport};
 
 use crate::ServerStartError;
 use crate::archive::{self, ArchivedLog};
+use crate::clock::ClockStart;
 use crate::cluster::{self, SharedNotes, SharedStorage};
 use crate::config::{ServerConfig, StorageConfig, StorageKind};
-use crate::{clock, descriptors};
+use crate::descriptors;
 
 /// An open storage.
 pub(crate) struct Opened {
@@ -24,10 +25,10 @@ pub(crate) struct Opened {
 
 impl Opened {
     /// Configures a stream system to keep its streams in this storage.
-    pub(crate) fn configure(&self, streams: Builder, config: &StorageConfig) -> Builder {
+    pub(crate) fn configure(&self, streams: Builder, clock: ClockStart) -> Builder {
         let mut options = ClockOptions::default();
         options.shared = self.shared_notes();
-        options.previous = config.directory().and_then(clock::previous);
+        options.previous = clock.previous;
         let streams = streams.clock_options(options);
         match &self.shared {
             Some(shared) => shared.configure(streams),

@@ -235,7 +235,9 @@ pub use runtime::{
     SupervisionEvent, SystemClock, SystemConfig,
 };
 #[doc(hidden)]
-pub use runtime::{ClockDoubt, ClockOptions, Notes, StoredNotes, log_ended_protections};
+pub use runtime::{
+    ClockDoubt, ClockOptions, Notes, SETTING_EVENT, StoredNotes, log_ended_protections,
+};
 pub use subscription::{
     SubscribedStreams, TOKEN_LIFETIME, TailFeed, TailPage, TokenError, TokenPurpose, TokenScope,
     WakeEvent, WantedStreams, WebhookFailure, WebhookOutcome, Webhooks,

@@ -55,7 +55,7 @@ pub use self::permits::{Permit, REQUEST_OVERHEAD};
 use self::permits::{pool, sibling_pool};
 pub(crate) use self::reply::{Reply, ReplyError};
 pub(crate) use self::rules::CurrentRules;
-pub use self::rules::log_ended_protections;
+pub use self::rules::{SETTING_EVENT, log_ended_protections};
 use self::seeded::Rng;
 pub(crate) use self::seeded::Seeded;
 pub use self::steady::{MAX_DRIFT, SteadyClock};

@@ -95,7 +95,7 @@ enum Accident {
 pub(super) struct Operator {
     /// The rules that the operator wants.
     wanted: Rules,
-    /// The present accident, and its time.
+    /// The present accident, and its time plus the downtime since.
     accident: Option<(Accident, Millis)>,
     /// Whether the server has had the chance to store the wanted rules.
     is_remembered: bool,
@@ -107,7 +107,7 @@ impl Operator {
         let in_file = |path: &str| RuleOrigin {
             source: RuleSource::File(path.into()),
             file: Some(path.into()),
-            hidden: RetentionRules::default(),
+            ..RuleOrigin::default()
         };
         let wanted = self.wanted.for_server();
         let limits = Limits { messages: Some(1), ..Limits::default() };
@@ -141,6 +141,16 @@ pub(super) fn start_by_accident_sometimes(world: &World) {
     have_accident_sometimes(world);
 }
 
+/// During an accident, sometimes keeps the server down for longer than a protection lasts. Returns
+/// the downtime.
+pub(super) fn prolong_during_accident(world: &World, downtime: Millis) -> Millis {
+    let mut operator = world.operator.borrow_mut();
+    let Some((_, since)) = &mut operator.accident else { return downtime };
+    let downtime = pick(&mut world.rng(), &[downtime, 30 * HOUR]);
+    *since += downtime;
+    downtime
+}
+
 fn have_accident_sometimes(world: &World) -> bool {
     let mut rng = world.rng();
     let mut operator = world.operator.borrow_mut();
@@ -162,6 +172,11 @@ pub(super) async fn end_accident(world: &Rc<World>) {
     let server = world.server();
     world.skip_to(since + 22 * HOUR).await;
     server.guard.check(&server.keeper).await;
+    let lost = server.guard.lost();
+    for prefix in world.operator.borrow().wanted.protections().0.keys() {
+        let is_protected = lost.iter().any(|lost| lost.rule().prefix() == *prefix);
+        assert!(is_protected, "the protection of {prefix} has ended early");
+    }
     let mut client = Client::reliable(world);
     for name in world.names() {
         client.read(&name, Start::Beginning, Mode::Head).await;
@@ -171,7 +186,7 @@ pub(super) async fn end_accident(world: &Rc<World>) {
         // A restart may have begun the day again, if the disk had refused the note.
         world.skip_to(since + 26 * HOUR).await;
         server.guard.check(&server.keeper).await;
-        assert_eq!(server.guard.lost(&server.keeper), [], "a protection lasts for a day");
+        assert_eq!(server.guard.lost(), [], "a protection lasts for a day");
     }
     let wanted = world.operator.borrow().wanted.clone();
     set(world, wanted).await;

@@ -90,7 +90,8 @@ impl Calendar {
                 Some(Ending::PowerLoss) => world.disk.crash(),
                 _ => world.disk.restart(),
             }
-            world.stop_clock(pick(&mut self.rng, &[0, SECOND, 30 * SECOND, HOUR]));
+            let downtime = pick(&mut self.rng, &[0, SECOND, 30 * SECOND, HOUR]);
+            world.stop_clock(rules::prolong_during_accident(&world, downtime));
             world.set_server(None);
             if ending.is_none() {
                 return;

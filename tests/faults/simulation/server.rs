@@ -10,7 +10,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use rand::Rng;
 use streamkeeper::storage::Storage;
-use streamkeeper::{Builder, Clock, SteadyClock, StoredNotes, StreamName, Streamkeeper};
+use streamkeeper::{Builder, SteadyClock, StoredNotes, StreamName, Streamkeeper};
 use streamkeeper_http::HttpConfig;
 use streamkeeper_server::protection::RuleGuard;
 use streamkeeper_storage_log::LogStorage;
@@ -50,7 +50,7 @@ impl Server {
         let injector = FaultInjector::over(log.clone(), seed, config, world.journal.clone(), tick);
         let (rules, origin) = world.operator.borrow().configuration();
         let notes = Arc::new(StoredNotes(log.clone()));
-        let guard = RuleGuard::open(Some(notes), &rules, &origin, clock.now()).await;
+        let guard = RuleGuard::open(Some(notes), &rules, &origin).await;
         let mut builder = Streamkeeper::builder()
             .shared_storage(injector.clone())
             .webhooks(world.receivers.clone())

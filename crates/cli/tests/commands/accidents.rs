@@ -6,7 +6,6 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use streamkeeper_testkit::{Server, rig};
@@ -106,6 +105,36 @@ impl Machine {
     fn doctor(&self) -> String {
         self.does(&["doctor", self.url()])
     }
+
+    fn metric(&self, name: &str) -> f64 {
+        let page = ask(&self.admin, "GET /metrics", "").1;
+        let start = format!("streamkeeper_{name} ");
+        page.lines().find_map(|line| line.strip_prefix(&start)).expect(name).parse().unwrap()
+    }
+
+    /// Ends the server, and replaces its directory by a backup.
+    fn restore_backup(&mut self) {
+        self.does(&["backup", &self.admin, "copy"]);
+        self.server = None;
+        fs::remove_dir_all(self.path("data")).unwrap();
+        fs::rename(self.path("copy"), self.path("data")).unwrap();
+    }
+
+    /// Ends the server, and rewrites the file of its clock as if that had been ahead by `days`.
+    fn shift_last_clock(&mut self, days: i64, reboots: bool) {
+        self.server = None;
+        let files = fs::read_dir(self.path("data")).unwrap();
+        let mut names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+        let name = names.find(|name| name.starts_with("CLOCK-1_")).expect("the file of the clock");
+        let shift = |(index, part): (usize, &str)| match index {
+            1 if reboots => "earlier-boot".to_owned(),
+            0 | 1 => part.to_owned(),
+            _ => (part.parse::<i64>().unwrap() + days * 24 * 3_600_000).to_string(),
+        };
+        let shifted: Vec<String> = name.split('_').enumerate().map(shift).collect();
+        fs::rename(self.path("data").join(&name), self.path("data").join(shifted.join("_")))
+            .unwrap();
+    }
 }
 
 fn rules(rules: &[&str]) -> String {
@@ -128,10 +157,7 @@ fn a_hold_outlasts_each_accident_until_it_is_repaired() {
             machine.restart(&[], &[]);
         },
         &|machine| {
-            machine.does(&["backup", &machine.admin, "copy"]);
-            machine.server = None;
-            fs::remove_dir_all(machine.path("data")).unwrap();
-            fs::rename(machine.path("copy"), machine.path("data")).unwrap();
+            machine.restore_backup();
             machine.restart(&[], &[]);
         },
     ];
@@ -155,9 +181,92 @@ fn an_operator_sees_what_a_lost_rule_keeps_and_ends_the_wait() {
     assert!(ask(&machine.admin, "GET /observer/retention", "").1.contains("would delete 1"));
     let listed = machine.does(&["retention", "rules", "--output", "json"]);
     assert_eq!(serde_json::from_str::<Value>(&listed).unwrap()["protections"][0]["rule"], HOLD);
+    assert_eq!(machine.metric("retention_rules_lost"), 1.0);
     assert_eq!(machine.does(&["retention", "release"]), format!("{HOLD}\n"));
+    assert_eq!(machine.metric("retention_rules_lost"), 0.0);
     assert_eq!(machine.ask("GET", "cases/1", ""), 404);
     machine.expect_log("a protection ends");
+}
+
+#[test]
+fn a_file_that_begins_with_its_rules_can_be_cut_anywhere() {
+    let whole =
+        format!("# Holds\nretention-rule = [\n  '{OTHER}',\n  '{HOLD}',\n]\nconceal = false\n");
+    let machine = Machine::with_hold();
+    for (end, _) in whole.match_indices('\n') {
+        machine.reload(&whole);
+        machine.reload(&whole[..=end]);
+        assert_eq!(machine.ask("GET", "cases/1", ""), 200, "{}", &whole[..end]);
+    }
+}
+
+#[test]
+fn a_rule_below_a_hidden_hold_removes_only_what_its_own_limits_demand() {
+    let mut machine = Machine::with_hold();
+    machine.ask("PUT", "cases/12", "a");
+    machine.ask("POST", "cases/12", "b");
+    machine.restart(&["--config", "rules.toml", "--retention-rule", "max-messages=1:cases/1"], &[]);
+    ask(&machine.admin, "POST /v1/admin/retention", "");
+    assert!(ask(machine.url(), "GET /v1/stream/cases/12", "").1.ends_with("\r\n\r\nb"));
+    assert_eq!(machine.ask("GET", "cases/1", ""), 200);
+    // The file contains the hold, but a reload would not bring it back.
+    let preview = machine.does(&["retention", "preview", "--config", "rules.toml"]);
+    assert!(preview.contains("delete  1         8 B   cases/1\n"), "{preview}");
+    assert!(preview.contains("because --retention-rule replaces the whole list"), "{preview}");
+    machine.does(&["retention", "release"]);
+    assert_eq!(machine.ask("GET", "cases/1", ""), 404);
+}
+
+#[test]
+fn the_log_names_each_of_many_rules() {
+    let holds: Vec<String> = (100..160).map(|n| format!("own-limits=replace:{n}/")).collect();
+    let machine = Machine::new(&format!("retention-rule = {}", json!(holds)));
+    machine.reload("");
+    for hold in &holds {
+        machine.expect_log(&format!("{hold} matches no"));
+        machine.expect_log(&format!("`{hold}` is missing"));
+    }
+    machine.does(&["retention", "release"]);
+    holds.iter().for_each(|hold| machine.expect_log(&format!("removed rule={hold}")));
+}
+
+#[test]
+fn a_preview_takes_more_rules_than_fit_into_a_url() {
+    let machine = Machine::with_hold();
+    for name in ["logs/1", "logs/z/1"] {
+        machine.ask("PUT", name, "a");
+        machine.ask("POST", name, "b");
+    }
+    // They sort between the rule and its exemption.
+    let others = (0..200).map(|n| format!("max-age=1d:logs/{}/{n}", "m".repeat(400)));
+    let mut all: Vec<String> = others.collect();
+    all.extend(["max-messages=1:logs/", "own-limits=keep:logs/z/"].map(String::from));
+    machine.write(&format!("retention-rule = {}", json!(all)));
+    let preview = machine.does(&["retention", "preview", "--config", "rules.toml"]);
+    assert!(preview.contains("applies to 3 streams with 12 B\nit would trim 1 and delete 1 of"));
+    assert_eq!(preview.matches("applies to no existing stream").count(), 200);
+}
+
+#[test]
+fn the_tools_do_not_count_the_stored_rules_as_a_stream() {
+    let mut machine = Machine::with_hold();
+    let other = Machine::new("");
+    machine.server = None;
+    for (arguments, expected) in [
+        (&["log", "check", "data"][..], "1 streams, 1 messages of 8 B"),
+        (&["backup", "data", "copy"], "1 stream, 1 message: clean"),
+        (&["log", "export", "data", "-o", "export"], "1 stream, 8 B"),
+        (&["log", "import", "export", "imported"], "1 streams, 8 B"),
+        (&["log", "import", "export", &format!("{}/v1/stream", other.url())], ""),
+    ] {
+        let output = machine.command().args(arguments).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(text.contains(expected) && !text.contains("__ds/notes"), "{arguments:?}: {text}");
+    }
+    fs::remove_dir_all(machine.path("data")).unwrap();
+    fs::rename(machine.path("imported"), machine.path("data")).unwrap();
+    machine.restart(&[], &[]);
+    assert_eq!(machine.ask("GET", "cases/1", ""), 200, "the export contains the rules");
 }
 
 #[test]
@@ -222,23 +331,34 @@ fn a_preview_shows_the_joint_effect_and_the_log_reports_it() {
 }
 
 #[test]
-fn a_step_of_the_clock_between_two_runs_deletes_nothing() {
+fn a_step_of_the_clock_between_a_backup_and_its_restore_is_no_downtime() {
     if !rig::require_linux("the time since boot") {
         return;
     }
     let mut machine = Machine::new("");
     machine.ask("PUT", "a", "a");
-    machine.server.take().unwrap().terminate(Duration::from_secs(60)).unwrap();
-    // The file of a server whose clock was ten days behind.
-    let names = fs::read_dir(machine.path("data")).unwrap().map(|entry| entry.unwrap().path());
-    let file = names.filter(|path| path.to_str().unwrap().contains("CLOCK-1_")).collect::<Vec<_>>();
-    let (begin, booted) = file[0].to_str().unwrap().rsplit_once('_').unwrap();
-    let earlier = booted.parse::<i64>().unwrap() - 10 * 24 * 3_600_000;
-    fs::rename(&file[0], format!("{begin}_{earlier}")).unwrap();
+    machine.restore_backup();
+    machine.shift_last_clock(-10, false);
     for _ in 0..2 {
         machine.restart(&[], &[]);
         assert_eq!(machine.doctor().matches("warn  clock_stepped").count(), 1);
+        assert_eq!(machine.metric("clock_corrections"), 1.0);
     }
+    assert!(machine.metric("clock_lag_seconds").abs() < 3600.0);
+}
+
+#[test]
+fn a_clock_that_has_gone_back_is_reported_and_its_correction_is_no_downtime() {
+    if !rig::require_linux("the time since boot") {
+        return;
+    }
+    let mut machine = Machine::new("");
+    machine.shift_last_clock(10, true);
+    machine.restart(&[], &[]);
+    assert!(machine.doctor().contains("warn  clock_stepped: the clock has gone back"));
+    machine.shift_last_clock(-11, true);
+    machine.restart(&[], &[]);
+    assert!(machine.doctor().contains("which does not count towards any age"));
 }
 
 #[test]
@@ -282,5 +402,22 @@ fn a_parameter_for_a_name_has_the_limit_of_a_name() {
         let (status, page) = ask(admin, &format!("GET {route}={}", "a/".repeat(512)), "");
         assert!(status == 200 && page.len() < 64 << 10, "{route}: {status}, {} bytes", page.len());
         assert_eq!(ask(admin, &format!("GET {route}={}", "a/".repeat(513)), "").0, 400, "{route}");
+    }
+    assert_eq!(machine.metric("long_parameters_refused_total"), 5.0);
+}
+
+#[test]
+fn an_epoch_far_ahead_of_the_clock_is_refused_and_counted() {
+    let machine = Machine::new("");
+    machine.ask("PUT", "a", "");
+    let highest = (1_u64 << 53) - 1;
+    // The first request only asks for an epoch.
+    for (epoch, seq, refusals) in [(0, highest, 0.0), (highest, 0, 1.0)] {
+        let request = format!(
+            "POST /v1/stream/a HTTP/1.1\r\nProducer-Id: sk-temporary-0123456789abcdef\r\n\
+             Producer-Epoch: {epoch}\r\nProducer-Seq: {seq}\r\nX:"
+        );
+        assert_eq!(ask(machine.url(), &request, "x").0, 403);
+        assert_eq!(machine.metric("future_epochs_refused_total"), refusals);
     }
 }

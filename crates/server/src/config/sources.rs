@@ -36,6 +36,8 @@ pub struct RuleOrigin {
     pub file: Option<String>,
     /// The rules that were given too, but are hidden by that source.
     pub hidden: RetentionRules,
+    /// The flag or variable that would hide any rules in the configuration file, if there is one.
+    pub overrides_file: Option<String>,
 }
 
 /// The facts about the sources of a configuration. The default is that of a program, whose values
@@ -55,7 +57,7 @@ impl Sources {
             let source = file.source(matches, flag);
             let hidden = hidden_values(flag, source, file);
             if flag.get_long() == Some(RULES) {
-                sources.rules = origin(config, source, file, &hidden);
+                sources.rules = origin(config, flag, source, file, &hidden);
                 let texts = matches.get_raw(flag.get_id().as_str()).into_iter().flatten();
                 let texts = texts.filter_map(|text| text.to_str());
                 sources.warnings.extend(texts.flat_map(retention_rule::ambiguous_times));
@@ -72,6 +74,15 @@ struct Hidden {
     warning: String,
 }
 
+/// The name of the flag or the variable, if one of them has given the value.
+fn overriding(flag: &Arg, source: Source) -> Option<String> {
+    match source {
+        Source::Flag => Some(format!("--{}", flag.get_long()?)),
+        Source::Variable => Some(flag.get_env()?.to_string_lossy().into_owned()),
+        Source::File | Source::Default => None,
+    }
+}
+
 fn hidden_values(flag: &Arg, source: Source, file: &ConfigFile) -> Vec<Hidden> {
     let name = flag.get_long().unwrap_or_default();
     let mut hidden = Vec::new();
@@ -83,13 +94,9 @@ fn hidden_values(flag: &Arg, source: Source, file: &ConfigFile) -> Vec<Hidden> {
         hidden.push(Hidden { values: values.clone(), warning });
     }
     let variable = flag.get_env().unwrap_or_default().to_string_lossy();
-    let winner = match source {
-        // Operators override single values on purpose, but may expect lists to be joined.
-        _ if !matches!(flag.get_action(), ArgAction::Append) => return hidden,
-        Source::Flag => format!("--{name}"),
-        Source::Variable => variable.to_string(),
-        Source::File | Source::Default => return hidden,
-    };
+    // Operators override single values on purpose, but may expect lists to be joined.
+    let is_list = matches!(flag.get_action(), ArgAction::Append);
+    let Some(winner) = overriding(flag, source).filter(|_| is_list) else { return hidden };
     let mut hide = |loser: &str, values: Vec<String>| {
         if values.iter().any(|value| !value.is_empty()) {
             let warning = format!(
@@ -108,6 +115,7 @@ fn hidden_values(flag: &Arg, source: Source, file: &ConfigFile) -> Vec<Hidden> {
 
 fn origin(
     config: &ServerConfig,
+    flag: &Arg,
     source: Source,
     file: &ConfigFile,
     hidden: &[Hidden],
@@ -115,6 +123,7 @@ fn origin(
     let absolute = |path: &PathBuf| path::absolute(path).unwrap_or_else(|_| path.clone());
     let path = config.operation.config.as_ref().map(absolute);
     let path = path.map(|path| path.to_string_lossy().into_owned());
+    let overrides_file = overriding(flag, source).filter(|_| path.is_some());
     let source = match (source, &path) {
         (Source::Variable, _) => RuleSource::Variable,
         (Source::File, Some(path)) => RuleSource::File(path.clone()),
@@ -126,5 +135,6 @@ fn origin(
         source,
         file: path.filter(|_| !file.values.is_empty()),
         hidden: retention_rule::all(&lists).collect(),
+        overrides_file,
     }
 }

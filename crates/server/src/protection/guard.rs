@@ -1,28 +1,37 @@
 //! Applies the rules of a configuration, remembers them, and ends protections.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::{Notes, RetentionRule, Streamkeeper, Timestamp};
-use tokio::time::timeout;
+use streamkeeper::storage::StorageError;
+use streamkeeper::{Notes, RetentionRule, Streamkeeper, log_ended_protections};
+use tokio::time::{Instant, timeout};
 
 use super::RuleOrigin;
-use super::memory::{Lost, Memory, PROTECTION_TIME};
+use super::memory::{Lost, Memory};
 
 const NOTE: &str = "retention-rules";
 
-/// Time limit for storing the note. It is tried again at the next check.
-const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for reading or storing the note. It is tried again at the next check.
+const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The owner of a server's retention rules.
 pub struct RuleGuard {
     /// `None` if the streams end with the process.
     notes: Option<Arc<dyn Notes>>,
-    memory: Mutex<Memory>,
-    /// The content of the note, as far as this process knows.
-    stored: tokio::sync::Mutex<Memory>,
+    state: Mutex<GuardState>,
+    /// The content of the note, as far as this process knows, or the reason why it is unknown.
+    stored: tokio::sync::Mutex<Result<Memory, StorageError>>,
+}
+
+struct GuardState {
+    memory: Memory,
+    origin: RuleOrigin,
+    /// The time up to which the protections have been shortened.
+    counted: Instant,
 }
 
 impl RuleGuard {
@@ -32,45 +41,47 @@ impl RuleGuard {
         notes: Option<Arc<dyn Notes>>,
         rules: &RetentionRules,
         origin: &RuleOrigin,
-        now: Timestamp,
     ) -> Self {
         let stored = match &notes {
-            Some(notes) => notes.load(NOTE).await.unwrap_or_else(|error| {
-                tracing::error!(%error, "cannot read the previous retention rules; only the configured ones apply");
-                Memory::default()
-            }),
-            None => Memory::default(),
+            Some(notes) => read(notes).await,
+            None => Ok(Memory::default()),
         };
-        let memory = stored.next(rules, origin, now);
-        let in_effect = memory.in_effect();
-        streamkeeper::log_ended_protections(&stored.in_effect(), &in_effect);
-        Self { notes, memory: Mutex::new(memory), stored: tokio::sync::Mutex::new(stored) }
+        let earlier = stored.clone().unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot read the previous retention rules; all data is kept for now");
+            Memory::unknown()
+        });
+        let memory = earlier.next(rules, origin);
+        log_ended_protections(&earlier.in_effect(), &memory.in_effect());
+        let state = GuardState { memory, origin: origin.clone(), counted: Instant::now() };
+        Self { notes, state: Mutex::new(state), stored: tokio::sync::Mutex::new(stored) }
     }
 
     /// The configured rules, with a protection for each lost one.
     pub fn in_effect(&self) -> RetentionRules {
-        self.memory.lock().in_effect()
+        self.state().memory.in_effect()
     }
 
     pub(super) fn configured(&self) -> RetentionRules {
-        self.memory.lock().configured()
+        self.state().memory.configured()
     }
 
-    /// The lost rules, each with the time at which its protection ends.
-    pub fn lost(&self, keeper: &Streamkeeper) -> Vec<(RetentionRule, Timestamp)> {
-        let memory = self.memory.lock();
-        memory.protecting().map(|lost| (lost.rule.0.clone(), end_of(lost, keeper))).collect()
+    /// The flag or variable that hides any rules of the configuration file, and its rules.
+    pub(super) fn file_override(&self) -> Option<(String, RetentionRules)> {
+        let state = self.state();
+        Some((state.origin.overrides_file.clone()?, state.memory.configured()))
+    }
+
+    /// The lost rules that keep data.
+    pub fn lost(&self) -> Vec<Lost> {
+        self.state().memory.protecting().cloned().collect()
     }
 
     /// Applies the rules of a reload.
     pub fn reload(&self, keeper: &Streamkeeper, rules: &RetentionRules, origin: &RuleOrigin) {
-        let mut memory = self.memory.lock();
-        let next = memory.next(rules, origin, keeper.now());
-        // Otherwise, rules that a program has set in the meantime remain.
-        if next.configured() != memory.configured() || next.in_effect() != memory.in_effect() {
-            keeper.retention().set_rules(next.in_effect().iter().cloned());
-        }
-        *memory = next;
+        let mut state = self.state();
+        let next = state.memory.next(rules, origin);
+        state.origin = origin.clone();
+        state.apply(next, keeper);
     }
 
     /// Ends all protections, and returns their rules.
@@ -80,40 +91,171 @@ impl RuleGuard {
         released
     }
 
-    /// Ends the protections whose time has passed, and stores any change.
+    /// Ends the protections whose time has passed, and stores any change. If the note is still
+    /// unread, reads it instead.
     pub async fn check(&self, keeper: &Streamkeeper) {
-        let now = keeper.now();
-        self.end(keeper, |lost| end_of(lost, keeper) <= now);
+        self.end(keeper, |lost| lost.left.is_zero());
         let Some(notes) = &self.notes else { return };
         let mut stored = self.stored.lock().await;
-        let Some(memory) = self.changed_since(&stored) else { return };
-        match timeout(STORE_TIMEOUT, notes.store(NOTE, &memory, now)).await {
-            Ok(Ok(())) => *stored = memory,
-            outcome => tracing::debug!(?outcome, "retention rules not remembered; retrying"),
+        let memory = self.state().memory.rounded();
+        if memory.is_unknown() {
+            if !matches!(*stored, Err(StorageError::Corrupt(_))) {
+                *stored = read(notes).await;
+                stored.iter().for_each(|stored| self.learn(stored, keeper));
+            }
+        } else if stored.as_ref() != Ok(&memory) {
+            match timeout(NOTE_TIMEOUT, notes.store(NOTE, &memory, keeper.now())).await {
+                Ok(Ok(())) => *stored = Ok(memory),
+                outcome => tracing::debug!(?outcome, "retention rules not remembered; retrying"),
+            }
         }
     }
 
-    fn changed_since(&self, stored: &Memory) -> Option<Memory> {
-        let memory = self.memory.lock();
-        (*memory != *stored).then(|| memory.clone())
+    /// Continues from a note that could not be read at the start.
+    fn learn(&self, stored: &Memory, keeper: &Streamkeeper) {
+        let mut state = self.state();
+        // An operator may have ended the wait during the read.
+        if state.memory.is_unknown() {
+            let next = state.memory.knowing(stored, &state.origin);
+            log_ended_protections(&stored.in_effect(), &next.in_effect());
+            state.apply(next, keeper);
+        }
     }
 
     fn end(&self, keeper: &Streamkeeper, is_over: impl Fn(&Lost) -> bool) -> Vec<RetentionRule> {
-        let mut memory = self.memory.lock();
+        let memory = &mut self.state().memory;
         if memory.lost.is_empty() {
             return Vec::new();
         }
         // A program that has replaced the rules has ended all protections itself.
         let is_replaced = !memory.in_effect().iter().eq(&keeper.retention().rules());
         let ended = memory.lost.extract_if(.., |lost| is_replaced || is_over(lost));
-        let ended: Vec<RetentionRule> = ended.map(|lost| lost.rule.0).collect();
+        let ended: Vec<RetentionRule> = ended.map(|lost| lost.rule().clone()).collect();
         if !is_replaced && !ended.is_empty() {
             keeper.retention().set_rules(memory.in_effect().iter().cloned());
         }
         ended
     }
+
+    /// Locks the state, and brings the remaining times up to date.
+    fn state(&self) -> MutexGuard<'_, GuardState> {
+        let mut state = self.state.lock();
+        let now = Instant::now();
+        let counted = mem::replace(&mut state.counted, now);
+        state.memory.pass(now.saturating_duration_since(counted));
+        state
+    }
 }
 
-fn end_of(lost: &Lost, keeper: &Streamkeeper) -> Timestamp {
-    keeper.correct_stored_time(Timestamp::from_millis(lost.since)).plus(PROTECTION_TIME)
+impl GuardState {
+    fn apply(&mut self, next: Memory, keeper: &Streamkeeper) {
+        let memory = &self.memory;
+        // Otherwise, rules that a program has set in the meantime remain.
+        if next.configured() != memory.configured() || next.in_effect() != memory.in_effect() {
+            keeper.retention().set_rules(next.in_effect().iter().cloned());
+        }
+        self.memory = next;
+    }
+}
+
+async fn read(notes: &Arc<dyn Notes>) -> Result<Memory, StorageError> {
+    let timed_out = |_| Err(StorageError::NotReady(format!("no answer within {NOTE_TIMEOUT:?}")));
+    timeout(NOTE_TIMEOUT, notes.load(NOTE)).await.unwrap_or_else(timed_out)
+}
+
+#[cfg(test)]
+mod tests {
+    use async_trait::async_trait;
+    use bytes::Bytes;
+    use streamkeeper::{Builder, Timestamp};
+    use tokio::time::advance;
+
+    use super::*;
+    use crate::config::retention_rule::all;
+    use crate::protection::RuleSource;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+    const HOLD: &str = "own-limits=replace:cases/";
+    const EVERYTHING: &str = "own-limits=replace:*";
+
+    /// A single note, and the error with which reads fail.
+    #[derive(Default)]
+    struct Note {
+        content: Mutex<Option<Bytes>>,
+        failure: Mutex<Option<StorageError>>,
+    }
+
+    #[async_trait]
+    impl Notes for Note {
+        async fn read(&self, _: &str) -> Result<Option<Bytes>, StorageError> {
+            self.failure.lock().clone().map_or_else(|| Ok(self.content.lock().clone()), Err)
+        }
+
+        async fn write(&self, _: &str, note: Bytes, _: Timestamp) -> Result<(), StorageError> {
+            *self.content.lock() = Some(note);
+            Ok(())
+        }
+    }
+
+    struct Process {
+        guard: RuleGuard,
+        keeper: Streamkeeper,
+    }
+
+    impl Process {
+        /// Starts with these rules in the variable, or without the variable.
+        async fn start(note: &Arc<Note>, variable: &str) -> Self {
+            let rules = all(&[variable.parse().expect("rules")]).collect();
+            let source = if variable.is_empty() { RuleSource::Flags } else { RuleSource::Variable };
+            let origin = RuleOrigin { source, ..RuleOrigin::default() };
+            let guard = RuleGuard::open(Some(note.clone()), &rules, &origin).await;
+            let rules = guard.in_effect();
+            let builder =
+                rules.iter().cloned().fold(Streamkeeper::builder(), Builder::retention_rule);
+            let process = Self { guard, keeper: builder.start().await.expect("a system") };
+            process.guard.check(&process.keeper).await;
+            process
+        }
+
+        async fn rules_after(&self, time: Duration) -> String {
+            advance(time).await;
+            self.guard.check(&self.keeper).await;
+            let rules = self.keeper.retention().rules();
+            rules.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_running_time_counts_and_each_start_leaves_an_hour() {
+        let note = Arc::default();
+        Process::start(&note, HOLD).await;
+        for uptime in [HOUR * 12, HOUR * 12 - HOUR / 60, HOUR - HOUR / 60] {
+            assert_eq!(Process::start(&note, "").await.rules_after(uptime).await, HOLD);
+            advance(HOUR * 100).await;
+        }
+        assert_eq!(Process::start(&note, "").await.rules_after(HOUR).await, "");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_removed_until_the_note_is_read() {
+        let note: Arc<Note> = Arc::default();
+        Process::start(&note, HOLD).await;
+        *note.failure.lock() = Some(StorageError::NotReady("an outage".into()));
+        let process = Process::start(&note, "").await;
+        assert_eq!(process.rules_after(HOUR).await, EVERYTHING);
+        *note.failure.lock() = None;
+        assert_eq!(process.rules_after(HOUR).await, HOLD);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unreadable_note_keeps_everything_for_a_day_and_is_then_replaced() {
+        let rule = "max-age=1d:logs/";
+        for content in ["not JSON", r#"{"version":2}"#, r#"{"version":1,"content":7}"#] {
+            let note: Arc<Note> = Arc::default();
+            *note.content.lock() = Some(content.into());
+            assert_eq!(Process::start(&note, rule).await.rules_after(HOUR * 23).await, EVERYTHING);
+            assert_eq!(Process::start(&note, rule).await.rules_after(HOUR * 24).await, rule);
+            assert_eq!(Process::start(&note, rule).await.guard.lost(), []);
+        }
+    }
 }

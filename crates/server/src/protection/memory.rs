@@ -3,14 +3,19 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use streamkeeper::RetentionRule;
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::{RetentionRule, Timestamp};
 
 use super::{RuleOrigin, RuleSource};
 
-/// Time for which a lost rule continues to keep its data.
-pub(super) const PROTECTION_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+/// Running time of the server for which a lost rule continues to keep its data. Downtime does not
+/// count, because it shows no warning.
+const PROTECTION_TIME: Duration = Duration::from_secs(24 * HOUR);
+
+/// The unit in which the remaining time is stored, in seconds. It is rounded up, so every start
+/// leaves at least this time to repair the configuration.
+const HOUR: u64 = 60 * 60;
 
 /// The configured rules, and those that were lost.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,16 +27,39 @@ pub(super) struct Memory {
 
 /// A rule that was lost by accident.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Lost {
-    pub(super) rule: Written,
-    /// The time of the loss, in milliseconds since 1970.
-    pub(super) since: i64,
+pub struct Lost {
+    rule: Written,
+    /// The running time until the protection ends.
+    #[serde(rename = "hours_left", serialize_with = "to_hours", deserialize_with = "from_hours")]
+    pub(super) left: Duration,
+    /// Whether this stands for all rules of an unreadable note. Such a memory is not stored.
+    #[serde(skip)]
+    pub(super) is_assumed: bool,
+}
+
+impl Lost {
+    fn new(rule: RetentionRule) -> Self {
+        Self { rule: Written(rule), left: PROTECTION_TIME, is_assumed: false }
+    }
+
+    /// The rule as it was configured.
+    pub fn rule(&self) -> &RetentionRule {
+        &self.rule.0
+    }
+}
+
+fn to_hours<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u64(time.as_secs() / HOUR)
+}
+
+fn from_hours<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+    u8::deserialize(deserializer).map(|hours| Duration::from_secs(u64::from(hours) * HOUR))
 }
 
 /// A rule in stored form. Unlike its text as a flag, this can hold any prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "(String, String)", try_from = "(String, String)")]
-pub(super) struct Written(pub(super) RetentionRule);
+struct Written(RetentionRule);
 
 impl From<Written> for (String, String) {
     fn from(Written(rule): Written) -> Self {
@@ -57,46 +85,95 @@ impl TryFrom<(String, String)> for Written {
 }
 
 impl Memory {
+    /// The memory to assume if the stored one cannot be read.
+    pub(super) fn unknown() -> Self {
+        let hold = Lost::new(RetentionRule::for_all_streams().replace_own_limits());
+        Self { lost: vec![Lost { is_assumed: true, ..hold }], ..Self::default() }
+    }
+
+    pub(super) fn is_unknown(&self) -> bool {
+        self.lost.iter().any(|lost| lost.is_assumed)
+    }
+
     pub(super) fn configured(&self) -> RetentionRules {
         self.rules.iter().map(|rule| rule.0.clone()).collect()
     }
 
     /// The configured rules, with a protection for each lost one.
     pub(super) fn in_effect(&self) -> RetentionRules {
+        if let Some(assumed) = self.lost.iter().find(|lost| lost.is_assumed) {
+            return RetentionRules::from_iter([assumed.rule().clone()]);
+        }
         let configured = self.configured();
-        let protections = self.lost.iter().filter_map(|lost| configured.protection(&lost.rule.0));
-        configured.iter().cloned().chain(protections).collect()
+        let holds = self.protecting().map(Lost::rule).filter(|rule| rule.replaces_own_limits);
+        let holds: RetentionRules = holds.cloned().collect();
+        // The limits of a rule below a lost hold are deliberate. That it would also end the hold
+        // for its streams is easily overlooked.
+        let continue_hold = |rule: &RetentionRule| match holds.covering(rule.prefix()) {
+            Some(_) => rule.clone().suspend_own_limits(),
+            None => rule.clone(),
+        };
+        let protections = self.lost.iter().filter_map(|lost| configured.protection(lost.rule()));
+        configured.iter().map(continue_hold).chain(protections).collect()
     }
 
     /// The lost rules without which the configured ones would remove more.
     pub(super) fn protecting(&self) -> impl Iterator<Item = &Lost> {
         let configured = self.configured();
-        self.lost.iter().filter(move |lost| configured.protection(&lost.rule.0).is_some())
+        let protects = move |lost: &Lost| configured.protection(lost.rule()).is_some();
+        self.lost.iter().filter(move |lost| lost.is_assumed || protects(lost))
+    }
+
+    /// Shortens the protections by a running time.
+    pub(super) fn pass(&mut self, time: Duration) {
+        self.lost.iter_mut().for_each(|lost| lost.left = lost.left.saturating_sub(time));
+    }
+
+    /// The memory to store, which changes at most once an hour by itself.
+    pub(super) fn rounded(&self) -> Self {
+        let mut rounded = self.clone();
+        for lost in &mut rounded.lost {
+            lost.left = Duration::from_secs(lost.left.as_secs().max(1).next_multiple_of(HOUR));
+        }
+        rounded
     }
 
     /// Returns the memory after a start or a reload with these rules.
-    pub(super) fn next(&self, rules: &RetentionRules, origin: &RuleOrigin, now: Timestamp) -> Self {
+    pub(super) fn next(&self, rules: &RetentionRules, origin: &RuleOrigin) -> Self {
         let before = self.configured();
         // A new rule for the same prefix is the operator's decision, unless it hides the lost one.
-        let is_undecided = |lost: &&Lost| {
-            let prefix = lost.rule.0.prefix();
+        let is_undecided = |lost: &RetentionRule| {
+            let prefix = lost.prefix();
             let successor = rules.get(prefix);
-            successor.is_none()
-                || successor == before.get(prefix)
-                || origin.hidden.get(prefix).is_some()
+            let is_new = successor.is_some() && successor != before.get(prefix);
+            successor != Some(lost) && (!is_new || origin.hidden.get(prefix).is_some())
         };
-        let mut lost: Vec<Lost> = self.lost.iter().filter(is_undecided).cloned().collect();
-        lost.retain(|lost| rules.get(lost.rule.0.prefix()) != Some(&lost.rule.0));
-        for rule in self.rules.iter().filter(|rule| self.is_accident(&rule.0, rules, origin)) {
+        let lost = self.lost.iter().filter(|lost| lost.is_assumed || is_undecided(lost.rule()));
+        let written: Vec<Written> = rules.iter().cloned().map(Written).collect();
+        let source = if written.is_empty() { RuleSource::default() } else { origin.source.clone() };
+        let mut next = Self { source, rules: written, lost: lost.cloned().collect() };
+        for rule in before.iter().filter(|rule| self.is_accident(rule, rules, origin)) {
             // An exemption that is lost with its rule has no effect, until that rule returns.
-            let kept_data = rules.protection(&rule.0).is_some() || is_exemption(&rule.0, &before);
-            if kept_data && lost.iter().all(|known| known.rule.0.prefix() != rule.0.prefix()) {
-                lost.push(Lost { rule: rule.clone(), since: now.as_millis() });
+            if rules.protection(rule).is_some() || is_exemption(rule, &before) {
+                next.add(Lost::new(rule.clone()));
             }
         }
-        let rules: Vec<Written> = rules.iter().cloned().map(Written).collect();
-        let source = if rules.is_empty() { RuleSource::default() } else { origin.source.clone() };
-        Self { source, rules, lost }
+        next
+    }
+
+    /// Replaces the assumption of an [unknown](Self::unknown) memory by the stored one.
+    pub(super) fn knowing(&self, stored: &Self, origin: &RuleOrigin) -> Self {
+        let mut next = stored.next(&self.configured(), origin);
+        self.lost.iter().filter(|lost| !lost.is_assumed).for_each(|lost| next.add(lost.clone()));
+        next
+    }
+
+    /// Adds a lost rule, unless its prefix has one already.
+    fn add(&mut self, lost: Lost) {
+        let prefix = lost.rule().prefix();
+        if self.lost.iter().all(|known| known.is_assumed || known.rule().prefix() != prefix) {
+            self.lost.push(lost);
+        }
     }
 
     /// Whether it looks like an accident if the new rules lack a remembered one.
@@ -142,16 +219,12 @@ mod tests {
     fn after(memory: &Memory, file: Option<&str>, flags: &str) -> Memory {
         let path = file.map(|_| "/rules.toml".to_owned());
         let in_file = rules(file.unwrap_or_default());
-        let now = Timestamp::from_millis(7);
-        match path.clone().filter(|_| flags.is_empty()) {
-            Some(source) => {
-                let source = RuleSource::File(source);
-                memory.next(&in_file, &RuleOrigin { source, file: path, hidden: rules("") }, now)
+        let origin = RuleOrigin { file: path.clone(), ..RuleOrigin::default() };
+        match path.filter(|_| flags.is_empty()) {
+            Some(path) => {
+                memory.next(&in_file, &RuleOrigin { source: RuleSource::File(path), ..origin })
             }
-            None => {
-                let origin = RuleOrigin { source: RuleSource::Flags, file: path, hidden: in_file };
-                memory.next(&rules(flags), &origin, now)
-            }
+            None => memory.next(&rules(flags), &RuleOrigin { hidden: in_file, ..origin }),
         }
     }
 
@@ -205,7 +278,7 @@ mod tests {
     #[test]
     fn the_stored_form_remains_readable() {
         let stored = r#"{"source":{"file":"/rules.toml"},"rules":[["max-age=1d",""]],
-            "lost":[{"rule":["own-limits=replace","cases/"],"since":7}]}"#;
+            "lost":[{"rule":["own-limits=replace","cases/"],"hours_left":7}]}"#;
         let memory: Memory = serde_json::from_str(stored).expect("a memory");
         assert_eq!(memory.in_effect(), rules("max-age=1d:* own-limits=replace:cases/"));
         assert_eq!(serde_json::from_value(serde_json::json!(memory)).ok(), Some(memory));

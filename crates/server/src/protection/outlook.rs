@@ -7,11 +7,11 @@ use bytesize::ByteSize;
 use parking_lot::Mutex;
 use serde::Serialize;
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::{ReadError, RetentionRule, RuleEffect, Streamkeeper, Timestamp};
+use streamkeeper::{ReadError, RetentionRule, RuleEffect, SETTING_EVENT, Streamkeeper, Timestamp};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use super::{RuleGuard, RuleOrigin};
+use super::{Lost, RuleGuard, RuleOrigin};
 
 /// Number of streams that are counted in one step.
 const PAGE_STREAMS: usize = 1000;
@@ -35,7 +35,7 @@ pub(crate) struct Protections {
 #[derive(Debug, Serialize)]
 pub(crate) struct Protection {
     rule: String,
-    /// The end, by the machine's clock.
+    /// The end by the machine's clock, if the server keeps running.
     until: String,
     /// A warning with both, and with the data that would be removed.
     pub(crate) detail: String,
@@ -74,8 +74,17 @@ impl Protections {
     }
 
     pub(crate) fn list(&self) -> Vec<Protection> {
-        let lost = self.guard.lost(&self.keeper);
-        lost.iter().map(|(rule, end)| self.describe(rule, *end)).collect()
+        let configured = self.guard.configured();
+        self.guard.lost().iter().map(|lost| self.describe(lost, &configured)).collect()
+    }
+
+    pub(crate) fn lost_rules(&self) -> usize {
+        self.guard.lost().len()
+    }
+
+    /// The flag or variable that hides any rules of the configuration file, and its rules.
+    pub(crate) fn file_override(&self) -> Option<(String, RetentionRules)> {
+        self.guard.file_override()
     }
 
     /// Ends and counts the protections. Never returns.
@@ -96,23 +105,24 @@ impl Protections {
     }
 
     async fn count_all(&self) {
-        for (rule, end) in self.guard.lost(&self.keeper) {
+        let configured = self.guard.configured();
+        for lost in self.guard.lost() {
+            let prefix = lost.rule().prefix();
             // Without a count, the warning is less exact.
-            if let Ok(removal) = self.count(rule.prefix()).await {
-                self.counts.lock().insert(rule.prefix().to_owned(), removal);
+            if let Ok(removal) = self.count(prefix, &configured).await {
+                self.counts.lock().insert(prefix.to_owned(), removal);
             }
-            tracing::warn!("{}", self.describe(&rule, end).detail);
+            tracing::warn!(name: SETTING_EVENT, "{}", self.describe(&lost, &configured).detail);
         }
     }
 
-    async fn count(&self, prefix: &str) -> Result<Removal, ReadError> {
-        let rules = self.guard.configured();
+    async fn count(&self, prefix: &str, rules: &RetentionRules) -> Result<Removal, ReadError> {
         let retention = self.keeper.retention();
         let mut removal = Removal::default();
         let mut after = None;
         loop {
             let page =
-                retention.preview_change(&rules, true, prefix, after.as_deref(), PAGE_STREAMS);
+                retention.preview_change(rules, true, prefix, after.as_deref(), PAGE_STREAMS);
             let page = page.await?;
             for stream in &page.streams {
                 removal.deleted += u64::from(stream.effect == RuleEffect::Delete);
@@ -126,7 +136,9 @@ impl Protections {
         }
     }
 
-    fn describe(&self, rule: &RetentionRule, end: Timestamp) -> Protection {
+    fn describe(&self, lost: &Lost, configured: &RetentionRules) -> Protection {
+        let rule = lost.rule();
+        let end = self.keeper.now().plus(lost.left);
         let lag = self.keeper.clock_status().lag_millis;
         let until = Timestamp::from_millis(end.as_millis().saturating_add(lag) / 1000 * 1000);
         let until = until.to_rfc3339();
@@ -137,6 +149,15 @@ impl Protections {
             ),
             None => String::new(),
         };
+        if lost.is_assumed {
+            let detail = format!(
+                "the retention rules of the previous server cannot be read, so one may be missing. \
+                 All streams keep their data until {until}. They then follow the configured rules \
+                 and their own limits{removal}. Check your rules, and end the wait with \
+                 `streamkeeper retention release`"
+            );
+            return Protection { rule: rule.to_string(), until, anonymous: detail.clone(), detail };
+        }
         let warning = |subject: &str, limits: &str| {
             format!(
                 "{subject} is missing from the configuration, or is hidden by another source. It \
@@ -144,7 +165,7 @@ impl Protections {
                  the rule, or end the wait with `streamkeeper retention release`"
             )
         };
-        let limits = match self.guard.configured().covering(rule.prefix()) {
+        let limits = match configured.covering(rule.prefix()) {
             Some(successor) => format!("`{successor}`"),
             None => "their own limits".to_owned(),
         };

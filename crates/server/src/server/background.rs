@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use streamkeeper::SETTING_EVENT;
 use streamkeeper_http::StreamService;
 use streamkeeper_observer::ObserverPages;
 
 use crate::backend::Backend;
-use crate::clock::{self, AnchorFile};
+use crate::clock::{self, AnchorFile, ClockStart};
 use crate::config::{ServerConfig, Settings};
 use crate::ineffective::PrefixSettings;
 use crate::memory::Caches;
@@ -33,9 +34,13 @@ pub(super) struct Background {
 }
 
 impl Background {
-    pub(super) fn new(config: &ServerConfig, shared_keys: Option<SharedKeys>) -> Self {
+    pub(super) fn new(
+        config: &ServerConfig,
+        clock: ClockStart,
+        shared_keys: Option<SharedKeys>,
+    ) -> Self {
         let caches = Caches::of(config);
-        let anchor = config.storage.directory().and_then(AnchorFile::new);
+        let anchor = config.storage.directory().and_then(|dir| AnchorFile::new(dir, clock));
         let prefixes = PrefixSettings::of(config);
         Self { reload: Reload::default(), settings: None, shared_keys, caches, anchor, prefixes }
     }
@@ -83,8 +88,8 @@ async fn warn_after_start(prefixes: PrefixSettings, backend: &Backend) {
         tokio::time::sleep(JOIN_TIME).await;
     }
     for warning in
-        clock::warnings(&backend.keeper).into_iter().chain(prefixes.warnings(backend).await)
+        backend.clock.warnings(&backend.keeper).into_iter().chain(prefixes.warnings(backend).await)
     {
-        tracing::warn!("{warning}");
+        tracing::warn!(name: SETTING_EVENT, "{warning}");
     }
 }

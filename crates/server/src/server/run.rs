@@ -30,7 +30,10 @@ pub async fn run(
     source: impl Fn() -> Result<Settings, String> + Send + Sync + 'static,
 ) -> Result<(), RunError> {
     let config = settings.config.clone();
-    settings.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    settings
+        .warnings()
+        .iter()
+        .for_each(|warning| tracing::warn!(name: streamkeeper::SETTING_EVENT, "{warning}"));
     let mut signals = Signals::install().map_err(ServerStartError::Signals)?;
     let otlp = Otlp::from_environment();
     // Before anything is counted.

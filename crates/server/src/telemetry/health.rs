@@ -24,7 +24,6 @@ use streamkeeper_storage::StorageProblem;
 use super::disk::DiskSpace;
 use super::logging;
 use crate::backend::Backend;
-use crate::clock;
 use crate::cluster::ClusterReport;
 use crate::protection::Protection;
 
@@ -171,7 +170,7 @@ impl Health {
 
     /// The warnings about the configuration and the clock.
     fn configuration_warnings(&self) -> Vec<Reason> {
-        let Backend { keeper, protections, node, .. } = &self.backend;
+        let Backend { keeper, protections, clock, node, .. } = &self.backend;
         let mut warnings = Vec::new();
         let mut warn = |code, detail| warnings.push(Reason { code, detail });
         for Protection { detail, anonymous, .. } in protections.list() {
@@ -188,7 +187,7 @@ impl Health {
                           too; the log and `streamkeeper config check` show why";
             warn("reload_failed", detail.to_owned());
         }
-        clock::warnings(keeper).into_iter().for_each(|detail| warn("clock_stepped", detail));
+        clock.warnings(keeper).into_iter().for_each(|detail| warn("clock_stepped", detail));
         warnings
     }
 

@@ -115,7 +115,7 @@ impl Scraped {
 
     #[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
     async fn measure(&self) {
-        let Backend { keeper, storage, archive, node, .. } = &self.backend;
+        let Backend { keeper, storage, protections, archive, node, .. } = &self.backend;
         if let Some(archive) = archive {
             archive.measure();
         }
@@ -131,6 +131,10 @@ impl Scraped {
         metrics::gauge!("streamkeeper_pending_bytes").set(keeper.pending_bytes() as f64);
         let max_pending = keeper.config().pending_bytes;
         metrics::gauge!("streamkeeper_pending_bytes_limit").set(max_pending as f64);
+        metrics::gauge!("streamkeeper_retention_rules_lost").set(protections.lost_rules() as f64);
+        let clock = keeper.clock_status();
+        metrics::gauge!("streamkeeper_clock_lag_seconds").set(clock.lag_millis as f64 / 1000.0);
+        metrics::gauge!("streamkeeper_clock_corrections").set(clock.corrections as f64);
         if let Some(resident) = platform::resident_memory() {
             metrics::gauge!("streamkeeper_memory_bytes").set(resident as f64);
         }

@@ -31,6 +31,8 @@ const JOURNAL: &str = "journal";
 /// The folder of compacted segments. On disk, `filed` means compacted.
 const COMPACTED: &str = "filed";
 const KEYS: &str = "keys";
+/// The beginning of the name of the empty file that describes the server's clock.
+const CLOCK: &str = "CLOCK-";
 
 /// The size of a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -130,6 +132,13 @@ fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
         RealEnv.create_dir_all(&keys)?;
         durable::replace(&keys.join(name), &key, PRIVATE)?;
         report.copied_bytes += key.len() as u64;
+    }
+    // With it, a server on the copy can distinguish a step of the clock from the age of the copy.
+    // The file is optional, so a directory that cannot be listed is no error.
+    let names = fs::read_dir(log).into_iter().flatten().flatten().map(|file| file.file_name());
+    let mut clocks = names.filter(|name| name.to_string_lossy().starts_with(CLOCK));
+    if let Some(name) = clocks.next() {
+        durable::replace(&target.join(name), &[], PRIVATE)?;
     }
     let mut history = held.history.unwrap_or_else(|| History::first(&RealEnv));
     history.is_backup = true;

@@ -63,9 +63,13 @@ impl CurrentRules {
     }
 }
 
+/// The name of the log events about single rules and settings. The configuration bounds their
+/// number, so a limit on repeated events must not drop them.
+pub const SETTING_EVENT: &str = "setting";
+
 /// Logs each of the `former` rules that kept data which the `new` rules may remove.
 pub fn log_ended_protections(former: &RetentionRules, new: &RetentionRules) {
     for rule in former.iter().filter(|rule| new.protection(rule).is_some()) {
-        tracing::warn!(%rule, "a protection ends: data that this retention rule kept may now be removed");
+        tracing::warn!(name: SETTING_EVENT, rule = %rule, "a protection ends: data that this retention rule kept may now be removed");
     }
 }

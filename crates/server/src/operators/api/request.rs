@@ -44,6 +44,7 @@ impl Parameters {
     pub(super) fn name_part(&self, name: &str) -> Result<&str, Refusal> {
         let text = self.text(name).unwrap_or_default();
         if text.len() > MAX_NAME_BYTES {
+            metrics::counter!("streamkeeper_long_parameters_refused_total").increment(1);
             let why =
                 format!("`{name}` is longer than a stream's name can be, {MAX_NAME_BYTES} bytes");
             return Err(Refusal::Invalid(why));

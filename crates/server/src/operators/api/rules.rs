@@ -21,6 +21,10 @@ pub(super) async fn list(State(api): Shared) -> Response {
     if !protections.is_empty() {
         answer["protections"] = value!(protections);
     }
+    if let Some((source, rules)) = api.protections.file_override() {
+        let rules: Vec<String> = rules.iter().map(ToString::to_string).collect();
+        answer["file_override"] = value!({ "source": source, "rules": rules });
+    }
     json(StatusCode::OK, &answer)
 }
 

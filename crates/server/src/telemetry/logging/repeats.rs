@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use streamkeeper::SETTING_EVENT;
 use tokio::time::Instant;
 use tracing::callsite::Identifier;
 use tracing::{Event, Level, Metadata};
@@ -19,8 +20,8 @@ const BURST: u32 = 20;
 /// Time after which a place may log another event.
 const REFILL: Duration = Duration::from_secs(1);
 
-/// A filter for events of the levels `info` and above. Events of `debug` and of the access log are
-/// not limited.
+/// A filter for events of the levels `info` and above. Events of `debug`, of the access log and
+/// about single settings are not limited.
 pub(super) struct RepeatLimit {
     writer: LogWriter,
     call_sites: Mutex<HashMap<Identifier, CallSite>>,
@@ -81,7 +82,8 @@ impl<S> Filter<S> for RepeatLimit {
 
     fn event_enabled(&self, event: &Event<'_>, _: &Context<'_, S>) -> bool {
         let metadata = event.metadata();
-        if *metadata.level() > Level::INFO || metadata.target() == ACCESS_LOG {
+        let is_exempt = metadata.target() == ACCESS_LOG || metadata.name() == SETTING_EVENT;
+        if *metadata.level() > Level::INFO || is_exempt {
             return true;
         }
         let now = Instant::now();

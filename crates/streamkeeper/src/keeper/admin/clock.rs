@@ -13,6 +13,8 @@ pub struct ClockStatus {
     pub lag_millis: i64,
     /// The recent steps that earlier processes, or other nodes, have seen.
     pub doubts: Vec<ClockDoubt>,
+    /// The number of steps by which stored times are corrected.
+    pub corrections: usize,
     /// The start of this system. `None` until it has stored what it knows about earlier clocks.
     pub began: Option<Timestamp>,
 }
@@ -23,13 +25,8 @@ impl Streamkeeper {
     pub fn clock_status(&self) -> ClockStatus {
         let runtime = &self.system.runtime;
         let doubts = runtime.attached.corrections.doubts(runtime.clock.now());
+        let corrections = runtime.attached.corrections.count();
         let began = runtime.clock_history.settled();
-        ClockStatus { lag_millis: runtime.clock.lag_millis(), doubts, began }
-    }
-
-    /// Converts a time that an earlier process has stored to this system's clock.
-    #[doc(hidden)]
-    pub fn correct_stored_time(&self, stored: Timestamp) -> Timestamp {
-        self.system.runtime.attached.corrections.of_time(stored)
+        ClockStatus { lag_millis: runtime.clock.lag_millis(), doubts, corrections, began }
     }
 }

@@ -85,6 +85,12 @@ impl StreamActor {
             self.early.add(call);
             return self.expire().map(|()| false);
         }
+        // Every other stale epoch is at most the current one.
+        if let Err(AppendRejection::StaleEpoch { current }) = &decision
+            && call.append.producer.as_ref().is_some_and(|producer| producer.epoch > *current)
+        {
+            metrics::counter!("streamkeeper_future_epochs_refused_total").increment(1);
+        }
         let is_accepted = matches!(decision, Ok(AppendDecision::Write(_)));
         self.answer_append(decision, call.permits, call.reply)?;
         Ok(is_accepted)
