@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_server::config::NatsConfig;
-use streamkeeper_storage::{Chunk, Range, Storage, StorageError, durable};
+use streamkeeper_storage::{Chunk, Range, Storage, StorageError, durable, is_note};
 use streamkeeper_storage_log::ExportReport;
 use streamkeeper_storage_log::lines::{ExportWriter, Exported, LINE_BYTES};
 
@@ -37,6 +37,12 @@ struct Outline {
     /// For a fork: its source, and the last stream whose data it inherits.
     origin: Option<(StreamId, Option<StreamId>)>,
     forks: BTreeSet<StreamId>,
+}
+
+impl Outline {
+    fn bytes(&self) -> u64 {
+        self.span.1 - self.span.0
+    }
 }
 
 /// Writes the streams with a prefix, and the sources of their forks. Writes the webhook keys to
@@ -71,8 +77,10 @@ pub(crate) async fn export(
         ));
     }
     let ancestors = choose(&mut outlines, prefix);
-    let bytes = write(&snapshot, &outlines, output).await?;
-    let report = ExportReport { streams: outlines.len() as u64, bytes, ancestors };
+    write(&snapshot, &outlines, output).await?;
+    let counted = || outlines.values().filter(|outline| !is_note(outline.name.as_str()));
+    let bytes = counted().map(Outline::bytes).sum();
+    let report = ExportReport { streams: counted().count() as u64, bytes, ancestors };
     Ok((report, snapshot.cluster_id, stored_keys.map(Vec::from)))
 }
 
@@ -153,13 +161,13 @@ fn choose(outlines: &mut Outlines, prefix: &str) -> Vec<String> {
     outlines.values().filter(|it| !has_prefix(it)).map(|it| it.name.to_string()).collect()
 }
 
-/// Writes the streams. Returns the size of their messages.
+/// Writes the streams.
 async fn write(
     storage: &dyn Storage,
     outlines: &Outlines,
     output: &mut dyn Write,
-) -> Result<u64, Failure> {
-    let total = outlines.values().map(|Outline { span: (from, until), .. }| until - from).sum();
+) -> Result<(), Failure> {
+    let total = outlines.values().map(Outline::bytes).sum();
     let version = if outlines.values().any(|outline| outline.is_newer) { 2 } else { 1 };
     let mut writer = ExportWriter::new(output, version, outlines.len() as u64, total)?;
     // Most streams are small, so their first pages are read ahead.
@@ -194,7 +202,7 @@ async fn write(
     }
     bar.finish_and_clear();
     writer.finish()?;
-    Ok(total)
+    Ok(())
 }
 
 async fn load(storage: &dyn Storage, name: &StreamName) -> Result<StreamState, Failure> {

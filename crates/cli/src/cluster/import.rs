@@ -63,17 +63,18 @@ fn check(input: impl BufRead) -> Result<Checked, ImportError> {
             let why = format!("a repair has found `{name}` damaged: delete it and its forks first");
             return Err(ImportError::Unsound(why));
         }
+        let is_counted = !streamkeeper_storage::is_note(name.as_str());
         let mut lines = 0;
         let mut count = 0;
         while let Some(chunk) = reader.next_messages()? {
             (lines, count) = (lines + 1, count + chunk.batch.count());
-            checked.report.bytes += chunk.batch.size();
+            checked.report.bytes += if is_counted { chunk.batch.size() } else { 0 };
             progress::show(&bar, checked.report.bytes, reader.total_bytes());
         }
         if lines > 1 {
             checked.counts.insert(state.id, count);
         }
-        checked.report.streams += 1;
+        checked.report.streams += u64::from(is_counted);
         checked.restore = checked.restore.max(state.last_restore());
     }
     bar.finish_and_clear();
