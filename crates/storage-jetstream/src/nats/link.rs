@@ -28,7 +28,7 @@ const SENT_KIB: usize = 16 << 10;
 /// Number of shards that are scanned concurrently. More would only delay JetStream's answers,
 /// heartbeats included.
 const SCANS: u32 = 4;
-/// Number of requests for a value in a bucket. All of them go to the same one of three replicas
+/// Number of requests before a key of a bucket counts as absent. All of them go to the same one of three replicas
 /// about once in a billion times.
 const LOOKUPS: usize = 20;
 
@@ -121,9 +121,11 @@ impl NatsLink {
         key: &str,
     ) -> Result<Option<(Bytes, u64)>, StorageError> {
         let subject = format!("{}{key}", bucket.prefix);
-        let Some(last) = self.newest(&bucket.stream_name, &subject, LOOKUPS).await? else {
-            return Ok(None);
-        };
+        let mut last = self.newest(&bucket.stream_name, &subject, 1).await?;
+        if last.is_none() {
+            last = self.newest(&bucket.stream_name, &subject, LOOKUPS).await?;
+        }
+        let Some(last) = last else { return Ok(None) };
         let headers = last.headers.unwrap_or_default();
         let is_deleted = headers.get("KV-Operation").is_some_and(|it| it.as_str() != "PUT");
         Ok((!is_deleted).then(|| (last.payload, sequence(&headers))))
