@@ -18,12 +18,17 @@ const encoder = new TextEncoder()
 /** @template {Uint8Array | string} [Piece=Uint8Array] */
 class Outlet {
   #options
+  #hasStrings
   #left = new AbortController()
   #isOpen = true
   /** @type {ReadableStreamDefaultController<Piece> | undefined} */
   #controller
   /** @type {ReturnType<typeof deferred<void>> | undefined} */
   #drained
+  /** @type {ReturnType<typeof deferred<void>> | undefined} */
+  #pulling
+  /** An upper bound of `queued`, which is slow to read in Node.js. */
+  #queuedAtMost = 0
   /** @type {ReturnType<typeof setInterval> | undefined} */
   #timer
   #quietTicks = 0
@@ -36,11 +41,12 @@ class Outlet {
    */
   constructor(options = {}) {
     this.#options = options
+    this.#hasStrings = options.hasStrings
     /** @type {ReadableStream<Piece>} */
     this.body = new ReadableStream(
       {
         start: (controller) => void (this.#controller = controller),
-        pull: () => this.#wake(),
+        pull: () => this.#pull(),
         cancel: () => {
           this.#end()
           this.#left.abort()
@@ -59,10 +65,11 @@ class Outlet {
   write(text) {
     if (!text || !this.#isOpen) return undefined
     this.#quietTicks = 0
-    this.#controller?.enqueue(
-      /** @type {Piece} */ (this.#options.hasStrings ? text : encoder.encode(text)),
-    )
-    return this.queued > FULL ? this.#drain() : undefined
+    const piece = /** @type {Piece} */ (this.#hasStrings ? text : encoder.encode(text))
+    this.#controller?.enqueue(piece)
+    this.#queuedAtMost += piece.length
+    if (this.#queuedAtMost > FULL) this.#queuedAtMost = this.queued
+    return this.#queuedAtMost > FULL ? this.#drain() : undefined
   }
 
   close() {
@@ -87,7 +94,18 @@ class Outlet {
     return -(this.#controller?.desiredSize ?? 0)
   }
 
+  /**
+   * A stream does not pull again until its last pull has resolved. Only a writer that waits needs
+   * to learn of a read, so `#drain` resolves it. That saves several promises for each piece.
+   */
+  #pull() {
+    this.#wake()
+    this.#pulling = deferred()
+    return this.#pulling.promise
+  }
+
   #drain() {
+    this.#pulling?.resolve()
     // A timer would keep a body in memory that is never read.
     clearInterval(this.#timer)
     return (this.#drained ??= deferred()).promise
