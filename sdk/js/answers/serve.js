@@ -160,7 +160,8 @@ async function serve(
 
   if (lead) {
     lead.send = (block) => {
-      if (outlet.write(presenter.pushBlock(block)) && outlet.queued > LEAD_BYTES) lead.end()
+      const isSlow = outlet.writeSoon(presenter.pushBlock(block))
+      if (isSlow && outlet.queued > LEAD_BYTES) lead.end()
     }
   }
 

@@ -6,7 +6,7 @@
 const { AnswerError } = require("./error.js")
 const { attempt, describe } = require("./request.js")
 const { parseObject } = require("./text.js")
-const { canShare } = require("./transport.js")
+const { canShare, soon } = require("./transport.js")
 
 /** @typedef {import("./lives.js").Incarnation} Incarnation */
 
@@ -76,15 +76,6 @@ const proofs = new Map()
 
 /** @type {Map<string, Channel>} */
 const channels = new Map()
-
-/**
- * Runs a function after the events that are due now, whose tokens can then share its request.
- * @type {(run: () => void) => unknown}
- */
-const soon =
-  globalThis.process?.versions?.node && canShare
-    ? (Reflect.get(globalThis, "setImmediate") ?? setTimeout)
-    : setTimeout
 
 class Channel {
   #key

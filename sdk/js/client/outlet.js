@@ -3,6 +3,7 @@
 "use strict"
 
 const { deferred, sleep } = require("./time.js")
+const { canShare, soon } = require("./transport.js")
 
 /** Bytes that may wait for a slow client. */
 const FULL = 1 << 16
@@ -14,6 +15,16 @@ const FULL = 1 << 16
 const LINGER_MS = 100
 
 const encoder = new TextEncoder()
+
+/**
+ * The outlets that have collected text in this turn of the event loop.
+ * @type {Pick<Outlet, "write">[]}
+ */
+const collecting = []
+
+function writeCollected() {
+  for (const outlet of collecting.splice(0)) outlet.write("")
+}
 
 /** @template {Uint8Array | string} [Piece=Uint8Array] */
 class Outlet {
@@ -32,6 +43,8 @@ class Outlet {
   /** @type {ReturnType<typeof setInterval> | undefined} */
   #timer
   #quietTicks = 0
+  /** The text from `writeSoon` that is not written yet. */
+  #collected = ""
   /** Aborted when the client leaves. */
   signal = this.#left.signal
 
@@ -59,20 +72,37 @@ class Outlet {
   }
 
   /**
-   * Returns a promise only if the caller should wait for the client.
+   * Writes the collected text and this text. Returns a promise only if the caller should wait for
+   * the client.
    * @param {string} text
    */
   write(text) {
-    if (!text || !this.#isOpen) return undefined
+    const all = this.#collected + text
+    this.#collected = ""
+    if (!all || !this.#isOpen) return undefined
     this.#quietTicks = 0
-    const piece = /** @type {Piece} */ (this.#hasStrings ? text : encoder.encode(text))
+    const piece = /** @type {Piece} */ (this.#hasStrings ? all : encoder.encode(all))
     this.#controller?.enqueue(piece)
     this.#queuedAtMost += piece.length
     if (this.#queuedAtMost > FULL) this.#queuedAtMost = this.queued
     return this.#queuedAtMost > FULL ? this.#drain() : undefined
   }
 
+  /**
+   * Like `write`, but first lets the events run that are due now. The responses of a busy worker
+   * are then written in a row, which takes less CPU than a write between any two tokens.
+   * @param {string} text
+   */
+  writeSoon(text) {
+    if (!canShare || this.#collected.length + text.length > FULL) return this.write(text)
+    if (!collecting.length) soon(writeCollected)
+    if (!this.#collected) collecting.push(this)
+    this.#collected += text
+    return this.#drained?.promise
+  }
+
   close() {
+    this.write("")
     if (this.#isOpen) this.#controller?.close()
     this.#end()
   }
@@ -83,6 +113,7 @@ class Outlet {
    */
   async fail(error) {
     if (!this.#isOpen) return
+    this.write("")
     this.#end()
     if (this.queued) await this.#drain()
     await sleep(LINGER_MS)

@@ -23,6 +23,15 @@ const DISPATCHER = Symbol.for("undici.globalDispatcher.1")
 /** Cloudflare Workers forbid I/O on behalf of another request, so answers share nothing there. */
 const canShare = Reflect.get(globalThis, "navigator")?.userAgent !== "Cloudflare-Workers"
 
+/**
+ * Runs a function after the events that are due now, whose tokens can then share its work.
+ * @type {(run: () => void) => unknown}
+ */
+const soon =
+  globalThis.process?.versions?.node && canShare
+    ? (Reflect.get(globalThis, "setImmediate") ?? setTimeout)
+    : setTimeout
+
 /** @type {{ fetch?: unknown, isOriginal?: boolean }} */
 let known = {}
 
@@ -152,4 +161,4 @@ function headersOf(raw) {
   return { get, has: (name) => get(name) !== null }
 }
 
-module.exports = { canShare, exchange }
+module.exports = { canShare, exchange, soon }

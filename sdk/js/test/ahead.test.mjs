@@ -97,6 +97,19 @@ test("a first question takes one request before its first event, and a second on
   }
 })
 
+test("a client that is ahead receives the events of one moment in one piece", async (context) => {
+  const one = await ahead(context)
+  let model
+  const body = new ReadableStream({ start: (controller) => void (model = controller) })
+  const reader = (await one.keep(randomUUID(), () => typed(body))).body.getReader()
+  for (const token of [1, 2, 3]) model.enqueue(Buffer.from(`data: ${token}\n\n`))
+  let tokens = []
+  while (!tokens.length) tokens = dataIn(String(Buffer.from((await reader.read()).value)))
+  model.close()
+  await reader.cancel()
+  assert.deepEqual(tokens, ["1", "2", "3"])
+})
+
 test("a lone answer is stored ten times a second at most", async (context) => {
   const one = await ahead(context)
   const start = performance.now()
