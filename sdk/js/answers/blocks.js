@@ -15,6 +15,8 @@ const OPENER = ": streamkeeper\n"
 const HEARTBEAT = ": heartbeat\n"
 /** Precedes the application's own error event. */
 const FAILURE = ": streamkeeper failed\n"
+/** Marks an exact last event that is not stored. Only `resumableFetch` receives it. */
+const UNSTORED = ": streamkeeper unstored\n"
 const WRAPPER = "event: streamkeeper\ndata: "
 
 /**
@@ -88,6 +90,7 @@ module.exports = {
   FAILURE,
   HEARTBEAT,
   OPENER,
+  UNSTORED,
   directive,
   endingOf,
   noteBlock,

@@ -34,6 +34,9 @@ const LASTING_MS = 5000
 const LAST_EVENT = /^: streamkeeper \w+\n/m
 const ONLY_LAST_EVENT = /^(?::.*\n|\n)*: streamkeeper \w+\n/
 
+/** Takes the place of that comment in an exact answer, whose page must not receive it. */
+const UNSTORED = /^: streamkeeper unstored\n/m
+
 class ResumeError extends Error {
   /**
    * @param {Code} code
@@ -183,7 +186,7 @@ class Continuation {
         // A last event that is not stored has no position, so each continuation would repeat it.
         if (isAfterLastEvent && ONLY_LAST_EVENT.test(whole)) return
         if (hasEvents && LAST_EVENT.test(whole)) this.#hasLastEvent = true
-        if (whole) yield whole
+        if (whole) yield hasEvents ? whole.replace(UNSTORED, "") : whole
       }
       if (position.held) yield position.held
     } finally {

@@ -55,8 +55,8 @@ class KeptAnswer {
     // The client of TanStack AI applies an id to the data after it. With the id last, it would
     // receive one event twice when it joins.
     const isIdFirst = Boolean(options.request)
-    const namesAnswer = settings.namesAnswer || Boolean(headerOf(options.request, HEADER))
-    this.#settings = { ...settings, exact, isIdFirst, namesAnswer }
+    const isResumable = Boolean(headerOf(options.request, HEADER))
+    this.#settings = { ...settings, exact, isIdFirst, isResumable }
     this.#lastEventId = positionOf(options.request).id
     const text = () => storedText(this.#recording.incarnation, this.#start)
     /** @type {Recording} */

@@ -74,8 +74,8 @@ function settle(options) {
     flushMs,
     exact,
     isIdFirst: false,
-    /** Whether a response names its answer in a header. `resumableFetch` also asks for that. */
-    namesAnswer: options.runAhead ?? false,
+    /** Whether the request shows that its client is `resumableFetch`. */
+    isResumable: false,
     runAhead: options.runAhead ?? false,
     lastEvent: options.lastEvent && guardedLastEvent(options.lastEvent, onError),
     keepAlive,

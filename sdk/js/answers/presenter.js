@@ -2,7 +2,15 @@
 // Turns the stored text of an answer into the text that a client gets.
 "use strict"
 
-const { HEARTBEAT, OPENER, endingOf, parseDirective, parsed, unwrap } = require("./blocks.js")
+const {
+  HEARTBEAT,
+  OPENER,
+  UNSTORED,
+  endingOf,
+  parseDirective,
+  parsed,
+  unwrap,
+} = require("./blocks.js")
 const { asError, detect, lastBlocks, lastChunk } = require("./endings.js")
 const { Splitter, hasId, isEvent, kindOf } = require("./events.js")
 
@@ -10,6 +18,9 @@ const { Splitter, hasId, isEvent, kindOf } = require("./events.js")
 
 /** Stands for the number in the id of a last event whose position differs between clients. */
 const END = "end"
+
+/** The start of the first line that belongs to a complete event and is no comment. */
+const FIRST_FIELD = /(?<![^\n])(?=[^:\r\n][^]*\n\r?\n)/
 
 /**
  * The id of an event that has none of its own.
@@ -33,6 +44,7 @@ class Presenter {
   #seen
   #isIdFirst
   #isAhead
+  #marksUnstored
   #ownLastEvent
   #count = 0
   /** Whether the client has received a last event in place of the stored one. */
@@ -54,11 +66,14 @@ class Presenter {
 
   /**
    * @param {{ id?: string, format?: import("./endings.js").Format, exact?: boolean, exactType?:
-   *   string, seen?: number, isIdFirst?: boolean, isAhead?: boolean, lastEvent?: (ending: Ending)
-   *   => string | undefined }} answer with `isAhead`, `seen` may exceed the stored events
+   *   string, seen?: number, isIdFirst?: boolean, isAhead?: boolean, marksUnstored?: boolean,
+   *   lastEvent?: (ending: Ending) => string | undefined }} answer with `isAhead`, `seen` may
+   *   exceed the stored events
    */
-  constructor({ id, format, exact, exactType, seen = 0, isIdFirst, isAhead, lastEvent }) {
+  constructor(answer) {
+    const { id, format, exact, exactType, seen = 0, isIdFirst, isAhead, lastEvent } = answer
     this.#isAhead = isAhead
+    this.#marksUnstored = answer.marksUnstored
     this.#ownLastEvent = lastEvent
     this.#id = id
     this.#seen = seen
@@ -100,12 +115,22 @@ class Presenter {
    * @param {Ending} ending
    */
   end(ending) {
-    return this.ending ? "" : this.#last(ending)
+    return this.ending ? "" : this.#marked(this.#last(ending))
   }
 
   /** The last event for a client that has text which was never stored. */
   endUnstored() {
-    return this.#last(asError(this.ending), eventId(this.#id, END))
+    return this.#marked(this.#last(asError(this.ending), eventId(this.#id, END)))
+  }
+
+  /**
+   * An exact last event has no comment by which `resumableFetch` could recognize a repetition. The
+   * mark is inside the event, so a broken connection cannot separate them.
+   * @param {string} last
+   */
+  #marked(last) {
+    const needsMark = this.#marksUnstored && this.#exactKind === "events"
+    return needsMark ? last.replace(FIRST_FIELD, UNSTORED) : last
   }
 
   /**

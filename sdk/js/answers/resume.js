@@ -29,9 +29,9 @@ const nothing = () => new Response(null, { status: 204, headers: NO_STORE })
  */
 async function resume(stream, settings, request, { skipFinished } = {}) {
   const named = headerOf(request, HEADER)
+  if (named) settings = { ...settings, isResumable: true }
   const target = parseTarget(named)
   if (target) return continueAt(target, stream, settings)
-  if (named) settings = { ...settings, namesAnswer: true }
 
   /** @param {Stored | undefined} stored */
   async function unlessSkipped(stored) {

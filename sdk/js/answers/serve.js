@@ -25,6 +25,7 @@ const { CONTENT_TYPE, end, whyGone } = require("./stored.js")
  * @typedef {object} Client
  * @property {number} [seen] events to skip, after a `Last-Event-ID`
  * @property {import("./catch-up.js").CatchUp} [catchUp] text to skip, for `resumableFetch`
+ * @property {boolean} [isContinuable] whether `resumableFetch` will read the body
  * @property {import("../client/feed.js").Feed} [feed] of the writer, for the asking client
  * @property {import("./lead.js").Lead} [lead] of the writer, for the asking client
  */
@@ -43,14 +44,16 @@ const DIVERGED = Symbol("diverged")
 function respond(source, settings, { headers, status, position, ...client }) {
   const { id } = source.incarnation
   const type = source.exactType
-  if (settings.namesAnswer && id && !client.seen) position ??= String(new Position(id, ""))
+  const namesAnswer = settings.runAhead || settings.isResumable
+  if (namesAnswer && id && !client.seen) position ??= String(new Position(id, ""))
   const outlet = outletFor(
     settings,
     source.exactType ?? (settings.exact ? CONTENT_TYPE : undefined),
   )
   // Some servers send the headers only with the first data. The browser drops this byte.
   if (client.catchUp) outlet.write("\n")
-  serve(source, settings, outlet, client)
+  const isContinuable = settings.isResumable && Boolean(position)
+  serve(source, settings, outlet, { ...client, isContinuable })
   return eventResponse(outlet.body, source.format, headers, { type, status, position })
 }
 
@@ -114,7 +117,7 @@ async function serve(
   { incarnation: found, page, format, exactType, note },
   settings,
   outlet,
-  { seen, catchUp, feed, lead },
+  { seen, catchUp, isContinuable, feed, lead },
 ) {
   const incarnation = found.retrying(settings.retryMs)
   const { exact, isIdFirst, lastEvent } = settings
@@ -126,6 +129,7 @@ async function serve(
     seen,
     isIdFirst,
     isAhead: note?.ahead,
+    marksUnstored: isContinuable,
     lastEvent,
   })
   const hasEvents = isEventStream(exactType ?? CONTENT_TYPE)

@@ -141,6 +141,24 @@ for (const [type, exact] of [
   })
 }
 
+for (const [own, marked] of [
+  ["data: end\n\n", ": streamkeeper unstored\ndata: end\n\n"],
+  ["\n: own\n\ndata: end\r\n\r\n", "\n: own\n\n: streamkeeper unstored\ndata: end\r\n\r\n"],
+  ["data: end", "data: end"],
+]) {
+  test(`only resumableFetch receives a mark in the unstored event ${JSON.stringify(own)}`, async () => {
+    const one = worker(server, { exact: true, runAhead: true, lastEvent: () => own })
+    const request = { headers: { "streamkeeper-answer": "new" } }
+    const answer = await ask(one, { request })
+    await answer.say("1")
+    const plain = watch(await one.resume(answer.name))
+    await plain.sees("data: 1")
+    await fetch(one.url(answer.name), { method: "DELETE" })
+    assert.equal(await answer.client.done, `data: 1\n\n${marked}`)
+    assert.equal(await plain.done, `data: 1\n\n${own}`)
+  })
+}
+
 test("a last event that is missing or fails is replaced by the package's", async () => {
   const results = [() => {}, () => 7, () => assert.fail()]
   for (const [number, lastEvent] of results.entries()) {

@@ -143,6 +143,15 @@ test("the module stays below 3 kB", () => {
   assert.ok(length < 3000, `${length} bytes`)
 })
 
+test("the mark of an exact last event is removed, but only from events", async () => {
+  const marked = ": streamkeeper unstored\ndata: failed\n\n"
+  const { response } = await ask([reply(`data: 1\n\n${marked}`, "break"), reply(marked)])
+  assert.equal(await response.text(), "data: 1\n\ndata: failed\n\n")
+  const headers = { "content-type": "text/plain", "streamkeeper-answer": "a:0:0" }
+  const plain = await ask([() => new Response(marked, { headers })])
+  assert.equal(await plain.response.text(), marked)
+})
+
 test("a last event that is not stored arrives once, even if the connection breaks after it", async () => {
   const last = ": streamkeeper failed\nevent: error\ndata: {}\n\n"
   const again = reply(`: heartbeat\n${last}`, "break")

@@ -151,6 +151,24 @@ def test_readers_receive_the_last_event_of_the_application(site, answers, kind, 
 
 
 @pytest.mark.parametrize(
+    ("own", "marked"),
+    [
+        ("data: end\n\n", ": streamkeeper unstored\ndata: end\n\n"),
+        ("\n: own\n\ndata: end\r\n\r\n", "\n: own\n\n: streamkeeper unstored\ndata: end\r\n\r\n"),
+        ("data: end", "data: end"),
+    ],
+)
+def test_only_resumable_fetch_receives_a_mark_in_an_unstored_event(site, own, marked):
+    site.configure(exact=True, run_ahead=True, last_event=lambda *_: own)
+    answer = events(silent_after("data: 1\n\n"))
+    resumable = site.ask(answer, {"Streamkeeper-Answer": "new"}).has(b"data: 1")
+    plain = site.resume().has(b"data: 1")
+    fetch(site.answers.url(site.name), "DELETE")
+    assert resumable.end().raw.decode() == f"data: 1\n\n{marked}"
+    assert plain.end().raw.decode() == f"data: 1\n\n{own}"
+
+
+@pytest.mark.parametrize(
     ("last_event", "errors"), [(lambda *_: None, 0), (lambda *_: 7, 1), (lambda: "", 1)]
 )
 def test_a_last_event_that_is_missing_or_fails_is_replaced(site, last_event, errors):

@@ -11,6 +11,7 @@ import { Model } from "../kit/provider.js"
 import { startServer } from "../kit/servers.js"
 import { IS_LONG, SEED, newRandom } from "../kit/settings.js"
 import { LANGUAGES, startWorker } from "../setups/index.js"
+import { JAVASCRIPT } from "../setups/javascript.js"
 
 const EVENTS = "text/event-stream"
 const TYPES = [EVENTS, "application/x-ndjson", "text/plain"]
@@ -28,11 +29,14 @@ function defineTests(exact) {
   const types = exact ? TYPES : [EVENTS]
   /** @type {Program[]} */
   let workers
+  /** @type {Program} */
+  let server
   /** While it is true, the server stores no tokens. All other requests pass. */
   let isFailing = false
 
   before(async () => {
-    const proxy = await startFaultyProxy((await startServer()).url, (body) =>
+    server = await startServer()
+    const proxy = await startFaultyProxy(server.url, (body) =>
       isFailing && body.includes("question") && !body.includes('"messages"')
         ? ({ response }) => response.writeHead(503).end()
         : undefined,
@@ -137,6 +141,37 @@ function defineTests(exact) {
       online.open()
       await tab.shows(model, "replaced", 3)
     }))
+
+  for (const isContinued of [false, true]) {
+    const place = isContinued ? "a continuation" : "the first response"
+    test(`an error event that is not stored arrives once if ${place} breaks after it`, async () => {
+      for (const [at, writer] of workers.entries()) {
+        // These applications do not pass the request to `keep`. sdk/js tests one that does.
+        if (exact && !isContinued && LANGUAGES[at] in JAVASCRIPT) continue
+        const chat = new Chat()
+        const model = new Model()
+        const cut = breaking((bytes, connection) => {
+          const isCutEarly = isContinued && !connection && /"n":1[^]*\n\n/.test(String(bytes))
+          const hasError = connection < 3 && /event: error[^]*\n\n/.test(String(bytes))
+          return isCutEarly || hasError ? bytes.length : undefined
+        })
+        const send = resumableFetch(chat.url(writer), { fetch: cut })
+        const tab = chat.ask(writer, model, { send })
+        await Promise.all([model.say(1), tab.has(1)])
+        await chat.resume(writer).has(1)
+        isFailing = true
+        await Promise.all([model.say(1), tab.has(2)])
+        // A plain close stores no last event.
+        const stream = `${server.url}/v1/stream/users/ann/${chat.id}`
+        await fetch(stream, { method: "POST", headers: { "Stream-Closed": "true" } })
+        isFailing = false
+        await tab.ended()
+        assert.deepEqual(tab.tokens, model.tokens)
+        // With `exact`, the ending is the event's data, because the page receives no comment.
+        assert.match(tab.ending, exact ? /The answer failed/ : /^failed$/)
+      }
+    })
+  }
 
   for (const isStored of [true, false]) {
     const outcome = isStored

@@ -143,7 +143,7 @@ class Answers:
             last_event=last_event,
             trust_env=trust_env,
             tls=tls,
-            names_answer=run_ahead,
+            is_resumable=False,
         )
 
     async def keep(
@@ -321,8 +321,8 @@ class Answers:
         place: Place | None = None,
     ) -> Stream:
         options = self._options
-        if place and place.answer and not options.names_answer:
-            options = replace(options, names_answer=True)
+        if place and place.answer:
+            options = replace(options, is_resumable=True)
         if on_end is not None:
             options = replace(options, on_end=on_end)
         if exact is not None:

@@ -36,6 +36,9 @@ END = "end"
 
 _EXACT = b": streamkeeper exact "
 _WRAPPED = b"event: streamkeeper\ndata: "
+_UNSTORED = b": streamkeeper unstored\n"
+_FIRST_FIELD = re.compile(rb"^(?=[^:\r\n].*\n\r?\n)", re.MULTILINE | re.DOTALL)
+"""The start of the first line that belongs to a complete event and is no comment."""
 _LINE_TYPES = [
     f"application/{prefix}{name}"
     for prefix in ("", "x-")
@@ -215,6 +218,13 @@ class Rendering:
     def end_unstored(self) -> bytes:
         """The last piece for a client that has text which was never stored."""
         return self._last(as_error(self.ending), END)
+
+    def mark_unstored(self, last: bytes) -> bytes:
+        """Lets `resumableFetch` recognize a repetition of an exact last event, which has no
+        comment. The mark is inside the event, so a broken connection cannot separate them.
+        """
+        needs_mark = self._is_exact and self.kind == "events"
+        return _FIRST_FIELD.sub(_UNSTORED, last, count=1) if needs_mark else last
 
     def _last(self, ending: Ending, number: str | None) -> bytes:
         own = self._own_last_event(ending) if self._own_last_event else b""

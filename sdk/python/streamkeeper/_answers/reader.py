@@ -49,7 +49,7 @@ class Reader:
         self.status = 200
         self.position: str | None = None
         """The value of the header that names the answer, and the place where the body begins."""
-        if options.names_answer and incarnation.id and not ahead:
+        if (options.run_ahead or options.is_resumable) and incarnation.id and not ahead:
             self.position = str(Position(incarnation.id))
         self._lead: Lead | None = None
         self._catch_up: CatchUp | None = None
@@ -178,7 +178,9 @@ class Reader:
         self._idle_since = time.monotonic()
         keeper = spawn(self._keep_alive(deliver), None)
         try:
-            await send(await self._send_events(send))
+            last = await self._send_events(send)
+            is_continuable = self._options.is_resumable and self.position
+            await send(self.rendering.mark_unstored(last) if is_continuable else last)
         finally:
             keeper.cancel()
         if self.rendering.ending and self.rendering.may_be_text:

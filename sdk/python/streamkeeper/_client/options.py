@@ -42,8 +42,8 @@ class Options:
     last_event: Callable[[Any, str], str | None] | None
     trust_env: bool
     tls: ssl.SSLContext | None
-    names_answer: bool
-    """Whether a response names its answer in a header. `resumableFetch` also asks for that."""
+    is_resumable: bool
+    """Whether the request shows that its client is `resumableFetch`."""
 
     def __post_init__(self) -> None:
         require(
