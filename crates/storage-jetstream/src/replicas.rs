@@ -11,6 +11,7 @@ use futures::{StreamExt, TryFutureExt, stream};
 
 use crate::format::names::ClusterNames;
 use crate::format::{SHARDS, shard_count};
+use crate::nats::direct;
 use crate::nats::scan::ScanError;
 use crate::nats::version::{RISK, Support};
 
@@ -37,8 +38,8 @@ pub struct ShardReplicas {
 pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas>> {
     let jetstream = ContextBuilder::new().timeout(TIMEOUT).build(client.clone());
     let names = ClusterNames::new(prefix)?;
-    let bucket = jetstream.get_key_value(names.bucket()).await.ok()?;
-    let count = shard_count(&bucket.get(SHARDS).await.ok()??)?;
+    let count = direct::value(client, &names.bucket_stream(), &names.key(SHARDS)).await.ok()??;
+    let count = shard_count(&count.0)?;
     let found = stream::iter(0..count).map(async |shard| {
         let stream = jetstream.get_stream(names.stream(shard)).await.ok();
         ShardReplicas::of(stream.as_ref().map(|stream| stream.cached_info()), MAX_SILENCE)
@@ -60,7 +61,7 @@ pub async fn replica_differences(
 ) -> Result<Vec<String>, String> {
     let names = ClusterNames::new(prefix).ok_or("that is not the name of a cluster")?;
     let stream = shard.map_or_else(|| names.bucket_stream(), |shard| names.stream(shard));
-    // The last message may be deleted during the first attempt.
+    // A server may stop or reconnect during the first attempt.
     let compare = || compare::differences(client, &stream);
     match compare().or_else(|_| compare()).await {
         Err(error) if matches!(error.downcast_ref(), Some(ScanError::Server { .. })) => {

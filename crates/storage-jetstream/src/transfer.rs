@@ -29,7 +29,7 @@ use crate::streams::fetch::Source;
 use crate::streams::index::Incarnation;
 use crate::streams::snapshots::hold_back;
 use crate::streams::spool::Spool;
-use crate::streams::takeover::{self, Failure};
+use crate::streams::takeover::{self, Failure, Replicas};
 use crate::task::Background;
 
 /// Maximum time to retry while JetStream elects a leader, and the timeout of a purge.
@@ -151,7 +151,7 @@ impl JetStreamSnapshot {
 /// Lists the streams of a shard with all their acknowledged records, without writing to it.
 async fn living(source: &Source, shard: u32) -> Result<Vec<Arc<Incarnation>>, StorageError> {
     let failed = |error| StorageError::Unavailable(format!("shard {shard}: {error}"));
-    let look = || takeover::look(source, shard).map_err(failed);
+    let look = || takeover::look(source, shard, Replicas::All).map_err(failed);
     let streams = patiently(TIMEOUT, look, |_| true).await?.streams.into_values();
     Ok(streams.filter(|incarnation| !incarnation.has_ended()).collect())
 }

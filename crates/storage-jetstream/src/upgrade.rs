@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use crate::format::names::ClusterNames;
 use crate::format::{FORMAT_HEADER, FORMAT_KEY, SHARDS, WITH_JOURNAL, shard_count, shards_value};
 use crate::nats::answer::ANSWER;
+use crate::nats::direct;
 use crate::streams::Streams;
 use crate::streams::overwrite::last_message;
 use crate::streams::takeover::Failure;
@@ -22,7 +23,7 @@ use crate::streams::takeover::Failure;
 /// Interval at which a server of an older cluster looks for the upgrade.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The version of a cluster's format. All requests go to the leaders, and are sent once.
+/// The version of a cluster's format. Requests go to the leaders, and are sent once.
 #[derive(Debug, Clone)]
 pub struct StoredFormat {
     jetstream: Context,
@@ -128,7 +129,13 @@ impl StoredFormat {
 
     async fn value(&self, key: &str) -> Result<Option<Bytes>, Failure> {
         let bucket = self.jetstream.get_stream_no_info(self.names.bucket_stream()).await?;
-        Ok(last_message(&bucket, &self.names.key(key)).await?.map(|message| message.payload))
+        let subject = self.names.key(key);
+        if let Some(latest) = last_message(&bucket, &subject).await? {
+            return Ok(Some(latest.payload));
+        }
+        // The leader may have lost the key.
+        let client = self.jetstream.client();
+        Ok(direct::value(&client, &self.names.bucket_stream(), &subject).await?.map(|it| it.0))
     }
 }
 

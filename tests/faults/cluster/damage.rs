@@ -1,11 +1,11 @@
-//! `doctor` names the NATS server with a damaged replica, and the manual's remedy repairs it.
+//! `doctor` names a damaged NATS server even if it leads an idle shard, and the manual's remedy repairs it.
 
 use streamkeeper_testkit::rig::nats::Damage;
-use streamkeeper_testkit::{DEADLINE, until};
+use streamkeeper_testkit::{DEADLINE, rig, until};
 use tokio::task::block_in_place;
 
 use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
-use crate::cluster::moves::stream;
+use crate::cluster::moves::{run, serve, stream};
 use crate::cluster::operators::cluster;
 
 /// Waits until `doctor` has an exit status and prints a text.
@@ -33,14 +33,21 @@ async fn doctor_names_a_damaged_server_until_it_is_emptied() {
     until_doctor_says(&world, true, "with 3 replicas").await;
 
     block_in_place(|| world.nats.stop(1)).unwrap();
-    world.nats.damage(1, "streamkeeper-5", Damage::FlippedBit, 50_000 << 16).unwrap();
+    // With the seed 1, the server loses the whole shard.
+    let kind = Damage::ALL[rig::seed() as usize % Damage::ALL.len()];
+    world.nats.damage(1, "streamkeeper-5", kind, 50_000 << 16).unwrap();
     world.nats.restart(1).unwrap();
+    block_in_place(|| world.nats.make_leader("streamkeeper-5", 1)).unwrap();
     until_doctor_says(&world, false, "shard 5: the NATS server n1 lacks").await;
+    let dir = tempfile::tempdir().unwrap();
+    block_in_place(|| run(&world, dir.path(), "backup NATS copy")).unwrap();
+    let text = text.replace(']', ",1]");
+    assert!(stream(&serve(&dir.path().join("copy")), "chat").text().await == text);
     let node = world.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;
     let chat = stream(&node.server, "chat");
     assert_eq!(chat.tail().await, last);
-    assert!(chat.text().await == text.replace(']', ",1]"));
+    assert!(chat.text().await == text);
 
     block_in_place(|| world.nats.empty(1)).unwrap();
     until_doctor_says(&world, true, "with 3 replicas").await;

@@ -45,6 +45,10 @@ const LARGEST_MESSAGE: u64 = 1 << 20;
 /// A request for one message counts as this many bytes at least, which limits their number.
 const LEAST_COST: u64 = 256 << 10;
 
+/// Number of requests before a key of a bucket counts as absent. All of them go to the same one of
+/// three replicas about once in a billion times.
+const LOOKUPS: usize = 20;
+
 /// Maximum number of messages in one page of [`read_all`], and of bytes.
 const PAGE: u32 = 4096;
 const PAGE_BYTES: u64 = 4 << 20;
@@ -103,6 +107,24 @@ pub(crate) async fn newest(
     let pages = try_join_all((0..lookups).map(|_| read(link, Lane::Small, stream, &question)));
     let messages = pages.await?.into_iter().flat_map(|page| page.messages);
     Ok(messages.max_by_key(|message| message.headers.as_ref().map(sequence)))
+}
+
+/// The value of the key with a subject in a bucket's stream, and its revision. One replica that has
+/// lost the key does not make it look absent.
+pub(crate) async fn value(
+    client: &Client,
+    stream: &str,
+    subject: &str,
+) -> Result<Option<(Bytes, u64)>, StorageError> {
+    let question = json!({ "last_by_subj": subject });
+    for _ in 0..LOOKUPS {
+        if let Some(last) = direct_get(client, stream, &question).await?.pop() {
+            let headers = last.headers.unwrap_or_default();
+            let is_deleted = headers.get("KV-Operation").is_some_and(|it| it.as_str() != "PUT");
+            return Ok((!is_deleted).then(|| (last.payload, sequence(&headers))));
+        }
+    }
+    Ok(None)
 }
 
 /// Sends a request once an answer of `cost` KiB fits into the limit of the connection.

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::nats::NatsOptions;
-use crate::nats::answer::{ANSWER, sequence};
+use crate::nats::answer::ANSWER;
 use crate::nats::confirmations::{Confirmations, Target};
 use crate::nats::direct::{self, ASKED_KIB, REPEATED};
 use crate::nats::limit::Limit;
@@ -28,9 +28,6 @@ const SENT_KIB: usize = 16 << 10;
 /// Number of shards that are scanned concurrently. More would only delay JetStream's answers,
 /// heartbeats included.
 const SCANS: u32 = 4;
-/// Number of requests before a key of a bucket counts as absent. All of them go to the same one of three replicas
-/// about once in a billion times.
-const LOOKUPS: usize = 20;
 
 /// A connection to NATS and its known properties.
 ///
@@ -120,15 +117,7 @@ impl NatsLink {
         bucket: &kv::Store,
         key: &str,
     ) -> Result<Option<(Bytes, u64)>, StorageError> {
-        let subject = format!("{}{key}", bucket.prefix);
-        let mut last = self.newest(&bucket.stream_name, &subject, 1).await?;
-        if last.is_none() {
-            last = self.newest(&bucket.stream_name, &subject, LOOKUPS).await?;
-        }
-        let Some(last) = last else { return Ok(None) };
-        let headers = last.headers.unwrap_or_default();
-        let is_deleted = headers.get("KV-Operation").is_some_and(|it| it.as_str() != "PUT");
-        Ok((!is_deleted).then(|| (last.payload, sequence(&headers))))
+        direct::value(&self.client, &bucket.stream_name, &format!("{}{key}", bucket.prefix)).await
     }
 
     /// Records a confirmed write.

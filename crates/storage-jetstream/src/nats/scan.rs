@@ -49,7 +49,7 @@ pub(crate) struct ScanRequest<'a> {
     /// The number of these servers that are read.
     pub(crate) wanted: usize,
     pub(crate) from: u64,
-    /// The sequence number of a message that each server must reach.
+    /// The sequence number that each server must reach. It is read to its end in any case.
     pub(crate) until: u64,
 }
 
@@ -183,28 +183,29 @@ impl Replica {
     async fn refill(&mut self, until: u64) -> Result<(), ScanError> {
         let deadline = Instant::now() + ANSWER;
         while self.is_exhausted() {
-            self.fetch().await?;
-            self.is_at_end = self.received.len() < BATCH && self.last >= until;
+            let is_answered = self.fetch().await?;
+            self.is_at_end = is_answered && self.received.len() < BATCH && self.last >= until;
             if !self.is_exhausted() {
                 break;
             }
             if Instant::now() > deadline {
-                return Err(self.failed(format!("lags behind, or has lost message {until}")));
+                return Err(self.failed(format!("has no message after {}", self.last)));
             }
             sleep(PAUSE).await;
         }
         Ok(())
     }
 
-    async fn fetch(&mut self) -> Result<(), ScanError> {
+    /// Requests the next messages. Returns `false` if the request is refused, because the route to a
+    /// new consumer does not exist yet.
+    async fn fetch(&mut self) -> Result<bool, ScanError> {
         let batch = self.consumer.fetch().max_messages(BATCH).messages().await;
         let mut batch = batch.map_err(|error| self.failed(format!("cannot be asked: {error}")))?;
         loop {
             let next = timeout(SILENCE, batch.next()).await;
             let next =
                 next.map_err(|_| self.failed(format!("stops after message {}", self.last)))?;
-            // The route to a new consumer may not exist yet.
-            let Some(Ok(next)) = next else { return Ok(()) };
+            let Some(Ok(next)) = next else { return Ok(next.is_none()) };
             let info = next.info().map_err(|error| self.failed(error))?;
             if info.consumer_sequence != self.count + 1 {
                 return Err(self.failed("has sent messages that did not arrive"));

@@ -1,17 +1,17 @@
 //! Compares the replicas of a JetStream stream, message by message.
 //!
-//! Nodes delete messages meanwhile, and a replica may be read before or after a deletion. So only a
-//! difference counts that a second scan finds again.
+//! Nodes write and delete messages meanwhile, and a replica may be read before or after that. So
+//! only a difference counts that a second scan finds again.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use async_nats::Client;
 use async_nats::jetstream::context::ContextBuilder;
+use tokio::time::sleep;
 
 use crate::nats::scan::{Scan, ScanRequest, Scanned};
-use crate::replicas::{Servers, TIMEOUT};
-use crate::streams::overwrite::last_message;
+use crate::replicas::{MAX_SILENCE, Servers, TIMEOUT};
 use crate::streams::takeover::Failure;
 
 /// Consecutive messages that the same servers lack, by the sequence number of the first.
@@ -29,13 +29,16 @@ struct Gap {
 pub(super) async fn differences(client: &Client, name: &str) -> Result<Vec<String>, Failure> {
     let jetstream = ContextBuilder::new().timeout(TIMEOUT).build(client.clone());
     let servers = Servers::of(jetstream.get_stream(name).await?.cached_info()).current;
-    let last = last_message(&jetstream.get_stream_no_info(name).await?, ">").await?;
-    let Some(last) = last.filter(|_| servers.len() > 1) else { return Ok(Vec::new()) };
+    if servers.len() < 2 {
+        return Ok(Vec::new());
+    }
     let scan = |range: RangeInclusive<u64>, earlier| gaps(client, name, &servers, range, earlier);
-    let suspected = scan(1..=last.sequence, None).await?;
+    let suspected = scan(1..=u64::MAX, None).await?;
     let Some((first, end)) = suspected.keys().next().zip(suspected.values().next_back()) else {
         return Ok(Vec::new());
     };
+    // A replica that only lags has the messages after this time.
+    sleep(MAX_SILENCE).await;
     let mut counts: BTreeMap<Vec<String>, u64> = BTreeMap::new();
     for gap in scan(*first..=end.last, Some(&suspected)).await?.into_values() {
         *counts.entry(gap.lacking).or_default() += gap.count;
@@ -51,14 +54,14 @@ async fn gaps(
     range: RangeInclusive<u64>,
     earlier: Option<&Gaps>,
 ) -> Result<Gaps, Failure> {
-    let (from, until) = range.into_inner();
-    let request = ScanRequest { stream, servers, wanted: servers.len(), from, until };
+    let (from, last) = range.into_inner();
+    let request = ScanRequest { stream, servers, wanted: servers.len(), from, until: 0 };
     let mut scan = Scan::open(client, request).await?;
     let names = scan.servers();
     let mut gaps = Gaps::new();
     let mut previous = 0;
     while let Some(Scanned { sequence, lacking, .. }) = scan.next().await?
-        && sequence <= until
+        && sequence <= last
     {
         let before = std::mem::replace(&mut previous, sequence);
         let mut lacking: Vec<String> = lacking.into_iter().map(|at| names[at].clone()).collect();
@@ -85,12 +88,9 @@ fn describe(servers: &[String], lacking: &[String], count: u64) -> String {
     let having = servers.iter().filter(|server| !lacking.contains(server));
     let having = having.cloned().collect::<Vec<_>>();
     let messages = if count == 1 { "1 message".to_owned() } else { format!("{count} messages") };
-    let is_minority = having.len() < lacking.len();
-    let lacking = lacking.join(" and ");
     let having = having.join(" and ");
-    if is_minority {
-        format!("only the NATS server {having} has {messages} that {lacking} deleted or lost")
-    } else {
-        format!("the NATS server {lacking} lacks {messages} of {having}")
+    match lacking {
+        [one] => format!("the NATS server {one} lacks {messages} of {having}"),
+        _ => format!("the NATS servers {} lack {messages} of {having}", lacking.join(" and ")),
     }
 }

@@ -24,7 +24,7 @@ use crate::format::places::Places;
 use crate::nats::errors::failed;
 use crate::streams::Streams;
 use crate::streams::index::{Incarnation, IncarnationState};
-use crate::streams::takeover;
+use crate::streams::takeover::{self, Replicas};
 
 /// Maximum number of cached streams. Beyond it, the cache is cleared.
 const MAX_KNOWN: usize = 65_536;
@@ -182,7 +182,7 @@ impl Streams {
             Some(shard) => shard,
             None => self.search(0..shards, |shard| self.source.names.subject(shard, id)).await?.0,
         };
-        let mut listing = takeover::look(&self.source, shard).await.ok()?;
+        let mut listing = takeover::look(&self.source, shard, Replicas::Two).await.ok()?;
         Some(listing.streams.remove(&id).filter(|incarnation| !incarnation.has_ended()))
     }
 

@@ -20,8 +20,15 @@ use crate::streams::replay::{Replayed, replay};
 /// The reason why the streams of a shard cannot be listed.
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Number of replicas that are read. One of two is intact if only one server is damaged.
-const REPLICAS: usize = 2;
+/// The replicas whose headers are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Replicas {
+    /// One of two is intact if only one server is damaged.
+    Two,
+    /// All that keep up, for a backup. It is the remedy if several servers are damaged.
+    All,
+}
+
 /// Number of requests for the last checkpoint. An outdated answer only costs time.
 const LOOKUPS: usize = 3;
 
@@ -31,10 +38,7 @@ pub(crate) async fn take_over(
     shard: u32,
     term: u64,
 ) -> Result<(Listing, Replayed), Failure> {
-    if term == 1 {
-        return Ok((Listing::empty(shard), Replayed::default()));
-    }
-    let (mut listing, journal) = list(source, shard, term, Lane::Small).await?;
+    let (mut listing, journal) = list(source, shard, term, Replicas::Two, Lane::Small).await?;
     if listing.last > term {
         // The shard has another owner already.
         return Ok((listing, journal));
@@ -53,11 +57,14 @@ pub(crate) async fn take_over(
 }
 
 /// Lists the streams of a shard with all their acknowledged records, without writing to it.
-pub(crate) async fn look(source: &Source, shard: u32) -> Result<Listing, Failure> {
-    match source.latest(source.names.stream(shard), &source.names.all(shard)).await? {
-        Some(last) => Ok(list(source, shard, last, Lane::Bulk).await?.0),
-        None => Ok(Listing::empty(shard)),
-    }
+pub(crate) async fn look(
+    source: &Source,
+    shard: u32,
+    replicas: Replicas,
+) -> Result<Listing, Failure> {
+    // A leader that reports no message may have lost them all, so the shard is read in any case.
+    let last = source.latest(source.names.stream(shard), &source.names.all(shard)).await?;
+    Ok(list(source, shard, last.unwrap_or(0), replicas, Lane::Bulk).await?.0)
 }
 
 /// Lists a shard as of the sequence number `until` or later.
@@ -65,11 +72,12 @@ async fn list(
     source: &Source,
     shard: u32,
     until: u64,
+    replicas: Replicas,
     lane: Lane,
 ) -> Result<(Listing, Replayed), Failure> {
     let owned = source.clone();
     let listed = async move {
-        let listing = Lister { source: &owned, shard, until, failed: None }.run().await?;
+        let listing = Lister { source: &owned, shard, until, replicas, failed: None }.run().await?;
         let journal = replay(&owned, shard, &listing).await?;
         Ok((listing, journal))
     };
@@ -80,6 +88,7 @@ struct Lister<'a> {
     source: &'a Source,
     shard: u32,
     until: u64,
+    replicas: Replicas,
     /// A server whose scan has failed, with the error.
     failed: Option<(String, String)>,
 }
@@ -183,12 +192,13 @@ impl Lister<'_> {
         let stream = self.source.names.stream(self.shard);
         let info = self.source.jetstream(ANSWER).get_stream(&stream).await?;
         let Servers { mut current, behind } = Servers::of(info.cached_info());
-        let wanted = REPLICAS.min(current.len() + behind.len());
+        let least = 2.min(current.len() + behind.len());
         current.retain(|server| self.failed.as_ref().is_none_or(|failed| failed.0 != *server));
-        if current.len() < wanted {
+        if current.len() < least {
             let behind = behind.join(", ");
             return Err(format!("too few replicas can be read (away or behind: {behind})").into());
         }
+        let wanted = if self.replicas == Replicas::All { current.len() } else { least };
         let request =
             ScanRequest { stream: &stream, servers: &current, wanted, from, until: self.until };
         Ok(Scan::open(&self.source.link.client, request).await?)
