@@ -270,6 +270,16 @@ fn the_tools_do_not_count_the_stored_rules_as_a_stream() {
 }
 
 #[test]
+fn quotas_and_metrics_do_not_count_the_stored_rules() {
+    let configuration = format!("{}quota = 'streams=1,bytes=8:*'", rules(&[HOLD]));
+    let mut machine = Machine::new(&configuration);
+    machine.restart(&["--config", "rules.toml"], &[]);
+    assert_eq!(machine.ask("PUT", "cases/1", "evidence"), 201);
+    assert_eq!(machine.metric("streams_stored"), 1.0);
+    assert_eq!(machine.metric("storage_readable_bytes"), 8.0);
+}
+
+#[test]
 fn a_deliberate_removal_is_prompt_and_logged() {
     let reloaded = Machine::with_hold();
     reloaded.reload("retention-rule = []");

@@ -21,6 +21,7 @@ use hashbrown::HashTable;
 use parking_lot::{Mutex, RwLock};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::NOTES_PREFIX;
 
 use self::slot::Slot;
 use self::stream::Stream;
@@ -71,8 +72,10 @@ impl Index {
         self.names.read().get(name.as_str()).map(|named| named.0.clone())
     }
 
+    /// Number of streams, without the server's notes.
     pub(crate) fn len(&self) -> usize {
-        self.ids.iter().map(|shard| shard.read().len()).sum()
+        let all: usize = self.ids.iter().map(|shard| shard.read().len()).sum();
+        all.saturating_sub(self.list(NOTES_PREFIX, None, usize::MAX).len())
     }
 
     pub(crate) fn insert(&self, stream: Arc<Stream>) {

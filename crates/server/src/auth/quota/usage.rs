@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use streamkeeper::protocol::subscription::{LinkPage, SubscriptionConfig};
 use streamkeeper::{SubscriptionError, Subscriptions, Timestamp};
-use streamkeeper_storage::{Storage, StorageError};
+use streamkeeper_storage::{Storage, StorageError, is_note};
 
 use super::bytes::ByteCount;
 use crate::config::StreamQuota;
@@ -107,8 +107,9 @@ pub(super) async fn of_streams(
     let mut after = None;
     loop {
         let names = storage.list(&limit.prefix, after.as_ref(), PAGE).await?;
-        found.streams += names.len() as u64;
-        for name in names.iter().filter(|_| is_inside_needed) {
+        let counted = || names.iter().filter(|name| !is_note(name.as_str()));
+        found.streams += counted().count() as u64;
+        for name in counted().filter(|_| is_inside_needed) {
             let state = match limit.producers {
                 Some(_) => storage.load(name).await,
                 None => storage.load_without_producers(name).await,

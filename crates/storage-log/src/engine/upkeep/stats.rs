@@ -1,6 +1,6 @@
 //! Figures of the log for operators.
 
-use streamkeeper_storage::{DataSizes, FileStats, StorageStats};
+use streamkeeper_storage::{DataSizes, FileStats, NOTES_PREFIX, StorageStats};
 
 use crate::engine::Engine;
 
@@ -31,9 +31,15 @@ impl Engine {
         stats
     }
 
-    /// The size of all messages. Those for forks lag until the next round of compaction.
+    /// The size of all messages, without the server's notes. Those for forks lag until the next
+    /// round of compaction.
     pub(crate) fn data_sizes(&self) -> DataSizes {
-        self.ledger.sizes()
+        let notes = self.index.filter_map(NOTES_PREFIX, None, usize::MAX, |note| {
+            note.peek(|slot| slot.state().ok().map(|state| state.stored_bytes()))
+        });
+        let mut sizes = self.ledger.sizes();
+        sizes.readable_bytes = sizes.readable_bytes.saturating_sub(notes.iter().sum());
+        sizes
     }
 }
 

@@ -38,7 +38,6 @@ pub(super) fn stage(
     let mut export = ExportReader::new(input)?;
     let mut report = ImportReport::default();
     let mut restore = None;
-    let mut all_streams = 0;
     let mut all_bytes = 0;
     while let Some(stream) = export.next_stream()? {
         restore = restore.max(stream.state.last_restore());
@@ -59,7 +58,6 @@ pub(super) fn stage(
             state = codec::mark_corrupt(reason, &state).into_vec();
         }
         writer.end_stream(stream.state.id, &stream.name, &state).map_err(ImportError::Write)?;
-        all_streams += 1;
         if !is_note(stream.name.as_str()) {
             report.streams += 1;
             report.bytes += all_bytes - bytes_before;
@@ -78,7 +76,7 @@ pub(super) fn stage(
     }
     env.sync_dir(dir).map_err(ImportError::Write)?;
     drop(lock);
-    verify(env, dir, all_streams)?;
+    verify(env, dir, report.streams)?;
     Ok(report)
 }
 
