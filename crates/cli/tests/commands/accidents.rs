@@ -280,6 +280,24 @@ fn quotas_and_metrics_do_not_count_the_stored_rules() {
 }
 
 #[test]
+fn an_export_of_a_prefix_keeps_the_ages_and_reveals_no_rules() {
+    if !rig::require_linux("the time since boot") {
+        return;
+    }
+    let mut machine = Machine::with_hold();
+    machine.ask("PUT", "jobs/1", "a");
+    machine.shift_last_clock(-10, false);
+    machine.restart(&["--config", "rules.toml"], &[]);
+    machine.server = None;
+    machine.does(&["log", "export", "data", "--prefix", "jobs/", "-o", "export"]);
+    assert!(!fs::read_to_string(machine.path("export")).unwrap().contains("retention-rules"));
+    fs::remove_dir_all(machine.path("data")).unwrap();
+    machine.does(&["log", "import", "export", "data"]);
+    machine.restart(&[], &[]);
+    assert_eq!(machine.metric("clock_corrections"), 1.0);
+}
+
+#[test]
 fn a_deliberate_removal_is_prompt_and_logged() {
     let reloaded = Machine::with_hold();
     reloaded.reload("retention-rule = []");

@@ -63,7 +63,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use streamkeeper_protocol::stream::{Record, RestoreId, StreamId, StreamState};
-use streamkeeper_storage::{Chunk, StorageError};
+use streamkeeper_storage::{Chunk, NOTES_PREFIX, StorageError};
 
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
@@ -288,9 +288,12 @@ fn size(catalog: &Catalog, coverage: &AllCoverage, id: StreamId) -> u64 {
 /// Selects the streams to export. Also returns the names of those that are only included as
 /// ancestors.
 fn choose(catalog: &Catalog, prefix: &str) -> (BTreeSet<StreamId>, Vec<String>) {
+    // The ages of all streams depend on this note. The note with the rules would reveal the names
+    // of other prefixes.
+    let clock = format!("{NOTES_PREFIX}clock");
     let named = catalog.fold.streams.iter().filter(|(_, stream)| {
         let named = stream.name.as_ref().filter(|_| stream.state.is_some());
-        named.is_some_and(|name| name.as_str().starts_with(prefix))
+        named.is_some_and(|name| name.as_str().starts_with(prefix) || name.as_str() == clock)
     });
     let mut chosen: BTreeSet<StreamId> = named.map(|(id, _)| *id).collect();
     let mut ancestors = Vec::new();
