@@ -174,6 +174,48 @@ fn a_hold_outlasts_each_accident_until_it_is_repaired() {
 }
 
 #[test]
+fn a_blank_variable_counts_as_an_accident() {
+    let mut machine = Machine::with_hold();
+    for blank in [" ", "\"\"", "''", "\r\n"] {
+        machine.restart(&[], &[(VARIABLE, HOLD)]);
+        machine.restart(&[], &[(VARIABLE, blank)]);
+        assert_eq!(machine.ask("GET", "cases/1", ""), 200, "{blank:?}");
+    }
+}
+
+#[test]
+fn a_flag_that_repeats_a_hold_leaves_it_protected() {
+    let mut machine = Machine::with_hold();
+    machine.restart(&["--retention-rule", HOLD], &[(VARIABLE, HOLD)]);
+    machine.restart(&[], &[]);
+    assert_eq!(machine.ask("GET", "cases/1", ""), 200, "without the variable");
+
+    let both = ["--config", "rules.toml", "--retention-rule", HOLD];
+    machine.restart(&both, &[]);
+    machine.reload("");
+    machine.restart(&both[..2], &[]);
+    assert_eq!(machine.ask("GET", "cases/1", ""), 200, "with an empty file");
+
+    machine.write(&rules(&[HOLD]));
+    machine.restart(&both, &[]);
+    machine.reload("retention-rule = []");
+    machine.restart(&[], &[]);
+    assert_eq!(machine.ask("GET", "cases/1", ""), 404, "after its removal from both");
+}
+
+#[test]
+fn another_file_tightens_a_limit_at_once_but_does_not_end_an_exemption() {
+    let mut machine = Machine::new(&rules(&["max-messages=9:a/", "own-limits=keep:a/audit/"]));
+    let other = rules(&["max-messages=1:a/", "max-messages=1:a/audit/"]);
+    fs::write(machine.path("other.toml"), other).unwrap();
+    for _ in 0..2 {
+        machine.restart(&["--config", "other.toml"], &[]);
+        let in_effect = machine.does(&["retention", "rules"]);
+        assert_eq!(in_effect, "max-messages=1:a/\nown-limits=keep:a/audit/\n");
+    }
+}
+
+#[test]
 fn an_operator_sees_what_a_lost_rule_keeps_and_ends_the_wait() {
     let machine = Machine::with_hold();
     assert!(machine.reload("").contains("It keeps its data until 20"));

@@ -1,6 +1,7 @@
 //! The sources of a configuration: which one has given the retention rules, and which values
 //! another source hides.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::path::{self, PathBuf};
 
@@ -36,8 +37,23 @@ pub struct RuleOrigin {
     pub file: Option<String>,
     /// The rules that were given too, but are hidden by that source.
     pub hidden: RetentionRules,
+    /// The source of each hidden rule, by its prefix.
+    pub hidden_sources: BTreeMap<String, RuleSource>,
     /// The flag or variable that would hide any rules in the configuration file, if there is one.
     pub overrides_file: Option<String>,
+}
+
+impl RuleOrigin {
+    /// Whether a source that had rules is now empty, or is no longer given.
+    pub(crate) fn lacks(&self, source: &RuleSource) -> bool {
+        match source {
+            RuleSource::Flags => false,
+            RuleSource::Variable => {
+                self.source != *source && !self.hidden_sources.values().any(|it| it == source)
+            }
+            RuleSource::File(path) => self.file.as_ref() != Some(path),
+        }
+    }
 }
 
 /// The facts about the sources of a configuration. The default is that of a program, whose values
@@ -70,6 +86,7 @@ impl Sources {
 
 /// Values that were given, but are not in effect.
 struct Hidden {
+    source: Source,
     values: Vec<String>,
     warning: String,
 }
@@ -91,24 +108,28 @@ fn hidden_values(flag: &Arg, source: Source, file: &ConfigFile) -> Vec<Hidden> {
             "the configuration file has the key `{name}` in two spellings, and only one of them \
              has an effect; join their values"
         );
-        hidden.push(Hidden { values: values.clone(), warning });
+        hidden.push(Hidden { source: Source::File, values: values.clone(), warning });
     }
     let variable = flag.get_env().unwrap_or_default().to_string_lossy();
     // Operators override single values on purpose, but may expect lists to be joined.
     let is_list = matches!(flag.get_action(), ArgAction::Append);
     let Some(winner) = overriding(flag, source).filter(|_| is_list) else { return hidden };
-    let mut hide = |loser: &str, values: Vec<String>| {
+    let mut hide = |source: Source, loser: &str, values: Vec<String>| {
         if values.iter().any(|value| !value.is_empty()) {
             let warning = format!(
                 "{loser} has no effect, because {winner} replaces the whole list; give all its \
                  values in one place"
             );
-            hidden.push(Hidden { values, warning });
+            hidden.push(Hidden { source, values, warning });
         }
     };
-    hide(&format!("`{name}` in the configuration file"), file.values_of(name).to_vec());
+    hide(
+        Source::File,
+        &format!("`{name}` in the configuration file"),
+        file.values_of(name).to_vec(),
+    );
     if source == Source::Flag {
-        hide(&variable, env::var(&*variable).into_iter().collect());
+        hide(Source::Variable, &variable, env::var(&*variable).into_iter().collect());
     }
     hidden
 }
@@ -124,17 +145,26 @@ fn origin(
     let path = config.operation.config.as_ref().map(absolute);
     let path = path.map(|path| path.to_string_lossy().into_owned());
     let overrides_file = overriding(flag, source).filter(|_| path.is_some());
-    let source = match (source, &path) {
+    let rule_source = |source| match (source, &path) {
         (Source::Variable, _) => RuleSource::Variable,
         (Source::File, Some(path)) => RuleSource::File(path.clone()),
         _ => RuleSource::Flags,
     };
-    let texts = hidden.iter().flat_map(|hidden| &hidden.values);
-    let lists: Vec<RetentionRuleList> = texts.filter_map(|text| text.parse().ok()).collect();
-    RuleOrigin {
-        source,
-        file: path.filter(|_| !file.values.is_empty()),
-        hidden: retention_rule::all(&lists).collect(),
+    // A variable with only white space or quotes is as empty as one without any text.
+    let has_rules = retention_rule::all(&config.routes.retention_rule).next().is_some();
+    let mut origin = RuleOrigin {
+        source: if has_rules { rule_source(source) } else { RuleSource::default() },
+        file: path.clone().filter(|_| !file.values.is_empty()),
         overrides_file,
+        ..RuleOrigin::default()
+    };
+    for Hidden { source, values, .. } in hidden {
+        let lists: Vec<RetentionRuleList> =
+            values.iter().filter_map(|text| text.parse().ok()).collect();
+        for rule in retention_rule::all(&lists) {
+            origin.hidden_sources.insert(rule.prefix().to_owned(), rule_source(*source));
+            origin.hidden.insert(rule);
+        }
     }
+    origin
 }

@@ -1,6 +1,7 @@
 //! The rules that a server remembers, and the decision which of them a new configuration has lost
 //! by accident. Pure.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -22,6 +23,10 @@ const HOUR: u64 = 60 * 60;
 pub(super) struct Memory {
     source: RuleSource,
     rules: Vec<Written>,
+    /// The hidden source that also has a rule for a prefix. A flag that repeats a rule of the file
+    /// must not take away its protection.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    also_in: BTreeMap<String, RuleSource>,
     pub(super) lost: Vec<Lost>,
 }
 
@@ -151,7 +156,8 @@ impl Memory {
         let lost = self.lost.iter().filter(|lost| lost.is_assumed || is_undecided(lost.rule()));
         let written: Vec<Written> = rules.iter().cloned().map(Written).collect();
         let source = if written.is_empty() { RuleSource::default() } else { origin.source.clone() };
-        let mut next = Self { source, rules: written, lost: lost.cloned().collect() };
+        let also_in = self.next_also_in(rules, origin);
+        let mut next = Self { source, rules: written, also_in, lost: lost.cloned().collect() };
         for rule in before.iter().filter(|rule| self.is_accident(rule, rules, origin)) {
             // An exemption that is lost with its rule has no effect, until that rule returns.
             if rules.protection(rule).is_some() || is_exemption(rule, &before) {
@@ -159,6 +165,21 @@ impl Memory {
             }
         }
         next
+    }
+
+    /// The hidden sources of these rules. One that has disappeared, perhaps by accident, remains
+    /// while the rules come from the source that had hidden it.
+    fn next_also_in(
+        &self,
+        rules: &RetentionRules,
+        origin: &RuleOrigin,
+    ) -> BTreeMap<String, RuleSource> {
+        let is_same_source = origin.source == self.source;
+        let gone = self.also_in.iter().filter(|(_, source)| is_same_source && origin.lacks(source));
+        gone.chain(&origin.hidden_sources)
+            .filter(|(prefix, _)| rules.get(prefix).is_some())
+            .map(|(prefix, source)| (prefix.clone(), source.clone()))
+            .collect()
     }
 
     /// Replaces the assumption of an [unknown](Self::unknown) memory by the stored one.
@@ -183,16 +204,19 @@ impl Memory {
         rules: &RetentionRules,
         origin: &RuleOrigin,
     ) -> bool {
-        let is_source_gone = match &self.source {
-            RuleSource::Flags => false,
-            RuleSource::Variable => origin.source != RuleSource::Variable,
-            RuleSource::File(path) => origin.file.as_ref() != Some(path),
-        };
+        let is_source_gone = origin.lacks(&self.source)
+            || self.also_in.get(rule.prefix()).is_some_and(|source| origin.lacks(source));
+        let is_other_file = matches!(
+            (&self.source, &origin.source),
+            (RuleSource::File(old), RuleSource::File(new)) if old != new
+        );
         // Other limits for the same prefix are deliberate, as on a full disk. That they also end a
-        // hold is easily overlooked.
-        let is_deliberate = rules
-            .get(rule.prefix())
-            .is_some_and(|new| new.replaces_own_limits || !rule.replaces_own_limits);
+        // hold is easily overlooked. And a file that limits an exempt prefix may be the wrong file.
+        let is_deliberate = rules.get(rule.prefix()).is_some_and(|new| {
+            let ends_hold = rule.replaces_own_limits && !new.replaces_own_limits;
+            let ends_exemption = is_other_file && !rule.has_limits() && new.has_limits();
+            !(ends_hold || ends_exemption)
+        });
         (is_source_gone || origin.hidden.get(rule.prefix()).is_some()) && !is_deliberate
     }
 }
