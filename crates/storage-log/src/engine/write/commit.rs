@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use streamkeeper_protocol::stream::Record;
-use streamkeeper_storage::{Entry, StorageError};
+use streamkeeper_storage::{Entry, StorageError, is_note};
 use tokio::time::Instant;
 
 use super::batch::{Batch, Staged, Submission};
@@ -40,7 +40,7 @@ impl Engine {
                     if is_whole { self.check_limits() } else { Err(StorageError::Full) };
                 for commit in submissions.drain(..) {
                     match &takes_data {
-                        Err(error) if !commit.entry.frees_space() => {
+                        Err(error) if !self.may_use_reserve(&commit.entry) => {
                             batch.refused.push((commit.completer, error.clone()));
                         }
                         _ => self.stage(&mut batch, commit),
@@ -63,6 +63,13 @@ impl Engine {
         calls
     }
 
+    /// Whether a commit is accepted while data is refused. Without its notes, the next server could
+    /// remove data that must be kept.
+    fn may_use_reserve(&self, entry: &Entry) -> bool {
+        let bytes = || entry.record.batch().map_or(0, |batch| batch.size());
+        entry.frees_space() || (is_note(entry.name.as_str()) && self.reserve.fits_note(bytes()))
+    }
+
     /// Fails if the log refuses new data because of its backlog or its number of files. Counts the
     /// refusals.
     fn check_limits(&self) -> Result<(), StorageError> {
@@ -83,7 +90,7 @@ impl Engine {
         if let Err(StorageError::Full) = written {
             self.condition.set_full(true);
             if self.reserve.exists()
-                && self.stage_freeing_commits(batch)
+                && self.stage_for_reserve(batch)
                 && self.reserve.take(batch.frames.bytes() + BEGIN_BYTES)
             {
                 written = self.write_to(&mut writing, batch);
@@ -145,9 +152,9 @@ impl Engine {
         Ok((journal.segment.number, offset))
     }
 
-    /// Reduces a batch that does not fit on the disk to the commits that free space and do not
-    /// depend on a refused one. Returns whether any commit is left.
-    fn stage_freeing_commits(&self, batch: &mut Batch) -> bool {
+    /// Reduces a batch that does not fit on the disk to the commits that may use the reserve and
+    /// do not depend on a refused one. Returns whether any commit is left.
+    fn stage_for_reserve(&self, batch: &mut Batch) -> bool {
         let names: Vec<_> = batch
             .streams
             .iter()
@@ -158,9 +165,11 @@ impl Engine {
         let mut refused = std::mem::take(&mut batch.refused);
         batch.clear();
         for (staged, completer) in staged.into_iter().zip(completers) {
-            let Staged { frame: RecordFrame { id, follows, record, .. }, stream, .. } = staged;
-            let entry = names[stream].clone().map(|name| Entry { name, id, follows, record });
-            match entry.filter(Entry::frees_space) {
+            let RecordFrame { id, follows, name, record, .. } = staged.frame;
+            // Only its frame names a new stream.
+            let name = name.or_else(|| names[staged.stream].clone());
+            let entry = name.map(|name| Entry { name, id, follows, record });
+            match entry.filter(|entry| self.may_use_reserve(entry)) {
                 Some(entry) => self.stage(batch, Submission { entry, completer, stream: None }),
                 None => refused.push((completer, StorageError::Full)),
             }
