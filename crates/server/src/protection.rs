@@ -15,7 +15,8 @@
 //!
 //! * A protection only keeps data. It removes nothing that the configured rules would keep.
 //! * While the remembered rules cannot be read, any of them may be lost, so nothing is removed.
-//! * No change of the rules waits for the storage, so a rule can free a full disk.
+//! * No change of the rules waits for the storage, so a rule can free a full disk. The server
+//!   warns until the change is stored.
 
 mod guard;
 mod memory;
@@ -23,5 +24,5 @@ mod outlook;
 
 pub use self::guard::RuleGuard;
 pub use self::memory::Lost;
-pub(crate) use self::outlook::{Protection, Protections};
+pub(crate) use self::outlook::Protections;
 pub use crate::config::sources::{RuleOrigin, RuleSource};

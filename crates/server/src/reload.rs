@@ -180,6 +180,7 @@ impl Reloader {
         report.warnings.iter().for_each(|warning| tracing::warn!(name: SETTING_EVENT, "{warning}"));
         // Protections write to the log themselves.
         report.warnings.extend(backend.protections.list().into_iter().map(|lost| lost.detail));
+        report.warnings.extend(backend.protections.unstored().map(str::to_owned));
     }
 
     /// Applies the new value of one flag. Returns `false` if that needs a restart.

@@ -106,7 +106,7 @@ impl Shutdown {
         health: &Health,
     ) -> Result<(), RunError> {
         let Self { grace, timeout, .. } = self;
-        let Backend { keeper, storage, node, archive, .. } = &health.backend;
+        let Backend { keeper, storage, protections, node, archive, .. } = &health.backend;
         tracing::info!(?timeout, "shutting down");
         let deadline = Instant::now() + timeout;
         health.readiness.begin_shutdown();
@@ -122,6 +122,7 @@ impl Shutdown {
             Ok(report) => tracing::warn!(?report, "stopped, but not cleanly"),
             Err(_) => tracing::warn!(?timeout, "streams did not stop in time"),
         }
+        _ = timeout_at(deadline, protections.finish()).await;
         if let Some(node) = node {
             node.stop(NODE_STOP_TIMEOUT).await;
         }

@@ -48,6 +48,7 @@ mod faults;
 mod heap;
 mod hooks;
 mod model;
+mod notes;
 mod plan;
 mod reads;
 mod rules;

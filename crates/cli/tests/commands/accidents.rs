@@ -216,6 +216,18 @@ fn another_file_tightens_a_limit_at_once_but_does_not_end_an_exemption() {
 }
 
 #[test]
+fn a_hold_that_was_never_in_effect_is_reported_while_a_flag_hides_it() {
+    let mut machine = Machine::new("");
+    machine.restart(&["--config", "rules.toml", "--retention-rule", OTHER], &[]);
+    machine.reload(&rules(&[HOLD, OTHER]));
+    let doctor = machine.doctor();
+    assert!(doctor.contains("warn  retention_rule_hidden"), "{doctor}");
+    assert!(doctor.contains(&format!("(1 in all, such as `{HOLD}`)")), "{doctor}");
+    machine.reload(&rules(&[OTHER]));
+    assert!(!machine.doctor().contains("retention_rule_hidden"));
+}
+
+#[test]
 fn an_operator_sees_what_a_lost_rule_keeps_and_ends_the_wait() {
     let machine = Machine::with_hold();
     assert!(machine.reload("").contains("It keeps its data until 20"));
@@ -268,6 +280,9 @@ fn the_log_names_each_of_many_rules() {
         machine.expect_log(&format!("{hold} matches no"));
         machine.expect_log(&format!("`{hold}` is missing"));
     }
+    let doctor = machine.doctor();
+    assert_eq!(doctor.matches("warn  retention_rule_lost").count(), 11, "{doctor}");
+    assert!(doctor.contains("60 retention rules are missing in all"), "{doctor}");
     machine.does(&["retention", "release"]);
     holds.iter().for_each(|hold| machine.expect_log(&format!("removed rule={hold}")));
 }

@@ -2,6 +2,7 @@
 
 use std::mem;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -18,6 +19,11 @@ const NOTE: &str = "retention-rules";
 /// Time limit for reading or storing the note. It is tried again at the next check.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The warning while the note cannot be stored.
+const UNSTORED: &str = "the retention rules are not stored yet, so a restart may lose the \
+    protection of rules that are new or missing; the server keeps trying. Free some space if the \
+    disk is full, and check the rules in your configuration before you restart";
+
 /// The owner of a server's retention rules.
 pub struct RuleGuard {
     /// `None` if the streams end with the process.
@@ -25,6 +31,8 @@ pub struct RuleGuard {
     state: Mutex<GuardState>,
     /// The content of the note, as far as this process knows, or the reason why it is unknown.
     stored: tokio::sync::Mutex<Result<Memory, StorageError>>,
+    /// Whether the note is outdated because the last attempt to store it has failed.
+    is_unstored: AtomicBool,
 }
 
 struct GuardState {
@@ -43,7 +51,7 @@ impl RuleGuard {
         origin: &RuleOrigin,
     ) -> Self {
         let stored = match &notes {
-            Some(notes) => read(notes).await,
+            Some(notes) => within_limit(notes.load::<Memory>(NOTE)).await,
             None => Ok(Memory::default()),
         };
         let earlier = stored.clone().unwrap_or_else(|error| {
@@ -53,7 +61,8 @@ impl RuleGuard {
         let memory = earlier.next(rules, origin);
         log_ended_protections(&earlier.in_effect(), &memory.in_effect());
         let state = GuardState { memory, origin: origin.clone(), counted: Instant::now() };
-        Self { notes, state: Mutex::new(state), stored: tokio::sync::Mutex::new(stored) }
+        let stored = tokio::sync::Mutex::new(stored);
+        Self { notes, state: Mutex::new(state), stored, is_unstored: AtomicBool::new(false) }
     }
 
     /// The configured rules, with a protection for each lost one.
@@ -76,6 +85,19 @@ impl RuleGuard {
         self.state().memory.protecting().cloned().collect()
     }
 
+    /// The rules that another source hides, and that would keep more than those in effect.
+    pub(super) fn hidden(&self) -> Vec<RetentionRule> {
+        let state = self.state();
+        let in_effect = state.memory.in_effect();
+        let hidden = state.origin.hidden.iter();
+        hidden.filter(|rule| in_effect.protection(rule).is_some()).cloned().collect()
+    }
+
+    /// A warning if the rules could not be stored.
+    pub fn unstored(&self) -> Option<&'static str> {
+        self.is_unstored.load(Ordering::Relaxed).then_some(UNSTORED)
+    }
+
     /// Applies the rules of a reload.
     pub fn reload(&self, keeper: &Streamkeeper, rules: &RetentionRules, origin: &RuleOrigin) {
         let mut state = self.state();
@@ -96,18 +118,33 @@ impl RuleGuard {
     pub async fn check(&self, keeper: &Streamkeeper) {
         self.end(keeper, |lost| lost.left.is_zero());
         let Some(notes) = &self.notes else { return };
-        let mut stored = self.stored.lock().await;
-        let memory = self.state().memory.rounded();
-        if memory.is_unknown() {
+        if self.state().memory.is_unknown() {
+            let mut stored = self.stored.lock().await;
             if !matches!(*stored, Err(StorageError::Corrupt(_))) {
-                *stored = read(notes).await;
+                *stored = within_limit(notes.load(NOTE)).await;
                 stored.iter().for_each(|stored| self.learn(stored, keeper));
             }
-        } else if stored.as_ref() != Ok(&memory) {
-            match timeout(NOTE_TIMEOUT, notes.store(NOTE, &memory, keeper.now())).await {
-                Ok(Ok(())) => *stored = Ok(memory),
-                outcome => tracing::debug!(?outcome, "retention rules not remembered; retrying"),
+        } else {
+            self.store(keeper).await;
+        }
+    }
+
+    /// Stores any change of the rules or their protections.
+    pub(super) async fn store(&self, keeper: &Streamkeeper) {
+        let Some(notes) = &self.notes else { return };
+        let mut stored = self.stored.lock().await;
+        let memory = self.state().memory.rounded();
+        if !memory.is_unknown() && stored.as_ref() != Ok(&memory) {
+            if let Err(error) = within_limit(notes.store(NOTE, &memory, keeper.now())).await {
+                if !self.is_unstored.swap(true, Ordering::Relaxed) {
+                    tracing::warn!(%error, "{UNSTORED}");
+                }
+                return;
             }
+            *stored = Ok(memory);
+        }
+        if self.is_unstored.swap(false, Ordering::Relaxed) {
+            tracing::info!("the retention rules are stored now");
         }
     }
 
@@ -158,9 +195,11 @@ impl GuardState {
     }
 }
 
-async fn read(notes: &Arc<dyn Notes>) -> Result<Memory, StorageError> {
+async fn within_limit<T>(
+    call: impl Future<Output = Result<T, StorageError>>,
+) -> Result<T, StorageError> {
     let timed_out = |_| Err(StorageError::NotReady(format!("no answer within {NOTE_TIMEOUT:?}")));
-    timeout(NOTE_TIMEOUT, notes.load(NOTE)).await.unwrap_or_else(timed_out)
+    timeout(NOTE_TIMEOUT, call).await.unwrap_or_else(timed_out)
 }
 
 #[cfg(test)]

@@ -22,6 +22,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the data of each protection is counted, and the log repeats its warning.
 const COUNT_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
+/// Maximum number of lost rules that a health check describes.
+const MAX_WARNINGS: usize = 10;
+
 /// The protections of a running server.
 pub(crate) struct Protections {
     guard: RuleGuard,
@@ -41,7 +44,7 @@ pub(crate) struct Protection {
     pub(crate) detail: String,
     /// The warning without names, for visitors without a credential.
     #[serde(skip)]
-    pub(crate) anonymous: String,
+    anonymous: String,
 }
 
 /// The data that the configured rules would remove from this server's streams.
@@ -66,6 +69,44 @@ impl Protections {
 
     pub(crate) async fn check(&self) {
         self.guard.check(&self.keeper).await;
+    }
+
+    /// Makes a last attempt to store the rules, before the storage is closed.
+    pub(crate) async fn finish(&self) {
+        self.guard.store(&self.keeper).await;
+        if self.unstored().is_some() {
+            tracing::error!(
+                "stopping although the retention rules are not stored; before the next start, \
+                 make sure that your configuration contains every rule that keeps data"
+            );
+        }
+    }
+
+    /// A warning if the rules could not be stored.
+    pub(crate) fn unstored(&self) -> Option<&'static str> {
+        self.guard.unstored()
+    }
+
+    /// The warnings for a health check, each with its code. Their number is bounded.
+    pub(crate) fn warnings(&self, hides_names: bool) -> Vec<(&'static str, String)> {
+        let configured = self.guard.configured();
+        let lost = self.guard.lost();
+        let mut warnings = Vec::new();
+        for lost in lost.iter().take(MAX_WARNINGS) {
+            let Protection { detail, anonymous, .. } = self.describe(lost, &configured);
+            warnings.push(("retention_rule_lost", if hides_names { anonymous } else { detail }));
+        }
+        if lost.len() > MAX_WARNINGS {
+            let detail = format!(
+                "{} retention rules are missing in all; `streamkeeper retention rules` lists them",
+                lost.len()
+            );
+            warnings.push(("retention_rule_lost", detail));
+        }
+        let hidden = hidden_warning(&self.guard.hidden(), hides_names);
+        warnings.extend(hidden.map(|detail| ("retention_rule_hidden", detail)));
+        warnings.extend(self.unstored().map(|detail| ("retention_rules_unstored", detail.into())));
+        warnings
     }
 
     /// Ends all protections, and returns their rules.
@@ -179,4 +220,15 @@ impl Protections {
             until,
         }
     }
+}
+
+/// The warning about hidden rules that would keep data; `None` if there are none.
+fn hidden_warning(hidden: &[RetentionRule], hides_names: bool) -> Option<String> {
+    let first = hidden.first()?;
+    let example = if hides_names { String::new() } else { format!(", such as `{first}`") };
+    Some(format!(
+        "another source hides retention rules that would keep data ({} in all{example}), so that \
+         data may be removed. Give all rules in one place; the log names the sources",
+        hidden.len()
+    ))
 }

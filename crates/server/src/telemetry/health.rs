@@ -25,7 +25,6 @@ use super::disk::DiskSpace;
 use super::logging;
 use crate::backend::Backend;
 use crate::cluster::ClusterReport;
-use crate::protection::Protection;
 
 /// Number of consecutive checks without a free request permit after which the server reports it.
 const EXHAUSTED_AFTER: u8 = 10;
@@ -173,8 +172,8 @@ impl Health {
         let Backend { keeper, protections, clock, node, .. } = &self.backend;
         let mut warnings = Vec::new();
         let mut warn = |code, detail| warnings.push(Reason { code, detail });
-        for Protection { detail, anonymous, .. } in protections.list() {
-            warn("retention_rule_lost", if self.hides_names { anonymous } else { detail });
+        for (code, detail) in protections.warnings(self.hides_names) {
+            warn(code, detail);
         }
         if let Some(detail) = node.as_ref().and_then(|node| node.rule_difference()) {
             warn("retention_rules_differ", detail);
