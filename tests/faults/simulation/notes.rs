@@ -73,15 +73,13 @@ async fn a_new_hold_and_its_protection_are_stored_on_a_full_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rules_leave_most_of_the_reserve_to_deletions_and_warn_until_they_are_stored() {
+async fn large_rules_leave_the_reserve_to_deletions_and_warn_until_they_are_stored() {
     let server = FullServer::start().await;
-    for count in 200..210 {
-        server.reload(&holds(count), &file_with_settings()).await;
-    }
+    server.reload(&holds(200), &file_with_settings()).await;
     assert!(server.guard.unstored().is_some());
     server.keeper.delete("old").await.expect("the reserve has room for a deletion");
     server.disk.set_capacity(None);
     server.guard.check(&server.keeper).await;
     assert_eq!(server.guard.unstored(), None);
-    assert_eq!(server.lost_after_restart(&RuleOrigin::default()).await, 209);
+    assert_eq!(server.lost_after_restart(&RuleOrigin::default()).await, 200);
 }

@@ -24,8 +24,9 @@ pub(crate) const RESERVE: &str = "RESERVE";
 const STEPS: u64 = 16;
 /// Compaction leaves this fraction (1/8) of the reserve to deletions.
 const KEPT_PART: u64 = 8;
-/// Notes may use this fraction (1/8) of the reserve. The rest suffices to reclaim space.
-const NOTES_PART: u64 = 8;
+/// A note may take this fraction (1/128) of what is left of the reserve. Even if it is rewritten
+/// hourly for a day, enough remains to compact a journal segment.
+const NOTE_PART: u64 = 128;
 /// New data is expected to fit if this fraction (1/16) of the reserve's size is free.
 const PROBED_PART: u64 = 16;
 /// Minimum number of bytes that a deletion takes.
@@ -207,13 +208,10 @@ impl Reserve {
         self.change(take).unwrap_or(false)
     }
 
-    /// Whether a note of this size fits into the part of the reserve that notes may use.
+    /// Whether the reserve can spare the space for a note. It need not be complete, because another
+    /// process may have taken the space that compaction had borrowed.
     pub(crate) fn fits_note(&self, bytes: u64) -> bool {
-        self.space.as_ref().is_some_and(|space| {
-            let space = space.lock();
-            let missing = space.target.saturating_sub(space.size);
-            missing + bytes <= space.target / NOTES_PART
-        })
+        self.space.as_ref().is_some_and(|space| bytes <= space.lock().size / NOTE_PART)
     }
 
     /// Number of bytes that compaction can borrow.
