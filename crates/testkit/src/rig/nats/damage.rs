@@ -1,7 +1,6 @@
 //! Damage to the files in which a NATS server stores a stream.
 
 use std::path::PathBuf;
-use std::time::Instant;
 use std::{fs, io, thread};
 
 use super::{NatsServers, POLL, START_TIMEOUT};
@@ -72,17 +71,17 @@ impl NatsServers {
     ///
     /// It does not lead after 30 s.
     pub fn make_leader(&self, stream: &str, at: usize) -> io::Result<()> {
-        let deadline = Instant::now() + START_TIMEOUT;
-        while self.leader(stream) != Some(at) {
-            if Instant::now() > deadline {
-                return Err(io::Error::other(format!("n{at} does not lead {stream}")));
+        let pause = 4 * POLL;
+        for _ in 0..START_TIMEOUT.as_millis() / pause.as_millis() {
+            if self.leader(stream) == Some(at) {
+                return Ok(());
             }
             let placement = format!(r#"{{"placement":{{"preferred":"n{at}"}}}}"#);
             // This fails while there is no leader, or the server is not current.
             let _ =
                 self.request(at, &format!("$JS.API.STREAM.LEADER.STEPDOWN.{stream}"), &placement);
-            thread::sleep(4 * POLL);
+            thread::sleep(pause);
         }
-        Ok(())
+        Err(io::Error::other(format!("n{at} does not lead {stream}")))
     }
 }
