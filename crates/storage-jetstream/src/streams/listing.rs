@@ -56,6 +56,8 @@ pub(crate) struct Listing {
     pub(crate) incomplete: Vec<u64>,
     /// The parts of the group that is being read, with their sizes.
     parts: Vec<(u64, u64)>,
+    /// Messages that may precede the first remaining group of their stream.
+    for_forks: Vec<(Option<StreamId>, u64)>,
     replacements: Vec<(StreamId, Replaced, RangeInclusive<u64>, Place)>,
 }
 
@@ -98,10 +100,7 @@ impl Listing {
             // An earlier owner has not completed this checkpoint.
             Kind::Checkpoint if sequence > self.checkpoint.last() => self.garbage.push(sequence),
             Kind::Key | Kind::Checkpoint => {}
-            Kind::ForForks => match parse_for_forks(subject).and_then(|id| self.streams.get(&id)) {
-                Some(incarnation) => incarnation.layout().set_for_forks(sequence),
-                None => self.garbage.push(sequence),
-            },
+            Kind::ForForks => self.for_forks.push((parse_for_forks(subject), sequence)),
         }
     }
 
@@ -133,8 +132,14 @@ impl Listing {
         incarnation.set(IncarnationState { last, base, scheduled, ended, ..Default::default() });
     }
 
-    /// Applies the replacements, after the last message.
+    /// Applies the places for forks and the replacements, after the last message.
     pub(crate) fn finish(&mut self) {
+        for (id, sequence) in std::mem::take(&mut self.for_forks) {
+            match id.and_then(|id| self.streams.get(&id)) {
+                Some(incarnation) => incarnation.layout().set_for_forks(sequence),
+                None => self.garbage.push(sequence),
+            }
+        }
         for (id, replaced, stored, original) in std::mem::take(&mut self.replacements) {
             match self.streams.get(&id) {
                 Some(incarnation) if *stored.end() < incarnation.last() => {

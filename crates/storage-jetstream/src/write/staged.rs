@@ -199,16 +199,19 @@ impl Staged {
         messages
     }
 
-    /// The places of the stream's groups so far, if its records add a fork and there is room for
-    /// them.
+    /// The places of the stream's groups so far, if its forks need them and there is room. A fork
+    /// may also come from an import, or from an older release.
     fn places_for_forks(&self, limits: Limits) -> Option<Places> {
-        let adds_fork = |record| matches!(record, &Record::ForkAdded { .. });
-        if !self.records.iter().any(adds_fork) || limits.messages < 2 {
+        if self.state.as_ref().is_none_or(|state| state.forks.is_empty()) || limits.messages < 2 {
             return None;
         }
-        let places = self.incarnation.layout().places.clone();
+        let adds_fork = |record| matches!(record, &Record::ForkAdded { .. });
+        let layout = self.incarnation.layout();
+        let is_outdated = layout.for_forks() == 0
+            || self.change == Change::Import
+            || self.records.iter().any(adds_fork);
         let max_bytes = (limits.message_bytes / 2).min(SMALL_BYTES as usize);
-        Some(places).filter(|places| places.encoded().len() <= max_bytes)
+        (is_outdated && layout.places.encoded().len() <= max_bytes).then(|| layout.places.clone())
     }
 
     /// The end of the group if the batch is stored up to a sequence number, and the group with it.
