@@ -112,8 +112,8 @@ const DIRECTIONS: &[(&str, &[&str])] = &[
             "streamkeeper-storage-log",
         ],
     ),
-    // Measures the binary from outside.
-    ("bench", &["streamkeeper-testkit"]),
+    // Measures the binary from outside. It needs the shard of a name to fill one.
+    ("bench", &["streamkeeper-storage-jetstream", "streamkeeper-testkit"]),
 ];
 
 /// The third-party crates that a crate must not depend on.

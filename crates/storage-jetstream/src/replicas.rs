@@ -47,8 +47,8 @@ pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas
     Some(found.buffered(AT_ONCE).collect().await)
 }
 
-/// Compares the replicas of a shard of the cluster `prefix`, or else those of its bucket. NATS reads
-/// all their files for that. Returns a sentence for each difference, which names the server.
+/// Compares the replicas of a shard of the cluster `prefix`, or else those of its bucket. NATS
+/// reads all their files for that. Returns a sentence for each difference, which names the server.
 ///
 /// # Errors
 ///

@@ -96,8 +96,8 @@ impl Streams {
                 return Ok(held.state);
             }
             let loaded = self.load(incarnation, &held).await;
-            // If the stream has a later group now, the groups that were read may be deleted, and the
-            // journaled records are part of it.
+            // If the stream has a later group now, the groups that were read may be deleted, and
+            // the journaled records are part of it.
             let is_valid = loaded.is_ok() && held.journaled.is_none();
             if is_valid || incarnation.last() == held.last {
                 return loaded;

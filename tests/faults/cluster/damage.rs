@@ -1,4 +1,5 @@
-//! `doctor` names a damaged NATS server even if it leads an idle shard, and the manual's remedy repairs it.
+//! `doctor` names a damaged NATS server even if it leads an idle shard, and the manual's remedy
+//! repairs it.
 
 use streamkeeper_testkit::rig::nats::Damage;
 use streamkeeper_testkit::{DEADLINE, rig, until};

@@ -1,6 +1,6 @@
 //! Cluster faults under the load of the same clients: nodes and NATS servers are killed, paused,
-//! cut off and restarted, a disk is full, a link is slow, and readers stall. Servers compete for the
-//! shards, and a third of the faults damage the files of a NATS server.
+//! cut off and restarted, a disk is full, a link is slow, and readers stall. Servers compete for
+//! the shards, and a third of the faults damage the files of a NATS server.
 //!
 //! After each fault the cluster must recover by itself. Then its data is compared with all
 //! responses that clients got. The clients continue during the fault as long as they get responses.

@@ -18,9 +18,9 @@ pub(super) fn stream(address: SocketAddr, name: &str) -> Stream {
 }
 
 /// Half of the streams are answers with a TTL, which are written one after the other and have
-/// nearly all bytes. The others are chats, which all begin at the start. Half of those stay dormant,
-/// and the rest are continued, one after each second answer. A further stream is created and deleted
-/// with each answer.
+/// nearly all bytes. The others are chats, which all begin at the start. Half of those stay
+/// dormant, and the rest are continued, one after each second answer. A further stream is created
+/// and deleted with each answer.
 pub(super) async fn fill(address: SocketAddr, megabytes: usize, streams: usize) {
     let named = |name: &str| stream(address, &name_on(0, name));
     let answers = streams.div_ceil(2);

@@ -42,7 +42,7 @@ pub(crate) struct Summary {
     pub(crate) begin: u64,
     /// The keys of the journal, the current one last.
     pub(crate) keys: Vec<u64>,
-    /// The messages that nobody needs once the checkpoint is complete, in ascending order.
+    /// The messages that can be deleted once the checkpoint is complete, in ascending order.
     pub(crate) garbage: Vec<u64>,
 }
 

@@ -69,7 +69,7 @@ const INCOMPLETE: u64 = 10176;
 const TOO_LARGE_BATCH: u64 = 10199;
 /// The message that should be deleted does not exist.
 const NO_SUCH_SEQUENCE: u64 = 10043;
-/// A message cannot be deleted. The text tells whether it exists.
+/// A message cannot be deleted. The text shows whether it exists.
 const DELETION_FAILED: u64 = 10057;
 /// The store refused a message because of a limit of the stream or because of the disk.
 const STORE_FAILED: u64 = 10077;

@@ -196,8 +196,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Requests the next messages. Returns `false` if the request is refused, because the route to a
-    /// new consumer does not exist yet.
+    /// Requests the next messages. Returns `false` if the request is refused, because the route to
+    /// a new consumer does not exist yet.
     async fn fetch(&mut self) -> Result<bool, ScanError> {
         let batch = self.consumer.fetch().max_messages(BATCH).messages().await;
         let mut batch = batch.map_err(|error| self.failed(format!("cannot be asked: {error}")))?;

@@ -12,7 +12,8 @@ use tokio::time::sleep;
 
 use crate::nats::scan::{Scan, ScanRequest, Scanned};
 use crate::replicas::{MAX_SILENCE, Servers, TIMEOUT};
-use crate::streams::takeover::Failure;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Consecutive messages that the same servers lack, by the sequence number of the first.
 type Gaps = BTreeMap<u64, Gap>;

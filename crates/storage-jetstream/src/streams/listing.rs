@@ -49,7 +49,7 @@ pub(crate) struct Listing {
     pub(crate) last: u64,
     /// The cost of reading the messages that follow the checkpoint.
     pub(crate) cost: u64,
-    /// The messages that nobody needs after the next checkpoint.
+    /// The messages that can be deleted after the next checkpoint.
     pub(crate) garbage: Vec<u64>,
     /// The parts of groups that will never be complete. A NATS server without a cluster had no
     /// space for the rest.

@@ -42,8 +42,8 @@ impl Streams {
     }
 
     /// The last boundary before a position at which JetStream has the state of the stream, with its
-    /// number. `None` if the state was dropped, as all before the sequence number `first` may be. States are written so often that there are few
-    /// messages in between.
+    /// number. `None` if the state was dropped, as all before the sequence number `first` may be.
+    /// States are written so often that there are few messages in between.
     async fn number_of_state(
         &self,
         incarnation: &Incarnation,

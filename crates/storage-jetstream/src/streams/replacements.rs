@@ -28,7 +28,7 @@ impl Replacements {
         self.is_announced = false;
     }
 
-    /// The replacements of a checkpoint, whose `copies` are as [`copies`](Self::copies) returns them.
+    /// The replacements of a checkpoint, with `copies` in the form of [`copies`](Self::copies).
     pub(crate) fn of(copies: &[u64], obsolete: Vec<u64>) -> Self {
         let copies = copies.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
         Self { copies, obsolete, is_announced: false }

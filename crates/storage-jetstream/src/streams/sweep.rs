@@ -74,7 +74,7 @@ impl Sweeper {
         });
     }
 
-    /// Has messages deleted that nobody needs.
+    /// Has messages deleted that are no longer needed.
     pub(crate) fn discard(&self, shard: u32, garbage: Vec<u64>) {
         self.change(shard, |due| due.garbage.extend(garbage));
     }
@@ -139,7 +139,7 @@ async fn delete_garbage(streams: &Streams, shard: u32) -> Result<(), StorageErro
     Ok(())
 }
 
-/// Deletes the first groups of a stream that nobody needs. Returns whether none are left.
+/// Deletes the first groups of a stream that are no longer needed. Returns whether none are left.
 async fn sweep(streams: &Streams, incarnation: &Arc<Incarnation>) -> Result<bool, StorageError> {
     let _turn = streams.erasing.read().await;
     let held = incarnation.held();
@@ -177,7 +177,7 @@ async fn delete(streams: &Streams, shard: u32, messages: Vec<u64>) -> Result<(),
     streams.source.delete_all(shard, messages, Deletion::Plain).await
 }
 
-/// What happens to the bytes of a deleted message.
+/// The effect of a deletion on the bytes of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Deletion {
     /// They stay in their file.

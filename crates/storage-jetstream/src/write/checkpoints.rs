@@ -114,7 +114,7 @@ impl Checkpoints {
         self.tail_cost += reading_cost(bytes);
     }
 
-    /// Records messages that nobody needs after the next checkpoint.
+    /// Records messages that can be deleted after the next checkpoint.
     pub(crate) fn add_garbage(&mut self, messages: impl IntoIterator<Item = u64>) {
         self.garbage.extend(messages);
     }

@@ -230,8 +230,8 @@ impl Writer {
         }
     }
 
-    /// Writes messages of the writer itself as one batch, which `build` makes for its first sequence
-    /// number. Returns that number.
+    /// Writes messages of the writer itself as one batch, which `build` makes for its first
+    /// sequence number. Returns that number.
     pub(super) async fn write_own(
         &mut self,
         build: impl Fn(&Self, u64) -> Vec<Outgoing>,

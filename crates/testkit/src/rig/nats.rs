@@ -276,7 +276,8 @@ impl NatsServers {
         child.wait().map(drop)
     }
 
-    /// Starts a server that was killed or stopped, on the same ports and with its data. Does not wait for it.
+    /// Starts a server that was killed or stopped, on the same ports and with its data. Does not
+    /// wait for it.
     ///
     /// # Errors
     ///

@@ -5,7 +5,7 @@ use std::{fs, io, thread};
 
 use super::{NatsServers, POLL, START_TIMEOUT};
 
-/// What happens to one file.
+/// A kind of damage to one file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Damage {
     /// It loses its end.
