@@ -67,18 +67,21 @@ class Lead {
    */
   push(text) {
     let rest = ""
+    let stored = 0
     for (const block of this.#splitter.push(text)) {
-      if (block === this.#unstored[0]) {
-        this.#unstored.shift()
+      if (block === this.#unstored[stored]) {
+        stored++
         continue
       }
       if (isEvent(block)) {
-        if (this.isClientAhead && !endingOf(block)) return undefined
+        if (stored < this.#unstored.length && !endingOf(block)) return undefined
         this.#unstored = []
         this.end()
       }
       rest += `${block}\n`
     }
+    // Removing them one by one would move a long list each time.
+    this.#unstored.splice(0, stored)
     return rest
   }
 }
