@@ -170,8 +170,9 @@ class Presenter {
     const ending = isEvent(block) ? endingOf(block) : undefined
     this.ending ??= ending
     if (ending && this.isClientAhead) return this.endUnstored()
-    if (ending && (this.#isAhead || this.#ownLastEvent))
-      return this.#last(ending, eventId(this.#id, END))
+    // The text before it may never be stored, and a continuation would then end with an error.
+    if (ending && this.#isAhead) return this.#marked(this.#last(ending, eventId(this.#id, END)))
+    if (ending && this.#ownLastEvent) return this.#last(ending, eventId(this.#id, END))
     // A comment joins the next event: after an id, OpenAI's Python SDK takes the empty line of a
     // comment for an event.
     if (!this.#exactKind) return isEvent(block) ? this.#event(block) : block

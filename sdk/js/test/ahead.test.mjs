@@ -62,6 +62,16 @@ test("a client that is ahead sees a stop as a stop, and other changes as a failu
   }
 })
 
+test("a stop is marked for resumableFetch, whose position may never be stored", async (context) => {
+  const one = await ahead(context, { exact: true })
+  const answer = await ask(one, { request: { headers: { "streamkeeper-answer": "new" } } })
+  const release = one.hold()
+  await answer.say("1")
+  await other.stop(answer.name)
+  release()
+  assert.match(await answer.client.done, /^data: 1\n\n: streamkeeper unstored\n.*stopped/s)
+})
+
 test("text flows during an outage until 1 MiB waits, and a slow client misses none", async (context) => {
   const one = await ahead(context)
   const events = Array.from({ length: 60 }, (_, number) => `${number}`.padEnd(50_000))

@@ -168,6 +168,14 @@ def test_only_resumable_fetch_receives_a_mark_in_an_unstored_event(site, own, ma
     assert plain.end().raw.decode() == f"data: 1\n\n{own}"
 
 
+def test_a_stop_is_marked_for_resumable_fetch_whose_position_may_never_be_stored(site):
+    site.configure(exact=True, run_ahead=True, last_event=lambda *_: "data: end\n\n")
+    answer = events(silent_after("data: 1\n\n"))
+    resumable = site.ask(answer, {"Streamkeeper-Answer": "new"}).has(b"data: 1")
+    site.stop()
+    assert resumable.end().raw.decode() == "data: 1\n\n: streamkeeper unstored\ndata: end\n\n"
+
+
 @pytest.mark.parametrize(
     ("last_event", "errors"), [(lambda *_: None, 0), (lambda *_: 7, 1), (lambda: "", 1)]
 )

@@ -178,9 +178,7 @@ class Reader:
         self._idle_since = time.monotonic()
         keeper = spawn(self._keep_alive(deliver), None)
         try:
-            last = await self._send_events(send)
-            is_continuable = self._options.is_resumable and self.position
-            await send(self.rendering.mark_unstored(last) if is_continuable else last)
+            await send(self._marked(await self._send_events(send)))
         finally:
             keeper.cancel()
         if self.rendering.ending and self.rendering.may_be_text:
@@ -190,6 +188,10 @@ class Reader:
         """The same as an iterator."""
         return pull(self.run)
 
+    def _marked(self, last: bytes) -> bytes:
+        is_continuable = self._options.is_resumable and self.position
+        return self.rendering.mark_unstored(last) if is_continuable else last
+
     async def _send_events(self, send: Deliver) -> bytes:
         """Sends what is stored. Returns the last event, if the stream does not provide it."""
         catch_up = self._catch_up
@@ -198,7 +200,11 @@ class Reader:
             return catch_up.feed(b"".join(pieces)) if catch_up else b"".join(pieces)
 
         def show(data: bytes) -> Awaitable[None]:
-            return send(unseen(self.rendering.feed(data)))
+            pieces = self.rendering.feed(data)
+            if self._lead and self.rendering.ending and pieces:
+                # The text before it may never be stored. A continuation would then fail.
+                pieces[-1] = self._marked(pieces[-1])
+            return send(unseen(pieces))
 
         try:
             if catch_up:
