@@ -205,7 +205,9 @@ impl StreamModel {
 
     /// Returns the model with everything marked that its rules may have removed by now.
     pub(super) fn with_released(self, now: Millis) -> Self {
-        Self { released: self.droppable(now), is_released: self.may_have_expired(now), ..self }
+        // An append whose outcome is unknown may have exceeded a limit too.
+        let released = self.droppable(now).max(self.settled(now).droppable(now));
+        Self { released, is_released: self.may_have_expired(now), ..self }
     }
 
     /// The highest age that the server may see. Its clock adjusts at 5 %, and it does not note a
