@@ -118,7 +118,10 @@ impl Lister<'_> {
             let mut listing = stored.unwrap_or_else(|| Listing::empty(self.shard));
             match self.read_tail(&mut listing, latest).await {
                 Ok(Tail::Complete) => return Ok(listing),
-                Ok(Tail::Superseded(later)) => (latest, is_usable) = (later, true),
+                Ok(Tail::Superseded(later)) => {
+                    latest = later;
+                    is_usable = true;
+                }
                 Ok(Tail::Unusable) => is_usable = false,
                 Err(error) => match (error.downcast_ref(), &self.failed) {
                     (Some(ScanError::Server { server, .. }), None) => {
