@@ -2,7 +2,7 @@
 
 mod guard;
 
-use streamkeeper::{REQUEST_OVERHEAD, Streamkeeper};
+use streamkeeper::{REQUEST_OVERHEAD, Streamkeeper, SystemConfig};
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_storage::Storage;
 
@@ -23,6 +23,9 @@ const STREAMS_PART: u64 = 8;
 
 /// Memory of an active stream, in bytes.
 const STREAM_BYTES: u64 = 4 << 10;
+
+/// The memory by which busy streams are limited on a system that does not report it.
+const ASSUMED_MEMORY: u64 = 4 << 30;
 
 /// The configuration with its limits lowered to fit the memory: that of `--memory`, or else the
 /// available memory.
@@ -62,11 +65,26 @@ fn fit(config: &ServerConfig, memory: u64) -> ServerConfig {
     let caches = Caches { room, ..Caches::of(&config) }.beside(0);
     let limits = &mut config.limits;
     (limits.tail_cache, config.storage.read_cache) = (caches.tail as usize, caches.read);
-    let streams = (memory / STREAMS_PART / STREAM_BYTES).max(1);
-    limits.max_awake_streams = limits.max_awake_streams.min(streams as usize);
+    limits.max_awake_streams = limits.max_awake_streams.min(streams_within(memory));
     let segment = &mut config.storage.journal_segment_size;
     *segment = (*segment).min(memory / SEGMENT_PART);
     config
+}
+
+/// Number of active streams up to which busy ones keep their actors. Only the default of
+/// `--max-awake-streams` gives way to them: an operator who sets the flag may rely on it.
+pub(crate) fn max_busy_streams(config: &ServerConfig) -> usize {
+    let limits = &config.limits;
+    if limits.max_awake_streams == SystemConfig::default().awake_streams {
+        streams_within(limits.memory.unwrap_or(ASSUMED_MEMORY))
+    } else {
+        limits.max_awake_streams
+    }
+}
+
+/// Number of active streams that fit into their part of the memory.
+fn streams_within(memory: u64) -> usize {
+    (memory / STREAMS_PART / STREAM_BYTES).max(1) as usize
 }
 
 /// Numbers of bytes, lowered in proportion until their sum fits.
@@ -159,6 +177,19 @@ mod tests {
         assert_eq!(small.check(), Ok(()));
         let tiny = fit(&config, 16 * MIB);
         assert_eq!(tiny.check(), Ok(()), "the largest body finds room");
+    }
+
+    #[test]
+    fn busy_streams_fit_into_the_memory_and_below_a_limit_of_the_operator() {
+        let busy = |memory: u64, flag: Option<usize>| {
+            let mut config = ServerConfig::default();
+            config.limits.memory = Some(memory);
+            config.limits.max_awake_streams = flag.unwrap_or(config.limits.max_awake_streams);
+            max_busy_streams(&fitted(&config))
+        };
+        assert_eq!(busy(4096 * MIB, None), 131_072);
+        assert_eq!(busy(256 * MIB, None), 8192);
+        assert_eq!(busy(4096 * MIB, Some(500)), 500);
     }
 
     #[test]

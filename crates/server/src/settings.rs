@@ -9,6 +9,7 @@ use streamkeeper_http::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfi
 
 use crate::config::restart_rule::{self, PrefixPolicy};
 use crate::config::{AuthConfig, Cache, ServerConfig};
+use crate::memory;
 
 /// The longest that a live read takes if its client reads, jitter included.
 pub(crate) fn longest_live(config: &ServerConfig) -> Duration {
@@ -34,7 +35,9 @@ pub(crate) fn set_restart_policies(keeper: &Streamkeeper, config: &ServerConfig)
 }
 
 fn system_config(config: &ServerConfig) -> SystemConfig {
-    SystemConfig::default()
+    let mut system = SystemConfig::default();
+    system.busy_streams = memory::max_busy_streams(config);
+    system
         .recent_bytes(config.limits.tail_cache)
         .pending_bytes(config.limits.max_pending)
         .pending_bytes_per_stream(config.limits.max_pending_per_stream)

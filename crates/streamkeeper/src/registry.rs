@@ -77,6 +77,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::active_limit::ActiveLimit;
 pub(crate) use self::call::PendingCall;
 use self::crash_reports::CrashReports;
 use self::expiry::Deadlines;
@@ -134,7 +135,11 @@ impl Registry {
         record_panic_locations();
         let config = runtime.config;
         Arc::new_cyclic(|myself| Self {
-            slots: Slots::new(config.awake_streams, config.restart_patience, runtime.next_u64()),
+            slots: Slots::new(
+                ActiveLimit::new(config.awake_streams, config.busy_streams),
+                config.restart_patience,
+                runtime.next_u64(),
+            ),
             crash_reports: CrashReports::default(),
             deadlines: Deadlines::default(),
             unstored_uses: UnstoredUses::default(),

@@ -1,15 +1,35 @@
 //! The limit on active streams, with a coarse clock that shows which actors are in use.
+//!
+//! Beyond the limit, a sweep evicts actors. A stream that needs its actor again soon afterwards is
+//! *busy*: it keeps the next one for as long as it is used. A stream that is used once never becomes
+//! busy, so a scan of all streams takes no more memory than the limit allows.
 
+use std::collections::HashSet;
+use std::mem::take;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+
+/// Time without use after which a stream is no longer busy, in milliseconds. Evictions are
+/// remembered at least as long.
+pub(super) const BUSY_MILLIS: u64 = 10_000;
+
+/// Maximum number of actors that sweeps visit for each start. A sweep that finds few actors to evict
+/// visits all of them, so it must not follow every start.
+const VISITS_PER_START: usize = 32;
 
 /// Counts actors and notifies passivation when there are too many.
 #[derive(Debug)]
 pub(crate) struct ActiveLimit {
     actors: AtomicUsize,
     limit: usize,
+    /// Number of actors beyond which no further stream becomes busy.
+    busy_limit: usize,
+    /// Number of starts since the last sweep that evicted actors.
+    starts: AtomicUsize,
+    evictions: Mutex<Evictions>,
     /// Time of the last sweep over the actors: milliseconds since the start, plus one.
     now: AtomicU64,
     began: Instant,
@@ -18,11 +38,23 @@ pub(crate) struct ActiveLimit {
     pub(super) exceeded: Notify,
 }
 
+/// The hashes of the names of recently evicted streams, in two generations.
+#[derive(Debug, Default)]
+struct Evictions {
+    newer: HashSet<usize>,
+    older: HashSet<usize>,
+    /// Time at which the newer generation began.
+    since: u64,
+}
+
 impl ActiveLimit {
-    pub(crate) fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize, busy_limit: usize) -> Self {
         Self {
             actors: AtomicUsize::new(0),
             limit,
+            busy_limit: busy_limit.max(limit),
+            starts: AtomicUsize::new(0),
+            evictions: Mutex::default(),
             now: AtomicU64::new(1),
             began: Instant::now(),
             notified: AtomicBool::new(false),
@@ -35,16 +67,23 @@ impl ActiveLimit {
         self.now.load(Ordering::Relaxed)
     }
 
-    /// Advances the clock to the current time.
+    /// Advances the clock to the current time, and forgets old evictions.
     pub(crate) fn tick(&self) -> u64 {
         let millis = self.began.elapsed().as_millis();
         let now = u64::try_from(millis).unwrap_or(u64::MAX).saturating_add(1);
+        let mut evictions = self.evictions.lock();
+        if now.saturating_sub(evictions.since) >= BUSY_MILLIS {
+            evictions.older = take(&mut evictions.newer);
+            evictions.since = now;
+        }
         self.now.fetch_max(now, Ordering::Relaxed).max(now)
     }
 
     pub(crate) fn increment(&self) {
         let actors = self.actors.fetch_add(1, Ordering::Relaxed) + 1;
-        if actors > self.limit && !self.notified.swap(true, Ordering::AcqRel) {
+        let starts = self.starts.fetch_add(1, Ordering::Relaxed) + 1;
+        let is_due = actors > self.limit && starts >= actors / VISITS_PER_START;
+        if is_due && !self.notified.swap(true, Ordering::AcqRel) {
             self.exceeded.notify_one();
         }
     }
@@ -55,8 +94,33 @@ impl ActiveLimit {
 
     /// Number of actors to stop. Includes a margin, so that the next sweep is not needed at once.
     pub(crate) fn excess(&self) -> usize {
+        self.starts.store(0, Ordering::Relaxed);
         self.notified.store(false, Ordering::Release);
-        let excess = self.actors.load(Ordering::Relaxed).saturating_sub(self.limit);
-        excess + self.limit / 16
+        match self.actors.load(Ordering::Relaxed).saturating_sub(self.limit) {
+            0 => 0,
+            excess => excess + self.limit / 16,
+        }
+    }
+
+    /// Whether a sweep has work even if no further actor starts.
+    pub(crate) fn needs_sweep(&self) -> bool {
+        let evictions = self.evictions.lock();
+        let has_evictions = !evictions.newer.is_empty() || !evictions.older.is_empty();
+        has_evictions || self.actors.load(Ordering::Relaxed) > self.limit
+    }
+
+    /// Remembers that the stream with this hash was evicted.
+    pub(crate) fn note_eviction(&self, hash: usize) {
+        let mut evictions = self.evictions.lock();
+        if evictions.newer.len() < self.busy_limit {
+            evictions.newer.insert(hash);
+        }
+    }
+
+    /// Whether the stream with this hash is busy when its actor starts.
+    pub(crate) fn starts_busy(&self, hash: usize) -> bool {
+        let Evictions { newer, older, .. } = &mut *self.evictions.lock();
+        let was_evicted = newer.remove(&hash) || older.remove(&hash);
+        was_evicted && self.actors.load(Ordering::Relaxed) <= self.busy_limit
     }
 }

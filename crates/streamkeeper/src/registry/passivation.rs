@@ -5,14 +5,19 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::Registry;
+use super::active_limit::BUSY_MILLIS;
 use crate::stream::{Handle, Message};
 
 /// Number of sweeps per `dormant_after`.
 const SWEEPS: u32 = 4;
+
+/// Time between two sweeps that look for streams that are no longer busy.
+const BUSY_CHECK: Duration = Duration::from_millis(BUSY_MILLIS / 2);
 
 impl Registry {
     /// Stops idle actors until the process is killed.
@@ -30,6 +35,9 @@ impl Registry {
                     self.slots.for_each_idle(idle, passivate);
                 }
                 () = self.slots.over_limit() => self.slots.for_each_evictable(passivate),
+                () = sleep(BUSY_CHECK), if self.slots.needs_sweep() => {
+                    self.slots.for_each_evictable(passivate);
+                }
             }
         }
     }

@@ -57,6 +57,8 @@ struct Slot {
     state: SlotState,
     /// Whether the slot has ever had an actor.
     has_run: bool,
+    /// Whether the stream needed this slot soon after an eviction. See [`ActiveLimit`].
+    is_busy: bool,
     /// Set with the first actor. Never upgraded under the lock, because its drop takes the lock.
     claim: Weak<Claim>,
     queue: Option<Box<WaitQueue>>,
@@ -75,6 +77,11 @@ enum SlotState {
     /// The slot will have no further actor.
     Leaving,
     Quarantined(Arc<str>),
+}
+
+/// Whether a reader holds a lease on the actor of a running slot.
+fn has_readers(handle: &Arc<Handle>) -> bool {
+    Arc::strong_count(handle) > 1
 }
 
 impl Slot {
@@ -98,22 +105,22 @@ impl Slot {
 }
 
 impl Slots {
-    /// Creates slots with a soft limit of `limit` actors.
-    pub(crate) fn new(limit: usize, restart_timeout: Duration, seed: u64) -> Self {
+    pub(super) fn new(active: ActiveLimit, restart_timeout: Duration, seed: u64) -> Self {
         Self {
             slots: DashMap::with_hasher(Seeded(seed)),
             generations: AtomicU64::new(0),
-            active: ActiveLimit::new(limit),
+            active,
             restart_timeout,
             delayed: Mutex::default(),
         }
     }
 
-    fn new_slot(&self, queue: Box<WaitQueue>) -> Slot {
+    fn new_slot(&self, name: &StreamName, queue: Box<WaitQueue>) -> Slot {
         Slot {
             generation: self.generations.fetch_add(1, Ordering::Relaxed),
             state: SlotState::Starting,
             has_run: false,
+            is_busy: self.active.starts_busy(self.slots.hash_usize(name)),
             claim: Weak::new(),
             queue: Some(queue),
             changed: None,
@@ -182,9 +189,10 @@ impl Slots {
 
     /// Marks a slot as leaving if no reader holds a lease on its actor; `false` otherwise.
     pub(super) fn leave_if_unused(&self, key: &StreamKey) -> bool {
-        self.leave_if(key, |slot| {
-            matches!(&slot.state, SlotState::Running(handle) if Arc::strong_count(handle) == 1)
-        })
+        self.leave_if(
+            key,
+            |slot| matches!(&slot.state, SlotState::Running(handle) if !has_readers(handle)),
+        )
     }
 
     /// Marks a slot as leaving if it has never had an actor; `false` otherwise.
@@ -220,7 +228,7 @@ impl Slots {
         };
         // The first start has a deadline of its own.
         queue.stop_timer();
-        *slot = self.new_slot(queue);
+        *slot = self.new_slot(&key.name, queue);
         Some(slot.key(&key.name))
     }
 
@@ -260,7 +268,7 @@ mod tests {
 
     #[test]
     fn the_count_stays_exact_while_slots_are_cleared() {
-        let slots = Slots::new(0, Duration::ZERO, 1);
+        let slots = Slots::new(ActiveLimit::new(0, 0), Duration::ZERO, 1);
         let name = StreamName::new("a").unwrap();
         std::thread::scope(|threads| {
             let caller = threads.spawn(|| {

@@ -103,6 +103,11 @@ settings! {
         /// limit, and half of `webhook_calls`. Default: 64.
         pub webhook_calls_per_host: usize = 64,
     }
+    without_setters {
+        /// Number of active streams up to which busy ones may exceed `awake_streams`.
+        #[doc(hidden)]
+        pub busy_streams: usize = 0,
+    }
 }
 
 impl SystemConfig {

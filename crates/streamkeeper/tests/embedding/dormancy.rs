@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{
-    AppendError, AppendRequest, CreateRequest, ReadError, ReadFrom, Streamkeeper, SystemConfig,
-    Unavailable,
+    AppendError, AppendRequest, CreateRequest, ReadError, ReadFrom, StreamName, Streamkeeper,
+    SystemConfig, Unavailable,
 };
 use streamkeeper_testkit::spawn;
 use tokio::time::sleep;
@@ -280,4 +280,49 @@ async fn a_crowd_goes_dormant_without_being_idle_for_long() {
     }
     let woken = names.iter().zip(before).filter(|(s, before)| storage.loads(s) > *before).count();
     assert!(woken >= 850, "only {woken} of 1000 were dormant");
+}
+
+/// Appends to each stream in turn. Returns the number of loads that this took.
+async fn round(keeper: &Streamkeeper, storage: &Scripted, names: &[StreamName]) -> usize {
+    let loads = || names.iter().map(|s| storage.loads(s)).sum::<u64>();
+    let before = loads();
+    for s in names {
+        keeper.append(s, message("token")).await.unwrap();
+        sleep(Duration::from_millis(2)).await;
+    }
+    (loads() - before) as usize
+}
+
+/// The cost follows the number of streams beyond the limit for busy ones. Streams that are used once
+/// take no room from them, and no more memory than the ordinary limit allows.
+#[tokio::test(start_paused = true)]
+async fn busy_streams_keep_their_actors_beyond_the_limit() {
+    const LIMIT: usize = 64;
+    let cases = [0, 4 * LIMIT].into_iter().flat_map(|most| [32, 72, 128, 320].map(|n| (most, n)));
+    for (busy_limit, busy) in cases {
+        let case = format!("{busy} busy streams, limit {busy_limit}");
+        let most = busy_limit.max(LIMIT);
+        let storage = Scripted::new();
+        let mut limits = SystemConfig::default().dormant_after(3600 * SECOND).awake_streams(LIMIT);
+        limits.busy_streams = busy_limit;
+        let keeper = with_limits(&storage, limits).await;
+        let active = || keeper.processes(None, 1000).streams.len();
+        let names: Vec<_> = (0..busy).map(|i| name(&format!("busy/{i}"))).collect();
+        for s in &names {
+            keeper.create(s, stream()).await.unwrap();
+        }
+        for number in 0..30 {
+            for once in 0..10 {
+                keeper.create(format!("once/{number}/{once}"), stream()).await.unwrap();
+            }
+            let loads = round(&keeper, &storage, &names).await;
+            let beyond = (busy + most / 4).saturating_sub(most);
+            assert!(number < 20 || loads <= beyond + 1, "{case}: {loads} loads in round {number}");
+            let allowed = (busy.clamp(LIMIT, most) + 10) * 5 / 4;
+            assert!(number == 0 || active() <= allowed, "{case}: {} active", active());
+            sleep(SECOND).await;
+        }
+        sleep(25 * SECOND).await;
+        assert!(active() <= LIMIT, "{case}: {} active afterwards", active());
+    }
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use streamkeeper_protocol::StreamName;
 
-use super::{SlotState, Slots};
+use super::{SlotState, Slots, has_readers};
+use crate::registry::active_limit::BUSY_MILLIS;
 use crate::stream::{Handle, StreamKey};
 
 impl Slots {
@@ -13,39 +14,51 @@ impl Slots {
         self.active.exceeded.notified()
     }
 
+    /// Whether [`for_each_evictable`](Self::for_each_evictable) has work even if no further actor
+    /// starts.
+    pub(crate) fn needs_sweep(&self) -> bool {
+        self.active.needs_sweep()
+    }
+
     /// Calls `each` for every actor that was idle for at least `time`. `each` must not block: it
     /// runs under the lock of a map shard, which avoids taking a lease on the actor.
     pub(crate) fn for_each_idle(&self, time: Duration, each: impl Fn(&Handle)) {
         let now = self.active.tick();
         let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let is_idle = |handle: &Handle| now.saturating_sub(handle.used()) >= millis;
-        self.for_each(usize::MAX, is_idle, each);
+        self.for_each_running(|handle| {
+            if now.saturating_sub(handle.used()) >= millis {
+                each(handle);
+            }
+        });
     }
 
-    /// Calls `each` for the actors to evict: the excess over the limit plus a margin, chosen from
-    /// those that were not looked up since the last sweep.
+    /// Calls `each` for the actors to evict: the excess over the limit plus a margin. They are
+    /// chosen from those that have no reader, are not busy, and were not looked up since the last
+    /// sweep.
     pub(crate) fn for_each_evictable(&self, each: impl Fn(&Handle)) {
         let before = self.active.now();
         self.active.tick();
-        self.for_each(self.active.excess(), |handle| handle.used() < before, each);
-    }
-
-    /// Calls `each` for every running actor.
-    pub(crate) fn for_each_running(&self, each: impl Fn(&Handle)) {
-        self.for_each(usize::MAX, |_| true, each);
-    }
-
-    fn for_each(&self, most: usize, wanted: impl Fn(&Handle) -> bool, each: impl Fn(&Handle)) {
-        let mut left = most;
+        let mut left = self.active.excess();
         for slot in &self.slots {
             if left == 0 {
                 return;
             }
-            if let SlotState::Running(handle) = &slot.state
-                && wanted(handle)
-            {
+            let SlotState::Running(handle) = &slot.state else { continue };
+            let least_idle = if slot.is_busy { BUSY_MILLIS } else { 1 };
+            let is_idle = before.saturating_sub(handle.used()) >= least_idle;
+            if is_idle && !has_readers(handle) {
+                self.active.note_eviction(self.slots.hash_usize(slot.key()));
                 each(handle);
                 left -= 1;
+            }
+        }
+    }
+
+    /// Calls `each` for every running actor.
+    pub(crate) fn for_each_running(&self, each: impl Fn(&Handle)) {
+        for slot in &self.slots {
+            if let SlotState::Running(handle) = &slot.state {
+                each(handle);
             }
         }
     }

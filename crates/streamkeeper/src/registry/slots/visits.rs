@@ -55,7 +55,8 @@ impl Slots {
                 queue.push(visitor);
                 // Counted before another thread can remove it.
                 self.active.increment();
-                return Route::Start(entry.insert(self.new_slot(queue)).value().key(name));
+                let slot = entry.insert(self.new_slot(name, queue));
+                return Route::Start(slot.value().key(name));
             }
         };
         let slot = entry.get_mut();
