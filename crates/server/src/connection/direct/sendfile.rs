@@ -1,4 +1,4 @@
-//! Sends file parts from the page cache to the socket with `sendfile`, without copying.
+//! Sends file parts from the page cache to the socket, without copying.
 
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -7,27 +7,59 @@ use streamkeeper_storage::FilePart;
 use tokio::io::AsyncWriteExt;
 
 use crate::connection::socket::WatchedSocket;
-use crate::platform::{is_cached, send_file};
+use crate::platform::{is_cached, send_files};
 
 /// Number of bytes per read if the page cache does not contain the data. Not counted in the memory
 /// budget, like small responses: the number of connections limits it.
 const READ_BYTES: u64 = 64 << 10;
 
-/// Sends a file part. Data outside of the page cache is read by a blocking thread.
-pub(super) async fn send(socket: &mut WatchedSocket, mut part: FilePart) -> io::Result<()> {
-    while part.length > 0 {
-        match send_cached(socket, &part).await {
-            Ok(sent) if sent > 0 => drop(part.split_to(sent as u64)),
-            // The data is not cached, or the file system does not support `sendfile`. A
-            // disconnected client is detected by the next write.
-            _ => {
-                let next = part.split_to(READ_BYTES);
-                let bytes = tokio::task::spawn_blocking(move || read(&next));
-                socket.write_all(&bytes.await.map_err(io::Error::other)??).await?;
+/// Number of bytes from which queued parts are sent. Larger writes are no faster, and would delay
+/// other requests.
+const WRITE_BYTES: u64 = 224 << 10;
+
+/// File parts that wait to be sent together.
+#[derive(Default)]
+pub(super) struct FileQueue {
+    parts: Vec<FilePart>,
+}
+
+impl FileQueue {
+    /// Queues a part, and sends the queue if it is long enough.
+    pub(super) async fn send(
+        &mut self,
+        socket: &mut WatchedSocket,
+        part: FilePart,
+    ) -> io::Result<()> {
+        if part.length > 0 {
+            self.parts.push(part);
+        }
+        let queued: u64 = self.parts.iter().map(|part| part.length).sum();
+        if queued >= WRITE_BYTES { self.flush(socket).await } else { Ok(()) }
+    }
+
+    /// Sends all queued parts. Data outside of the page cache is read by a blocking thread.
+    pub(super) async fn flush(&mut self, socket: &mut WatchedSocket) -> io::Result<()> {
+        while !self.parts.is_empty() {
+            match send_cached(socket, &self.parts).await {
+                Ok(sent) if sent > 0 => self.skip(sent as u64),
+                // The data is not cached, or the file system cannot send it. A disconnected client
+                // is detected by the next write.
+                _ => {
+                    let next = self.parts[0].split_to(READ_BYTES);
+                    let bytes = tokio::task::spawn_blocking(move || read(&next));
+                    socket.write_all(&bytes.await.map_err(io::Error::other)??).await?;
+                }
             }
+            self.parts.retain(|part| part.length > 0);
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, mut bytes: u64) {
+        for part in &mut self.parts {
+            bytes -= part.split_to(bytes).length;
         }
     }
-    Ok(())
 }
 
 fn read(part: &FilePart) -> io::Result<Vec<u8>> {
@@ -37,9 +69,9 @@ fn read(part: &FilePart) -> io::Result<Vec<u8>> {
 }
 
 /// Sends as much as the socket accepts. Returns 0 if the data is not cached.
-async fn send_cached(socket: &WatchedSocket, part: &FilePart) -> io::Result<usize> {
+async fn send_cached(socket: &WatchedSocket, parts: &[FilePart]) -> io::Result<usize> {
     let send = |stream: &tokio::net::TcpStream| {
-        if is_cached(part) { send_file(stream, part) } else { Ok(0) }
+        if is_cached(parts) { send_files(stream, parts) } else { Ok(0) }
     };
     std::future::poll_fn(|context| socket.poll_send(context, send)).await
 }
@@ -47,35 +79,81 @@ async fn send_cached(socket: &WatchedSocket, part: &FilePart) -> io::Result<usiz
 #[cfg(test)]
 mod tests {
     use std::io::Write;
+    use std::ops::Range;
     use std::sync::Arc;
 
+    use futures::future::{join, join_all};
+    use proptest::prelude::*;
+    use socket2::SockRef;
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
     use crate::connection::activity::Activity;
 
-    #[tokio::test]
-    async fn parts_of_files_are_sent_and_one_that_was_cut_is_an_error() {
+    const FILE_BYTES: usize = 600_000;
+
+    fn content() -> Vec<u8> {
+        (0..FILE_BYTES).map(|at| (at % 251) as u8).collect()
+    }
+
+    /// Sends ranges of a file through a socket with this buffer size. Returns the result, and the
+    /// data that the client has received.
+    async fn transfer(ranges: &[Range<usize>], buffer: usize) -> (io::Result<()>, Vec<u8>) {
         let mut file = tempfile::tempfile().unwrap();
-        let bytes: Vec<u8> = (0..600_000_u32).map(|i| (i % 251) as u8).collect();
-        file.write_all(&bytes).unwrap();
+        file.write_all(&content()).unwrap();
         let file = Arc::new(file);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = TcpStream::connect(listener.local_addr().unwrap());
-        let mut client = client.await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let stream = listener.accept().await.unwrap().0;
-        let sending = tokio::spawn(async move {
+        stream.set_nodelay(true).unwrap();
+        SockRef::from(&stream).set_send_buffer_size(buffer).unwrap();
+        let sending = async move {
             let mut socket =
                 WatchedSocket::new(stream, Arc::new(Activity::default()), Default::default());
-            let part = |offset, length| FilePart { file: file.clone(), offset, length };
-            send(&mut socket, part(1000, 500_000)).await.unwrap();
-            let cut = send(&mut socket, part(599_990, 20)).await;
-            assert_eq!(cut.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
-        });
+            let mut files = FileQueue::default();
+            for range in ranges {
+                let offset = range.start as u64;
+                let part = FilePart { file: file.clone(), offset, length: range.len() as u64 };
+                files.send(&mut socket, part).await?;
+            }
+            files.flush(&mut socket).await
+        };
         let mut received = Vec::new();
-        client.read_to_end(&mut received).await.unwrap();
-        sending.await.unwrap();
-        assert!(received == bytes[1000..501_000]);
+        let (sent, read) = join(sending, client.read_to_end(&mut received)).await;
+        read.unwrap();
+        (sent, received)
+    }
+
+    #[tokio::test]
+    async fn nothing_is_sent_after_a_part_that_was_cut() {
+        let (sent, received) = transfer(&[1000..2000, 599_990..600_010, 0..10], 1 << 20).await;
+        assert_eq!(sent.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        let intact = [&content()[1000..2000], &content()[599_990..]].concat();
+        assert!(received.len() >= 1000 && intact.starts_with(&received));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(16))]
+
+        /// The clients share a thread, and so its pipe. Their sockets are often full.
+        #[test]
+        fn each_client_receives_exactly_its_own_parts(
+            clients in prop::collection::vec(
+                (prop::collection::vec((0..300_000_usize, 0..150_000_usize), 0..20), 70_000..400_000_usize),
+                1..4,
+            ),
+        ) {
+            let content = &content();
+            let transfers = clients.into_iter().map(|(parts, buffer)| async move {
+                let ranges: Vec<_> = parts.iter().map(|(at, length)| *at..at + length).collect();
+                let (sent, received) = transfer(&ranges, buffer).await;
+                sent.unwrap();
+                let expected: Vec<_> = ranges.into_iter().map(|range| &content[range]).collect();
+                assert!(received == expected.concat());
+            });
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.unwrap().block_on(join_all(transfers));
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Writes from files and in shared packets, and the limit of a socket's unsent data.
 
 use std::io::{self, IoSlice, IoSliceMut};
+use std::sync::Arc;
 
 use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::net::{SendFlags, sendmsg, sockopt};
@@ -9,6 +10,9 @@ use streamkeeper_storage::FilePart;
 use tokio::net::TcpStream;
 
 use crate::platform::SMALL_BUFFER_BYTES;
+
+/// Maximum gap in bytes between two adjacent parts of a file, such as the header of a block.
+const ADJACENT_BYTES: u64 = 16 << 10;
 
 /// Limits the unsent data of a socket to `max_bytes`, and further if its queues are unknown. Data
 /// in flight is not limited, so distant readers stay fast.
@@ -37,13 +41,24 @@ pub(crate) fn send_file(stream: &TcpStream, part: &FilePart) -> io::Result<usize
     Ok(rustix::fs::sendfile(stream, &part.file, Some(&mut part.offset.clone()), length)?)
 }
 
-/// Whether the page cache contains the first and the last byte. Otherwise [`send_file`] could block
-/// on the disk.
-pub(crate) fn is_cached(part: &FilePart) -> bool {
-    let last = part.offset + part.length.saturating_sub(1);
-    [part.offset, last].into_iter().all(|offset| {
-        let mut byte = [0];
-        let buffers = &mut [IoSliceMut::new(&mut byte)];
-        preadv2(&part.file, buffers, offset, ReadWriteFlags::NOWAIT).is_ok_and(|read| read == 1)
+/// Whether the page cache contains the first and the last byte of each group of adjacent parts.
+/// Otherwise sending them could block on the disk.
+pub(crate) fn is_cached(parts: &[FilePart]) -> bool {
+    parts.chunk_by(is_adjacent).all(|group| {
+        let first = &group[0];
+        let last = &group[group.len() - 1];
+        has_byte(first, first.offset) && has_byte(last, last.offset + last.length.saturating_sub(1))
     })
+}
+
+fn is_adjacent(part: &FilePart, next: &FilePart) -> bool {
+    let gap = next.offset.checked_sub(part.offset + part.length);
+    Arc::ptr_eq(&part.file, &next.file) && gap.is_some_and(|gap| gap <= ADJACENT_BYTES)
+}
+
+/// Whether the page cache contains the byte at an offset of a part's file.
+fn has_byte(part: &FilePart, offset: u64) -> bool {
+    let mut byte = [0];
+    let buffers = &mut [IoSliceMut::new(&mut byte)];
+    preadv2(&part.file, buffers, offset, ReadWriteFlags::NOWAIT).is_ok_and(|read| read == 1)
 }
