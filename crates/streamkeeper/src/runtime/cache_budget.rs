@@ -73,6 +73,11 @@ impl CacheBudget {
         Some(Charge { bytes: AtomicU64::new(bytes), budget: self.clone() })
     }
 
+    /// Creates a charge of no bytes, which can grow.
+    pub(crate) fn empty_charge(self: &Arc<Self>) -> Charge {
+        Charge { bytes: AtomicU64::new(0), budget: self.clone() }
+    }
+
     /// Registers a cache that is no longer empty.
     pub(crate) fn register(&self, cache: Weak<dyn Evict>) {
         let mut caches = self.caches.lock();
@@ -134,7 +139,7 @@ impl std::fmt::Debug for CacheBudget {
 impl Charge {
     /// Creates an empty charge to the same budget.
     pub(crate) fn sibling(&self) -> Self {
-        Self { bytes: AtomicU64::new(0), budget: self.budget.clone() }
+        self.budget.empty_charge()
     }
 
     /// Charges more bytes, and evicts unused caches if necessary.
@@ -142,6 +147,17 @@ impl Charge {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.budget.add(bytes);
         self.budget.make_room();
+    }
+
+    /// Charges more bytes if a quarter of the budget remains free, and evicts nothing. Returns
+    /// whether it has.
+    pub(crate) fn grow_if_spare(&self, bytes: u64) -> bool {
+        let is_spare = self.budget.used() + bytes <= self.budget.limit() / 4 * 3;
+        if is_spare {
+            self.bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.budget.add(bytes);
+        }
+        is_spare
     }
 }
 

@@ -6,6 +6,10 @@
 //! A stream that is only written and followed keeps very few chunks. Their memory is then reused
 //! while it is in the processor's cache. Once a reader needs older messages, the cache grows to its
 //! limit. It then joins small chunks to blocks, so that a token takes little more than its bytes.
+//!
+//! A stream that is only written keeps its messages for its first reader, while memory is spare.
+
+mod unread;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use streamkeeper_storage::Chunk;
 
+use self::unread::Unread;
 use crate::page::SharedChunk;
 use crate::runtime::{CacheBudget, Evict, Runtime};
 
@@ -22,6 +27,10 @@ const NEWEST_CHUNKS: usize = 2;
 
 /// Number of appends for which a cache keeps older chunks after a reader has needed some.
 const HISTORY_APPENDS: u16 = 256;
+
+/// Number of appends without a read after which a cache keeps all further messages. So few records
+/// are cheap to read from storage.
+const UNREAD_APPENDS: u8 = 16;
 
 /// Chunks below this size in bytes are joined.
 const BLOCK_BYTES: u64 = 2 << 10;
@@ -51,6 +60,24 @@ struct CachedChunks {
     history: u16,
     /// Whether the cache is registered with the shared budget.
     listed: bool,
+    usage: Usage,
+}
+
+/// The way in which a cache was used so far.
+#[derive(Debug)]
+enum Usage {
+    /// It has received this number of appends, and no read.
+    Written(u8),
+    /// It has received many appends, and no read. The latest messages follow the queue.
+    Unread(Unread),
+    /// All its messages are in the queue, now and in future.
+    Queued,
+}
+
+impl Default for Usage {
+    fn default() -> Self {
+        Self::Written(0)
+    }
 }
 
 impl TailCache {
@@ -73,6 +100,9 @@ impl TailCache {
     /// of the shared budget.
     pub(crate) fn push<O: Evict + 'static>(&self, chunk: Chunk, owner: &Arc<O>) {
         let Some(budget) = &self.budget else { return };
+        if self.cached.lock().keep_unread(&chunk, budget, self.max_bytes) {
+            return self.note_use();
+        }
         let size = chunk.batch.size();
         let Some(charge) = budget.charge(chunk.batch.memory() + CHUNK_OVERHEAD) else {
             // Without the new chunk, the cache would not reach the tail.
@@ -110,6 +140,7 @@ impl TailCache {
     /// Drops the chunks that end at or before a position.
     pub(crate) fn truncate_before(&self, position: u64) {
         let mut cached = self.cached.lock();
+        cached.queue_all();
         while cached.queue.front().is_some_and(|shared| shared.chunk.end() <= position) {
             cached.pop();
         }
@@ -124,6 +155,7 @@ impl TailCache {
         max_bytes: u64,
     ) -> Option<Vec<Arc<SharedChunk>>> {
         let mut cached = self.cached.lock();
+        cached.queue_all();
         let Some(newest) = cached.queue.back().map(|newest| &newest.chunk) else {
             cached.history = HISTORY_APPENDS;
             return None;
@@ -193,6 +225,7 @@ impl TailCache {
     /// Drops all chunks. The cache stays registered with the shared budget.
     pub(crate) fn clear(&self) {
         let mut cached = self.cached.lock();
+        cached.queue_all();
         cached.queue.clear();
         cached.bytes = 0;
     }
@@ -210,6 +243,32 @@ impl Evict for TailCache {
 }
 
 impl CachedChunks {
+    /// Adds a chunk to the unread messages; `false` if it belongs into the queue.
+    fn keep_unread(&mut self, chunk: &Chunk, budget: &Arc<CacheBudget>, max_bytes: u64) -> bool {
+        if let Usage::Written(appends) = &mut self.usage {
+            if *appends < UNREAD_APPENDS {
+                *appends += 1;
+                return false;
+            }
+            self.usage = Usage::Unread(Unread::new(chunk.position, budget.empty_charge()));
+        }
+        let bytes = self.bytes + chunk.batch.size();
+        let Usage::Unread(unread) = &mut self.usage else { return false };
+        if bytes <= max_bytes && unread.add(&chunk.batch) {
+            self.bytes = bytes;
+            return true;
+        }
+        self.queue_all();
+        false
+    }
+
+    /// Moves the unread messages to the queue, which also takes all later ones.
+    fn queue_all(&mut self) {
+        if let Usage::Unread(unread) = std::mem::replace(&mut self.usage, Usage::Queued) {
+            self.queue.extend(unread.into_chunk());
+        }
+    }
+
     /// Joins the small chunks at the end if they are many, or if a chunk of size `next` is going to
     /// separate them from later ones.
     fn join(&mut self, budget: &Arc<CacheBudget>, next: u64) {
@@ -236,171 +295,4 @@ impl CachedChunks {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use bytes::Bytes;
-    use streamkeeper_protocol::Batch;
-
-    fn cache(max_bytes: usize) -> Arc<TailCache> {
-        Arc::new(TailCache::within(&CacheBudget::new(1 << 20), max_bytes))
-    }
-
-    fn push(cache: &Arc<TailCache>, chunk: Chunk) {
-        cache.push(chunk, cache);
-    }
-
-    fn chunk(position: u64, text: &'static str) -> Chunk {
-        Chunk { position, batch: Batch::one(Bytes::from_static(text.as_bytes())).unwrap() }
-    }
-
-    fn read(recent: &TailCache, from: u64, max_bytes: u64) -> Option<String> {
-        let page = recent.read(from, u64::MAX, max_bytes)?;
-        let bytes = page.iter().flat_map(|shared| shared.chunk.batch.payload().to_vec());
-        Some(String::from_utf8(bytes.collect()).unwrap())
-    }
-
-    #[test]
-    fn keeps_the_newest_chunks_and_reports_a_missing_start() {
-        let recent = cache(9);
-        for (position, text) in [(0, "aaaa"), (4, "bbbb"), (8, "cccc")] {
-            push(&recent, chunk(position, text));
-        }
-        assert_eq!(read(&recent, 0, 99), None);
-        assert_eq!(read(&recent, 4, 99).as_deref(), Some("bbbbcccc"));
-        assert_eq!(read(&recent, 6, 99).as_deref(), Some("bbbbcccc"));
-        assert_eq!(read(&recent, 4, 7).as_deref(), Some("bbbb"));
-        assert_eq!(read(&recent, 4, 1).as_deref(), Some("bbbb"));
-        assert_eq!(read(&recent, 8, 99).as_deref(), Some("cccc"));
-        assert_eq!(read(&recent, 12, 99), None);
-    }
-
-    #[test]
-    fn older_chunks_are_kept_only_while_a_reader_needs_them() {
-        let recent = cache(1 << 10);
-        let append = |positions: std::ops::Range<u64>, behind: u64| {
-            for position in positions {
-                push(&recent, chunk(position, "a"));
-                read(&recent, position - behind, 99);
-            }
-        };
-        let kept = || recent.cached.lock().bytes as usize;
-        append(0..100, 0);
-        assert_eq!(kept(), NEWEST_CHUNKS);
-        assert_eq!(read(&recent, 0, 99), None);
-        append(100..200, 0);
-        assert_eq!(kept(), NEWEST_CHUNKS + 100, "after a miss");
-        append(200..1000, 20);
-        assert_eq!(kept(), NEWEST_CHUNKS + 900);
-        append(1000..1300, 0);
-        assert_eq!(kept(), NEWEST_CHUNKS);
-    }
-
-    #[test]
-    fn a_cached_token_takes_little_more_than_its_bytes_and_stays_a_message() {
-        let budget = CacheBudget::new(1 << 20);
-        let recent = Arc::new(TailCache::within(&budget, 64 << 10));
-        let token = |number: u64| format!("{number:070}");
-        for number in 0..2000 {
-            let batch = Batch::one(token(number).into()).unwrap();
-            push(&recent, Chunk { position: 70 * number, batch });
-            read(&recent, 0, 99);
-        }
-        let (first, _) = recent.read_all(70 * 2000).unwrap();
-        let bytes = 70 * 2000 - first;
-        assert!((60 << 10..=64 << 10).contains(&bytes), "{bytes}");
-        assert!(budget.used() < bytes + bytes / 5, "{} for {bytes}", budget.used());
-        for number in first / 70..2000 {
-            assert_eq!(read(&recent, 70 * number + 5, 139), Some(token(number)));
-        }
-    }
-
-    #[test]
-    fn dropped_chunks_are_no_longer_cached() {
-        let recent = cache(64);
-        for (position, text) in [(0, "aaaa"), (4, "bbbb"), (8, "cccc")] {
-            push(&recent, chunk(position, text));
-        }
-        recent.truncate_before(7);
-        assert_eq!(read(&recent, 0, 99), None);
-        assert_eq!(read(&recent, 4, 99).as_deref(), Some("bbbbcccc"));
-        recent.truncate_before(12);
-        assert_eq!(read(&recent, 8, 99), None);
-        push(&recent, chunk(12, "dddd"));
-        assert_eq!(read(&recent, 12, 99).as_deref(), Some("dddd"));
-    }
-
-    #[test]
-    fn a_large_chunk_is_kept_alone() {
-        let recent = cache(2);
-        push(&recent, chunk(0, "aaaa"));
-        push(&recent, chunk(4, "bbbb"));
-        assert_eq!(read(&recent, 4, 99).as_deref(), Some("bbbb"));
-        assert_eq!(read(&recent, 0, 99), None);
-    }
-
-    #[test]
-    fn readers_share_whole_chunks() {
-        let recent = cache(64);
-        push(&recent, chunk(0, "aaaa"));
-        let one = recent.read(0, 9, 9).unwrap();
-        let other = recent.read(0, 9, 9).unwrap();
-        assert!(Arc::ptr_eq(&one[0], &other[0]));
-        let large = recent.read(0, 9, 1).unwrap();
-        assert!(Arc::ptr_eq(&one[0], &large[0]), "a message that is larger than a page, too");
-    }
-
-    #[test]
-    fn all_caches_together_keep_no_more_than_their_room() {
-        const KIB: usize = 1 << 10;
-        let budget = CacheBudget::new(100 * KIB);
-        let large = |position| Chunk {
-            position,
-            batch: Batch::one(Bytes::from(vec![b'x'; 20 * KIB])).unwrap(),
-        };
-        let caches: Vec<_> =
-            (0..200).map(|_| Arc::new(TailCache::within(&budget, 64 * KIB))).collect();
-        for round in 0..3 {
-            for cache in &caches {
-                push(cache, large(round * 20 * KIB as u64));
-                assert!(budget.used() <= 100 * KIB as u64, "{}", budget.used());
-            }
-        }
-        let last = &caches[199];
-        let page =
-            last.read(40 * KIB as u64, u64::MAX, u64::MAX).expect("the newest chunk is cached");
-        // Encoded copies count towards the budget and evict other chunks; the most recently used
-        // chunk is evicted last.
-        page[0].encoded(None, |_| Bytes::from(vec![b'y'; 60 * KIB]));
-        assert!(budget.used() <= 100 * KIB as u64, "{}", budget.used());
-        assert!(last.read(40 * KIB as u64, u64::MAX, u64::MAX).is_some());
-        assert!(caches[150].read(0, u64::MAX, u64::MAX).is_none());
-        drop((page, caches));
-        assert_eq!(budget.used(), 0);
-    }
-
-    #[test]
-    fn a_lower_limit_takes_from_those_that_are_used_too() {
-        let budget = CacheBudget::new(1 << 20);
-        let caches: Vec<_> = (0..200).map(|_| Arc::new(TailCache::within(&budget, 64))).collect();
-        caches.iter().for_each(|cache| push(cache, chunk(0, "aaaa")));
-        let each = budget.used() / 200;
-        budget.set_limit(50 * each as usize);
-        assert_eq!(budget.used(), 50 * each);
-        budget.set_limit(0);
-        assert_eq!(budget.used(), 0);
-        budget.set_limit(1 << 20);
-        push(&caches[0], chunk(4, "bbbb"));
-        assert_eq!(read(&caches[0], 4, 99).as_deref(), Some("bbbb"));
-    }
-
-    #[test]
-    fn what_is_too_large_for_the_room_leaves_no_gap() {
-        let budget = CacheBudget::new(2000);
-        let cache = Arc::new(TailCache::within(&budget, 64));
-        push(&cache, chunk(0, "aaaa"));
-        push(&cache, Chunk { position: 4, batch: Batch::one(Bytes::from(vec![0; 1500])).unwrap() });
-        assert_eq!(read(&cache, 0, 99), None);
-        push(&cache, chunk(1504, "bbbb"));
-        assert_eq!(read(&cache, 1504, 99).as_deref(), Some("bbbb"));
-    }
-}
+mod tests;
