@@ -4,6 +4,7 @@ mod answers;
 mod append;
 mod attack;
 mod create;
+mod entries;
 mod fan_out;
 mod get;
 mod history;

@@ -7,8 +7,8 @@ use super::append::{self, Body};
 use super::attack::{self, Attack};
 use super::settings::Settings;
 use super::{
-    answers, create, fan_out, get, history, idle_memory, memory, mixed, reload, replay, retention,
-    round_trip, seek, subscriptions, table, tokens,
+    answers, create, entries, fan_out, get, history, idle_memory, memory, mixed, reload, replay,
+    retention, round_trip, seek, subscriptions, table, tokens,
 };
 use crate::load::Sample;
 use crate::target::{Running, Serves};
@@ -50,6 +50,7 @@ pub(crate) enum Unit {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
     Append { connections: usize, streams: usize, body: Body },
+    Entries { streams: usize },
     Create { connections: usize },
     Get { connections: usize },
     GetAll { connections: usize },
@@ -60,7 +61,7 @@ pub(super) enum Kind {
     Answers { is_live: bool },
     Reload { json: bool, is_followed: bool },
     FanOut { streams: usize, subscribers: usize, rate: Option<u32> },
-    Replay { json: bool, readers: usize },
+    Replay { json: bool, readers: usize, append_bytes: usize },
     Mixed,
     Memory,
     IdleMemory,
@@ -91,6 +92,7 @@ impl Scenario {
             Kind::Append { connections, streams, body } => {
                 append::run(server, settings, connections, streams, body).await
             }
+            Kind::Entries { streams } => entries::run(server, settings, streams).await,
             Kind::Create { connections } => create::run(server, settings, connections).await,
             Kind::Get { connections } => get::run(server, settings, connections).await,
             Kind::GetAll { connections } => get::all(server, settings, connections).await,
@@ -105,7 +107,9 @@ impl Scenario {
             Kind::FanOut { streams, subscribers, rate } => {
                 fan_out::run(server, settings, streams, subscribers, rate).await
             }
-            Kind::Replay { json, readers } => replay::run(server, settings, json, readers).await,
+            Kind::Replay { json, readers, append_bytes } => {
+                replay::run(server, settings, json, readers, append_bytes).await
+            }
             Kind::Mixed => mixed::run(server, settings).await,
             Kind::Memory => memory::run(server, settings).await,
             Kind::IdleMemory => idle_memory::run(server, settings).await,

@@ -3,6 +3,7 @@
 use super::append::Body;
 use super::attack::Attack;
 use super::kind::{Kind, Scenario, Unit};
+use super::setup::LARGE_BYTES;
 
 /// All scenarios, in the order in which they run.
 pub(crate) const ALL: &[Scenario] = &[
@@ -41,6 +42,10 @@ pub(crate) const ALL: &[Scenario] = &[
         Body::Producer,
     ),
     append("append-64k", "16 connections over 16 streams, appends of 64 KiB", 16, 16, Body::Large),
+    entries("entries-5k", "batches of 100 tokens over 5,000 streams", 5_000),
+    entries("entries-12k", "the same over 12,000 streams, beyond --max-awake-streams", 12_000),
+    entries("entries-20k", "the same over 20,000 streams", 20_000),
+    entries("entries-100k", "the same over 100,000 streams", 100_000),
     Scenario {
         name: "get-64",
         about: "64 connections that read the last KiB of their stream",
@@ -69,6 +74,12 @@ pub(crate) const ALL: &[Scenario] = &[
     replay("replay-bytes-4", "4 readers catch up with a large stream of bytes", false, 4),
     replay("replay-json-1", "1 reader catches up with a large stream of JSON", true, 1),
     replay("replay-json-4", "4 readers catch up with a large stream of JSON", true, 4),
+    replay_of_small_appends(
+        "replay-64k-1",
+        "1 reader, of bytes that were appended 64 KiB at a time",
+        1,
+    ),
+    replay_of_small_appends("replay-64k-4", "the same with 4 readers", 4),
     Scenario {
         name: "rtt-long-poll",
         about: "from sending an append to having it by a waiting long-poll, 1 stream",
@@ -221,7 +232,25 @@ const fn append(
 }
 
 const fn replay(name: &'static str, about: &'static str, json: bool, readers: usize) -> Scenario {
-    Scenario { name, about, unit: Unit::Megabytes, kind: Kind::Replay { json, readers } }
+    Scenario {
+        name,
+        about,
+        unit: Unit::Megabytes,
+        kind: Kind::Replay { json, readers, append_bytes: LARGE_BYTES },
+    }
+}
+
+const fn replay_of_small_appends(
+    name: &'static str,
+    about: &'static str,
+    readers: usize,
+) -> Scenario {
+    let kind = Kind::Replay { json: false, readers, append_bytes: 64 << 10 };
+    Scenario { name, about, unit: Unit::Megabytes, kind }
+}
+
+const fn entries(name: &'static str, about: &'static str, streams: usize) -> Scenario {
+    Scenario { name, about, unit: Unit::Processor, kind: Kind::Entries { streams } }
 }
 
 const fn fan_out(

@@ -22,11 +22,13 @@ pub(super) async fn run(
     settings: &Settings,
     json: bool,
     readers: usize,
+    append_bytes: usize,
 ) -> io::Result<Sample> {
     let address = server.address();
     let content_type = if json { setup::JSON } else { setup::BYTES };
     setup::one_stream(address, 0, &[content_type]).await?;
-    let made = setup::fill(address, 0, content_type, settings.replay_bytes).await?;
+    let made =
+        setup::fill_in_steps(address, 0, content_type, settings.replay_bytes, append_bytes).await?;
     let meter = Meter::start(settings.window)?;
     let mut workers = JoinSet::new();
     for _ in 0..readers {

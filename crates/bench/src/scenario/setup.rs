@@ -23,7 +23,7 @@ pub(crate) const JSON: Header = ("content-type", "application/json");
 pub(crate) const MESSAGE: [u8; 100] = [b'x'; 100];
 
 /// The size of an append when a large stream is filled.
-const LARGE_BYTES: usize = 1 << 20;
+pub(crate) const LARGE_BYTES: usize = 1 << 20;
 
 /// The number of connections that prepare streams.
 const SENDERS: usize = 64;
@@ -31,9 +31,14 @@ const SENDERS: usize = 64;
 /// The buffer size of a subscriber.
 const SUBSCRIBER_BYTES: usize = 2048;
 
+/// Returns the name of a stream.
+pub(crate) fn name(stream: usize) -> String {
+    format!("bench-{stream}")
+}
+
 /// Returns the path of a stream.
 pub(crate) fn path(stream: usize) -> String {
-    format!("/v1/stream/bench-{stream}")
+    format!("/v1/stream/{}", name(stream))
 }
 
 /// Builds an append request.
@@ -126,11 +131,22 @@ pub(crate) async fn fill(
     content_type: Header,
     bytes: u64,
 ) -> io::Result<Large> {
+    fill_in_steps(address, stream, content_type, bytes, LARGE_BYTES).await
+}
+
+/// Like [`fill`], with appends of `append_bytes`.
+pub(crate) async fn fill_in_steps(
+    address: SocketAddr,
+    stream: usize,
+    content_type: Header,
+    bytes: u64,
+    append_bytes: usize,
+) -> io::Result<Large> {
     let mut connection = Connection::open(address).await?;
     let body = if content_type == JSON {
-        json_array(LARGE_BYTES / (MESSAGE.len() + 1))
+        json_array(append_bytes / (MESSAGE.len() + 1))
     } else {
-        vec![b'x'; LARGE_BYTES]
+        vec![b'x'; append_bytes]
     };
     // Servers may send arbitrary separators between JSON messages.
     let counted = body.iter().filter(|byte| !b"[],".contains(byte)).count() as u64;
