@@ -145,7 +145,7 @@ impl Tracker {
         let links_page: Vec<LinkInfo> = links_page.collect();
         let more = links.next().is_some();
         let status = match (self.state.failures, &self.state.phase) {
-            _ if self.waiting > 0 => Status::Failed,
+            _ if self.waiting.count() > 0 => Status::Failed,
             (0, _) | (_, Phase::Leased { .. }) => Status::Active,
             _ => Status::Failed,
         };
@@ -167,7 +167,7 @@ impl Tracker {
             Some(tail.position.saturating_sub(link.acked))
         };
         let bytes = self.ahead.iter().filter_map(behind).sum();
-        Backlog { streams: self.ahead.len(), bytes, is_full: self.waiting > 0 }
+        Backlog { streams: self.ahead.len(), bytes, is_full: self.waiting.count() > 0 }
     }
 
     /// Returns the linked streams with pending work. If one wake cannot contain all of them,

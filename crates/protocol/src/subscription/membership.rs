@@ -1,5 +1,7 @@
 //! The linked streams and their tails (PROTOCOL.md sections 6.1, 6.2 and 6.4).
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::{LinkType, MAX_LINKED_STREAMS, SubscriptionEvent, Tail, Tracker};
@@ -19,6 +21,29 @@ pub enum Seen {
     Gone(StreamId),
     /// The stream does not exist.
     Absent,
+}
+
+/// The streams that wait for room in a full subscription.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Waiting {
+    /// At most [`MAX_LINKED_STREAMS`] of them.
+    names: BTreeSet<StreamName>,
+    /// Number of times that a further one was observed.
+    others: usize,
+}
+
+impl Waiting {
+    pub(super) fn count(&self) -> usize {
+        self.names.len().saturating_add(self.others)
+    }
+
+    fn add(&mut self, stream: &StreamName) {
+        if self.names.len() < MAX_LINKED_STREAMS {
+            self.names.insert(stream.clone());
+        } else if !self.names.contains(stream) {
+            self.others = self.others.saturating_add(1);
+        }
+    }
 }
 
 impl Tracker {
@@ -48,7 +73,15 @@ impl Tracker {
     /// Whether there is room for streams that were not linked because of the limit. The caller then
     /// [loads](Self::load) the state again, and observes all streams that match the pattern.
     pub fn can_catch_up(&self) -> bool {
-        self.waiting > 0 && self.room() >= self.waiting.min(ROOM_TO_CATCH_UP)
+        let waiting = self.waiting.count();
+        waiting > 0 && self.room() >= waiting.min(ROOM_TO_CATCH_UP)
+    }
+
+    /// Takes as many waiting streams as there is room for. The caller must observe them again,
+    /// which costs less than to [catch up](Self::can_catch_up).
+    #[doc(hidden)]
+    pub fn take_waiting(&mut self) -> BTreeSet<StreamName> {
+        (0..self.room()).map_while(|_| self.waiting.names.pop_first()).collect()
     }
 
     /// Number of further streams with pending work that the pattern may link.
@@ -61,7 +94,7 @@ impl Tracker {
         let is_new = self.state.config.matches(stream) && !links.contains_key(stream);
         if is_new && tail.position > 0 && self.room() == 0 {
             self.unlinked += 1;
-            self.waiting = self.waiting.saturating_add(1);
+            self.waiting.add(stream);
             return;
         }
         let known = self.tails.entry(stream.clone()).or_insert(tail);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 
+use super::membership::Waiting;
 use super::{
     LinkType, Phase, Release, Seen, SubscriptionConfig, SubscriptionEvent, SubscriptionState,
     WakeId, backoff,
@@ -29,8 +30,8 @@ pub struct Tracker {
     pub(super) last_reported: Option<StreamName>,
     /// Number of matching streams that were not linked because of the limit.
     pub(super) unlinked: u64,
-    /// Number of times that a stream was not linked since all streams were last looked up.
-    pub(super) waiting: usize,
+    /// The streams that were not linked since all streams were last looked up.
+    pub(super) waiting: Waiting,
     events: Vec<SubscriptionEvent>,
     /// The last restore of the storage that may have lost data.
     restore: Option<RestoreId>,
@@ -107,7 +108,7 @@ impl Tracker {
             ahead,
             last_reported: None,
             unlinked: 0,
-            waiting: 0,
+            waiting: Waiting::default(),
             events: Vec::new(),
             restore: None,
             restored_generation: None,

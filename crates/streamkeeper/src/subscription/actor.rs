@@ -364,6 +364,9 @@ impl State {
 
     /// Sets the timer and subscribes to stream updates when no work is left.
     fn on_idle(&mut self) -> Result<(), ActorProcessingErr> {
+        if !self.tails_outdated && self.look_up_waiting() {
+            return Ok(());
+        }
         let can_catch_up = self.tracker.as_ref().is_some_and(Tracker::can_catch_up);
         if std::mem::take(&mut self.tails_outdated) || can_catch_up {
             self.refresh_tails();

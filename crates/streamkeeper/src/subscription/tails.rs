@@ -59,6 +59,18 @@ impl State {
         self.look_up_tails(Some(config), linked, AwaitingTails::Load);
     }
 
+    /// Looks up the waiting streams for which there is room. Returns whether there are any.
+    pub(super) fn look_up_waiting(&mut self) -> bool {
+        // Other systems would go on reporting each stream that is looked up by name.
+        let tracker = self.tracker.as_mut().filter(|_| self.system.remote_streams.is_none());
+        let waiting = tracker.map(Tracker::take_waiting).unwrap_or_default();
+        if waiting.is_empty() {
+            return false;
+        }
+        self.look_up_tails(None, waiting, AwaitingTails::Load);
+        true
+    }
+
     /// Applies the queued updates, and returns the incarnations whose end they report.
     pub(super) fn apply_tail_updates(&mut self) -> HashSet<StreamId> {
         let mut ended = HashSet::new();
