@@ -163,11 +163,12 @@ impl Quotas {
         let (Some(counted), Resource::Stream(name)) = (self.counted.get(), access.resource) else {
             return false;
         };
-        let load = async || counted.storage.load(name).await.ok().flatten();
         match (access.action, access.producer) {
-            (Action::Create, _) => load().await.is_some(),
+            (Action::Create, _) => {
+                matches!(counted.storage.load_without_producers(name).await, Ok(Some(_)))
+            }
             (Action::Append, Some(Producer { id, epoch, seq })) => {
-                let known = load().await.and_then(|state| state.producers.get(id));
+                let known = counted.keeper.find_producer(name, id).await;
                 known.is_some_and(|known| (*epoch, *seq) <= (known.epoch, known.last_seq))
             }
             _ => false,

@@ -17,8 +17,8 @@ pub(super) mod values;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use streamkeeper_protocol::stream::Trimmed;
-use streamkeeper_protocol::{ReadFrom, StreamName};
+use streamkeeper_protocol::stream::{ProducerState, Trimmed};
+use streamkeeper_protocol::{ProducerId, ReadFrom, StreamName};
 
 use self::page_request::PageRequest;
 use super::Streamkeeper;
@@ -178,6 +178,19 @@ impl Streamkeeper {
     #[doc(hidden)]
     pub fn has_task(&self, name: &StreamName) -> bool {
         self.system.registry.running(name).is_some()
+    }
+
+    /// The stored state of a producer; `None` if it is unknown or cannot be read. Asks the actor
+    /// first, because the storage would decode all producers of the stream.
+    #[doc(hidden)]
+    pub async fn find_producer(&self, name: &StreamName, id: &ProducerId) -> Option<ProducerState> {
+        let question = |reply| stream::Message::FindProducer { id: id.clone(), reply };
+        if let Ok(handle) = self.system.registry.open(name).await
+            && let Some(answer) = handle.ask(question).await
+        {
+            return answer;
+        }
+        self.system.runtime.storage.load(name).await.ok()??.producers.get(id)
     }
 
     /// Records an access, which renews the stream's TTL.

@@ -227,6 +227,10 @@ impl StreamActor {
             Message::Passivate => self.passivate(),
             Message::Wait(waiter) => self.readers.add_waiter(waiter),
             Message::Follow { reply } => reply.send(self.readers.follow()),
+            Message::FindProducer { id, reply } if self.is_settled() => {
+                reply.send(self.pending.get().and_then(|state| state.producers.get(&id)));
+            }
+            Message::FindProducer { .. } => {}
             Message::NotifyFollowers => self.readers.notify_followers(),
         }
         Ok(())

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use streamkeeper_protocol::ProducerId;
 use streamkeeper_protocol::stream::{
-    Append, Cut, ExtendedCreate, Fork, ForkGrant, ForkRejection, RetentionPlan, StreamId,
-    StreamState,
+    Append, Cut, ExtendedCreate, Fork, ForkGrant, ForkRejection, ProducerState, RetentionPlan,
+    StreamId, StreamState,
 };
 use streamkeeper_storage::StorageError;
 
@@ -48,6 +49,8 @@ pub(crate) enum Message {
     Wait(Waiter),
     /// Subscribes to the stream's views.
     Follow { reply: Reply<FollowedViews> },
+    /// Asks for the durable state of a producer. Not answered while commits are in flight.
+    FindProducer { id: ProducerId, reply: Reply<Option<ProducerState>> },
     /// Wakes all followers, because live reads are to end.
     NotifyFollowers,
     /// The state that was reloaded from storage after a failed commit.
@@ -73,6 +76,7 @@ impl Message {
             Self::Remove { reply, .. } => reply.taken(),
             Self::Wait(waiter) => waiter.reply.taken(),
             Self::Follow { reply } => reply.taken(),
+            Self::FindProducer { reply, .. } => reply.taken(),
             Self::RecordAccess
             | Self::NotifyFollowers
             | Self::Reloaded(_)
@@ -90,7 +94,10 @@ impl Message {
             Self::Fork { .. } => Some(RequestKind::Fork),
             Self::Release { .. } => Some(RequestKind::ReleaseFork),
             Self::PlanCompaction { .. } | Self::Remove { .. } => Some(RequestKind::Trim),
-            Self::RecordAccess | Self::Wait(_) | Self::Follow { .. } => Some(RequestKind::Read),
+            Self::RecordAccess
+            | Self::Wait(_)
+            | Self::Follow { .. }
+            | Self::FindProducer { .. } => Some(RequestKind::Read),
             Self::Expire => Some(RequestKind::Expire),
             Self::NotifyFollowers | Self::Reloaded(_) | Self::Passivate => None,
         }
@@ -110,6 +117,7 @@ impl Message {
             | Self::RecordAccess => true,
             Self::Wait(_)
             | Self::Follow { .. }
+            | Self::FindProducer { .. }
             | Self::NotifyFollowers
             | Self::Reloaded(_)
             | Self::Passivate
@@ -126,7 +134,11 @@ impl Message {
     pub(super) fn works_in_outage(&self) -> bool {
         matches!(
             self,
-            Self::Wait(_) | Self::Follow { .. } | Self::NotifyFollowers | Self::Reloaded(_)
+            Self::Wait(_)
+                | Self::Follow { .. }
+                | Self::FindProducer { .. }
+                | Self::NotifyFollowers
+                | Self::Reloaded(_)
         )
     }
 
@@ -164,6 +176,7 @@ impl Message {
             Self::RecordAccess
             | Self::Wait(_)
             | Self::Follow { .. }
+            | Self::FindProducer { .. }
             | Self::NotifyFollowers
             | Self::Reloaded(_)
             | Self::Passivate

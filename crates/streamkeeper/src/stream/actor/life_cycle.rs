@@ -100,7 +100,7 @@ impl StreamActor {
     }
 
     /// Whether the pending state is known to be the stored state.
-    fn is_settled(&self) -> bool {
+    pub(super) fn is_settled(&self) -> bool {
         self.commits.is_empty() && self.outage.error().is_none()
     }
 
