@@ -1,35 +1,33 @@
 //! A cache of verified tokens, which saves the verification of later requests.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use constant_time_eq::constant_time_eq;
+use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use streamkeeper::Clock;
 use streamkeeper_auth::Principal;
 
 use super::sender::{Proof, Sender};
 
-/// Maximum number of cached senders.
-const MAX_SENDERS: usize = 4096;
+/// Maximum memory of the cached senders, in bytes: enough for 25,000 tokens of 300 bytes.
+const MAX_BYTES: u64 = 20 << 20;
 
-/// Number of senders in the cache of each thread, which needs no lock.
-const RECENT_SENDERS: usize = 64;
+/// Estimated memory of a sender without its token, in bytes.
+const SENDER_BYTES: u64 = 512;
 
-/// Maximum length of a cached token in bytes. Limits the memory of the cache.
+/// Number of senders for which the cache is tuned.
+const USUAL_SENDERS: usize = 16 << 10;
+
+/// Maximum length of a cached token in bytes.
 const MAX_TOKEN_BYTES: usize = 4 << 10;
-
-thread_local! {
-    static RECENT: RefCell<[Option<CachedSender>; RECENT_SENDERS]> =
-        const { RefCell::new([const { None }; RECENT_SENDERS]) };
-}
 
 /// The cache of verified tokens.
 pub(super) struct TokenCache {
     /// Senders by the last 16 bytes of their tokens. These are part of a secret or a signature, so
     /// accidental collisions do not occur.
-    senders: Cache<[u8; 16], CachedSender>,
+    senders: Cache<[u8; 16], CachedSender, Memory>,
     /// The current [`KeySet`].
     keys: AtomicU64,
 }
@@ -43,6 +41,19 @@ pub(super) struct KeySet(pub(super) u64);
 struct CachedSender {
     sender: Arc<Sender>,
     keys: KeySet,
+}
+
+/// Measures the memory of a sender in bytes.
+#[derive(Clone)]
+struct Memory;
+
+impl Weighter<[u8; 16], CachedSender> for Memory {
+    fn weight(&self, _: &[u8; 16], cached: &CachedSender) -> u64 {
+        match &*cached.sender {
+            Sender::Known { proof: Proof::Token(token), .. } => SENDER_BYTES + token.len() as u64,
+            _ => SENDER_BYTES,
+        }
+    }
 }
 
 impl KeySet {
@@ -66,21 +77,18 @@ impl CachedSender {
 
 impl TokenCache {
     pub(super) fn new() -> Self {
-        Self { senders: Cache::new(MAX_SENDERS), keys: AtomicU64::new(KeySet::next()) }
+        let senders = Cache::with_weighter(USUAL_SENDERS, MAX_BYTES, Memory);
+        Self { senders, keys: AtomicU64::new(KeySet::next()) }
     }
 
     /// Returns the sender of a cached token, if it has not expired and the keys have not changed.
     pub(super) fn get(&self, token: &[u8], clock: &dyn Clock) -> Option<Arc<Sender>> {
         let end = token.last_chunk::<16>()?;
         let keys = self.keys();
-        let is_known = |seen: &CachedSender| seen.matches(token, keys, clock);
-        RECENT.with_borrow_mut(|seen| {
-            let recent = &mut seen[usize::from(end[0]) % RECENT_SENDERS];
-            if !recent.as_ref().is_some_and(is_known) {
-                *recent = Some(self.senders.get(end).filter(is_known)?);
-            }
-            recent.as_ref().map(|seen| seen.sender.clone())
-        })
+        self.senders
+            .get(end)
+            .filter(|seen| seen.matches(token, keys, clock))
+            .map(|seen| seen.sender)
     }
 
     /// Returns the current key set. Read it before verifying a token.
@@ -171,6 +179,18 @@ mod tests {
             assert!(matches!(*sender, Sender::Known { .. }));
             assert!(cache.get(&token, &now).is_none(), "{length}");
         }
+    }
+
+    #[test]
+    fn the_cache_holds_the_tokens_of_many_users_and_no_more_than_its_memory() {
+        let cache = TokenCache::new();
+        let token = |user: usize| format!("{user:0300}").into_bytes();
+        let insert = |user| drop(cache.insert(&token(user), principal(None), cache.keys()));
+        (0..20_000).for_each(insert);
+        let found = (0..20_000).filter(|user| cache.get(&token(*user), &At(0)).is_some()).count();
+        assert!(found > 19_000, "{found}");
+        (20_000..40_000).for_each(insert);
+        assert!(cache.senders.weight() <= MAX_BYTES);
     }
 
     #[test]
