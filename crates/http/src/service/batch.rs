@@ -22,6 +22,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use axum::response::Response;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
@@ -58,7 +59,16 @@ pub(super) fn offer(api: &Api, target: &Target) -> impl FnOnce(Response) -> Resp
     }
 }
 
-pub(super) async fn handle(
+/// Answers a batch. The future is boxed, so that only this crate compiles it.
+pub(super) fn handle(
+    api: &Arc<Api>,
+    batch: Box<Target>,
+    body: ReadBody,
+) -> BoxFuture<'_, Result<Response, Problem>> {
+    Box::pin(answer(api, batch, body))
+}
+
+async fn answer(
     api: &Arc<Api>,
     mut batch: Box<Target>,
     body: ReadBody,

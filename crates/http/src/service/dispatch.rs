@@ -1,5 +1,8 @@
 //! The path of every request: mount point, origin and host, sender, operation, permission, query,
 //! and then the handler of the operation.
+//!
+//! Code that is generic over the body is compiled again in each program, with all handlers that it
+//! awaits. So the steps that need no body are functions of their own.
 
 use std::sync::Arc;
 
@@ -143,26 +146,17 @@ impl Call {
         destination: Destination,
         body: B,
     ) -> ResponseFuture {
-        let api = self.api;
+        let Self { api, cors } = self;
         match destination {
             Destination::Stream(name) => {
                 match Query::parse(target.operation, &target.request.uri) {
-                    Ok(query) => Self { api, ..self }.of_stream(target, name, query, body),
-                    Err(problem) => Self { api, ..self }.refuse(target.request, body, problem),
+                    Ok(query) => Self { api, cors }.of_stream(target, name, query, body),
+                    Err(problem) => Self { api, cors }.refuse(target.request, body, problem),
                 }
             }
-            Destination::Listing(query) => later(self.cors, async move {
-                api.respond(match target.operation {
-                    Operation::Follow => Box::pin(group::handle(&api, target, *query)).await,
-                    _ => listing::handle(&api, &target, *query).await,
-                })
-            }),
-            Destination::Deleted { .. } => later(self.cors, async move {
-                // Listings have the same path, but must not wait for the erasure.
-                drop(Ticket::take_from(&mut target.request));
-                api.respond(erase::prefix::handle(api.clone(), target).await)
-            }),
-            Destination::Batch => later(self.cors, async move {
+            Destination::Listing(query) => Self { api, cors }.list(target, query),
+            Destination::Deleted { .. } => Self { api, cors }.erase_deleted(target),
+            Destination::Batch => later(cors, async move {
                 // Batches share a path, but must not wait for each other.
                 drop(Ticket::take_from(&mut target.request));
                 api.respond(match body::read(&api, &target, body, None).await {
@@ -170,7 +164,7 @@ impl Call {
                     Err(problem) => Err(problem),
                 })
             }),
-            Destination::Control(route) => later(self.cors, async move {
+            Destination::Control(route) => later(cors, async move {
                 let body = body::read(&api, &target, body, None).await;
                 subscriptions::answer(&api, &route, &target.request, &target.authorization, body)
                     .await
@@ -211,6 +205,20 @@ impl Call {
                 };
                 api.respond(post::handle(&api, target, name, body).await)
             }),
+            (_, ticket) => Self { api, cors }.without_body(target, name, query, ticket),
+        }
+    }
+
+    /// Answers a request for one stream that has no body.
+    fn without_body(
+        self,
+        target: Box<Target>,
+        name: StreamName,
+        query: Query,
+        ticket: Option<Ticket>,
+    ) -> ResponseFuture {
+        let Self { api, cors } = self;
+        match (target.operation, ticket) {
             (Operation::Unknown, _) => {
                 Self { api, cors }.now(Err(remove::unknown(&target.request)))
             }
@@ -220,7 +228,7 @@ impl Call {
                     Err(overloaded) => Err(overloaded.into()),
                 };
                 let Ok(response) = match ready {
-                    Ok(()) => Self { api, cors }.of_stream(target, name, query, body).await,
+                    Ok(()) => Self { api, cors }.without_body(target, name, query, None).await,
                     Err(problem) => Self { api, cors }.now(Err(problem)).await,
                 };
                 response
@@ -247,6 +255,25 @@ impl Call {
                 }),
             },
         }
+    }
+
+    fn list(self, target: Box<Target>, query: Box<Query>) -> ResponseFuture {
+        let Self { api, cors } = self;
+        later(cors, async move {
+            api.respond(match target.operation {
+                Operation::Follow => Box::pin(group::handle(&api, target, *query)).await,
+                _ => listing::handle(&api, &target, *query).await,
+            })
+        })
+    }
+
+    fn erase_deleted(self, mut target: Box<Target>) -> ResponseFuture {
+        let Self { api, cors } = self;
+        later(cors, async move {
+            // Listings have the same path, but must not wait for the erasure.
+            drop(Ticket::take_from(&mut target.request));
+            api.respond(erase::prefix::handle(api.clone(), target).await)
+        })
     }
 
     /// Refuses a request. Later requests of its connection do not wait for its body.
