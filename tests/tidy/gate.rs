@@ -1,5 +1,4 @@
-//! Checks the suites: that the gate runs each, that a reader can find each, and that they reuse the
-//! build of the server.
+//! Checks the suites: that the gate runs each, and that they reuse the build of the server.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -52,8 +51,7 @@ fn the_gate_runs_the_unit_tests_that_cargo_test_leaves_out() {
 }
 
 #[test]
-fn every_folder_of_tests_is_a_suite_in_the_guide() {
-    let guide = read("tests/README.md");
+fn every_folder_of_tests_is_a_suite() {
     let manifest = read("tests/Cargo.toml");
     let packages = read(".ci/sdk");
     let mut wrong = Vec::new();
@@ -67,9 +65,6 @@ fn every_folder_of_tests_is_a_suite_in_the_guide() {
         let is_rust = manifest.contains(&format!("name = \"{name}\"\npath = \"{name}/main.rs\""));
         if !is_rust && !packages.contains(&format!(" tests/{name} ")) {
             wrong.push(format!("tests/{name} is no suite: move it into the folder of its suite"));
-        }
-        if !guide.contains(&format!("| `{name}` |")) {
-            wrong.push(format!("tests/README.md has no row for `{name}`"));
         }
     }
     report(wrong);

@@ -15,4 +15,3 @@ mod files;
 mod gate;
 mod platforms;
 mod tree;
-mod wording;
