@@ -69,7 +69,7 @@ pub use config::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
 #[doc(hidden)]
 pub use header::add_vary;
 pub use problem::Problem;
-pub use read::live::readers::LiveReaderLimits;
+pub use read::live::LiveReaderLimits;
 pub use read::page::{FileCopy, FilePage, PagePiece, PagePieces};
 pub use request::body::ConnectionBodies;
 #[doc(hidden)]

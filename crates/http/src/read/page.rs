@@ -1,6 +1,5 @@
 //! Pages: the responses to catch-up reads (section 5.6) and to long-polls.
 
-mod accepted;
 mod body;
 mod gzip;
 mod kept;
@@ -19,9 +18,8 @@ use streamkeeper::{Page, ReadFrom, StreamName};
 use streamkeeper_protocol::ETag;
 use streamkeeper_scheduling::yield_once;
 
-use self::accepted::GZIP;
 pub use self::body::FilePage;
-use self::gzip::Gzip;
+use self::gzip::{GZIP, Gzip};
 pub use self::kept::FileCopy;
 pub use self::pieces::{PagePiece, PagePieces};
 use super::render::Renderer;
@@ -121,7 +119,7 @@ impl PageRead {
             most: most.min(query.page_bytes.unwrap_or(u64::MAX)),
             from: query.from(),
             is_live,
-            accepts_gzip: !is_live && accepted::is_accepted(target.headers()),
+            accepts_gzip: !is_live && gzip::is_accepted(target.headers()),
             conditions: Conditions::of(target.headers(), is_live),
             headers: if is_live {
                 ReusedHeaders::default()

@@ -16,7 +16,7 @@ use streamkeeper::server::ServerExt;
 use streamkeeper::{Follower, Page, SharedChunk, StreamName, Unavailable};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::readers::LiveReaderSlot;
+use super::LiveReaderSlot;
 use crate::config::MAX_WAIT;
 use crate::fairness::budget::{MemoryPermit, SMALL_BYTES, SharedPermit, attach_permit};
 use crate::read::render::Renderer;

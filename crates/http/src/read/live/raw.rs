@@ -1,8 +1,6 @@
 //! GET with `live=raw`, an extension: the data of a stream as it was written, until the stream is
 //! closed.
 
-mod range;
-
 use std::sync::Arc;
 
 use axum::response::Response;
@@ -16,7 +14,7 @@ use streamkeeper::{Follower, Metadata, Offset, ReadError, ReadFrom, StreamName};
 
 use super::connection::{Connection, End, Source};
 use crate::fairness::budget::SMALL_BYTES;
-use crate::request::query::Query;
+use crate::request::query::{Query, number};
 use crate::request::target::Target;
 use crate::{Api, Problem, header, response};
 
@@ -29,6 +27,10 @@ const KEEP_ALIVE: Bytes = Bytes::from_static(b": keep-alive\n");
 
 /// The ends of text after which a new event begins.
 const EVENT_ENDS: [&[u8]; 3] = [b"\n\n", b"\r\r", b"\n\r\n"];
+
+/// The last position of a range without an end: the largest exact integer of JavaScript, as
+/// RFC 8673 recommends.
+const ENDLESS: u64 = (1 << 53) - 1;
 
 pub(in crate::read) async fn handle(
     api: &Arc<Api>,
@@ -71,9 +73,9 @@ pub(in crate::read) async fn handle(
     };
     let is_same = target.headers().get(IF_RANGE).is_none_or(|known| *known == etag);
     let range = target.headers().get(RANGE).filter(|_| is_stored && is_fixed && is_same);
-    let first = range.and_then(|range| range::first(range.as_bytes()));
+    let first = range.and_then(|range| range_start(range.as_bytes()));
     let available = stream.next_offset.position().saturating_sub(start.position());
-    let range = first.map(|first| range::from(first, available, stream.closed)).transpose()?;
+    let range = first.map(|first| content_range(first, available, stream.closed)).transpose()?;
     let position = start.position() + first.unwrap_or(0);
     if range.is_some()
         && let Some(page) = follower.next().await?
@@ -135,6 +137,40 @@ fn check(target: &Target, query: &Query, stream: &Metadata) -> Result<(), Proble
         return Err(problem.with(UPGRADE, "HTTP/1.1"));
     }
     Ok(())
+}
+
+/// Parses a `Range` without an end (RFC 9110 section 14), as resuming clients send it. Returns its
+/// first position; `None` for other ranges, which a server may ignore.
+fn range_start(range: &[u8]) -> Option<u64> {
+    let range = std::str::from_utf8(range).ok()?.trim();
+    let (unit, positions) = range.split_once('=')?;
+    let (first, last) = positions.trim().split_once('-')?;
+    let is_endless = last.is_empty() || number(last).is_some_and(|last| last >= ENDLESS);
+    number(first).filter(|_| unit.eq_ignore_ascii_case("bytes") && is_endless)
+}
+
+/// Returns the `Content-Range` from `first` on of `available` bytes, which are all if the stream is
+/// closed.
+///
+/// # Errors
+///
+/// 416: the client has more than there is, or all of a closed stream.
+fn content_range(first: u64, available: u64, is_closed: bool) -> Result<String, Problem> {
+    if first > available || (first == available && is_closed) {
+        let detail = if first == available {
+            "the client has all data, and the stream is closed".to_owned()
+        } else {
+            format!("the range begins at byte {first}, and there are {available} bytes")
+        };
+        let problem =
+            Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, "range_not_satisfiable", detail);
+        return Err(problem.with(CONTENT_RANGE, format!("bytes */{available}")));
+    }
+    Ok(if is_closed {
+        format!("bytes {first}-{}/{available}", available - 1)
+    } else {
+        format!("bytes {first}-{ENDLESS}/*")
+    })
 }
 
 fn describe(headers: &mut HeaderMap, stream: &Metadata, etag: &str) {
@@ -202,5 +238,43 @@ impl Source for Data {
 
     fn keep_alive(&self) -> Option<Bytes> {
         EVENT_ENDS.iter().any(|end| self.ending.0.ends_with(end)).then_some(KEEP_ALIVE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ranges_without_an_end_are_read() {
+        for (range, expected) in [
+            ("bytes=0-", Some(0)),
+            ("bytes=42-", Some(42)),
+            ("Bytes= 42-", Some(42)),
+            ("bytes=42-9007199254740991", Some(42)),
+            ("bytes=99999999999999999999999-", Some(u64::MAX)),
+            ("bytes=1-5", None),
+            ("bytes=-5", None),
+            ("bytes=1-,5-", None),
+            ("bytes=+1-", None),
+            ("lines=1-", None),
+            ("", None),
+        ] {
+            assert_eq!(range_start(range.as_bytes()), expected, "{range:?}");
+        }
+    }
+
+    #[test]
+    fn a_closed_stream_has_an_exact_range_and_an_open_one_has_no_end() {
+        let range = |first, closed| match content_range(first, 10, closed) {
+            Ok(range) => range,
+            Err(problem) => problem.code().to_owned(),
+        };
+        assert_eq!(range(3, true), "bytes 3-9/10");
+        assert_eq!(range(3, false), "bytes 3-9007199254740991/*");
+        assert_eq!(range(10, false), "bytes 10-9007199254740991/*");
+        for (first, closed) in [(10, true), (11, true), (11, false)] {
+            assert_eq!(range(first, closed), "range_not_satisfiable");
+        }
     }
 }

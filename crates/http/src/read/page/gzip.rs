@@ -8,11 +8,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::{Compress, Compression, Crc, FlushCompress};
+use http::header::{ACCEPT_ENCODING, HeaderMap};
 use streamkeeper::{ContentType, Page};
 
 use crate::HttpConfig;
 use crate::read::cache::{DerivedCache, Key, Kind};
 use crate::read::render::Renderer;
+
+/// The name of the coding in headers and entity tags.
+pub(super) const GZIP: &str = "gzip";
 
 /// Pages up to this size are not compressed, because they fit into one packet.
 const PACKET_BYTES: u64 = 1 << 10;
@@ -30,6 +34,36 @@ const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 
 /// An empty DEFLATE block that is marked as the last.
 const END: [u8; 2] = [3, 0];
+
+/// Whether a client accepts gzip (RFC 9110, section 12.5.3). Malformed values count as "no",
+/// because uncompressed data is always correct.
+pub(super) fn is_accepted(request: &HeaderMap) -> bool {
+    let values =
+        request.get_all(ACCEPT_ENCODING).into_iter().filter_map(|value| value.to_str().ok());
+    let mut any = false;
+    for coding in values.flat_map(|value| value.split(',')) {
+        let (name, parameters) = coding.split_once(';').unwrap_or((coding, ""));
+        match name.trim() {
+            // A named coding takes precedence over `*`.
+            name if name.eq_ignore_ascii_case(GZIP) => return is_wanted(parameters),
+            "*" => any = is_wanted(parameters),
+            _ => {}
+        }
+    }
+    any
+}
+
+/// Whether the weight of a coding (`q=0.5`) is not zero.
+fn is_wanted(parameters: &str) -> bool {
+    match parameters.trim().split_once('=') {
+        None => parameters.trim().is_empty(),
+        Some((name, weight)) => {
+            let weight =
+                weight.trim().parse().is_ok_and(|weight: f32| weight > 0.0 && weight <= 1.0);
+            name.trim().eq_ignore_ascii_case("q") && weight
+        }
+    }
+}
 
 /// Whether to compress a page of this size for clients that accept it.
 pub(super) fn may_apply(options: &HttpConfig, content_type: &ContentType, bytes: u64) -> bool {
@@ -171,6 +205,7 @@ mod tests {
     use std::io::Read;
 
     use flate2::read::GzDecoder;
+    use http::HeaderValue;
     use proptest::prelude::*;
     use streamkeeper_protocol::stream::StreamId;
     use uuid::Uuid;
@@ -264,5 +299,38 @@ mod tests {
         let text = stream(0);
         let compressed = self::compressed(None, 0, &[&text]);
         assert!(compressed.len() < text.len() / 20, "{}", compressed.len());
+    }
+
+    fn accepts(values: &[&'static str]) -> bool {
+        let mut headers = HeaderMap::new();
+        for value in values {
+            headers.append(ACCEPT_ENCODING, HeaderValue::from_static(value));
+        }
+        is_accepted(&headers)
+    }
+
+    #[test]
+    fn headers_of_browsers_and_libraries_accept_gzip() {
+        for value in [
+            "gzip",
+            "gzip, deflate, br, zstd",
+            "br;q=1.0, GZip ; q=0.5",
+            "*",
+            "*;q=0,gzip",
+            "*;q=0.1",
+        ] {
+            assert!(accepts(&[value]), "{value}");
+        }
+        assert!(accepts(&["br", "deflate, gzip"]));
+    }
+
+    #[test]
+    fn other_headers_do_not_accept_gzip() {
+        for value in
+            ["", "br", "identity", "gzip;q=0", "*, gzip;q=0.000", "gzip;q", "gzip;q=x", "gzip;x=1"]
+        {
+            assert!(!accepts(&[value]), "{value}");
+        }
+        assert!(!accepts(&[]));
     }
 }

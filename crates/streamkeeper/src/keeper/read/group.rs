@@ -6,8 +6,6 @@ mod search;
 #[cfg(test)]
 mod tests;
 mod turns;
-mod update;
-mod work;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt;
@@ -20,12 +18,11 @@ use streamkeeper_protocol::{ReadFrom, StreamName};
 use streamkeeper_storage::StorageError;
 use tokio::sync::watch;
 
+pub use self::member::GroupUpdate;
 use self::member::{Found, Member};
-use self::reads::Reads;
+use self::reads::{Outcome, ReadResult, Reads, Work};
 use self::search::{PAGE_NAMES, Search, search};
 use self::turns::Turns;
-pub use self::update::GroupUpdate;
-use self::work::{Outcome, ReadResult, Work};
 use super::retries::Retries;
 use crate::registry::Intent;
 use crate::runtime::timers::sleep;
