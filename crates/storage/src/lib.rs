@@ -32,6 +32,7 @@ mod file_part;
 pub mod forks;
 mod health;
 mod io_failure;
+mod name_pages;
 mod size;
 mod stats;
 mod storage;
@@ -46,6 +47,8 @@ pub use error::StorageError;
 pub use file_part::FilePart;
 pub use health::{StorageHealth, StorageProblem, StorageProblemKind};
 pub use io_failure::IoFailure;
+#[doc(hidden)]
+pub use name_pages::NamePages;
 pub use size::StreamSize;
 pub use stats::{CacheStats, DataSizes, FileStats, StorageStats};
 pub use storage::{Entry, Range, Storage};

@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_server::config::NatsConfig;
-use streamkeeper_storage::{Chunk, Range, Storage, StorageError, durable, is_note};
+use streamkeeper_storage::{Chunk, NamePages, Range, Storage, StorageError, durable, is_note};
 use streamkeeper_storage_log::ExportReport;
 use streamkeeper_storage_log::lines::{ExportWriter, Exported, LINE_BYTES};
 
@@ -86,11 +86,9 @@ pub(crate) async fn export(
 
 async fn outlines(storage: &dyn Storage) -> Result<Outlines, Failure> {
     let mut outlines = Outlines::new();
-    let mut after = None;
+    let mut pages = NamePages::below(storage, "", None);
     let bar = progress::streams();
-    loop {
-        let names = storage.list("", after.as_ref(), NAMES).await.map_err(Failure::general)?;
-        after = names.last().cloned();
+    while let Some(names) = pages.next(NAMES).await.map_err(Failure::general)? {
         bar.inc_length(names.len() as u64);
         let loads = stream::iter(names).map(async |name| {
             let state = load(storage, &name).await?;
@@ -98,11 +96,9 @@ async fn outlines(storage: &dyn Storage) -> Result<Outlines, Failure> {
             Ok::<_, Failure>((state.id, Outline::of(name, &state)))
         });
         outlines.extend(loads.buffered(AT_ONCE).try_collect::<Vec<_>>().await?);
-        if after.is_none() {
-            bar.finish_and_clear();
-            return Ok(outlines);
-        }
     }
+    bar.finish_and_clear();
+    Ok(outlines)
 }
 
 impl Outline {

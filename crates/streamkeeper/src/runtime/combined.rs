@@ -21,8 +21,8 @@ use futures::future::{join_all, try_join_all};
 use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{
-    Chunk, Commit, DataSizes, Entry, Eraser, FilePart, Range, Storage, StorageError, StorageHealth,
-    StorageStats, StreamSize,
+    Chunk, Commit, DataSizes, Entry, Eraser, FilePart, NamePages, Range, Storage, StorageError,
+    StorageHealth, StorageStats, StreamSize,
 };
 use tokio::runtime::Handle;
 
@@ -87,11 +87,9 @@ impl CombinedStorage {
         let mut hidden = BTreeSet::new();
         for (number, storage) in self.storages.iter().enumerate() {
             for prefix in self.placement.foreign_to(number) {
-                let mut after = None;
+                let mut pages = NamePages::below(as_storage(storage), prefix, None);
                 while hidden.len() < limit {
-                    let names = storage.list(prefix, after.as_ref(), PAGE_NAMES).await?;
-                    let Some(last) = names.last() else { break };
-                    after = Some(last.clone());
+                    let Some(names) = pages.next(PAGE_NAMES).await? else { break };
                     hidden.extend(names.into_iter().filter(|it| self.placement.of(it) != number));
                 }
             }

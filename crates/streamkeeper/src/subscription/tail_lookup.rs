@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::{Pattern, SubscriptionConfig, Tail};
-use streamkeeper_storage::{Storage, StorageError};
+use streamkeeper_storage::{NamePages, Storage, StorageError};
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
@@ -104,17 +104,12 @@ async fn matching(
 ) -> Result<Vec<StreamName>, StorageError> {
     let prefix = pattern.literal_prefix();
     let mut found = Vec::new();
-    let mut after: Option<StreamName> = None;
-    loop {
-        let page = storage.list(&prefix, after.as_ref(), NAMES_AT_ONCE).await?;
-        let full = page.len() == NAMES_AT_ONCE;
-        after = page.last().cloned();
+    let mut pages = NamePages::below(storage, &prefix, None);
+    while let Some(page) = pages.next(NAMES_AT_ONCE).await? {
         found.extend(page.into_iter().filter(|name| config.matches(name)));
-        if !full {
-            return Ok(found);
-        }
         yield_now().await;
     }
+    Ok(found)
 }
 
 /// Looks up streams of this system for a subscription of another one. The first page contains the
@@ -131,21 +126,17 @@ pub(crate) async fn tail_page(
     let mut next = None;
     if let Some(pattern) = &wanted.pattern {
         let prefix = pattern.literal_prefix();
-        let mut after = after.cloned();
+        let mut pages = NamePages::below(storage, &prefix, after);
         let mut found = 0;
-        loop {
-            let page = storage.list(&prefix, after.as_ref(), NAMES_AT_ONCE).await?;
-            let is_last = page.len() < NAMES_AT_ONCE;
-            after = page.last().cloned();
+        while let Some(page) = pages.next(NAMES_AT_ONCE).await? {
+            // A short page is usually the last one, so the other system need not ask again.
+            let last = page.last().filter(|_| page.len() == NAMES_AT_ONCE).cloned();
             let matches = |name: &StreamName| !name.is_reserved() && pattern.matches(name.as_str());
             let matching: Vec<StreamName> = page.into_iter().filter(matches).collect();
             found += matching.len();
             names.extend(matching);
-            if is_last {
-                break;
-            }
             // Reserved names are not shown to other systems.
-            next = after.clone().filter(|last| found >= NAMES_AT_ONCE && !last.is_reserved());
+            next = last.filter(|last| found >= NAMES_AT_ONCE && !last.is_reserved());
             if next.is_some() {
                 break;
             }

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use streamkeeper::protocol::subscription::{LinkPage, SubscriptionConfig};
 use streamkeeper::{SubscriptionError, Subscriptions, Timestamp};
-use streamkeeper_storage::{Storage, StorageError, is_note};
+use streamkeeper_storage::{NamePages, Storage, StorageError, is_note};
 
 use super::bytes::ByteCount;
 use crate::config::StreamQuota;
@@ -104,9 +104,8 @@ pub(super) async fn of_streams(
     let is_inside_needed = limit.bytes.or(limit.forks).or(limit.producers).is_some();
     let mut found = Usage::default();
     let mut bytes = ByteCount::default();
-    let mut after = None;
-    loop {
-        let names = storage.list(&limit.prefix, after.as_ref(), PAGE).await?;
+    let mut pages = NamePages::below(storage, &limit.prefix, None);
+    while let Some(names) = pages.next(PAGE).await? {
         let counted = || names.iter().filter(|name| !is_note(name.as_str()));
         found.streams += counted().count() as u64;
         for name in counted().filter(|_| is_inside_needed) {
@@ -127,11 +126,8 @@ pub(super) async fn of_streams(
                 found.producers.extend(producers.map(|id| key(&(name.as_str(), id))));
             }
         }
-        if names.len() < PAGE {
-            return Ok(Usage { bytes: bytes.total(), ..found });
-        }
-        after = names.into_iter().next_back();
     }
+    Ok(Usage { bytes: bytes.total(), ..found })
 }
 
 /// Returns the subscriptions that count towards a prefix.

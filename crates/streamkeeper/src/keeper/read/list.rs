@@ -3,6 +3,7 @@
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use streamkeeper_protocol::{RESERVED_SEGMENT, StreamName};
+use streamkeeper_storage::NamePages;
 
 use crate::{ListError, Streamkeeper, Unavailable};
 
@@ -53,12 +54,11 @@ impl Streamkeeper {
         self.system.runtime.check_running()?;
         let limit = limit.max(1);
         let mut names = Vec::new();
-        let mut after = after.cloned();
+        let mut pages = NamePages::below(&*self.system.runtime.storage, prefix, after);
         loop {
             let wanted = (limit - names.len()).max(LOOKS);
-            let found = self.system.runtime.storage.list(prefix, after.as_ref(), wanted).await;
-            let found = found.map_err(Unavailable::from)?;
-            let is_last = found.len() < wanted;
+            let found = pages.next(wanted).await.map_err(Unavailable::from)?;
+            let Some(found) = found else { return Ok(Listing { names, next: None }) };
             let mut readable = stream::iter(found)
                 .map(|name| {
                     let registry = self.system.registry.clone();
@@ -69,16 +69,13 @@ impl Streamkeeper {
                 })
                 .buffered(LOOKS);
             while let Some((name, shown)) = readable.try_next().await? {
-                after = Some(name.clone());
                 if shown {
                     names.push(name);
                 }
                 if names.len() == limit {
-                    return Ok(Listing { names, next: after });
+                    let next = names.last().cloned();
+                    return Ok(Listing { names, next });
                 }
-            }
-            if is_last {
-                return Ok(Listing { names, next: None });
             }
         }
     }

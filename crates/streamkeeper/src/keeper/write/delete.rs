@@ -2,7 +2,7 @@
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::DeleteRejection;
-use streamkeeper_storage::StorageError;
+use streamkeeper_storage::{NamePages, StorageError};
 
 use crate::registry::CallError;
 use crate::retention::compact;
@@ -56,17 +56,14 @@ impl Streamkeeper {
     /// ```
     pub async fn remove_expired(&self) -> Result<u64, Unavailable> {
         self.system.runtime.check_running()?;
-        let storage = &self.system.runtime.storage;
         let mut removed = 0;
-        let mut after = None;
-        loop {
-            let names = storage.scheduled(after.as_ref(), SCHEDULED_AT_ONCE).await?;
-            let Some(last) = names.last() else { return Ok(removed) };
-            after = Some(last.clone());
+        let mut pages = NamePages::scheduled(&*self.system.runtime.storage);
+        while let Some(names) = pages.next(SCHEDULED_AT_ONCE).await? {
             for name in names {
                 removed += u64::from(self.remove_if_expired(&name).await?);
             }
         }
+        Ok(removed)
     }
 
     pub(super) async fn remove_if_expired(&self, name: &StreamName) -> Result<bool, Unavailable> {

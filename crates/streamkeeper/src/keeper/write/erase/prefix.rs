@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_storage::{EraseProgress, StorageError};
+use streamkeeper_storage::{EraseProgress, NamePages, StorageError};
 
 use super::EraseError;
 use super::deleted::unread_until;
@@ -144,13 +144,10 @@ impl Streamkeeper {
     /// Removes the expired streams below a prefix. Returns the names of the streams that still
     /// exist in the storage, and may have messages that they cannot read.
     async fn partly_deleted(&self, prefix: &str) -> Result<Vec<StreamName>, ReadError> {
-        let storage = &self.system.runtime.storage;
+        let storage = &*self.system.runtime.storage;
         let mut found = Vec::new();
-        let mut after = None;
-        loop {
-            let names = storage.list(prefix, after.as_ref(), AT_ONCE).await?;
-            let Some(last) = names.last() else { return Ok(found) };
-            after = Some(last.clone());
+        let mut pages = NamePages::below(storage, prefix, None);
+        while let Some(names) = pages.next(AT_ONCE).await? {
             for name in names.into_iter().filter(|name| !name.is_reserved()) {
                 self.remove_if_expired(&name).await?;
                 let has_unread = match storage.load_without_producers(&name).await {
@@ -163,6 +160,7 @@ impl Streamkeeper {
             }
             tokio::task::yield_now().await;
         }
+        Ok(found)
     }
 
     /// Erases what is deleted under each name, even if that fails for some.
