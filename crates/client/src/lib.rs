@@ -94,6 +94,8 @@ pub use offset::StreamOffset;
 pub use option::InvalidOption;
 pub use pipe::{LiveAppendError, LiveAppended, PipeWriter, RawReader};
 pub use retry::RetryPolicy;
+#[doc(hidden)]
+pub use sse::Events as SseEvents;
 pub use stream::{
     Append, Appended, Create, Created, Erased, Metadata, RetentionLimits, Stream, Trimmed,
 };

@@ -6,5 +6,6 @@ mod events;
 mod parser;
 
 pub(crate) use batches::Batches;
-pub(crate) use events::{Events, has_events};
+pub use events::Events;
+pub(crate) use events::has_events;
 pub(crate) use parser::Event;

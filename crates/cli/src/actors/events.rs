@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use futures::StreamExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use streamkeeper_client::SseEvents;
 use streamkeeper_client::transport::TransportBody;
 use streamkeeper_server::{Clock, SystemClock};
 use tokio::time::{Instant, sleep_until};
@@ -77,20 +77,14 @@ impl Events {
     async fn print_feed(
         &self,
         admin: &Admin,
-        mut feed: TransportBody,
+        feed: TransportBody,
         printed: &[Value],
     ) -> Result<(), Failure> {
-        let mut received = Vec::new();
-        while let Some(Ok(chunk)) = feed.next().await {
-            received.extend(chunk);
-            while let Some(end) = received.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = received.drain(..=end).collect();
-                // The server sends each event as one line of JSON.
-                let Some(data) = line.strip_prefix(b"data:") else { continue };
-                let event: Value = admin.parse(data)?;
-                if !printed.contains(&event["report"]) {
-                    self.print(&event)?;
-                }
+        let mut events = SseEvents::new(feed, usize::MAX, Duration::MAX);
+        while let Some(event) = events.next().await.map_err(Failure::general)? {
+            let event: Value = admin.parse(&event.data)?;
+            if !printed.contains(&event["report"]) {
+                self.print(&event)?;
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use super::parser::{Event, Parser, TooLarge};
 use crate::transport::TransportBody;
 
 /// The events of a response, which end with it.
-pub(crate) struct Events {
+pub struct Events {
     body: TransportBody,
     parser: Parser,
     parsed: VecDeque<Event>,
@@ -19,12 +19,12 @@ pub(crate) struct Events {
 
 impl Events {
     /// Reads events of at most `max_bytes`, until the server is silent for `idle_limit`.
-    pub(crate) fn new(body: TransportBody, max_bytes: usize, idle_limit: Duration) -> Self {
+    pub fn new(body: TransportBody, max_bytes: usize, idle_limit: Duration) -> Self {
         Self { body, parser: Parser::new(max_bytes), parsed: VecDeque::new(), idle_limit }
     }
 
     /// The next event, or `None` when the connection has ended, for whatever reason.
-    pub(crate) async fn next(&mut self) -> Result<Option<Event>, TooLarge> {
+    pub async fn next(&mut self) -> Result<Option<Event>, TooLarge> {
         loop {
             if let Some(event) = self.parsed.pop_front() {
                 return Ok(Some(event));

@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 /// A parsed event.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Event {
+pub struct Event {
     /// The event type. Default: `message`.
     pub(crate) kind: String,
     /// The data lines, joined by line feeds.
-    pub(crate) data: Bytes,
+    pub data: Bytes,
     /// The position after the event, if it has one.
     pub(crate) id: Option<String>,
 }
@@ -18,7 +18,7 @@ pub(crate) struct Event {
 /// An event is larger than the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("an event is larger than max_answer_bytes ({0})")]
-pub(crate) struct TooLarge(usize);
+pub struct TooLarge(usize);
 
 /// The parser of one connection.
 #[derive(Debug)]
