@@ -7,7 +7,7 @@ use streamkeeper::{DiskUsage, StreamName, Unavailable, UsagePage};
 use crate::Cluster;
 use crate::internal::{OWNER_TIMEOUT, repeat};
 use crate::node::Node;
-use crate::peers::wire::{Question, ShardReport, answered, ask_again, read};
+use crate::peers::wire::{Question, ShardReport, answered, ask_again};
 
 impl Cluster {
     /// Like [`Streamkeeper::disk_usage`](streamkeeper::Streamkeeper::disk_usage), for the streams
@@ -36,12 +36,7 @@ impl Node {
     ) -> Result<UsagePage, Unavailable> {
         let after = after.map(|name| name.to_string());
         let question = &Question::DiskUsage { prefix: prefix.to_owned(), after };
-        let ask = |node: String| async move {
-            if node == self.name {
-                return read(self.answer(question.clone(), None).await).await;
-            }
-            self.ask(&node, None, question).await
-        };
+        let ask = |node: String| async move { self.ask(&node, None, question).await };
         let reports = repeat(OWNER_TIMEOUT, || self.ask_all(ask)).await;
         let reports = reports.map_err(|error| StorageError::NotReady(error.to_string()))?;
         // A node without current shards may still have the streams of those that it has lost.

@@ -11,7 +11,7 @@ use streamkeeper_storage::codec::{decode_state, encode_state};
 use crate::internal::{OWNER_TIMEOUT, repeat};
 use crate::node::Node;
 use crate::peers::terms::Terms;
-use crate::peers::wire::{Question, ShardReport, Unanswered, answered, ask_again, read};
+use crate::peers::wire::{Question, ShardReport, Unanswered, answered, ask_again};
 
 /// A [`Relative`] as it is sent, with its state encoded.
 type Sent = (StreamName, Vec<u8>, bool);
@@ -29,9 +29,6 @@ impl Node {
             // After a pause, this node may have lost the fork for which it erases in a source.
             if !self.state(|state, now| state.is_sure_of_all(now)) {
                 return Err(Unanswered("this node may have lost shards".to_owned()));
-            }
-            if node == self.name {
-                return read(self.answer(question.clone(), None).await).await;
             }
             self.ask::<ShardReport<Option<Sent>>>(&node, None, question).await
         };

@@ -115,12 +115,16 @@ impl Node {
     }
 
     /// Sends one request to a node. The response is aborted when that node is considered dead.
+    /// Without a `shard`, a request to this node is answered here.
     pub(crate) async fn ask<A: DeserializeOwned>(
         &self,
         node: &str,
         shard: Option<u32>,
         question: &Question,
     ) -> Result<A, Unanswered> {
+        if shard.is_none() && node == self.name {
+            return read(self.answer(question.clone(), None).await).await;
+        }
         let failed = |error: &dyn ToString| Unanswered(format!("{node}: {}", error.to_string()));
         let terms = Some(self.state(|state, _| state.roster.terms_of(node)));
         let body =
