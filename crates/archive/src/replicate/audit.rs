@@ -6,8 +6,7 @@ use streamkeeper_protocol::Timestamp;
 
 use super::error::ArchiverError;
 use super::machine::Event;
-use super::upkeep::Wait;
-use super::writer::Writer;
+use super::writer::{Wait, Writer};
 use crate::format::{FiledName, FiledObject, Name};
 use crate::head::{read_id, read_manifest};
 use crate::verify::Checker;

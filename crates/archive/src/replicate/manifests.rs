@@ -13,8 +13,7 @@ use tokio::time::Instant;
 use super::error::ArchiverError;
 use super::settled::{self, Candidate};
 use super::status::set_time;
-use super::upkeep::Wait;
-use super::writer::{Progress, Writer, blocking, cover};
+use super::writer::{Progress, Wait, Writer, blocking, cover};
 use crate::bucket::Creation;
 use crate::format::{FiledName, FiledObject, Identity, Keys, Manifest, Name, Step};
 

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::error::ArchiverError;
 use super::start::ArchiveRefusal;
-use super::writer::{Writer, blocking, cover};
+use super::writer::{Writer, blocking, cover, local_bytes};
 use crate::ArchiveError;
 use crate::bucket::{UploadSource, checksum_of};
 use crate::format::{FiledName, FiledObject, Manifest, Name, Unreadable};
@@ -22,11 +22,6 @@ use crate::tier::transfer::{is_intact, write_stub};
 const TEMPORARY: &str = "filed/stub.tmp";
 /// Number of intervals after which manifests and garbage collection get their turn.
 const TURN: u32 = 10;
-
-/// The space that compacted segments and stubs take on the disk, in bytes.
-pub(super) fn local_bytes(files: &[FiledFile]) -> u64 {
-    files.iter().map(|file| file.file.offloaded().map_or(file.size, |stub| stub.local_bytes)).sum()
-}
 
 impl Writer {
     /// The segment that has to leave the disk next, if any.

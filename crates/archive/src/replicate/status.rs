@@ -1,4 +1,4 @@
-//! The state of the archive for operators: health, metrics and log lines.
+//! The state of the archive for operators, and the log lines about its changes.
 
 use std::time::Duration;
 
@@ -6,8 +6,6 @@ use streamkeeper_protocol::Timestamp;
 use tokio::time::Instant;
 
 use super::machine::ArchivePhase;
-use super::offload::local_bytes;
-use super::writer::Writer;
 
 /// The state of a continuous archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,50 +25,6 @@ pub struct ArchiveStatus {
     pub stalled: Vec<String>,
     /// The objects of the newest state that were found missing or damaged, until they are repaired.
     pub damage: Vec<String>,
-}
-
-impl Writer {
-    /// The current state.
-    pub(super) fn status(&self) -> ArchiveStatus {
-        let progress = self.progress.borrow();
-        let phase = progress.machine.phase();
-        let waiting = self.log.ranges_after(progress.journal.end).ok().flatten();
-        let is_complete = waiting.as_ref().is_some_and(Vec::is_empty)
-            && progress.machine.has_copy()
-            && !self.lacks_erasure(&progress);
-        ArchiveStatus {
-            phase,
-            lag: if is_complete {
-                Duration::ZERO
-            } else {
-                progress.restorable.elapsed().max(Duration::from_nanos(1))
-            },
-            // If the journal is gone, everything that is left of it is sent again.
-            lag_bytes: waiting.iter().flatten().map(|range| range.bytes()).sum(),
-            backlog_bytes: self.log.backlog(),
-            problem: progress.problem.clone(),
-            stalled: progress.stalled.values().cloned().collect(),
-            damage: progress.damage.clone(),
-        }
-    }
-
-    /// Updates the metrics.
-    #[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
-    pub(super) fn measure(&self) {
-        let status = self.status();
-        metrics::gauge!("streamkeeper_archive_lag_seconds").set(status.lag.as_secs_f64());
-        metrics::gauge!("streamkeeper_archive_lag_bytes").set(status.lag_bytes as f64);
-        metrics::gauge!("streamkeeper_archive_backlog_bytes").set(status.backlog_bytes as f64);
-        let files = self.log.filed();
-        metrics::gauge!("streamkeeper_archive_local_bytes").set(local_bytes(&files) as f64);
-        let offloaded = files.iter().filter(|file| file.file.offloaded().is_some());
-        let offloaded: u64 = offloaded.map(|file| file.size).sum();
-        metrics::gauge!("streamkeeper_archive_offloaded_bytes").set(offloaded as f64);
-        let replay = self.progress.borrow().journal.bytes;
-        metrics::gauge!("streamkeeper_archive_stalled_jobs").set(status.stalled.len() as f64);
-        metrics::gauge!("streamkeeper_archive_damaged_objects").set(status.damage.len() as f64);
-        metrics::gauge!("streamkeeper_archive_replay_bytes").set(replay as f64);
-    }
 }
 
 /// Logs a change of the phase: one line when requests begin to fail, and one when they succeed

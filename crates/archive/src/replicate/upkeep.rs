@@ -7,13 +7,12 @@
 
 use std::time::Duration;
 
-use streamkeeper_protocol::Timestamp;
 use tokio::time::sleep;
 
 use super::audit::Audited;
 use super::error::ArchiverError;
 use super::machine::ArchivePhase;
-use super::writer::Writer;
+use super::writer::{Job, Wait, Writer};
 
 /// The period is this part of the history.
 const PERIODS: u32 = 8;
@@ -21,41 +20,6 @@ const PERIODS: u32 = 8;
 const MAX_PERIOD: Duration = Duration::from_secs(3600);
 /// Maximum time until the first collection of garbage, and until a failed one is repeated.
 const SOON: Duration = Duration::from_secs(60);
-
-/// A job of the loop. Each can fail while the others succeed, for example for lack of a permission.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Job {
-    Manifest,
-    Offload,
-    Audit,
-    Garbage,
-}
-
-impl Job {
-    /// The consequence of a failure.
-    fn failure(self) -> &'static str {
-        match self {
-            Self::Manifest => "compacted files are not uploaded",
-            Self::Offload => "old files stay on the disk",
-            Self::Audit => "the archive is not audited",
-            Self::Garbage => "old objects are not deleted",
-        }
-    }
-}
-
-/// A wait on the clock of the archive.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Wait {
-    pub(super) since: Timestamp,
-    pub(super) length: Duration,
-}
-
-impl Wait {
-    /// Whether the wait has ended. A clock that was set back ends it, too.
-    pub(super) fn has_ended(&self, now: Timestamp) -> bool {
-        now < self.since || now.since(self.since) >= self.length
-    }
-}
 
 impl Writer {
     /// The time between two seals of the journal, and between two collections of garbage.

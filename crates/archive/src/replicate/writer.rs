@@ -16,13 +16,48 @@ use super::directory::Directory;
 use super::error::ArchiverError;
 use super::journal::ArchivedJournal;
 use super::machine::{Event, Machine};
-use super::status::log_change;
-use super::upkeep::Job;
+use super::status::{ArchiveStatus, log_change};
 use crate::bucket::Bucket;
 use crate::format::{FiledName, FiledObject, Manifest};
 
 /// A clock for the times in the archive, which are for people.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
+
+/// A wait on the clock of the archive.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Wait {
+    pub(super) since: Timestamp,
+    pub(super) length: Duration,
+}
+
+impl Wait {
+    /// Whether the wait has ended. A clock that was set back ends it, too.
+    pub(super) fn has_ended(&self, now: Timestamp) -> bool {
+        now < self.since || now.since(self.since) >= self.length
+    }
+}
+
+/// A job beside the steps. Each can fail while the others succeed, for example for lack of a
+/// permission.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Job {
+    Manifest,
+    Offload,
+    Audit,
+    Garbage,
+}
+
+impl Job {
+    /// The consequence of a failure.
+    pub(super) fn failure(self) -> &'static str {
+        match self {
+            Self::Manifest => "compacted files are not uploaded",
+            Self::Offload => "old files stay on the disk",
+            Self::Audit => "the archive is not audited",
+            Self::Garbage => "old objects are not deleted",
+        }
+    }
+}
 
 /// Writes a log to its archive.
 pub(super) struct Writer {
@@ -116,6 +151,11 @@ pub(super) fn cover(file: &FiledFile) -> (u64, u64, u64) {
     (file.first, file.last, file.generation)
 }
 
+/// The space that compacted segments and stubs take on the disk, in bytes.
+pub(super) fn local_bytes(files: &[FiledFile]) -> u64 {
+    files.iter().map(|file| file.file.offloaded().map_or(file.size, |stub| stub.local_bytes)).sum()
+}
+
 impl Writer {
     /// Whether the archive lacks an erasure. Only a manifest can add it.
     pub(super) fn lacks_erasure(&self, progress: &Progress) -> bool {
@@ -176,6 +216,48 @@ impl Writer {
                 _ => progress.problem = None,
             }
         });
+    }
+
+    /// The current state.
+    pub(super) fn status(&self) -> ArchiveStatus {
+        let progress = self.progress.borrow();
+        let phase = progress.machine.phase();
+        let waiting = self.log.ranges_after(progress.journal.end).ok().flatten();
+        let is_complete = waiting.as_ref().is_some_and(Vec::is_empty)
+            && progress.machine.has_copy()
+            && !self.lacks_erasure(&progress);
+        ArchiveStatus {
+            phase,
+            lag: if is_complete {
+                Duration::ZERO
+            } else {
+                progress.restorable.elapsed().max(Duration::from_nanos(1))
+            },
+            // If the journal is gone, everything that is left of it is sent again.
+            lag_bytes: waiting.iter().flatten().map(|range| range.bytes()).sum(),
+            backlog_bytes: self.log.backlog(),
+            problem: progress.problem.clone(),
+            stalled: progress.stalled.values().cloned().collect(),
+            damage: progress.damage.clone(),
+        }
+    }
+
+    /// Updates the metrics.
+    #[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
+    pub(super) fn measure(&self) {
+        let status = self.status();
+        metrics::gauge!("streamkeeper_archive_lag_seconds").set(status.lag.as_secs_f64());
+        metrics::gauge!("streamkeeper_archive_lag_bytes").set(status.lag_bytes as f64);
+        metrics::gauge!("streamkeeper_archive_backlog_bytes").set(status.backlog_bytes as f64);
+        let files = self.log.filed();
+        metrics::gauge!("streamkeeper_archive_local_bytes").set(local_bytes(&files) as f64);
+        let offloaded = files.iter().filter(|file| file.file.offloaded().is_some());
+        let offloaded: u64 = offloaded.map(|file| file.size).sum();
+        metrics::gauge!("streamkeeper_archive_offloaded_bytes").set(offloaded as f64);
+        let replay = self.progress.borrow().journal.bytes;
+        metrics::gauge!("streamkeeper_archive_stalled_jobs").set(status.stalled.len() as f64);
+        metrics::gauge!("streamkeeper_archive_damaged_objects").set(status.damage.len() as f64);
+        metrics::gauge!("streamkeeper_archive_replay_bytes").set(replay as f64);
     }
 }
 
