@@ -78,14 +78,6 @@ enum Older {
     V0_1_4,
 }
 
-/// The numbers of exported or imported items.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Summary {
-    pub(super) streams: u64,
-    pub(super) bytes: u64,
-    ancestors: Vec<String>,
-}
-
 impl Export {
     /// Exports to a file, a device, a FIFO or standard output. A file is only created if the export
     /// succeeds.
@@ -114,7 +106,7 @@ impl Export {
                 "cannot write to {path}: it is in {dir}, which is exported"
             )));
         }
-        let Summary { streams, bytes, ancestors } = match target {
+        let ExportReport { streams, bytes, ancestors } = match target {
             Target::Stdout => self.write(&mut BufWriter::new(io::stdout().lock()))?,
             Target::Special(file) => self.write(&mut BufWriter::new(file))?,
             Target::File(path) => self.write_file(&path)?,
@@ -128,7 +120,7 @@ impl Export {
         Ok(())
     }
 
-    fn write_file(&self, path: &Path) -> Result<Summary, Failure> {
+    fn write_file(&self, path: &Path) -> Result<ExportReport, Failure> {
         let with_name = |error: io::Error| {
             Failure::general(format!("cannot write {}: {error}", durable::partial(path).display()))
         };
@@ -143,7 +135,7 @@ impl Export {
         Ok(summary)
     }
 
-    fn write(&self, output: &mut impl Write) -> Result<Summary, Failure> {
+    fn write(&self, output: &mut impl Write) -> Result<ExportReport, Failure> {
         let mut output = NamedOutput { output, name: self.output.display().to_string() };
         let release = match self.release {
             Some(Older::V0_1_0) => ExportTarget::V0_1_0,
@@ -159,8 +151,7 @@ impl Export {
                 let keys = self.webhook_keys.as_deref();
                 let scratch = std::env::temp_dir();
                 let export = cluster::export(&nats, &self.prefix, keys, &scratch, &mut output);
-                let ExportReport { streams, bytes, ancestors } = terminal::block_on(export)?.0;
-                Ok(Summary { streams, bytes, ancestors })
+                Ok(terminal::block_on(export)?.0)
             }
             _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),
             (_, Location::Directory(dir)) => write_log(release, dir, &self.prefix, &mut output),
@@ -177,13 +168,13 @@ fn write_log(
     dir: &Path,
     prefix: &str,
     output: &mut impl Write,
-) -> Result<Summary, Failure> {
+) -> Result<ExportReport, Failure> {
     let bar = progress::bytes();
     let mut show = |done, total| progress::show(&bar, done, total);
     let done = streamkeeper_storage_log::export_for(release, dir, prefix, output, &mut show);
     bar.finish_and_clear();
     match done {
-        Ok(ExportReport { streams, bytes, ancestors }) => Ok(Summary { streams, bytes, ancestors }),
+        Ok(report) => Ok(report),
         Err(ExportError::Open(error)) if !dir.exists() => {
             let name = dir.to_string_lossy();
             let name = for_shell(&name);
