@@ -4,6 +4,7 @@ pub(crate) mod conditions;
 pub(crate) mod incoming;
 pub(crate) mod input;
 pub(crate) mod items;
+pub(crate) mod offsets;
 pub(crate) mod position;
 pub(crate) mod printer;
 pub(crate) mod reader;

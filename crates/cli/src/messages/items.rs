@@ -6,7 +6,7 @@ use streamkeeper_client::StreamOffset;
 use streamkeeper_protocol::ContentType;
 
 use super::conditions::Conditions;
-use super::position;
+use super::offsets;
 use crate::terminal::exit::Failure;
 
 /// The unit into which data is split.
@@ -76,7 +76,7 @@ impl Items {
     fn item(&self, data: Bytes, behind: Option<usize>) -> Item {
         let end = match (&self.end, behind) {
             (end, Some(0)) => end.clone(),
-            (Some(end), Some(behind)) if self.counts_bytes => position::earlier(end, behind),
+            (Some(end), Some(behind)) if self.counts_bytes => offsets::earlier(end, behind),
             _ => None,
         };
         Item { data, is_json: self.split == Split::Values, end }

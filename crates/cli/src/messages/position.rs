@@ -3,10 +3,10 @@
 
 use serde_json::value::RawValue;
 use streamkeeper_client::{DataBatch, Metadata, ReadError, Stream, StreamOffset};
-use streamkeeper_protocol::Offset;
 
 use super::conditions::Conditions;
 use super::items::is_json;
+use super::offsets::{distance, earlier};
 use crate::remote::explain::POSITIONS;
 use crate::terminal::exit::Failure;
 use crate::terminal::output::note;
@@ -91,11 +91,6 @@ pub(crate) async fn resolve(
     }
 }
 
-/// Whether a position has the form of an offset of Streamkeeper.
-pub(crate) fn is_offset(text: &str) -> bool {
-    text.parse::<Offset>().is_ok()
-}
-
 /// The number in `now-5`.
 pub(crate) fn before_now(text: &str) -> Option<usize> {
     text.strip_prefix("now-")?.parse().ok()
@@ -158,17 +153,6 @@ pub(crate) async fn search(
     }
 }
 
-/// The offset some bytes before another one, if that has the form of Streamkeeper.
-pub(crate) fn earlier(offset: &StreamOffset, by: usize) -> Option<StreamOffset> {
-    Some(offset.as_str().parse::<Offset>().ok()?.earlier(by as u64)?.to_string().into())
-}
-
-/// Bytes between two offsets of Streamkeeper.
-pub(crate) fn distance(from: &str, to: &StreamOffset) -> Option<usize> {
-    let position = |offset: &str| offset.parse().ok().map(Offset::position);
-    position(to.as_str())?.checked_sub(position(from)?)?.try_into().ok()
-}
-
 /// Removes the data before an offset from the first batch of a text stream: a server begins with
 /// the append that the offset is in.
 pub(crate) fn without_beginning(mut batch: DataBatch, from: &str) -> DataBatch {
@@ -224,15 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_of_streamkeeper_count_bytes() {
-        let end = StreamOffset::from("0901759858850485_0000000000000014");
-        let start = earlier(&end, 10).expect("an offset");
-        assert_eq!(start.as_str(), "0901759858850485_0000000000000004");
-        assert_eq!(distance(start.as_str(), &end), Some(10));
-        assert_eq!(earlier(&end, 15), None);
-        for other in ["-1", "now", "12", "a_b", "1_2"] {
-            assert_eq!(distance(other, &end), None, "{other}");
-        }
+    fn a_count_before_now_is_parsed() {
         assert_eq!((before_now("now-5"), before_now("now")), (Some(5), None));
     }
 }

@@ -10,6 +10,7 @@ use streamkeeper_client::{Client, DataBatch, Live, Metadata, Stream, StreamOffse
 use super::conditions::Conditions;
 use super::incoming::Incoming;
 use super::items::{Item, Items, Split, has_lines, is_json};
+use super::offsets;
 use super::position::{self, MESSAGE_OFFSETS, PAGE_SIZE};
 use super::printer::{Form, Printer, Template};
 use super::selection;
@@ -112,7 +113,7 @@ impl StreamReader {
         let needs_whole = items.counts_bytes
             && self.conditions.is_some()
             && (plan.form != Form::Plain || plan.is_limited());
-        if needs_whole && !position::is_offset(from.as_str()) {
+        if needs_whole && !offsets::is_offset(from.as_str()) {
             from = position::resolve(&whole, found, "--from", from.as_str()).await?;
         }
         let live = match self.live {
@@ -261,7 +262,7 @@ impl Printing<'_> {
         self.printer.print(self.path, &item)?;
         self.end = match item.end {
             end if cut == 0 => end,
-            Some(end) if self.items.counts_bytes && !item.is_json => position::earlier(&end, cut),
+            Some(end) if self.items.counts_bytes && !item.is_json => offsets::earlier(&end, cut),
             _ => None,
         };
         Ok(())

@@ -5,7 +5,8 @@ use http::StatusCode;
 use streamkeeper_client::{DataBatch, Follow, Metadata, ReadError, Stream, StreamOffset};
 
 use super::items::is_json;
-use super::position::{self, PAGE_SIZE};
+use super::offsets;
+use super::position::PAGE_SIZE;
 use crate::terminal::exit::Failure;
 
 /// Refuses a stream whose messages have no members. `flag` needs them.
@@ -64,7 +65,7 @@ impl WholePages {
                 None => self.selected.try_next().await?,
             };
             let Some(part) = part else { return Ok(None) };
-            let length = position::distance(self.position.as_str(), &part.next_offset);
+            let length = offsets::distance(self.position.as_str(), &part.next_offset);
             let Some(length) = length.filter(|length| *length > 0 && !part.data.is_empty()) else {
                 self.position = part.next_offset.clone();
                 return Ok(Some(part));

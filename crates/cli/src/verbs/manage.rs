@@ -9,7 +9,7 @@ use streamkeeper_client::{CreateError, Created, RetentionLimits, Stream};
 use streamkeeper_server::{Clock, SystemClock, Timestamp};
 
 use crate::messages::items::{has_lines, with_line_end};
-use crate::messages::position;
+use crate::messages::{offsets, position};
 use crate::remote::binding::{self, Binding};
 use crate::remote::connection::{Connection, Format};
 use crate::remote::nearest::or_nearest;
@@ -181,7 +181,7 @@ impl Fork {
         match &self.at {
             None => {}
             // The header of a fork accepts only offsets.
-            Some(at) if !position::is_offset(at) => {
+            Some(at) if !offsets::is_offset(at) => {
                 let found = source.head().await?;
                 fork = fork.fork_offset(position::resolve(&source, &found, "--at", at).await?);
             }
