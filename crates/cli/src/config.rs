@@ -3,20 +3,15 @@
 use std::ffi::OsString;
 use std::io::{self, Write};
 
-use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand};
+use clap::{ArgMatches, Args, Command, Subcommand};
 use streamkeeper_server::ServerConfig;
-use streamkeeper_server::config::RestartRule;
 use streamkeeper_server::config::adjusted::{adjusted_values, unknown_variables};
-use streamkeeper_server::config::file::{ConfigFile, Source, flags, is_switch, load};
-use streamkeeper_server::config::{Settings, ignore_empty_variables};
+use streamkeeper_server::config::file::{ConfigFile, Source, flags, is_switch};
+use streamkeeper_server::config::{RestartRule, Settings};
 
-use crate::cli::Cli;
-use crate::help::arranged;
-use crate::hints::with_hint;
 use crate::terminal::exit::Failure;
 use crate::terminal::output::note;
 use crate::trial;
-use crate::values::read_alike;
 
 /// Check a configuration, or show each value and its source
 ///
@@ -36,14 +31,19 @@ enum ConfigCommand {
 }
 
 impl Config {
-    pub(crate) fn run(self, matches: &ArgMatches, file: &ConfigFile) -> Result<(), Failure> {
+    pub(crate) fn run(
+        self,
+        cli: &Command,
+        matches: &ArgMatches,
+        file: &ConfigFile,
+    ) -> Result<(), Failure> {
         let mut out = io::stdout().lock();
         let written = match self.command {
             ConfigCommand::Check(config) => {
                 let checked = matches.subcommand_matches("config");
                 let checked = checked.and_then(|matches| matches.subcommand_matches("check"));
                 if let Some(checked) = checked {
-                    warnings(checked).into_iter().for_each(note);
+                    warnings(cli, checked).into_iter().for_each(note);
                     let settings = Settings::with_file((*config).clone(), checked, file);
                     settings.warnings().iter().for_each(note);
                 }
@@ -53,20 +53,24 @@ impl Config {
             }
             ConfigCommand::Show(config) => {
                 config.check().map_err(Failure::general)?;
-                show(&mut out, matches, file)
+                show(&mut out, cli, matches, file)
             }
         };
         written.map_err(|_| Failure::quiet())
     }
 }
 
-fn show(out: &mut impl Write, matches: &ArgMatches, file: &ConfigFile) -> io::Result<()> {
+fn show(
+    out: &mut impl Write,
+    cli: &Command,
+    matches: &ArgMatches,
+    file: &ConfigFile,
+) -> io::Result<()> {
     // The matches of `config show`.
     let matches =
         matches.subcommand_matches("config").and_then(|matches| matches.subcommand_matches("show"));
     let Some(matches) = matches else { return Ok(()) };
-    let command = Cli::command();
-    for flag in flags(&command) {
+    for flag in flags(cli) {
         let (Some(name), id) = (flag.get_long(), flag.get_id().as_str()) else { continue };
         let values: Vec<String> = matches
             .get_raw(id)
@@ -118,58 +122,13 @@ fn without_secret(value: &str) -> String {
     value.split(',').map(shown).collect::<Vec<_>>().join(",")
 }
 
-/// The command line as it is parsed: empty variables count as unset.
-pub(crate) fn command() -> Command {
-    ignore_empty_variables(read_alike(arranged(Cli::command())))
-}
-
 /// Warnings about a valid configuration.
-pub(crate) fn warnings(matches: &ArgMatches) -> Vec<String> {
+pub(crate) fn warnings(cli: &Command, matches: &ArgMatches) -> Vec<String> {
     let text = |text: OsString| text.to_string_lossy().into_owned();
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
     let mut warnings = adjusted_values(matches);
-    warnings.extend(unknown_variables(&Cli::command(), variables));
+    warnings.extend(unknown_variables(cli, variables));
     warnings
-}
-
-/// The settings of the server that this command line starts, read again from its variables and its
-/// file.
-pub(crate) fn settings() -> Result<Settings, String> {
-    let command = command();
-    let loaded = load(command, std::env::args_os()).map_err(reason)?;
-    let cli = Cli::from_arg_matches(&loaded.matches).map_err(reason)?;
-    let matches = loaded.matches.subcommand_matches("serve").unwrap_or(&loaded.matches);
-    let config = match cli.command {
-        Some(crate::cli::Command::Serve(config)) => *config,
-        _ => cli.serve,
-    };
-    Ok(Settings::with_file(config, matches, &loaded.file))
-}
-
-/// The error message without clap's hints, which are for interactive use.
-fn reason(error: clap::Error) -> String {
-    let text = error.to_string();
-    let said = text.split("\n\n").next().unwrap_or_default();
-    said.trim_start_matches("error: ").to_owned()
-}
-
-/// The whole command line with its variables and its file.
-pub(crate) struct Invocation {
-    pub(crate) cli: Cli,
-    pub(crate) matches: ArgMatches,
-    pub(crate) file: ConfigFile,
-}
-
-impl Invocation {
-    /// Parses the command line, or prints the error and ends the process.
-    pub(crate) fn read() -> Self {
-        let loaded = load(command(), std::env::args_os());
-        let first = std::env::args_os().nth(1).unwrap_or_default();
-        let hinted = |error| with_hint(error, &first.to_string_lossy());
-        let loaded = loaded.unwrap_or_else(|error| hinted(error).exit());
-        let cli = Cli::from_arg_matches(&loaded.matches).unwrap_or_else(|error| error.exit());
-        Self { cli, matches: loaded.matches, file: loaded.file }
-    }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod doctor;
 mod findings;
 mod help;
 mod hints;
+mod invocation;
 mod key;
 mod log;
 mod messages;
@@ -29,24 +30,24 @@ mod verbs;
 
 use std::process::ExitCode;
 
+use clap::CommandFactory;
 use streamkeeper_server::config::{LoggingConfig, Settings};
 use streamkeeper_server::logging;
 
-use cli::Command;
-use config::Invocation;
+use cli::{Cli, Command};
+use invocation::Invocation;
 use terminal::exit::Failure;
 
 fn main() -> ExitCode {
     let Invocation { cli, matches, file } = Invocation::read();
+    let warnings = |matches| config::warnings(&Cli::command(), matches);
     match cli.command {
-        None => {
-            serve::run(Settings::with_file(cli.serve, &matches, &file), &config::warnings(&matches))
-        }
+        None => serve::run(Settings::with_file(cli.serve, &matches, &file), &warnings(&matches)),
         Some(Command::Serve(config)) => {
             let matches = matches.subcommand_matches("serve").unwrap_or(&matches);
-            serve::run(Settings::with_file(*config, matches, &file), &config::warnings(matches))
+            serve::run(Settings::with_file(*config, matches, &file), &warnings(matches))
         }
-        Some(Command::Config(config)) => ended(config.run(&matches, &file)),
+        Some(Command::Config(config)) => ended(config.run(&Cli::command(), &matches, &file)),
         // Without a log, which would bury the demo's own lines below those of each crash.
         Some(Command::Demo(demo)) => ended(demo.run()),
         Some(command) => run(command, &cli.serve.logging),
@@ -74,8 +75,8 @@ fn run(command: Command, logging: &LoggingConfig) -> ExitCode {
         Command::Key(key) => ended(key::run(key).map_err(Failure::from)),
         Command::Sign(sign) => ended(sign::run(&sign).map_err(Failure::from)),
         Command::Verb(verb) => verbs::run(*verb),
-        Command::Completions(completions) => ended(completions.run()),
-        Command::Manual(manual) => ended(manual.run()),
+        Command::Completions(completions) => ended(completions.run(Cli::command())),
+        Command::Manual(manual) => ended(manual.run(Cli::command())),
     }
 }
 

@@ -10,7 +10,7 @@ use streamkeeper_storage_log::OpenError;
 
 use crate::log::holder;
 use crate::terminal::exit::Failure;
-use crate::{allocator, config};
+use crate::{allocator, invocation};
 
 /// Time limit for blocking work of other tasks after the server has stopped.
 const LINGER: Duration = Duration::from_millis(500);
@@ -27,7 +27,7 @@ pub(crate) fn run(settings: Settings, warnings: &[String]) -> ExitCode {
     };
     let ended = runtime.block_on(async {
         tokio::select! {
-            ended = streamkeeper_server::run(settings, config::settings) => ended,
+            ended = streamkeeper_server::run(settings, invocation::settings) => ended,
             never = allocator::return_free_memory() => match never {},
         }
     });

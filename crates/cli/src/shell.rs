@@ -4,11 +4,10 @@ use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Stdio};
 
-use clap::{Arg, Args, Command, CommandFactory, ValueHint};
+use clap::{Arg, Args, Command, ValueHint};
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-use crate::cli::Cli;
 use crate::help::arranged;
 use crate::terminal::exit::Failure;
 use crate::terminal::output::{Output, note};
@@ -48,9 +47,9 @@ pub(crate) struct Manual {
 }
 
 impl Completions {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self, cli: Command) -> Result<(), Failure> {
         let mut script = Vec::new();
-        let mut command = with_stream_hints(command());
+        let mut command = with_stream_hints(arranged(cli));
         clap_complete::generate(self.shell, &mut command, "streamkeeper", &mut script);
         let script = String::from_utf8(script).map_err(Failure::general)?;
         print(with_streams(self.shell, script).as_bytes())
@@ -85,16 +84,16 @@ fn with_streams(shell: Shell, script: String) -> String {
 }
 
 impl Manual {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self, cli: Command) -> Result<(), Failure> {
         match &self.dir {
             Some(dir) => {
-                let written = clap_mangen::generate_to(command(), dir);
+                let written = clap_mangen::generate_to(arranged(cli), dir);
                 written.map_err(|error| cannot_write(dir, &error))?;
                 note(format_args!("written: the pages streamkeeper*.1 in {}", dir.display()));
                 Ok(())
             }
             None => {
-                let page = page(command()).map_err(Failure::general)?;
+                let page = page(arranged(cli)).map_err(Failure::general)?;
                 if io::stdout().is_terminal() && is_read_by_man(&page) {
                     Ok(())
                 } else {
@@ -113,10 +112,6 @@ fn is_read_by_man(page: &[u8]) -> bool {
     // The reader may close the page early.
     let _ = man.stdin.take().map(|mut input| input.write_all(page));
     man.wait().is_ok_and(|status| status.success())
-}
-
-fn command() -> Command {
-    arranged(Cli::command())
 }
 
 fn page(command: Command) -> io::Result<Vec<u8>> {
