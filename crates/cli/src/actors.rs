@@ -13,7 +13,8 @@ use crate::remote::admin::AdminFlags;
 use crate::remote::connection::Format;
 use crate::terminal::block_on;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{Output, note};
+use crate::terminal::notes::note;
+use crate::terminal::output::Output;
 
 /// The length of a list that the admin API returns.
 #[derive(Debug, Args)]

@@ -26,7 +26,7 @@ use crate::remote::connection::authorization_of_operator;
 use crate::remote::trust::Trust;
 use crate::terminal;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{counted, note};
+use crate::terminal::notes::{counted, note};
 
 /// Back up a running server or cluster
 ///

@@ -10,7 +10,7 @@ use streamkeeper_server::config::file::{ConfigFile, Source, flags, is_switch};
 use streamkeeper_server::config::{RestartRule, Settings};
 
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 use crate::trial;
 
 /// Check a configuration, or show each value and its source

@@ -30,7 +30,8 @@ use self::tally::Tally;
 use crate::remote::connection::Format;
 use crate::terminal::block_on;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{Output, note};
+use crate::terminal::notes::note;
+use crate::terminal::output::Output;
 
 /// The shortest `--kill-every`. More kills would exceed the restart policy of the streams.
 const MIN_KILL_INTERVAL: Duration = Duration::from_millis(10);

@@ -16,7 +16,7 @@ use crate::backup::open;
 use crate::progress;
 use crate::terminal;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{counted, note};
+use crate::terminal::notes::{counted, note};
 
 /// Restore a log from object storage
 ///

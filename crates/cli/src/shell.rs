@@ -10,7 +10,8 @@ use clap_mangen::Man;
 
 use crate::help::arranged;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{Output, note};
+use crate::terminal::notes::note;
+use crate::terminal::output::Output;
 
 /// Completion of stream names, which the generated scripts lack.
 const BASH_STREAMS: &str = include_str!("streams.bash");

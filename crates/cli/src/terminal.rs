@@ -2,6 +2,7 @@
 
 mod colour;
 pub(crate) mod exit;
+pub(crate) mod notes;
 pub(crate) mod output;
 
 use tokio::signal::unix::{SignalKind, signal};

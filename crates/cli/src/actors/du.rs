@@ -9,7 +9,7 @@ use super::{Rows, print, text};
 use crate::remote::admin::{AdminFlags, escape};
 use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{for_shell, note};
+use crate::terminal::notes::{for_shell, note};
 
 /// Time limit for the response. A cluster reads the state of each dormant stream from JetStream.
 const TIMEOUT: Duration = Duration::from_secs(15 * 60);

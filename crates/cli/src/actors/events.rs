@@ -14,7 +14,7 @@ use super::{print_json, print_lines, text};
 use crate::remote::admin::{Admin, AdminFlags};
 use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Minimum time between two connections to the feed.
 const RECONNECT: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{Rows, print, text};
 use crate::remote::admin::{Admin, AdminFlags, escape};
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// List the actors of the active streams, or print the supervision tree
 ///

@@ -17,7 +17,7 @@ use super::{print, print_json, print_lines};
 use crate::remote::admin::AdminFlags;
 use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// The length of the unit `y`, in seconds.
 const YEAR: u64 = 31_557_600;

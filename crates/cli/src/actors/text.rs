@@ -8,7 +8,7 @@ use bytesize::ByteSize;
 use serde_json::Value;
 use streamkeeper_server::Timestamp;
 
-use crate::terminal::output::counted;
+use crate::terminal::notes::counted;
 
 /// Formats a page of `GET /processes`.
 pub(super) fn processes(page: &Value) -> Vec<String> {

@@ -12,7 +12,7 @@ use streamkeeper_storage_log::hold;
 use crate::progress;
 use crate::terminal;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Time for which a request is repeated.
 const TIMEOUT: Duration = Duration::from_secs(30);

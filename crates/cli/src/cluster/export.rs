@@ -16,7 +16,7 @@ use streamkeeper_storage_log::lines::{ExportWriter, Exported, LINE_BYTES};
 
 use crate::progress;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Number of streams that are read concurrently.
 const AT_ONCE: usize = 32;

@@ -12,7 +12,7 @@ use streamkeeper_storage_log::{CheckReport, Repair, Repaired};
 use super::refused;
 use crate::progress;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Exit status if the log could not be checked.
 const COULD_NOT_LOOK: u8 = 2;

@@ -16,7 +16,7 @@ use crate::progress;
 use crate::remote::connection::Access;
 use crate::terminal;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{counted, for_shell, note};
+use crate::terminal::notes::{counted, for_shell, note};
 
 /// Export the streams of a data directory or a server as JSON lines
 ///

@@ -19,7 +19,7 @@ use crate::progress;
 use crate::remote::connection::Access;
 use crate::terminal;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{counted, note};
+use crate::terminal::notes::{counted, note};
 
 /// Create a log from an export, or write its streams to a server
 ///

@@ -14,7 +14,7 @@ use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
 
 use super::items::{is_json, with_line_end};
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Maximum bytes of a line, or of an input that is one message.
 const MAX_ITEM_BYTES: u64 = 64 << 20;

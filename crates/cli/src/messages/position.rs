@@ -9,7 +9,7 @@ use super::items::is_json;
 use super::offsets::{distance, earlier};
 use crate::remote::explain::POSITIONS;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// The query parameter for smaller pages, and the name of that extension.
 pub(crate) const PAGE_SIZE: &str = "page-size";

@@ -17,7 +17,8 @@ use super::selection;
 use crate::progress;
 use crate::remote::connection::{Connection, Format};
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{Output, note};
+use crate::terminal::notes::note;
+use crate::terminal::output::Output;
 
 /// Page size in bytes when only a part of the stream is read.
 const SMALL_PAGE: &str = "1048576";

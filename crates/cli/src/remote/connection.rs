@@ -14,7 +14,7 @@ use super::server::{FlagValue, ServerChoice, Target};
 use super::trust::Trust;
 use super::waiting::OutageReporter;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Default time for which a request is retried.
 const SHORT: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use streamkeeper_client::{Client, ListError, RetryPolicy};
 use tokio::time::timeout;
 
 use crate::terminal::exit::Failure;
-use crate::terminal::output::for_shell;
+use crate::terminal::notes::for_shell;
 
 /// Maximum edit distance at which a name counts as misspelt.
 const NEAR: usize = 3;

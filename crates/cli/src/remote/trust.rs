@@ -9,7 +9,7 @@ use streamkeeper_client::{Client, ClientBuilder, Transport};
 
 use super::waiting::OutageReporter;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// The flags for a server with TLS.
 #[derive(Debug, Default, Args)]

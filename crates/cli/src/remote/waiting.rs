@@ -13,7 +13,7 @@ use streamkeeper_client::transport::{TransportBody, TransportError};
 use tokio::time::{Instant, timeout};
 
 use super::explain::cause;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Time without an answer after which a message is printed.
 const SILENCE: Duration = Duration::from_secs(1);

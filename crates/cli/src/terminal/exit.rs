@@ -5,7 +5,7 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
-use super::output::note;
+use super::notes::note;
 
 /// The path at which a server has its streams by default.
 pub(crate) const MOUNT: &str = "/v1/stream";

@@ -8,7 +8,8 @@ use streamkeeper_client::Client;
 use crate::remote::address::{base, with_scheme};
 use crate::remote::contexts::{Contexts, Server};
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{Output, note};
+use crate::terminal::notes::note;
+use crate::terminal::output::Output;
 
 /// Manage named servers, and select the current one
 ///

@@ -10,7 +10,7 @@ use crate::remote::binding::Binding;
 use crate::remote::connection::Connection;
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::{Code, Failure};
-use crate::terminal::output::{for_shell, note};
+use crate::terminal::notes::{for_shell, note};
 
 /// Delete streams and their data
 ///

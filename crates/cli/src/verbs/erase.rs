@@ -13,7 +13,7 @@ use crate::remote::binding::Binding;
 use crate::remote::connection::{Connection, Format};
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Erase messages: overwrite them on the server's disk, also in forks
 ///

@@ -14,7 +14,8 @@ use crate::remote::binding::{self, Binding};
 use crate::remote::connection::{Connection, Format};
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{Output, for_shell, note};
+use crate::terminal::notes::{for_shell, note};
+use crate::terminal::output::Output;
 
 /// Options of a new stream
 #[derive(Debug, Args)]

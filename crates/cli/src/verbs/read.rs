@@ -11,7 +11,7 @@ use crate::messages::reader::{ReadPlan, StreamReader};
 use crate::messages::selection;
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Read the data of a stream
 ///

@@ -13,7 +13,8 @@ use super::manage::print_object;
 use crate::remote::connection::{Connection, Format};
 use crate::remote::nearest::or_other_url;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::{Output, for_shell, note};
+use crate::terminal::notes::{for_shell, note};
+use crate::terminal::output::Output;
 
 /// Manage subscriptions, and run workers for them
 #[derive(Debug, Args)]

@@ -13,7 +13,7 @@ use crate::messages::reader::{ReadPlan, StreamReader};
 use crate::messages::selection;
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::{Code, Failure};
-use crate::terminal::output::for_shell;
+use crate::terminal::notes::for_shell;
 
 /// Print the last lines of streams, and follow new ones with -f
 ///

@@ -12,7 +12,7 @@ use crate::remote::connection::{Connection, Format};
 use crate::remote::explain::POSITIONS;
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Delete the oldest messages of a stream
 ///

@@ -8,7 +8,7 @@ use streamkeeper_client::{AppendError, LiveAppendError, LiveAppended, RequestErr
 use crate::messages::input::Input;
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::interrupted;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// Maximum number of lines that are sent together.
 const MAX_LINES: usize = 10_000;

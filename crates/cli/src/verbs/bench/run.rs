@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use super::Bench;
 use crate::chain::{Chain, read_messages};
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 
 /// The results of a run.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, watch};
 use super::process_group::{ProcessGroup, Watchdog};
 use crate::remote::nearest::or_other_url;
 use crate::terminal::exit::Failure;
-use crate::terminal::output::note;
+use crate::terminal::notes::note;
 use crate::terminal::{interrupted, terminated};
 
 /// Works until Ctrl-C or SIGTERM, or until the command cannot be started.

@@ -11,7 +11,8 @@ use crate::messages::items::{Item, Items, Split};
 use crate::messages::position::{self, Unit};
 use crate::messages::printer::{Form, Printer};
 use crate::terminal::exit::{Code, Failure};
-use crate::terminal::output::{Output, note};
+use crate::terminal::notes::note;
+use crate::terminal::output::Output;
 
 /// Number of streams whose last lines are searched at the same time.
 const CONCURRENT_READS: usize = 8;
