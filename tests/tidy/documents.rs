@@ -1,9 +1,8 @@
 //! Checks the documents: tables, snippets, links and lengths.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
-use streamkeeper_testkit::binary;
+use streamkeeper_server::metric_descriptions::{METRICS, Start};
 
 use crate::tree::{code, files, read, report, root, sources};
 
@@ -27,39 +26,8 @@ fn the_http_page_lists_every_error_code_and_no_other() {
 }
 
 #[test]
-fn the_configuration_page_lists_every_flag_with_its_variable_and_default() {
-    let help = Command::new(binary::path().expect("the binary is built"))
-        .args(["serve", "--help"])
-        .env_clear()
-        .output();
-    let help = String::from_utf8(help.expect("the binary runs").stdout).expect("help is text");
-    let flags: BTreeSet<String> = flags(&help).iter().map(|flag| flag.join(" ")).collect();
-    assert!(flags.len() > 10, "only {} flags were found in:\n{help}", flags.len());
-    let page = read("docs/reference/configuration.md");
-    let listed = table(&page, "## Flags").into_iter().map(|row| {
-        let flag = unquoted(&row[0]);
-        // The page states this rule instead of listing the variables.
-        let variable = flag.trim_start_matches('-').replace('-', "_").to_uppercase();
-        format!("{flag} STREAMKEEPER_{variable} {}", unquoted(&row[1]))
-    });
-    report(difference("docs/reference/configuration.md", "flag", &flags, &listed.collect()));
-}
-
-#[test]
-fn the_metrics_page_lists_every_metric_and_no_other() {
-    let is_metric = |word: &String| word.starts_with("streamkeeper_") && !word.ends_with('_');
-    let described = literals(&code("crates/server/src/telemetry/descriptions.rs"));
-    let described = described.into_iter().filter(is_metric).collect();
-    let page = read("docs/reference/metrics.md");
-    let rows = page.lines().filter(|line| line.starts_with('|'));
-    let listed = rows.flat_map(|row| row.split('`')).map(str::to_owned).filter(is_metric);
-    report(difference("docs/reference/metrics.md", "metric", &described, &listed.collect()));
-}
-
-#[test]
 fn every_metric_is_declared_as_it_is_recorded() {
     let list = "crates/server/src/telemetry/descriptions.rs";
-    let table = code(list);
     let files = sources("crates").into_iter();
     let files = files.filter(|file| file.contains("/src/") && !file.starts_with("crates/bench/"));
     let mut wrong = Vec::new();
@@ -71,16 +39,35 @@ fn every_metric_is_declared_as_it_is_recorded() {
             for (name, rest) in
                 calls.filter_map(|rest| rest.trim_start().strip_prefix('"')?.split_once('"'))
             {
-                let is_declared = |start| table.contains(&format!("({kind}, {start}, \"{name}\""));
                 // A series without labels would stay at zero beside those that have them.
                 let has_labels = rest.starts_with(',');
-                if !is_declared("Later") && (has_labels || !is_declared("Zero")) {
-                    wrong.push(format!("{file} records {name}: declare it as a {kind} in {list}, with `Later` if it has labels"));
+                let is_declared = METRICS.iter().any(|(its_kind, start, its_name, _)| {
+                    *its_name == name
+                        && format!("{its_kind:?}") == kind
+                        && matches!(start, Start::Labels(_)) == has_labels
+                });
+                if !is_declared {
+                    wrong.push(format!(
+                        "{file} records {name}: declare it as a {kind} in {list}, with its labels"
+                    ));
                 }
             }
         }
     }
     report(wrong);
+}
+
+#[test]
+fn the_alerts_in_the_manual_name_metrics_that_exist() {
+    let rows = table(&read("docs/reference/metrics.md"), "## Alerts");
+    let words = rows.iter().flatten().flat_map(|cell| cell.split('`'));
+    let named = words.filter(|word| word.starts_with("streamkeeper_"));
+    let unknown = named.filter(|word| !METRICS.iter().any(|(_, _, name, _)| name == word));
+    report(
+        unknown
+            .map(|word| format!("docs/reference/metrics.md names {word}, the code not"))
+            .collect(),
+    );
 }
 
 #[test]
@@ -194,26 +181,6 @@ fn literals(code: &str) -> BTreeSet<String> {
     };
     let quoted = code.lines().flat_map(|line| line.split('"').skip(1).step_by(2));
     quoted.filter(is_word).map(str::to_owned).collect()
-}
-
-/// Parses the flag, the variable and the default of each option in the help, except for `--help`
-/// and `--version`.
-fn flags(help: &str) -> Vec<[String; 3]> {
-    let mut flags: Vec<[String; 3]> = Vec::new();
-    for line in help.lines().map(str::trim) {
-        if line.starts_with("--") {
-            let flag = line.split(' ').next().unwrap_or_default();
-            flags.push([flag.to_owned(), String::new(), String::new()]);
-        }
-        let Some(last) = flags.last_mut() else { continue };
-        if let Some(variable) = line.strip_prefix("[env: ") {
-            variable.split(['=', ']']).next().unwrap_or_default().clone_into(&mut last[1]);
-        }
-        if let Some(default) = line.strip_prefix("[default: ") {
-            default.trim_end_matches(']').clone_into(&mut last[2]);
-        }
-    }
-    flags
 }
 
 /// Returns the cells of the tables in a section and its subsections, without their header rows.

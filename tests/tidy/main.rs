@@ -14,4 +14,5 @@ mod error_codes;
 mod files;
 mod gate;
 mod platforms;
+mod reference;
 mod tree;

@@ -67,6 +67,8 @@ pub use streamkeeper::{Clock, SystemClock, Timestamp};
 #[doc(hidden)]
 pub use streamkeeper::{RuleEffect, RulePreview, StreamPreview};
 pub use streamkeeper_webhook::KeyringError;
+#[doc(hidden)]
+pub use telemetry::descriptions as metric_descriptions;
 pub use telemetry::logging;
 pub use tls::{ServerTls, TlsError};
 pub use webhooks::{check_keys, set_keys_aside};

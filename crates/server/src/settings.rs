@@ -89,14 +89,11 @@ pub(crate) fn http_options(config: &ServerConfig, is_public: bool) -> HttpConfig
         .allowed_hosts(allowed_hosts(config))
         .allowed_origins(allowed_origins(config, is_public))
         .listing(!config.web.no_listing)
-        .batch(!config.routes.no_batch)
         .outgoing_bytes(config.limits.max_outgoing)
         .max_body_bytes(config.limits.max_body)
         .body_timeout(config.limits.body_timeout)
         .min_body_rate(config.connections.min_rate)
         .max_body_time(config.limits.max_body_time)
-        .max_live_appends(config.live_appends.max_live_appends)
-        .live_append_idle(config.live_appends.live_append_idle)
         // Never less than one body, or the largest could not be sent.
         .max_arriving_bytes((config.limits.max_pending / 2).max(config.limits.max_body))
         .cache(match config.reads.cache {
@@ -106,7 +103,7 @@ pub(crate) fn http_options(config: &ServerConfig, is_public: bool) -> HttpConfig
         .https(config.tls.is_on())
         .trust_forwarded(config.operation.trust_forwarded);
     options.public_url.clone_from(&config.operation.public_url);
-    options
+    config.routes.configure(config.live_appends.configure(options))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Reports on the running server: log events, metrics, traces, and health.
 
-mod descriptions;
+pub mod descriptions;
 pub(crate) mod disk;
 pub(crate) mod health;
 pub mod logging;

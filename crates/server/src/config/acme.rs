@@ -13,17 +13,22 @@ const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "TLS", mut_args(variables("TLS")))]
 pub struct AcmeConfig {
-    /// Host name for which to obtain a certificate by ACME (RFC 8555). Its port 443 must lead to
-    /// the address of --listen. By setting this, you agree to the authority's terms of service. May
-    /// be repeated
+    /// Host name for which to obtain a certificate by ACME. May be repeated.
+    ///
+    /// Its port 443 must lead to the address of --listen. By setting this, you agree to the
+    /// authority's terms of service (RFC 8555).
+    ///
+    /// Example: `streams.example`
     #[arg(long, value_name = "HOST", value_delimiter = ',', value_parser = domain)]
     pub acme_domain: Vec<String>,
 
-    /// Mail address that the authority may write to. May be repeated
+    /// Your email address, for the certificate authority. May be repeated.
+    ///
+    /// Example: `ops@streams.example`
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', value_parser = contact)]
     pub acme_contact: Vec<String>,
 
-    /// Directory of the authority
+    /// Directory URL of the authority
     #[arg(long, value_name = "URL", default_value = LETS_ENCRYPT, value_parser = directory)]
     pub acme_directory: String,
 }

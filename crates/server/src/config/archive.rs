@@ -26,12 +26,17 @@ const MAX_READS: usize = 256;
 #[command(next_help_heading = "Archive", mut_args(variables("Archive")))]
 #[non_exhaustive]
 pub struct ArchiveConfig {
-    /// Keep a copy of the log in object storage: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`,
-    /// `az://CONTAINER/PREFIX` or `file:///DIR`. Appends do not wait for it
+    /// Location of the log's copy in object storage, such as `s3://BUCKET/PREFIX`. Other schemes
+    /// are `gs://`, `az://` and `file://`. Needs `--storage log`.
+    ///
+    /// The other forms are `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX` and `file:///DIR`. Appends
+    /// do not wait for the archive.
     #[arg(long, value_name = "URL", value_parser = url)]
     pub archive: Option<String>,
 
-    /// Time between uploads to the archive. If the disk fails, data since the last upload is lost
+    /// Time between uploads; at least 100 ms.
+    ///
+    /// If the disk fails, the data since the last upload is lost.
     #[arg(
         long,
         default_value = "1s",
@@ -40,8 +45,8 @@ pub struct ArchiveConfig {
     )]
     pub archive_interval: Duration,
 
-    /// Maximum disk space of journal files that are kept only until they are uploaded. Beyond it,
-    /// the server removes them and later uploads a new complete copy
+    /// Maximum disk space for journal segments kept only for upload, as during an object storage
+    /// outage. Beyond it, the server removes them and later uploads the whole log again
     #[arg(
         long,
         default_value = "4GiB",
@@ -50,8 +55,8 @@ pub struct ArchiveConfig {
     )]
     pub archive_backlog: u64,
 
-    /// Uploaded journal size at which compacted files replace it. This bounds the journal that a
-    /// restore replays
+    /// Keeps restores fast. Once the archive holds this many bytes of journal, the server replaces
+    /// that journal with compacted files
     #[arg(
         long,
         default_value = "1GiB",
@@ -60,8 +65,10 @@ pub struct ArchiveConfig {
     )]
     pub archive_replay: u64,
 
-    /// Length of the window in which `restore --at` can restore. Objects needed only for older
-    /// restore points are deleted, including the data of deleted streams
+    /// How far back you can restore; at least 1 s.
+    ///
+    /// This limits `restore --at`. Objects needed only for older restore points are deleted,
+    /// including the data of deleted streams.
     #[arg(
         long,
         default_value = "1d",
@@ -70,8 +77,8 @@ pub struct ArchiveConfig {
     )]
     pub archive_history: Duration,
 
-    /// Delay of the archive beyond which /readyz returns 503, 0s for no limit. Without a limit,
-    /// /readyz only warns
+    /// Archive delay above which the health check `/readyz` returns 503. Also applies during the
+    /// first upload of the log. `0s`: no limit, only warnings
     #[arg(
         long,
         default_value = "0s",
@@ -80,12 +87,16 @@ pub struct ArchiveConfig {
     )]
     pub archive_max_lag: Duration,
 
-    /// Maximum size of compacted files on the disk. Older files remain only in the archive, and are
-    /// read from there. Default: no limit
+    /// Maximum total size of compacted files on the disk; at least 1 MiB. Older files remain only
+    /// in the archive. Needs --archive.
+    ///
+    /// They are then read from the archive. Default: no limit.
+    ///
+    /// Example: `50GB`
     #[arg(long, value_name = "SIZE", value_parser = value::bytes(MIN_BYTES, value::LARGEST))]
     pub local_bytes: Option<u64>,
 
-    /// Memory for data that is read from the archive
+    /// Memory for data read from the archive; at least 8 MiB. --memory does not reduce it
     #[arg(
         long,
         default_value = "64MiB",
@@ -94,17 +105,19 @@ pub struct ArchiveConfig {
     )]
     pub archive_cache: u64,
 
-    /// Maximum number of reads that wait for the archive; more fail with 503
+    /// Maximum number of reads that wait for the archive; at most 256. More fail with 503
     #[arg(long, default_value = "64", value_name = "N", value_parser = value::count(1, MAX_READS))]
     pub archive_reads: usize,
 
-    /// If the data directory is empty, restore it from the archive at the start, and take over the
-    /// archive
+    /// If the data directory has no streams, restore it from the archive at the start, and become
+    /// the archive's writer
     #[arg(long, value_parser = BoolishValueParser::new())]
     pub archive_restore: bool,
 
-    /// Take over the archive from another server or another log. The other server then refuses
-    /// appends
+    /// Become the archive's writer, even if another server wrote it. Discards archived data that
+    /// the data directory lacks.
+    ///
+    /// The other server then refuses appends.
     #[arg(long, value_parser = BoolishValueParser::new())]
     pub archive_take_over: bool,
 
@@ -114,6 +127,10 @@ pub struct ArchiveConfig {
 }
 
 impl ArchiveConfig {
+    pub(super) fn durations(&mut self) -> Vec<&mut Duration> {
+        vec![&mut self.archive_interval, &mut self.archive_history, &mut self.archive_max_lag]
+    }
+
     /// Returns the reason why the flags contradict each other.
     pub(super) fn contradiction(&self, storage: &StorageConfig) -> Option<&'static str> {
         match (&self.archive, storage.storage) {

@@ -16,8 +16,12 @@ use super::variable::variables;
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Authentication", mut_args(variables("Authentication")))]
 pub struct AuthConfig {
-    /// Key file from `streamkeeper key create`, reloaded when it changes. Requests without a valid
-    /// credential then fail with 401
+    /// Key file, written by `streamkeeper key create`. Requests without a valid credential fail
+    /// with 401.
+    ///
+    /// It lists API keys and client certificates, and is reloaded when it changes.
+    ///
+    /// Example: `/etc/streamkeeper/keys.json`
     #[arg(long, value_name = "FILE", value_parser = value::file)]
     pub keys: Option<PathBuf>,
 
@@ -25,8 +29,9 @@ pub struct AuthConfig {
     #[command(flatten)]
     pub jwt: JwtConfig,
 
-    /// Grants for requests without a credential, such as `read:public/` or `read,list:*`. May be
-    /// repeated, or be a list with spaces
+    /// Permission for requests without a credential, such as `read:public/` or `read,list:*`.
+    ///
+    /// May be repeated, or be a list with spaces.
     #[arg(long, value_name = "GRANT", value_delimiter = ' ', value_parser = grant)]
     pub anonymous: Vec<AccessGrant>,
 
@@ -39,16 +44,23 @@ pub struct AuthConfig {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Authentication", mut_args(variables("Authentication")))]
 pub struct JwtConfig {
-    /// Issuer whose tokens are accepted, exactly as in their claim `iss`
+    /// Issuer of accepted tokens, exactly as in their `iss`. Needs --jwt-audience and --jwks.
+    ///
+    /// Example: `https://issuer.example`
     #[arg(long, value_name = "TEXT", value_parser = value::text)]
     pub jwt_issuer: Option<String>,
 
-    /// This server's name in the claim `aud` of tokens
+    /// Value that tokens must contain in `aud`.
+    ///
+    /// Example: `streams`
     #[arg(long, value_name = "TEXT", value_parser = value::text)]
     pub jwt_audience: Option<String>,
 
-    /// Public keys of the issuer (JWKS): an https URL on the public internet, an http URL on this
-    /// machine, or a file
+    /// Public keys of the issuer: a public `https` URL, an `http` URL on this machine, or a file.
+    ///
+    /// A file is reloaded when it changes.
+    ///
+    /// Example: `https://issuer.example/.well-known/jwks.json`
     #[arg(long, value_name = "URL or FILE", value_parser = value::url_or_file)]
     pub jwks: Option<String>,
 }

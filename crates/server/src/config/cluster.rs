@@ -19,7 +19,10 @@ const MIN_LEASE: Duration = Duration::from_secs(1);
     mut_args(variables("Cluster (--storage jetstream)"))
 )]
 pub struct NatsConfig {
-    /// URLs of NATS servers with JetStream, separated by commas. Any of them is sufficient
+    /// URLs of NATS servers, separated by commas. They may contain a password
+    /// (`nats://user:password@host`) or a token (`nats://token@host`).
+    ///
+    /// The servers need JetStream. One reachable server is sufficient.
     #[arg(
         long,
         hide_env_values = true,
@@ -29,24 +32,33 @@ pub struct NatsConfig {
     )]
     pub nats: String,
 
-    /// File with the credentials for NATS: a file from `nsc`, or the seed of an NKey. Passwords and
-    /// tokens go into the URLs of --nats
+    /// NATS credentials file or NKey seed file. Read again for each connection.
+    ///
+    /// `nsc` writes such files. Passwords and tokens go into the URLs of --nats.
+    ///
+    /// Example: `/etc/streamkeeper/nats.creds`
     #[arg(long, value_name = "FILE", value_parser = value::file)]
     pub nats_credentials: Option<PathBuf>,
 
-    /// File with the CA certificates for the NATS servers (PEM)
+    /// CA certificates that verify the NATS servers (PEM). Turns TLS on. Default: the system's CAs.
+    ///
+    /// Example: `/etc/streamkeeper/nats-ca.pem`
     #[arg(long, value_name = "FILE", value_parser = value::file)]
     pub nats_ca: Option<PathBuf>,
 
-    /// File with the client certificate for the NATS servers (PEM)
+    /// Client certificate for the NATS servers (PEM).
+    ///
+    /// Example: `/etc/streamkeeper/nats.pem`
     #[arg(long, value_name = "FILE", value_parser = value::file)]
     pub nats_cert: Option<PathBuf>,
 
-    /// File with the private key of --nats-cert (PEM)
+    /// Private key of --nats-cert (PEM).
+    ///
+    /// Example: `/etc/streamkeeper/nats.key`
     #[arg(long, value_name = "FILE", value_parser = value::file)]
     pub nats_key: Option<PathBuf>,
 
-    /// Name of the cluster. It is the prefix of the cluster's stream names in JetStream
+    /// Name of the cluster, and prefix of its JetStream streams
     #[arg(
         long,
         default_value = "streamkeeper",
@@ -55,11 +67,15 @@ pub struct NatsConfig {
     )]
     pub cluster_name: String,
 
-    /// Number of NATS servers that store each record. Set by the first node
+    /// Number of NATS servers that store each record.
+    ///
+    /// The first node sets it for the whole cluster.
     #[arg(long, default_value = "3", value_name = "NUMBER", value_parser = value::count(1, 5))]
     pub nats_replicas: usize,
 
-    /// Number of shards, which is also the maximum number of nodes. Set by the first node
+    /// Number of shards, which is also the maximum number of nodes.
+    ///
+    /// The first node sets it for the whole cluster.
     #[arg(long, default_value = "12", value_name = "NUMBER", value_parser = value::count(1, 1024))]
     pub shards: usize,
 }
@@ -75,26 +91,36 @@ pub struct ClusterConfig {
     #[command(flatten)]
     pub nats: NatsConfig,
 
-    /// Unique name of this node. Without it, the server runs standalone and takes over from the
-    /// previous server
+    /// Unique name of this node. Omit it to run a single server on JetStream.
+    ///
+    /// A single server takes over from the previous one.
+    ///
+    /// Example: `n1`
     #[arg(long, value_name = "NAME", value_parser = value::name(64))]
     pub node_name: Option<String>,
 
-    /// URL at which other nodes reach this one, such as `http://10.0.0.1:4437`, or `https` with
-    /// TLS. Default: the address of --listen, if it is a single address
+    /// URL at which the other nodes reach this node. Default: the address of --listen, if that is a
+    /// single address.
+    ///
+    /// With TLS, it begins with `https`.
+    ///
+    /// Example: `http://10.0.0.1:4437`
     #[arg(long, value_name = "URL", value_parser = value::public_url)]
     pub advertise: Option<String>,
 
-    /// File with the CA certificates for the other nodes (PEM). Reloaded when it changes. Default:
-    /// the certificates that the system trusts
+    /// CA certificates that verify the other nodes (PEM), reloaded when they change. Default: the
+    /// system's CAs.
+    ///
+    /// Example: `/etc/streamkeeper/cluster-ca.pem`
     #[arg(long, value_name = "FILE", value_parser = value::file)]
     pub cluster_ca: Option<PathBuf>,
 
-    /// Redirect clients to the node that owns the stream (307) instead of forwarding their requests
+    /// Redirect (307) a request to the node that serves its stream, instead of forwarding it.
+    /// Requests with credentials are still forwarded
     #[arg(long, value_parser = BoolishValueParser::new())]
     pub cluster_redirect: bool,
 
-    /// Time without a heartbeat after which a node is considered dead and the others take over
+    /// Time without a heartbeat after which a node loses its shards to the other nodes
     #[arg(
         long,
         default_value = "2s",

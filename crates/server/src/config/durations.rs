@@ -1,5 +1,7 @@
 //! The upper limit for the durations that a program sets in a [`ServerConfig`].
 
+use std::time::Duration;
+
 use super::ServerConfig;
 use super::value::LONGEST;
 
@@ -7,10 +9,15 @@ impl ServerConfig {
     /// Reduces each duration to [`LONGEST`], as the parsers of the flags do. Adding a longer one to
     /// a time could overflow.
     pub(crate) fn with_capped_durations(mut self) -> Self {
-        for duration in [
-            &mut self.archive.archive_interval,
-            &mut self.archive.archive_history,
-            &mut self.archive.archive_max_lag,
+        for duration in self.durations() {
+            *duration = LONGEST.min(*duration);
+        }
+        self
+    }
+
+    fn durations(&mut self) -> Vec<&mut Duration> {
+        // These groups cannot gain flags. The others list their durations beside their flags.
+        let mut all = vec![
             &mut self.cluster.cluster_lease,
             &mut self.connections.header_timeout,
             &mut self.connections.keep_alive,
@@ -19,18 +26,36 @@ impl ServerConfig {
             &mut self.limits.body_timeout,
             &mut self.limits.max_body_time,
             &mut self.limits.dormant_after,
-            &mut self.live_appends.live_append_idle,
             &mut self.operation.retention_interval,
             &mut self.operation.shutdown_timeout,
             &mut self.operation.drain_delay,
             &mut self.reads.long_poll_timeout,
             &mut self.reads.sse_lifetime,
             &mut self.reads.sse_keep_alive,
-            &mut self.routes.shutdown_grace,
             &mut self.webhooks.webhook_key_lifetime,
-        ] {
-            *duration = LONGEST.min(*duration);
-        }
-        self
+        ];
+        all.extend(self.archive.durations());
+        all.extend(self.live_appends.durations());
+        all.extend(self.routes.durations());
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::any::TypeId;
+
+    use clap::{Arg, Args, Command};
+
+    use super::*;
+
+    #[test]
+    fn every_flag_with_a_duration_is_capped() {
+        let command = ServerConfig::augment_args(Command::new("streamkeeper"));
+        let is_duration =
+            |flag: &&Arg| flag.get_value_parser().type_id() == TypeId::of::<Duration>();
+        let flags = command.get_arguments().filter(is_duration).count();
+        let listed = ServerConfig::default().durations().len();
+        assert_eq!(listed, flags, "add the new flag to `durations` of its group");
     }
 }

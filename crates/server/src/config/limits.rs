@@ -12,19 +12,27 @@ use super::{StreamQuota, value};
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Limits", mut_args(variables("Limits")))]
 pub struct LimitConfig {
-    /// Maximum requests per second of each client: the holder of a key or token, or without a
-    /// credential its address (a /64 network for IPv6). A client may send that many in a burst.
-    /// Further requests fail with 429. Default: unlimited
+    /// Requests per second for each client. Each entry of a batch request counts as one request.
+    /// Further requests fail with 429.
+    ///
+    /// A client is identified by its key or token, or else by its address (in IPv6, its /64
+    /// network). It may use one second's allowance in a single burst. Default: unlimited.
+    ///
+    /// Example: `1000`
     #[arg(long, value_name = "NUMBER", value_parser = value::count(1, 10_000_000))]
     pub max_request_rate: Option<usize>,
 
-    /// Maximum appended bytes per second of each client, as for --max-request-rate. A burst always
-    /// fits one body. Further appends fail with 429. Default: unlimited
+    /// Appended bytes per second for each client. Further appends fail with 429.
+    ///
+    /// Clients are identified as for --max-request-rate. A burst always fits one body. Default:
+    /// unlimited.
+    ///
+    /// Example: `10MiB`
     #[arg(long, value_name = "SIZE", value_parser = value::bytes(1 << 10, 1 << 35))]
     pub max_append_rate: Option<u64>,
 
-    /// Maximum bytes of messages in a stream. Appends beyond it fail with 507 until retention has
-    /// removed data. 0: unlimited
+    /// Maximum bytes of messages in one stream. Beyond it, appends fail with 507 until retention
+    /// removes data. `0`: no limit
     #[arg(
         long,
         default_value = "0",
@@ -33,8 +41,8 @@ pub struct LimitConfig {
     )]
     pub max_stream_bytes: u64,
 
-    /// Maximum live readers of all streams together (long-polls, SSE and raw reads), 0 for no
-    /// limit; more fail with 503
+    /// Maximum number of live readers (long-poll, SSE and raw) of all streams. More fail with 503.
+    /// `0`: no limit
     #[arg(
         long,
         default_value = "0",
@@ -43,8 +51,7 @@ pub struct LimitConfig {
     )]
     pub max_live_readers: usize,
 
-    /// Maximum live readers of one stream (long-polls, SSE and raw reads), 0 for no limit; more
-    /// fail with 503
+    /// Maximum number of live readers of one stream. More fail with 503. `0`: no limit
     #[arg(
         long,
         default_value = "0",
@@ -53,13 +60,16 @@ pub struct LimitConfig {
     )]
     pub max_stream_readers: usize,
 
-    /// Quota for all streams below a prefix, such as `streams=1000,bytes=10GiB:acme/`: limits of
-    /// streams, bytes, forks, producers and subscriptions. Writes beyond it fail with 507. May be
-    /// repeated, or be a list with spaces
+    /// Limits below a prefix, such as `streams=1000,bytes=10GiB:acme/`. Writes beyond them fail
+    /// with 507.
+    ///
+    /// A quota can limit streams, bytes, forks, producers and subscriptions.
+    ///
+    /// May be repeated, or be a list with spaces.
     #[arg(long, value_name = "LIMITS:PREFIX", value_delimiter = ' ', value_parser = quota)]
     pub quota: Vec<StreamQuota>,
 
-    /// Maximum size of a request body; a larger one fails with 413
+    /// Maximum size of a request body. A larger one fails with 413
     #[arg(
         long,
         default_value = "16MiB",
@@ -68,7 +78,7 @@ pub struct LimitConfig {
     )]
     pub max_body: usize,
 
-    /// Time without progress after which a request body fails with 408
+    /// Maximum pause in a request body. A longer one fails with 408
     #[arg(
         long,
         default_value = "30s",
@@ -77,7 +87,7 @@ pub struct LimitConfig {
     )]
     pub body_timeout: Duration,
 
-    /// Time limit for a whole request body, after which it fails with 408
+    /// Maximum time of a whole request body. A slower one fails with 408
     #[arg(
         long,
         default_value = "10m",
@@ -86,14 +96,17 @@ pub struct LimitConfig {
     )]
     pub max_body_time: Duration,
 
-    /// Memory that the process may use. Pending requests, responses and caches share a third of it,
-    /// and their limits are lowered in proportion if necessary. Default: the memory of the machine
-    /// or the limit of its cgroup
+    /// Memory that the process may use; at least 128 MiB. Default: the machine's memory, or the
+    /// cgroup's limit.
+    ///
+    /// Pending requests, responses and caches share a third of it. Their limits are lowered in
+    /// proportion if necessary.
+    ///
+    /// Example: `2GiB`
     #[arg(long, value_name = "SIZE", value_parser = value::bytes(128 << 20, value::LARGEST))]
     pub memory: Option<u64>,
 
-    /// Maximum bytes of responses that clients have requested but not received yet; small responses
-    /// do not count
+    /// Maximum bytes of responses that clients have not read yet. Small responses do not count
     #[arg(
         long,
         default_value = "256MiB",
@@ -102,7 +115,7 @@ pub struct LimitConfig {
     )]
     pub max_outgoing: usize,
 
-    /// Size of the cache of the latest messages of all streams, for live readers
+    /// Size of the cache of the newest messages of all streams, for live readers
     #[arg(
         long,
         default_value = "64MiB",
@@ -111,8 +124,8 @@ pub struct LimitConfig {
     )]
     pub tail_cache: usize,
 
-    /// Maximum bytes of pending requests in the server; more fail with 503. Incomplete bodies may
-    /// use half of it
+    /// Maximum bytes of requests in progress. Each request counts as its body plus 1 KiB. Further
+    /// requests fail with 503. Bodies that are still arriving may use half of this limit
     #[arg(
         long,
         default_value = "256MiB",
@@ -121,7 +134,7 @@ pub struct LimitConfig {
     )]
     pub max_pending: usize,
 
-    /// Maximum bytes of pending requests for one stream; more fail with 503
+    /// Maximum bytes of requests in progress for one stream. Further requests fail with 503
     #[arg(
         long,
         default_value = "64MiB",
@@ -130,8 +143,8 @@ pub struct LimitConfig {
     )]
     pub max_pending_per_stream: usize,
 
-    /// Idle time after which a stream's actor is stopped and its memory freed. The next request
-    /// starts it again. 0s: never
+    /// Idle time after which a stream becomes dormant: its actor stops until the next request,
+    /// which frees its memory. `0s`: never
     #[arg(
         long,
         default_value = "60s",
@@ -140,7 +153,7 @@ pub struct LimitConfig {
     )]
     pub dormant_after: Duration,
 
-    /// Number of active streams above which idle ones become dormant immediately
+    /// If more streams than this are active, idle ones become dormant before --dormant-after
     #[arg(
         long,
         default_value = "10000",

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use streamkeeper_http::HttpConfig;
 
 use super::value;
 use super::variable::variables;
@@ -12,8 +13,9 @@ use super::variable::variables;
 #[command(next_help_heading = "Limits", mut_args(variables("Limits")))]
 #[non_exhaustive]
 pub struct LiveAppendConfig {
-    /// Maximum live appends, whose messages are stored as they arrive (`Stream-Append: live`), 0
-    /// for no limit; more fail with 503
+    /// Maximum number of open live appends. More fail with 503. `0`: no limit.
+    ///
+    /// A live append (`Stream-Append: live`) stores its messages as they arrive.
     #[arg(
         long,
         default_value = "10000",
@@ -22,8 +24,9 @@ pub struct LiveAppendConfig {
     )]
     pub max_live_appends: usize,
 
-    /// Time without data after which a live append fails with 408, 0s for no limit. The timeouts
-    /// for other request bodies do not apply
+    /// Maximum pause in a live append. A longer one fails with 408. `0s`: no limit.
+    ///
+    /// The timeouts for other request bodies do not apply to live appends.
     #[arg(
         long,
         default_value = "1h",
@@ -31,4 +34,15 @@ pub struct LiveAppendConfig {
         value_parser = value::duration(Duration::ZERO)
     )]
     pub live_append_idle: Duration,
+}
+
+impl LiveAppendConfig {
+    /// Passes on the flags that concern the HTTP service.
+    pub(crate) fn configure(&self, http: HttpConfig) -> HttpConfig {
+        http.max_live_appends(self.max_live_appends).live_append_idle(self.live_append_idle)
+    }
+
+    pub(super) fn durations(&mut self) -> Vec<&mut Duration> {
+        vec![&mut self.live_append_idle]
+    }
 }

@@ -12,17 +12,19 @@ use super::variable::variables;
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Logging", mut_args(variables("Logging")))]
 pub struct LoggingConfig {
-    /// Format of log events on standard error
+    /// `text` or `json`, on standard error
     #[arg(long, default_value = "text")]
     pub log_format: LogFormat,
 
-    /// Log level: off, error, warn, info, debug or trace, or directives such as
+    /// `off`, `error`, `warn`, `info`, `debug` or `trace`, or directives such as
     /// `info,streamkeeper=debug`
     #[arg(long, default_value = "info", value_name = "FILTER", value_parser = log_level)]
     pub log_level: LogFilter,
 
-    /// Log each request: address, method, path, status, bytes and time. These lines use the target
-    /// streamkeeper::access, and ignore --log-level
+    /// Log each request when its response is sent.
+    ///
+    /// A line contains the address, method, path, status, bytes and time. These lines use the
+    /// target `streamkeeper::access`, and ignore --log-level.
     #[arg(long, value_parser = BoolishValueParser::new())]
     pub access_log: bool,
 }

@@ -16,12 +16,14 @@ const MIN_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Operation", mut_args(variables("Operation")))]
 pub struct OperationConfig {
-    /// Configuration file (TOML). Its keys are the names of the flags, such as
-    /// `page-size = "1MiB"`. Flags and environment variables take precedence
+    /// TOML file with the configuration.
+    ///
+    /// Its keys are the names of the flags, as in `page-size = "1MiB"`. Flags and environment
+    /// variables take precedence.
     #[arg(long, value_name = "FILE", value_parser = value::file)]
     pub config: Option<PathBuf>,
 
-    /// Interval between checks for streams with expired data (retention)
+    /// Time between retention checks; at least 10 ms
     #[arg(
         long,
         default_value = "30s",
@@ -30,11 +32,11 @@ pub struct OperationConfig {
     )]
     pub retention_interval: Duration,
 
-    /// Number of streams that retention searches concurrently for the messages to drop
+    /// Maximum number of retention workers, each of which searches one stream for old messages
     #[arg(long, default_value = "5", value_name = "NUMBER", value_parser = value::count(1, 1024))]
     pub compaction_workers: usize,
 
-    /// Time limit for the whole shutdown. Unfinished requests are then aborted
+    /// Maximum time of a shutdown after SIGTERM or Ctrl-C. Unfinished requests are then aborted
     #[arg(
         long,
         default_value = "10s",
@@ -43,8 +45,10 @@ pub struct OperationConfig {
     )]
     pub shutdown_timeout: Duration,
 
-    /// Delay between a stop signal and the shutdown. During it /readyz returns 503, but requests
-    /// are still served, so that load balancers can remove the server
+    /// Time between the signal and the shutdown, during which `/readyz` returns 503 but requests
+    /// are served.
+    ///
+    /// Load balancers can remove the server in this time.
     #[arg(
         long,
         default_value = "0s",
@@ -53,13 +57,17 @@ pub struct OperationConfig {
     )]
     pub drain_delay: Duration,
 
-    /// Trust X-Forwarded-Proto and X-Forwarded-Host, because a proxy in front of the server sets
-    /// them
+    /// Trust `Forwarded`, `X-Forwarded-Proto` and `X-Forwarded-Host`. Use only behind a proxy that
+    /// sets them
     #[arg(long, value_parser = BoolishValueParser::new())]
     pub trust_forwarded: bool,
 
-    /// Base URL of the server for its clients, such as `https://streams.example`. Default: derived
-    /// from the Host header of each request
+    /// Base of the URLs that the server returns, as in `Location`. Default: the `Host` of each
+    /// request.
+    ///
+    /// It also applies to `callback_url` and `jwks_url`.
+    ///
+    /// Example: `https://streams.example`
     #[arg(long, value_name = "URL", value_parser = value::public_url)]
     pub public_url: Option<String>,
 }

@@ -20,7 +20,8 @@ const MIN_LIVE: Duration = Duration::from_millis(10);
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Reads", mut_args(variables("Reads")))]
 pub struct ReadConfig {
-    /// Maximum bytes of messages in one response, unless a single message is larger
+    /// Maximum bytes of messages in one response (a page); at least 1 KiB. A larger message is
+    /// returned as its own page. A reader can lift the limit with `page-size=all`
     #[arg(
         long,
         default_value = "64MiB",
@@ -29,7 +30,8 @@ pub struct ReadConfig {
     )]
     pub page_size: u64,
 
-    /// Largest page of text that is compressed for clients that accept gzip; 0: none
+    /// Largest text or JSON page that is compressed for clients that accept gzip. `0` disables
+    /// compression
     #[arg(
         long,
         default_value = "16MiB",
@@ -47,7 +49,7 @@ pub struct ReadConfig {
     )]
     pub long_poll_timeout: Duration,
 
-    /// Time after which a server-sent-events connection is ended, so that its client reconnects
+    /// Maximum duration of a connection with server-sent events (SSE). Its client then reconnects
     #[arg(
         long,
         default_value = "60s",
@@ -56,8 +58,8 @@ pub struct ReadConfig {
     )]
     pub sse_lifetime: Duration,
 
-    /// Idle time after which an SSE comment is sent, so that proxies keep the connection open; 0s:
-    /// never
+    /// Idle time after which the server sends an SSE comment, so that proxies keep the connection
+    /// open. `0s` disables it
     #[arg(
         long,
         default_value = "15s",
@@ -66,7 +68,7 @@ pub struct ReadConfig {
     )]
     pub sse_keep_alive: Duration,
 
-    /// Caches that may store pages of old messages
+    /// `Cache-Control` of cacheable pages: `public` or `private`
     #[arg(long, default_value = "public")]
     pub cache: Cache,
 }

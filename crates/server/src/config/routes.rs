@@ -1,9 +1,10 @@
-//! The URL paths of the server, and the streams below them that belong to each user.
+//! The URL paths of the server, and the flags whose own group cannot gain a field.
 
 use std::time::Duration;
 
 use clap::Args;
 use streamkeeper_auth::AccessGrant;
+use streamkeeper_http::HttpConfig;
 
 use super::path::bare;
 use super::variable::variables;
@@ -17,8 +18,12 @@ pub(crate) const DEFAULT_BASE_PATHS: [&str; 2] = ["/v1/stream", "/streams"];
 #[command(next_help_heading = "Operation", mut_args(variables("Operation")))]
 #[non_exhaustive]
 pub struct RouteConfig {
-    /// URL path below which streams live: with /v1/stream, the stream `chat` is at /v1/stream/chat.
-    /// May be repeated. The same streams are available below all paths
+    /// URL paths below which the streams are served. `/` is allowed.
+    ///
+    /// With `/v1/stream`, the stream `chat` is at `/v1/stream/chat`. All paths serve the same
+    /// streams.
+    ///
+    /// May be repeated.
     #[arg(
         long,
         value_name = "PATH",
@@ -29,7 +34,9 @@ pub struct RouteConfig {
     pub base_path: Vec<String>,
 
     /// Time for which a shutdown keeps idle connections open, because a request may be on its way.
-    /// A server that had no request for this long stops at once
+    /// At most a quarter of --shutdown-timeout applies.
+    ///
+    /// A server that had no request for this long stops at once.
     // Not in `OperationConfig`, because programs that write all its fields must still compile.
     #[arg(
         long,
@@ -39,12 +46,16 @@ pub struct RouteConfig {
     )]
     pub shutdown_grace: Duration,
 
-    /// Do not serve `POST __ds/batch`. Needed if a proxy protects streams by their paths
+    /// Refuse batch requests (`POST __ds/batch`). Use it if your proxy checks access by URL path,
+    /// because batches bypass that check
     #[arg(long, value_parser = clap::builder::BoolishValueParser::new())]
     pub no_batch: bool,
 
-    /// Grants for every valid token of --jwt-issuer, in addition to its own. {sub} stands for its
-    /// subject, such as in `read:users/{sub}/`. May be repeated, or be a list with spaces
+    /// Permission that every valid token receives, such as `read:users/{sub}/`.
+    ///
+    /// It adds to the token's own permissions. `{sub}` stands for the token's subject.
+    ///
+    /// May be repeated, or be a list with spaces.
     // Not in `JwtConfig`, because programs that write all fields of that struct must still compile.
     #[arg(
         long,
@@ -56,24 +67,42 @@ pub struct RouteConfig {
     )]
     pub jwt_grant: Vec<AccessGrant>,
 
-    /// Restart policy for the actors of streams that crash, such as
-    /// `restarts=100,period=60s,then=escalate:orders/`. Without a prefix it applies to all streams.
-    /// The settings and their defaults: restarts=5, period=60s, delay=0s, max-delay=30s,
-    /// then=quarantine (or escalate, or stop), quarantine=60s (0s: until it is released). May be
-    /// repeated, or be a list with spaces
+    /// Reaction to a crash of a stream's actor, such as `restarts=100,then=escalate:orders/`.
+    ///
+    /// Without a prefix, a policy applies to all streams. The settings and their defaults:
+    /// restarts=5, period=60s, delay=0s, max-delay=30s, then=quarantine (or escalate, or stop),
+    /// quarantine=60s (0s: until it is released).
+    ///
+    /// May be repeated, or be a list with spaces.
     // Not in `OperationConfig`, for the same reason as `jwt_grant`.
     #[arg(long, value_name = "SETTINGS:PREFIX", value_delimiter = ' ')]
     pub restart_policy: Vec<RestartRule>,
 
-    /// Retention for all existing and future streams below a prefix, such as
-    /// `max-age=30d,max-bytes=1GiB:logs/`. The prefix * means all streams, and the longest prefix
-    /// wins. The settings: max-age, max-messages and max-bytes drop the oldest messages;
-    /// delete-after deletes a stream that has had no append for that time; own-limits=keep (the
-    /// default) or replace decides about a stream's own retention and expiry. `streamkeeper
-    /// retention preview` shows what a rule would remove. May be repeated, or be a list with spaces
+    /// Limits for the existing and future streams below a prefix, such as
+    /// `max-age=30d,max-bytes=1GiB:logs/`.
+    ///
+    /// The prefix `*` means all streams, and the longest prefix wins. The settings: max-age,
+    /// max-messages and max-bytes drop the oldest messages; delete-after deletes a stream that has
+    /// had no append for that time; own-limits=keep (the default) or replace decides about a
+    /// stream's own retention and expiry. `streamkeeper retention preview RULE` shows what a rule
+    /// would remove.
+    ///
+    /// May be repeated, or be a list with spaces. Example: `max-age=30d,max-bytes=1GiB:logs/` and
+    /// `delete-after=7d:jobs/`
     // Not in `OperationConfig`, for the same reason as `jwt_grant`.
     #[arg(long, value_name = "SETTINGS:PREFIX")]
     pub retention_rule: Vec<RetentionRuleList>,
+}
+
+impl RouteConfig {
+    /// Passes on the flags that concern the HTTP service.
+    pub(crate) fn configure(&self, http: HttpConfig) -> HttpConfig {
+        http.batch(!self.no_batch)
+    }
+
+    pub(super) fn durations(&mut self) -> Vec<&mut Duration> {
+        vec![&mut self.shutdown_grace]
+    }
 }
 
 /// Parses a grant that may contain `{sub}`.

@@ -15,11 +15,11 @@ const MIN_SEGMENT_BYTES: u64 = 4 << 10;
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Storage", mut_args(variables("Storage")))]
 pub struct StorageConfig {
-    /// Storage backend
+    /// `log` (disk), `memory`, or `jetstream` (cluster)
     #[arg(long, default_value = "log")]
     pub storage: StorageKind,
 
-    /// Directory of the log storage
+    /// Directory of the log. Only one process can use it at a time
     #[arg(
         long,
         default_value = "./streamkeeper-data",
@@ -28,7 +28,7 @@ pub struct StorageConfig {
     )]
     pub data_dir: PathBuf,
 
-    /// Size at which a journal segment of the log storage is compacted
+    /// Size at which a journal segment is full and can be compacted; at least 4 KiB
     #[arg(
         long,
         default_value = "64MiB",
@@ -37,8 +37,8 @@ pub struct StorageConfig {
     )]
     pub journal_segment_size: u64,
 
-    /// Bytes of the journal that are preallocated with zeros, which makes syncs cheaper. Use 0 on
-    /// copy-on-write file systems (btrfs, zfs)
+    /// Disk space that the journal preallocates with zeros, for faster syncs. Use `0` on
+    /// copy-on-write file systems (btrfs, ZFS)
     #[arg(
         long,
         default_value = "256KiB",
@@ -47,7 +47,9 @@ pub struct StorageConfig {
     )]
     pub journal_ahead: u64,
 
-    /// Maximum bytes of the journal that wait for compaction; beyond it appends fail with 503
+    /// Maximum total size of the journal segments that wait for compaction; at least two segments.
+    ///
+    /// At the limit, appends fail with 503.
     #[arg(
         long,
         default_value = "4GiB",
@@ -56,7 +58,7 @@ pub struct StorageConfig {
     )]
     pub max_journal: u64,
 
-    /// Size of the log storage's cache of verified blocks of old messages; 0 disables it
+    /// Size of the log's cache of old messages. `0` disables it
     #[arg(
         long,
         default_value = "32MiB",
@@ -65,7 +67,7 @@ pub struct StorageConfig {
     )]
     pub read_cache: u64,
 
-    /// Maximum bytes of messages in the memory storage; more fail with 507
+    /// Maximum bytes of messages with `--storage memory`. Beyond it, appends fail with 507
     #[arg(
         long,
         default_value = "4GiB",

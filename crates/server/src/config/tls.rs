@@ -12,21 +12,28 @@ use super::variable::variables;
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "TLS", mut_args(variables("TLS")))]
 pub struct TlsConfig {
-    /// File with the certificate and its chain (PEM). Reloaded when it changes
+    /// Certificate chain (PEM), reloaded when it changes. Enables TLS, with HTTP/2 and HTTP/1.1.
+    ///
+    /// Example: `/etc/streamkeeper/cert.pem`
     #[arg(long, value_name = "FILE", value_parser = value::file)]
     pub tls_cert: Option<PathBuf>,
 
-    /// File with the private key of --tls-cert (PEM)
+    /// Private key of --tls-cert (PEM).
+    ///
+    /// Example: `/etc/streamkeeper/key.pem`
     #[arg(long, value_name = "FILE", value_parser = value::file)]
     pub tls_key: Option<PathBuf>,
 
-    /// Create a certificate for localhost at each start. For development
+    /// Create a certificate for `localhost` at each start, for development
     #[arg(long, value_parser = BoolishValueParser::new())]
     pub tls_self_signed: bool,
 
-    /// File with the CA certificates for client certificates (PEM). Permissions are assigned with
-    /// `streamkeeper key create --certificate`. Clients without a certificate can use other
-    /// credentials
+    /// CA certificates that verify client certificates (PEM). A client certificate remains
+    /// optional.
+    ///
+    /// Assign permissions with `streamkeeper key create --certificate`.
+    ///
+    /// Example: `/etc/streamkeeper/clients.pem`
     #[arg(long, value_name = "FILE", value_parser = value::file)]
     pub tls_client_ca: Option<PathBuf>,
 

@@ -11,13 +11,18 @@ use super::variable::variables;
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Web", mut_args(variables("Web")))]
 pub struct WebConfig {
-    /// Host name that requests may use besides localhost and IP addresses, without a port;
-    /// `*.example` allows all names below `example`, and `*` any name. May be repeated
+    /// Accepted host names besides `localhost` and IP addresses, without a port.
+    ///
+    /// `*.example` matches all names below `example`, and `*` matches every name.
+    ///
+    /// May be repeated. Example: `streams.example`
     #[arg(long, value_name = "HOST", value_delimiter = ',', value_parser = host)]
     pub allow_host: Vec<String>,
 
-    /// Origin whose web pages may use the server, such as `https://app.example`, or `*` for any.
-    /// May be repeated. Default: any origin, or on a loopback address only pages from this machine
+    /// Origins whose web pages may use the server, such as `https://app.example`, or `*`. Default:
+    /// any origin, or on a loopback address only pages from this machine.
+    ///
+    /// May be repeated.
     #[arg(long, value_name = "ORIGIN", value_delimiter = ',', value_parser = origin)]
     pub cors_origin: Vec<String>,
 

@@ -16,12 +16,13 @@ const MIN_KEY_LIFETIME: Duration = Duration::from_secs(3600);
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Webhooks", mut_args(variables("Webhooks")))]
 pub struct WebhookConfig {
-    /// Also deliver webhooks to http://localhost and http://127.0.0.x. For development only: never
-    /// use it where others can create subscriptions
+    /// Allow webhooks to `http://localhost` and `http://127.0.0.x`, for development.
+    ///
+    /// Never use it where others can create subscriptions.
     #[arg(long, value_parser = BoolishValueParser::new())]
     pub webhook_allow_localhost: bool,
 
-    /// Time after which a webhook signing key is replaced
+    /// Time after which the webhook signing key is replaced; at least 1 h
     #[arg(
         long,
         default_value = "90d",

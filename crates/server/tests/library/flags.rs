@@ -2,10 +2,9 @@
 //! invalid. Errors must name the flag, the value and the accepted forms. Accepted values must give
 //! a consistent configuration.
 
-use std::collections::BTreeSet;
-
-use clap::{Args, Command, FromArgMatches};
+use clap::{Arg, Args, Command, FromArgMatches};
 use streamkeeper_server::ServerConfig;
+use streamkeeper_server::config::file::{flags, is_switch};
 
 /// A flag, its valid values, and its invalid values.
 type Row = (&'static str, &'static [&'static str], &'static [&'static str]);
@@ -27,6 +26,7 @@ const NEAREST_TIME: (&[&str], &[&str]) =
 const TIME_OR_NONE: (&[&str], &[&str]) =
     (&["0s", "1ms", "3650d", "3651d", HUGE_TIME], &["", "1", "-1s", "bedtime"]);
 
+/// The bounds and forms of flags. A flag without a row is only tested with [`PROBES`].
 const ROWS: &[Row] = &[
     (
         "--listen",
@@ -210,23 +210,8 @@ const ROWS: &[Row] = &[
     ),
 ];
 
-/// Flags without a value.
-const SWITCHES: &[&str] = &[
-    "--access-log",
-    "--admin-actions",
-    "--archive-restore",
-    "--archive-take-over",
-    "--archive-without-keys",
-    "--cluster-redirect",
-    "--conceal",
-    "--proxy-protocol",
-    "--no-batch",
-    "--no-listing",
-    "--no-pages",
-    "--tls-self-signed",
-    "--trust-forwarded",
-    "--webhook-allow-localhost",
-];
+/// Values that every flag is given. It may accept or refuse them.
+const PROBES: &[&str] = &["", "0", "1", "-1", "1s", "1KiB", HUGE, HUGE_TIME, "nonsense"];
 
 fn command() -> Command {
     let command = ServerConfig::augment_args(Command::new("streamkeeper").no_binary_name(true));
@@ -237,6 +222,21 @@ fn parse(flag: &str, value: &str) -> Result<ServerConfig, String> {
     let matches = command().try_get_matches_from([format!("{flag}={value}")]);
     let config = matches.and_then(|matches| ServerConfig::from_arg_matches(&matches));
     config.map_err(|error| error.to_string())
+}
+
+/// Whether an error names the flag, the value and the accepted forms.
+fn explains(error: &str, flag: &str, value: &str) -> bool {
+    let has_forms = error.contains("expected") || error.contains("possible values");
+    error.contains(flag) && error.contains(value) && has_forms
+}
+
+/// The names of the flags that meet a condition.
+fn names(is_wanted: fn(&Arg) -> bool) -> Vec<String> {
+    let command = command();
+    let wanted = flags(&command).filter(|flag| is_wanted(flag));
+    let names: Vec<_> = wanted.filter_map(|flag| Some(format!("--{}", flag.get_long()?))).collect();
+    assert!(names.len() > 10, "only {names:?} were found");
+    names
 }
 
 #[test]
@@ -251,12 +251,9 @@ fn every_flag_takes_what_it_can_and_refuses_the_rest_by_name() {
         for value in *refused {
             match parse(flag, value) {
                 Ok(_) => wrong.push(format!("{flag}={value} is taken")),
+                Err(error) if explains(&error, flag, value) => {}
                 Err(error) => {
-                    let tells_forms =
-                        error.contains("expected") || error.contains("possible values");
-                    if !error.contains(flag) || !error.contains(value) || !tells_forms {
-                        wrong.push(format!("{flag}={value} is refused without a reason: {error}"));
-                    }
+                    wrong.push(format!("{flag}={value} is refused without a reason: {error}"))
                 }
             }
         }
@@ -265,18 +262,20 @@ fn every_flag_takes_what_it_can_and_refuses_the_rest_by_name() {
 }
 
 #[test]
-fn the_table_has_every_flag() {
-    let command = command();
-    let longs = command.get_arguments().filter_map(|argument| argument.get_long());
-    let flags: BTreeSet<String> = longs.map(|long| format!("--{long}")).collect();
-    let rows = ROWS.iter().map(|(flag, ..)| *flag).chain(SWITCHES.iter().copied());
-    assert_eq!(flags, rows.map(str::to_owned).collect());
+fn every_flag_explains_its_refusals() {
+    for flag in names(|flag| !is_switch(flag)) {
+        for value in PROBES {
+            if let Err(error) = parse(&flag, value) {
+                assert!(explains(&error, &flag, value), "{flag}={value}: {error}");
+            }
+        }
+    }
 }
 
 #[test]
 fn a_switch_takes_no_value() {
-    for flag in SWITCHES {
-        assert!(parse(flag, "true").is_err());
-        assert!(command().try_get_matches_from([*flag]).is_ok());
+    for flag in names(is_switch) {
+        assert!(parse(&flag, "true").is_err());
+        assert!(command().try_get_matches_from([flag]).is_ok());
     }
 }
