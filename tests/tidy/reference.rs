@@ -8,6 +8,7 @@
 //! follows the row that is declared before it.
 
 mod flags;
+mod headers;
 mod metrics;
 
 use std::sync::LazyLock;

@@ -6,32 +6,66 @@ use streamkeeper_protocol::{ContentType, ETag, Offset, header_name as name};
 
 use crate::HttpConfig;
 
-/// The fields of draft-ietf-httpapi-ratelimit-headers.
-pub(crate) const RATELIMIT: HeaderName = HeaderName::from_static("ratelimit");
-pub(crate) const RATELIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
+/// Declares a [`HeaderName`] for each header, and lists those of responses for CORS.
+macro_rules! headers {
+    (
+        only_in_requests { $($request:ident = $request_name:expr,)* }
+        in_responses { $($response:ident = $response_name:expr,)* }
+    ) => {
+        $(pub(crate) const $request: HeaderName = HeaderName::from_static($request_name);)*
+        $(pub(crate) const $response: HeaderName = HeaderName::from_static($response_name);)*
 
-/// Declares the protocol's names of headers as HTTP header names.
-macro_rules! names {
-    ($($name:ident),* $(,)?) => {
-        $(pub(crate) const $name: HeaderName = HeaderName::from_static(name::$name);)*
+        /// The names of the response headers, apart from those that HTTP defines.
+        pub(crate) const IN_RESPONSES: &[&str] = &[$($response_name),*];
     };
 }
 
-names! {
-    STREAM_NEXT_OFFSET, STREAM_START_OFFSET, STREAM_UP_TO_DATE, STREAM_CLOSED, STREAM_CURSOR,
-    STREAM_TTL, STREAM_EXPIRES_AT, STREAM_FORKED_FROM, STREAM_FORK_OFFSET,
-    STREAM_FORK_SUB_OFFSET, PRODUCER_EPOCH, PRODUCER_SEQ, PRODUCER_EXPECTED_SEQ,
-    PRODUCER_RECEIVED_SEQ, STREAM_SSE_DATA_ENCODING, STREAM_RETENTION_MAX_AGE,
-    STREAM_RETENTION_MAX_MESSAGES, STREAM_RETENTION_MAX_BYTES, STREAM_MAX_BYTES,
-    STREAM_CREATED_AT, STREAM_MESSAGE_COUNT, STREAM_BYTES, STREAM_EARLIEST_OFFSET,
-    STREAM_NEXT_MESSAGE, STREAM_EARLIEST_MESSAGE, STREAM_ERASE, STREAM_FOLD, STREAM_INCARNATION,
-    STREAM_APPEND, STREAM_LIVE, STREAM_BATCH, STREAM_BATCH_NAME, STREAM_RETENTION_RULE,
+// A new name belongs in the crate `protocol` only if other crates use it too.
+headers! {
+    only_in_requests {
+        STREAM_FORKED_FROM = name::STREAM_FORKED_FROM,
+        STREAM_FORK_OFFSET = name::STREAM_FORK_OFFSET,
+        STREAM_FORK_SUB_OFFSET = name::STREAM_FORK_SUB_OFFSET,
+        STREAM_ERASE = name::STREAM_ERASE,
+        STREAM_BATCH = name::STREAM_BATCH,
+    }
+    in_responses {
+        STREAM_NEXT_OFFSET = name::STREAM_NEXT_OFFSET,
+        STREAM_START_OFFSET = name::STREAM_START_OFFSET,
+        STREAM_UP_TO_DATE = name::STREAM_UP_TO_DATE,
+        STREAM_CLOSED = name::STREAM_CLOSED,
+        STREAM_CURSOR = name::STREAM_CURSOR,
+        STREAM_TTL = name::STREAM_TTL,
+        STREAM_EXPIRES_AT = name::STREAM_EXPIRES_AT,
+        STREAM_EARLIEST_OFFSET = name::STREAM_EARLIEST_OFFSET,
+        STREAM_SSE_DATA_ENCODING = name::STREAM_SSE_DATA_ENCODING,
+        STREAM_RETENTION_MAX_AGE = name::STREAM_RETENTION_MAX_AGE,
+        STREAM_RETENTION_MAX_MESSAGES = name::STREAM_RETENTION_MAX_MESSAGES,
+        STREAM_RETENTION_MAX_BYTES = name::STREAM_RETENTION_MAX_BYTES,
+        STREAM_MAX_BYTES = name::STREAM_MAX_BYTES,
+        STREAM_RETENTION_RULE = name::STREAM_RETENTION_RULE,
+        STREAM_CREATED_AT = name::STREAM_CREATED_AT,
+        STREAM_MESSAGE_COUNT = name::STREAM_MESSAGE_COUNT,
+        STREAM_BYTES = name::STREAM_BYTES,
+        STREAM_FORK_COUNT = "stream-fork-count",
+        // The extensions of the protocol that the server supports (section 11), as a list.
+        STREAM_EXTENSIONS = "stream-extensions",
+        STREAM_NEXT_MESSAGE = name::STREAM_NEXT_MESSAGE,
+        STREAM_EARLIEST_MESSAGE = name::STREAM_EARLIEST_MESSAGE,
+        STREAM_FOLD = name::STREAM_FOLD,
+        STREAM_INCARNATION = name::STREAM_INCARNATION,
+        STREAM_BATCH_NAME = name::STREAM_BATCH_NAME,
+        STREAM_LIVE = name::STREAM_LIVE,
+        STREAM_APPEND = name::STREAM_APPEND,
+        // The fields of draft-ietf-httpapi-ratelimit-headers.
+        RATELIMIT = "ratelimit",
+        RATELIMIT_POLICY = "ratelimit-policy",
+        PRODUCER_EPOCH = name::PRODUCER_EPOCH,
+        PRODUCER_SEQ = name::PRODUCER_SEQ,
+        PRODUCER_EXPECTED_SEQ = name::PRODUCER_EXPECTED_SEQ,
+        PRODUCER_RECEIVED_SEQ = name::PRODUCER_RECEIVED_SEQ,
+    }
 }
-
-pub(crate) const STREAM_FORK_COUNT: HeaderName = HeaderName::from_static("stream-fork-count");
-
-/// The extensions of the protocol that the server supports (section 11), as a list.
-pub(crate) const STREAM_EXTENSIONS: HeaderName = HeaderName::from_static("stream-extensions");
 
 /// The extensions of a server; only the last one can be turned off. Live appends and raw reads are
 /// not in the list, because recorded responses contain it: they are announced in separate headers.

@@ -1,5 +1,7 @@
 //! Headers for browsers: CORS (for `fetch` from other origins) and security headers (section 12.7).
 
+use std::sync::LazyLock;
+
 use axum::body::Body;
 use axum::response::Response;
 use http::header::{
@@ -15,7 +17,8 @@ use crate::config::LOOPBACK;
 use crate::request::{host, origin};
 use crate::{AllowedOrigins, HttpConfig, Problem, header};
 
-/// Every request header of the protocol, and those of HTTP that it uses.
+/// The request headers that every preflight allows. A new one needs no entry, because a preflight
+/// also allows those that the page requests.
 const ALLOWED: &str = "content-type, content-encoding, authorization, accept, cache-control, \
      if-match, if-none-match, last-event-id, \
      stream-ttl, stream-expires-at, stream-closed, stream-seq, \
@@ -27,17 +30,14 @@ const ALLOWED: &str = "content-type, content-encoding, authorization, accept, ca
 /// browsers treat the star as a literal name.
 const ALL: HeaderValue = HeaderValue::from_static("*");
 
-/// Every response header of the protocol, and those of HTTP that clients read.
-const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "content-type, content-length, content-encoding, etag, location, retry-after, \
-     stream-next-offset, stream-start-offset, stream-up-to-date, stream-closed, stream-cursor, \
-     stream-ttl, stream-expires-at, stream-earliest-offset, stream-sse-data-encoding, \
-     stream-retention-max-age, stream-retention-max-messages, stream-retention-max-bytes, stream-max-bytes, \
-     stream-retention-rule, stream-created-at, stream-message-count, stream-bytes, stream-fork-count, stream-extensions, \
-     stream-next-message, stream-earliest-message, stream-fold, stream-incarnation, stream-batch-name, \
-     stream-live, stream-append, content-range, accept-ranges, www-authenticate, ratelimit, ratelimit-policy, \
-     producer-epoch, producer-seq, producer-expected-seq, producer-received-seq",
-);
+/// The response headers of HTTP that clients read.
+const EXPOSED_OF_HTTP: &str = "content-type, content-length, content-encoding, etag, location, \
+     retry-after, content-range, accept-ranges, www-authenticate";
+
+/// Every response header that clients read.
+static EXPOSED: LazyLock<HeaderValue> = LazyLock::new(|| {
+    header::value(format_args!("{EXPOSED_OF_HTTP}, {}", header::IN_RESPONSES.join(", ")))
+});
 
 const CROSS_ORIGIN_RESOURCE_POLICY: HeaderName =
     HeaderName::from_static("cross-origin-resource-policy");
@@ -129,7 +129,7 @@ impl CorsPolicy {
             Self::OriginWithCredentials(origin) => {
                 headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
                 headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
-                headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
+                headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED.clone());
                 header::add_vary(headers, "Origin");
             }
             Self::NoOrigin => {
