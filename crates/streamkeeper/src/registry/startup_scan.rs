@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamState;
-use streamkeeper_storage::StorageError;
+use streamkeeper_storage::{NamePages, StorageError};
 
 use super::Registry;
 use crate::error::Unavailable;
@@ -27,15 +27,6 @@ type Wanted<'a> = &'a (dyn Fn(&StreamName) -> bool + Sync);
 /// Registers a stream that a scan has found.
 type Register = fn(&Registry, &StreamName, &StreamState);
 
-/// The names that one pass of a scan lists.
-#[derive(Debug, Clone, Copy)]
-enum Names<'a> {
-    /// The streams with an expiry or a retention policy of their own.
-    Scheduled,
-    /// The streams below a prefix.
-    Below(&'a str),
-}
-
 impl Registry {
     /// The process that scans. It stays, so that it is restarted with the stream supervisor.
     pub(crate) async fn run_startup_scan(self: Arc<Self>) {
@@ -48,7 +39,8 @@ impl Registry {
             version = rules.version();
             // The old rules may have replaced these streams' own policies. Deadlines are kept
             // under any rule.
-            self.scan_names(Names::Scheduled, &|_| true, Self::schedule_retention).await;
+            let scheduled = NamePages::scheduled(&*self.runtime.storage);
+            self.scan_names(scheduled, &|_| true, Self::schedule_retention).await;
             self.scan_rules(&|_| true).await;
         }
     }
@@ -71,7 +63,8 @@ impl Registry {
 
     /// Scans the streams that are `wanted`.
     pub(super) async fn scan(self: &Arc<Self>, wanted: Wanted<'_>) {
-        self.scan_names(Names::Scheduled, wanted, Self::restore).await;
+        let scheduled = NamePages::scheduled(&*self.runtime.storage);
+        self.scan_names(scheduled, wanted, Self::restore).await;
         self.scan_rules(wanted).await;
     }
 
@@ -81,7 +74,8 @@ impl Registry {
         let limiting: Vec<_> = rules.iter().filter(|rule| rule.has_limits()).collect();
         for rule in limiting {
             let has_rule = |name: &StreamName| rules.of(name) == Some(rule) && wanted(name);
-            self.scan_names(Names::Below(rule.prefix()), &has_rule, Self::schedule_retention).await;
+            let below = NamePages::below(&*self.runtime.storage, rule.prefix(), None);
+            self.scan_names(below, &has_rule, Self::schedule_retention).await;
         }
     }
 
@@ -91,19 +85,14 @@ impl Registry {
 
     async fn scan_names(
         self: &Arc<Self>,
-        names: Names<'_>,
+        mut pages: NamePages<'_>,
         wanted: Wanted<'_>,
         register: Register,
     ) {
-        let storage = &self.runtime.storage;
-        let mut after: Option<StreamName> = None;
         while !self.runtime.ending.has_begun() {
-            let page = match names {
-                Names::Scheduled => storage.scheduled(after.as_ref(), PAGE).await,
-                Names::Below(prefix) => storage.list(prefix, after.as_ref(), PAGE).await,
-            };
-            let page = match page {
-                Ok(page) => page,
+            let page = match pages.next(PAGE).await {
+                Ok(Some(page)) => page,
+                Ok(None) => return,
                 Err(error) => {
                     tracing::warn!(%error, "startup scan: listing streams failed; retrying");
                     self.note_outage_of_unknown_streams();
@@ -111,11 +100,9 @@ impl Registry {
                     continue;
                 }
             };
-            let Some(last) = page.last().cloned() else { return };
             futures::stream::iter(page.into_iter().filter(|name| wanted(name)))
                 .for_each_concurrent(LOADS_AT_ONCE, |name| self.scan_supervised(name, register))
                 .await;
-            after = Some(last);
         }
     }
 
