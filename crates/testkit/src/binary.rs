@@ -11,6 +11,9 @@ use serde::Deserialize;
 /// Environment variable that names an executable to test instead of one built here.
 pub const OVERRIDE: &str = "STREAMKEEPER_BIN";
 
+/// Whether the caller was built with `--release`.
+pub const IS_OPTIMIZED: bool = !cfg!(debug_assertions);
+
 /// The path of the executable, built in the profile that the caller was built in.
 ///
 /// cargo itself decides where the executable lies (`CARGO_TARGET_DIR` and configuration apply) and
@@ -60,7 +63,7 @@ fn build(kind: &str, name: &str) -> io::Result<PathBuf> {
             cargo.env_remove(name);
         }
     }
-    if !cfg!(debug_assertions) {
+    if IS_OPTIMIZED {
         cargo.arg("--release");
     }
     let output = cargo.output()?;

@@ -9,12 +9,12 @@ use std::thread;
 use std::time::Duration;
 
 use streamkeeper_testkit::Server;
+use streamkeeper_testkit::binary::IS_OPTIMIZED;
 use streamkeeper_testkit::rig::{self, Signal};
 use tokio::time::Instant;
 
 /// Maximum time for a start on an otherwise idle machine.
-pub(crate) const READY_WITHIN: Duration =
-    Duration::from_secs(if cfg!(debug_assertions) { 30 } else { 10 });
+pub(crate) const READY_WITHIN: Duration = Duration::from_secs(if IS_OPTIMIZED { 10 } else { 30 });
 
 /// Maximum time for the process to exit after SIGTERM. Its own limit is 10 s.
 const EXIT_WITHIN: Duration = Duration::from_secs(30);
