@@ -5,18 +5,18 @@ import assert from "node:assert/strict"
 import { spawnSync } from "node:child_process"
 import { test } from "node:test"
 import { runAccount } from "./kit/account.mjs"
-import { world } from "./kit/shared.mjs"
+import { app } from "./kit/shared.mjs"
 import { SingleServer } from "./kit/stores.mjs"
 import { openTab } from "./kit/tabs.mjs"
-import { ask, has, question, sees } from "./kit/world.mjs"
+import { ask, has, question, sees } from "./kit/app.mjs"
 
-const list = async (user) => (await world.call("list", [["users", user], { limit: 1000 }])).chats
+const list = async (user) => (await app.call("list", [["users", user], { limit: 1000 }])).chats
 const titles = async (user) => (await list(user)).map(({ title }) => title)
 const answer = (id, text) => ({ id, role: "assistant", parts: [{ type: "text", text }] })
 const photo = { type: "file", mediaType: "image/png", url: "data:image/png;base64,AAAA" }
 
 test("a title that was set remains, until it is reset or its chat is deleted", async () => {
-  const chat = world.chat("namer")
+  const chat = app.chat("namer")
   assert.equal(await chat.call("rename", "Early"), false)
   await chat.post(ask("q", "one #wait"))
   assert.equal(await chat.call("rename", " My\nplan "), true)
@@ -36,7 +36,7 @@ test("a title that was set remains, until it is reset or its chat is deleted", a
 })
 
 test("messages of the server reach open tabs once, and close an open approval", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await openTab(t, chat)
   const greet = () => chat.call("add", [answer("hello", "Welcome")])
   assert.deepEqual([await greet(), await greet()], [1, 0])
@@ -51,10 +51,10 @@ test("messages of the server reach open tabs once, and close an open approval", 
 })
 
 test("a repeated import undoes neither a later title nor a later time", async () => {
-  const chat = world.chat("repeater")
+  const chat = app.chat("repeater")
   const repeat = () => chat.call("add", [question("q", "one")], { title: "Imported", at: 1 })
   const refusal = { status: 403, code: "forbidden" }
-  void world.back.once(({ body }) => body.includes('"Imported"'), refusal)
+  void app.back.once(({ body }) => body.includes('"Imported"'), refusal)
   await assert.rejects(repeat(), { code: "forbidden" })
   assert.equal(await repeat(), 0)
   assert.deepEqual(await list("repeater"), [{ id: chat.id, title: "Imported", at: 1 }])
@@ -65,7 +65,7 @@ test("a repeated import undoes neither a later title nor a later time", async ()
 })
 
 test("malformed messages of the server store nothing", async () => {
-  const chat = world.chat("sloppy")
+  const chat = app.chat("sloppy")
   const good = question("q", "one")
   for (const messages of [
     good,
@@ -81,7 +81,7 @@ test("malformed messages of the server store nothing", async () => {
 })
 
 test("`admit` replaces a file by a link, and a repeated request still joins", async () => {
-  const chat = world.chat("photographer")
+  const chat = app.chat("photographer")
   const message = { id: "q", role: "user", parts: [photo] }
   const request = { kind: "ask", message, body: { link: "/files/1", events: [] } }
   const first = await chat.post(request)
@@ -92,17 +92,17 @@ test("`admit` replaces a file by a link, and a repeated request still joins", as
 
 test("an account is imported, used, restored, exported and erased", async (t) => {
   // This worker is always in JavaScript. So with a back end in Python, both share the account.
-  const javascript = world.workers.push(await world.worker()) - 1
-  t.after(() => world.workers.pop().kill())
-  const store = new SingleServer(t, world.server)
-  await runAccount(t, world, store, { workers: [0, javascript], notErased: [] })
+  const javascript = app.workers.push(await app.worker()) - 1
+  t.after(() => app.workers.pop().kill())
+  const store = new SingleServer(t, app.server)
+  await runAccount(t, app, store, { workers: [0, javascript], notErased: [] })
 })
 
 test("an imported title leaves the disk with its question, if it is reset first", async () => {
-  const chat = world.chat("importer")
+  const chat = app.chat("importer")
   const secret = "text-of-the-importer"
   await chat.call("add", [question("q", secret), answer("a", "Yes")], { title: secret })
   await chat.call("rename", null)
   await chat.call("remove", "q")
-  assert.equal(spawnSync("grep", ["-raq", secret, world.server.data]).status, 1)
+  assert.equal(spawnSync("grep", ["-raq", secret, app.server.data]).status, 1)
 })

@@ -2,14 +2,14 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { world } from "./kit/shared.mjs"
+import { app } from "./kit/shared.mjs"
 import { openTab } from "./kit/tabs.mjs"
-import { ask, becomes, callOf, has, lines, put, question, say, sees } from "./kit/world.mjs"
+import { ask, becomes, callOf, has, lines, put, question, say, sees } from "./kit/app.mjs"
 
 const states = async (chat) => lines(await chat.load()).at(-1)
 
 test("approvals of two devices add up, and a denial is final", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tabs = [await openTab(t, chat), await openTab(t, chat, { worker: 1 })]
   const script = "#pay #pay | | done"
   tabs[0].ask(script)
@@ -26,7 +26,7 @@ test("approvals of two devices add up, and a denial is final", async (t) => {
 })
 
 test("an answer continues when another device answers its last call at the same time", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await openTab(t, chat)
   const script = "#locate #pay | | done"
   tab.ask(script)
@@ -42,7 +42,7 @@ test("an answer continues when another device answers its last call at the same 
 })
 
 test("`sendMessage()` means the last message after a question has carried a denial", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await openTab(t, chat)
   tab.ask("#pay #pay")
   await chat.shows([tab], ["#pay #pay", "[approval-requested] [approval-requested]"])
@@ -57,7 +57,7 @@ test("`sendMessage()` means the last message after a question has carried a deni
 })
 
 test("a late result that would continue an earlier answer is refused with that cause", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await openTab(t, chat, { manual: true })
   tab.ask("#locate")
   await chat.shows([tab], ["#locate", "[input-available]"])
@@ -73,7 +73,7 @@ test("a late result that would continue an earlier answer is refused with that c
 
 for (const moment of ["during", "after"]) {
   test(`a result that arrives ${moment} the next answer is refused`, async (t) => {
-    const chat = world.chat()
+    const chat = app.chat()
     const tab = await openTab(t, chat, { manual: true })
     tab.ask("#locate")
     await chat.shows([tab], ["#locate", "[input-available]"])
@@ -95,7 +95,7 @@ for (const moment of ["during", "after"]) {
 }
 
 test("a refusal remains when the last result arrives from another device", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const chatOptions = { sendAutomaticallyWhen: undefined }
   const tab = await openTab(t, chat, { manual: true, chatOptions })
   tab.ask("#locate")
@@ -110,7 +110,7 @@ test("a refusal remains when the last result arrives from another device", async
 })
 
 test("a refused edit keeps its text, and `regenerate` sends it again", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   await chat.turn("q", "one")
   const tab = await openTab(t, chat)
   await chat.shows([tab], ["one", "one"])
@@ -123,7 +123,7 @@ test("a refused edit keeps its text, and `regenerate` sends it again", async (t)
 })
 
 test("a regeneration that fails before it has content keeps the old answer", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   const { end: seen } = await chat.turn("q", "one")
   const events = [
     { type: "custom", kind: "provider.start" },
@@ -158,7 +158,7 @@ for (const [framing, eventOf] of Object.entries({
   "JSON strings": (token) => `data: ${JSON.stringify(token)}\n\n`,
 })) {
   test(`plain text in ${framing} is stored exactly`, async () => {
-    const chat = world.chat()
+    const chat = app.chat()
     const last = await textTurn(chat, `${TOKENS.map(eventOf).join("")}data: [DONE]\n\n`)
     assert.deepEqual([last.how, last.messages[0].content], ["done", TOKENS.join("")])
   })
@@ -172,22 +172,22 @@ async function textTurn(chat, raw) {
 }
 
 test("output that does not fit fails an empty answer, and is reported otherwise", async () => {
-  const reports = () => world.workers[0].said.split("do not fit the chat's format").length
+  const reports = () => app.workers[0].said.split("do not fit the chat's format").length
   const before = reports()
-  const unframed = await textTurn(world.chat(), "Hello\n\n")
-  const partly = await textTurn(world.chat(), "data: one\ntwo\n\n")
+  const unframed = await textTurn(app.chat(), "Hello\n\n")
+  const partly = await textTurn(app.chat(), "data: one\ntwo\n\n")
   const events = [
     { type: "start" },
     { type: "text-delta", id: "t", delta: "Hi" },
     { type: "finish" },
   ]
-  const unopened = await world.chat().turn("q", "one", { body: { events } })
+  const unopened = await app.chat().turn("q", "one", { body: { events } })
   assert.deepEqual([unframed.how, partly.how, unopened.how], ["failed", "done", "failed"])
   await becomes(() => reports() >= before + 3, true)
 })
 
 test("a stop keeps what a tool has shown, and the model learns that it is incomplete", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   const events = [
     ...callOf("report"),
     { type: "tool-output-available", toolCallId: "report", output: "So far", preliminary: true },
@@ -203,7 +203,7 @@ test("a stop keeps what a tool has shown, and the model learns that it is incomp
 
 test("a history with a gap is reported, and can be deleted", async () => {
   for (const damage of [{ "Stream-Earliest-Offset": "now-2" }, { "Stream-Erase": "message:2" }]) {
-    const chat = world.chat()
+    const chat = app.chat()
     const turn = (run) => ({ run, key: run, kind: "edit", reply: run, place: 1, from: 0 })
     const end = (run) => ({ end: run, how: "done", from: 1, messages: [question(run, "answer")] })
     await put(`${chat.stream}/history`, [
@@ -223,15 +223,15 @@ test("a history with a gap is reported, and can be deleted", async () => {
 })
 
 test("a removal does not enter a saved chat into the list", async () => {
-  const listed = world.chat("saver")
-  const unlisted = world.chat("saver")
+  const listed = app.chat("saver")
+  const unlisted = app.chat("saver")
   await listed.turn("q", "listed")
   await put(`${unlisted.stream}/history`, {
     from: 0,
     messages: [question("q", "a"), question("r", "b")],
   })
   assert.equal(await unlisted.call("remove", "r"), true)
-  const { chats } = await world.call("list", [["users", "saver"]])
+  const { chats } = await app.call("list", [["users", "saver"]])
   assert.deepEqual(
     chats.map(({ id }) => id),
     [listed.id],

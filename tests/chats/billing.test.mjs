@@ -4,8 +4,8 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { IS_LONG, checkCases } from "./kit/random.mjs"
-import { world } from "./kit/shared.mjs"
-import { ask, becomes, callOf, eventually, say } from "./kit/world.mjs"
+import { app } from "./kit/shared.mjs"
+import { ask, becomes, callOf, eventually, say } from "./kit/app.mjs"
 
 const usage = (totalTokens, type = "message-metadata") => ({
   type,
@@ -31,7 +31,7 @@ function hold(t, matches) {
   let release
   const delay = new Promise((resolve) => (release = resolve))
   t.after(() => release())
-  return { arrival: world.back.once(matches, delay), release }
+  return { arrival: app.back.once(matches, delay), release }
 }
 
 /** The events after the usage, and the user's action if the model then waits. */
@@ -60,7 +60,7 @@ async function nextRequest(chat, id, random) {
 
 test("each run is billed with its own usage", () =>
   checkCases("payer", IS_LONG ? 500 : 6, async ({ name, random, pick, steps }) => {
-    const chat = world.chat(name)
+    const chat = app.chat(name)
     const used = new Map()
     for (let left = 5; left > 0; left--) {
       const id = `n${left}`
@@ -91,7 +91,7 @@ test("each run is billed with its own usage", () =>
   }))
 
 test("usage that a stop has overtaken is billed by the writer", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   chat.model.answer = async function* () {
     yield* say("half")
     await chat.model.wait()
@@ -120,7 +120,7 @@ test("usage that a stop has overtaken is billed by the writer", async (t) => {
 })
 
 test("an answer that is too large to be stored is billed", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   const events = [usage(900), ...Array(12).fill({ type: "data-a", data: "x".repeat(100_000) })]
   const { end } = await chat.turn("q", "large", { body: { events } })
   await becomes(() => billOf(chat), new Map([[end, 900]]))
@@ -128,10 +128,10 @@ test("an answer that is too large to be stored is billed", async () => {
 
 for (const verb of ["delete", "erase"]) {
   test(`\`${verb}\` bills a run whose worker has died before storing its end`, async () => {
-    const chat = world.chat(`debtor-${verb}`)
+    const chat = app.chat(`debtor-${verb}`)
     const { run } = await chat.post(ask("q", "one"), { profile: "queue" })
     await closeRun(chat, run, `data: ${JSON.stringify(usage(900))}\n\n`)
-    await world.call(verb, [verb === "erase" ? chat.name.slice(0, -1) : chat.name])
+    await app.call(verb, [verb === "erase" ? chat.name.slice(0, -1) : chat.name])
     await eventually("`onEnd` is called", () => chat.model.ends.length)
     assert.deepEqual(billOf(chat), new Map([[run, 900]]))
   })

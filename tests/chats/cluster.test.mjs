@@ -4,15 +4,15 @@
 import { after, test } from "node:test"
 import { runAccount } from "./kit/account.mjs"
 import { Cluster } from "./kit/stores.mjs"
-import { Program, WORKER, World } from "./kit/world.mjs"
+import { Program, WORKER, ChatApp } from "./kit/app.mjs"
 
 after(() => Program.endAll())
 
 test("an account on a cluster is imported, used, restored, exported and erased", async (t) => {
   const cluster = await new Cluster(t).start()
-  const world = await new World().startWith(cluster.server)
+  const app = await new ChatApp().startWith(cluster.server)
   // The second worker is always in JavaScript.
-  world.workers = await Promise.all([world.worker(WORKER), world.worker()])
+  app.workers = await Promise.all([app.worker(WORKER), app.worker()])
   // The restore has dropped all that was deleted earlier, but `erase` cannot know that.
-  await runAccount(t, world, cluster, { workers: [0, 1], notErased: ["deleted_earlier"] })
+  await runAccount(t, app, cluster, { workers: [0, 1], notErased: ["deleted_earlier"] })
 })

@@ -7,8 +7,8 @@ import { connectChat } from "streamkeeper/chats/client"
 import { listen } from "./kit/proxy.mjs"
 import { releasedPackage } from "./kit/released.mjs"
 import { nodeTab } from "./kit/tabs.mjs"
-import { world } from "./kit/shared.mjs"
-import { becomes, callOf, lines, question, say } from "./kit/world.mjs"
+import { app } from "./kit/shared.mjs"
+import { becomes, callOf, lines, question, say } from "./kit/app.mjs"
 
 const sizeOf = (messages) => JSON.stringify(messages).length
 const bytesOf = (relay, chat) =>
@@ -67,20 +67,17 @@ async function seed(chat, turns, text) {
 }
 
 test("40 steps of a browser's tool keep the log and the tab's traffic in proportion", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const client = await follow(t, chat.url())
   await takeSteps([client], 40)
   const messages = await chat.load()
   assert.deepEqual(client.getState().messages, messages)
   await assertCompact(chat)
-  assert.ok(
-    bytesOf(world.front, chat) < 5 * sizeOf(messages),
-    `${bytesOf(world.front, chat)} bytes`,
-  )
+  assert.ok(bytesOf(app.front, chat) < 5 * sizeOf(messages), `${bytesOf(app.front, chat)} bytes`)
 })
 
 test("removals and an edit that drops large messages shorten the log", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   await seed(chat, 30, "x".repeat(5000))
   for (let index = 5; index < 15; index++) await chat.call("remove", `q${index}`)
   await assertCompact(chat)
@@ -90,13 +87,13 @@ test("removals and an edit that drops large messages shorten the log", async () 
 })
 
 test("a question at 1,000 turns reads only the new records, and never a removed message", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   const body = { events: say("ok") }
   await seed(chat, 1000, "x".repeat(500))
   await chat.turn("first", "one", { body })
-  world.back.seen.length = 0
+  app.back.seen.length = 0
   await chat.turn("second", "two", { body })
-  assert.ok(bytesOf(world.back, chat) < 50_000)
+  assert.ok(bytesOf(app.back, chat) < 50_000)
   // The other worker removes it.
   await chat.call("remove", "q7")
   await chat.turn("third", "three", { body })
@@ -105,7 +102,7 @@ test("a question at 1,000 turns reads only the new records, and never a removed 
 })
 
 test("a tab opens a long chat with its newest messages, and loads earlier ones", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   await seed(chat, 1000, "x".repeat(500))
   const tab = nodeTab(chat.url(), { newest: 20 })
   t.after(tab.close)
@@ -121,7 +118,7 @@ test("a tab opens a long chat with its newest messages, and loads earlier ones",
   await becomes(async () => (await chat.last()).how, "done")
   await showsLast(42)
   assert.equal(chat.model.calls[0].messages.length, 1001)
-  assert.ok(bytesOf(world.front, chat) < 100_000)
+  assert.ok(bytesOf(app.front, chat) < 100_000)
   // Another tab edits a question that this tab has not loaded.
   await chat.turn("q5", "edited", { kind: "edit", seen: (await chat.last()).end })
   await showsLast(2)
@@ -131,7 +128,7 @@ test("a tab opens a long chat with its newest messages, and loads earlier ones",
 })
 
 test("`regenerate` finds a question that a tab with `newest` has not loaded", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const first = await chat.turn("q", "one")
   const client = connectChat(chat.url(), { newest: 1 })
   t.after(client.subscribe(() => {}))
@@ -143,7 +140,7 @@ test("`regenerate` finds a question that a tab with `newest` has not loaded", as
 })
 
 test("an open tab with `newest` receives little of a removal or an import", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   await seed(chat, 2000, "x".repeat(300))
   const tab = nodeTab(chat.url(), { newest: 20 })
   t.after(tab.close)
@@ -165,26 +162,26 @@ test("an open tab with `newest` receives little of a removal or an import", asyn
   tab.ask("one")
   await becomes(async () => (await chat.last()).how, "done")
   await showsLast(42)
-  assert.ok(bytesOf(world.front, chat) < 100_000, `${bytesOf(world.front, chat)} bytes`)
+  assert.ok(bytesOf(app.front, chat) < 100_000, `${bytesOf(app.front, chat)} bytes`)
 })
 
 test("a chat that is larger than --max-body takes turns, and loses a recent message", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   await seed(chat, 200, "x".repeat(6000))
   await chat.turn("secret", "large-chat-secret", { body: { events: say("ok") } })
   assert.equal(await chat.call("remove", "secret"), true)
   await assert.rejects(chat.call("remove", "q0"), { code: "refused" })
   await chat.turn("next", "next", { body: { events: say("fine") } })
   assert.deepEqual(lines(await chat.load()).slice(200), ["ok", "next", "fine"])
-  assert.equal(spawnSync("grep", ["-raq", "large-chat-secret", world.server.data]).status, 1)
+  assert.equal(spawnSync("grep", ["-raq", "large-chat-secret", app.server.data]).status, 1)
 })
 
 test("workers and pages of 0.1.3 share a chat with new ones", async (t) => {
   const released = releasedPackage(t)
   const { createChats, pipe } = released("./chats/index.js")
   const oldConnect = released("./chats/client.js").connectChat
-  const chat = world.chat()
-  const old = createChats({ url: world.streams })
+  const chat = app.chat()
+  const old = createChats({ url: app.streams })
   const oldUrl = await listen((request, response) =>
     pipe(
       old.handle(chat.name, request, ({ body }) => ReadableStream.from(body.events)),
@@ -212,5 +209,5 @@ test("workers and pages of 0.1.3 share a chat with new ones", async (t) => {
   assert.equal((await agree()).length, 1)
   await chat.turn("q2", "two")
   assert.equal((await agree()).length, 3)
-  assert.deepEqual(await old.list(["users", "ada"]), await world.call("list", [["users", "ada"]]))
+  assert.deepEqual(await old.list(["users", "ada"]), await app.call("list", [["users", "ada"]]))
 })

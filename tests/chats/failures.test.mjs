@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { world } from "./kit/shared.mjs"
+import { app } from "./kit/shared.mjs"
 import { openTab } from "./kit/tabs.mjs"
-import { ask, becomes, eventually, has, lines, sees, terminate } from "./kit/world.mjs"
+import { ask, becomes, eventually, has, lines, sees, terminate } from "./kit/app.mjs"
 
 const written = (chat, line) => becomes(async () => lines(await chat.load()).at(-1), line)
 const isAppend =
@@ -13,14 +13,14 @@ const isAppend =
     method === "POST" && (url + body).includes(chat.path) && body.includes(text)
 
 test("a killed writer leaves its text: interrupted midway, and done if the run was closed", async (t) => {
-  const [midway, closed] = [world.chat(), world.chat()]
+  const [midway, closed] = [app.chat(), app.chat()]
   await midway.post(ask("q", "one #wait two"))
   await written(midway, "one")
-  const held = world.back.once(isAppend(closed, '"how"'), new Promise(() => {}))
+  const held = app.back.once(isAppend(closed, '"how"'), new Promise(() => {}))
   await closed.post(ask("q", "whole"))
   await held
-  await world.workers[0].kill()
-  await world.workers[0].start()
+  await app.workers[0].kill()
+  await app.workers[0].start()
   assert.deepEqual(
     [lines(await closed.load()), (await closed.last()).how],
     [["whole", "whole"], "done"],
@@ -32,17 +32,17 @@ test("a killed writer leaves its text: interrupted midway, and done if the run w
 })
 
 test("a worker that shuts down ends its runs in the log", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   await chat.post(ask("q", "one #wait two"))
   await written(chat, "one")
-  await terminate(world.workers[0])
+  await terminate(app.workers[0])
   const { how, messages } = await chat.last()
-  await world.workers[0].start()
+  await app.workers[0].start()
   assert.deepEqual([how, lines(messages)], ["interrupted", ["one"]])
 })
 
 test("a refused question stays on its page, and can be sent again", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await openTab(t, chat)
   tab.ask("mine", { refuse: true })
   await has(tab, "error", "refused")
@@ -58,7 +58,7 @@ test("a refused question stays on its page, and can be sent again", async (t) =>
 })
 
 test("a refusal of the provider keeps the earlier answer, and a retry repeats no tool", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await openTab(t, chat)
   const script = "#pay | #fail"
   tab.ask(script)
@@ -78,21 +78,19 @@ test("a refusal of the provider keeps the earlier answer, and a retry repeats no
 })
 
 test("one POST eleven times at two workers calls the model once", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   const replies = await Promise.all(
     Array.from({ length: 11 }, (_, index) => chat.post(ask("q", "one"), { worker: index % 2 })),
   )
   assert.deepEqual(replies, Array(11).fill({ ...replies[0], status: 202 }))
   await chat.shows([], ["one", "one"])
   assert.equal(chat.model.calls.length, 1)
-  const { streams } = await (
-    await fetch(`${world.streams}/?prefix=users/${chat.path}/runs/`)
-  ).json()
+  const { streams } = await (await fetch(`${app.streams}/?prefix=users/${chat.path}/runs/`)).json()
   assert.equal(streams.length, 1)
 })
 
 test("the answer is in the log when the page sees its end", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await openTab(t, chat)
   for (let turn = 1; turn <= 10; turn++) {
     tab.ask(`word${turn}`)
@@ -103,16 +101,16 @@ test("the answer is in the log when the page sees its end", async (t) => {
 })
 
 test("a job that is late and delivered twice runs once", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await openTab(t, chat, { profile: "queue" })
   tab.ask("one", { model: "large" })
   await eventually("the job", () => chat.model.jobs.length)
   assert.deepEqual([lines(await chat.load()), tab.state().status], [["one"], "submitted"])
   const endings = await Promise.all(
-    world.workers.map((worker) => world.call("write", chat.model.jobs, worker)),
+    app.workers.map((worker) => app.call("write", chat.model.jobs, worker)),
   )
   assert.deepEqual(
-    [...endings.sort(), await world.call("write", chat.model.jobs)],
+    [...endings.sort(), await app.call("write", chat.model.jobs)],
     ["done", null, null],
   )
   await chat.shows([tab], ["one", "one"])
@@ -128,28 +126,28 @@ for (const [how, profile, body] of [
   ["failed", "queue", { status: 500 }],
 ]) {
   test(`a job does not run if its turn has ended as ${how}`, async (t) => {
-    const chat = world.chat()
+    const chat = app.chat()
     const tab = await openTab(t, chat, { profile })
     tab.ask("one", body)
     await eventually("the job", () => chat.model.jobs.length)
     if (how === "stopped") assert.equal(await chat.call("stop"), true)
     await has(tab, "ending", how)
-    assert.deepEqual([await world.call("write", chat.model.jobs), chat.model.calls], [null, []])
+    assert.deepEqual([await app.call("write", chat.model.jobs), chat.model.calls], [null, []])
     await chat.shows([tab], ["one"])
   })
 }
 
 test("lost responses to the POST, the claim, the first append and the end lose nothing", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await openTab(t, chat)
   const faults = [
-    world.front.once(isAppend(chat, '"ask"'), "lose"),
-    world.back.once(
+    app.front.once(isAppend(chat, '"ask"'), "lose"),
+    app.back.once(
       ({ method, url }) => method === "PUT" && url.includes(`${chat.path}/runs/`),
       "lose",
     ),
     ...['"place"', ": streamkeeper", '"how"'].map((text) =>
-      world.back.once(isAppend(chat, text), "lose"),
+      app.back.once(isAppend(chat, text), "lose"),
     ),
   ]
   tab.ask("#locate | found")
@@ -159,14 +157,14 @@ test("lost responses to the POST, the claim, the first append and the end lose n
 })
 
 test("an answer survives a restart of the server", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tabs = [await openTab(t, chat), await openTab(t, chat, { worker: 1 })]
   tabs[0].ask("one #wait two")
   await sees(tabs[1], "one")
-  await world.server.kill()
+  await app.server.kill()
   await chat.release()
   const refusal = await chat.post(ask("q", "other"), { profile: "small" })
-  await world.server.start()
+  await app.server.start()
   assert.deepEqual(
     [refusal.status, refusal.code, refusal.detail.includes("http")],
     [503, "unavailable", false],
@@ -176,9 +174,9 @@ test("an answer survives a restart of the server", async (t) => {
 })
 
 test("the late end of a deleted chat does not reach its successor", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   let pass
-  const held = world.back.once(isAppend(chat, '"how"'), new Promise((resolve) => (pass = resolve)))
+  const held = app.back.once(isAppend(chat, '"how"'), new Promise((resolve) => (pass = resolve)))
   await chat.post(ask("q", "old #quick"))
   await held
   await chat.call("delete")
@@ -186,32 +184,32 @@ test("the late end of a deleted chat does not reach its successor", async (t) =>
   pass()
   await eventually(
     "the late end is answered",
-    () => ![...world.back.open].some(isAppend(chat, '"how"')),
+    () => ![...app.back.open].some(isAppend(chat, '"how"')),
   )
   await chat.release()
   await chat.shows([await openTab(t, chat)], ["new2 #wait", "new2"])
 })
 
 test("a worker of each language settles the runs of the other", async () => {
-  world.workers[2] = await world.worker()
+  app.workers[2] = await app.worker()
   const ends = []
   const events = [{ type: "data-a", data: "é😀" }, { type: "from-the-future" }]
   for (const [worker, settler] of [
     [0, 2],
     [2, 0],
   ]) {
-    const chat = world.chat()
-    const held = world.back.once(isAppend(chat, '"how"'), new Promise(() => {}))
+    const chat = app.chat()
+    const held = app.back.once(isAppend(chat, '"how"'), new Promise(() => {}))
     await chat.post({ ...ask("q", "one"), body: { events } }, { worker })
     await held
-    const messages = await world.call("load", [chat.name], world.workers[settler])
+    const messages = await app.call("load", [chat.name], app.workers[settler])
     ends.push([...messages[1].parts, ...(await chat.last()).unknown])
   }
   assert.deepEqual(ends, [events, events])
 })
 
 test("an approval during the run of another tab waits for its end, and a stop overtakes it", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await openTab(t, chat)
   const [script, history] = ["#pay #wait | paid", []]
   for (const [id, end, line] of [

@@ -5,8 +5,8 @@ import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { test } from "node:test"
 import { IS_LONG, checkCases } from "./kit/random.mjs"
-import { world } from "./kit/shared.mjs"
-import { ask, becomes, lines, put, question, say } from "./kit/world.mjs"
+import { app } from "./kit/shared.mjs"
+import { ask, becomes, lines, put, question, say } from "./kit/app.mjs"
 
 const PHOTO = { type: "file", mediaType: "image/png", url: "data:image/png;base64,AAAA" }
 const nested = (levels) => JSON.parse("[".repeat(levels) + "]".repeat(levels))
@@ -27,7 +27,7 @@ const ANSWERS = [
   (id) => ({ id, role: "assistant", parts: [{ type: "data-tree", data: nested(100) }] }),
 ]
 
-const rowsOf = async ({ name }) => (await world.call("list", [name.slice(0, -1)])).chats
+const rowsOf = async ({ name }) => (await app.call("list", [name.slice(0, -1)])).chats
 const exportOf = async (chat) => ({ ...(await rowsOf(chat))[0], messages: await chat.load() })
 const importInto = (chat, { messages, title, at }) => chat.call("add", messages, { title, at })
 
@@ -65,7 +65,7 @@ const ACTIONS = {
 
 test("each export is imported as it is, and no repetition changes the chat", () =>
   checkCases("mover", IS_LONG ? 500 : 6, async ({ name, random, pick, steps }) => {
-    const chat = world.chat(name)
+    const chat = app.chat(name)
     const messages = [0, 1, 2].flatMap((at) => [pick(QUESTIONS)(`q${at}`), pick(ANSWERS)(`a${at}`)])
     const exports = [{ messages, title: "Imported", at: 1 }]
     assert.equal(await importInto(chat, exports[0]), messages.length)
@@ -85,16 +85,16 @@ test("each export is imported as it is, and no repetition changes the chat", () 
     }
 
     const last = exports.at(-1)
-    const copy = world.chat(`${name}-copy`, chat.id)
+    const copy = app.chat(`${name}-copy`, chat.id)
     assert.equal(await importInto(copy, last), last.messages.length)
     if (last.messages.length) assert.deepEqual(await exportOf(copy), last)
   }))
 
 test("a repetition sets the title that a failed addition to a listed chat has not set", async () => {
-  const chat = world.chat("appender")
+  const chat = app.chat("appender")
   await chat.turn("q", "one")
   const add = () => chat.call("add", [answer("job", "Done")], { title: "Appended" })
-  void world.back.once(({ body }) => body.includes('"Appended"'), { status: 403, code: "x" })
+  void app.back.once(({ body }) => body.includes('"Appended"'), { status: 403, code: "x" })
   await assert.rejects(add(), { code: "forbidden" })
   await add()
   const { title, messages } = await exportOf(chat)
@@ -102,7 +102,7 @@ test("a repetition sets the title that a failed addition to a listed chat has no
 })
 
 test("an edit may keep a stored link, but cannot add another one", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   const withLink = (url) => ({ id: "q", role: "user", parts: [{ ...PHOTO, url }] })
   await chat.call("add", [withLink("gs://b/own")])
   const edit = (url) => chat.post({ kind: "edit", message: withLink(url), body: { events: [] } })
@@ -113,23 +113,23 @@ test("an edit may keep a stored link, but cannot add another one", async () => {
 })
 
 test("the model does not receive an imported answer without parts", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   await chat.call("add", [question("q", "one"), { id: "a", role: "assistant", parts: [] }])
   await chat.turn("q2", "two")
   assert.deepEqual(lines(chat.model.calls[0].messages), ["one", "two"])
 })
 
 test("a number and its text name one chat", async () => {
-  const chat = world.chat("counter", "42")
-  await world.call("add", [["users", "counter", 42], [question("q", "one")], { title: "Plan" }])
+  const chat = app.chat("counter", "42")
+  await app.call("add", [["users", "counter", 42], [question("q", "one")], { title: "Plan" }])
   await chat.turn("q2", "two")
   const [{ id, title }, ...others] = await rowsOf(chat)
   assert.deepEqual([id, title, others], ["42", "Plan", []])
 })
 
 test("rows that 0.1.4 has stored under a number are read, erased and deleted", async () => {
-  const chat = world.chat("numberer", "42")
-  const table = `${world.streams}/users/numberer/.chats`
+  const chat = app.chat("numberer", "42")
+  const table = `${app.streams}/users/numberer/.chats`
   const row = (type, value) => ({ type, key: 42, value, headers: { operation: "upsert" } })
   const rows = [row("chat", { title: "private", at: 1 }), row("title", { title: "Plan" })]
   await put(`${chat.stream}/history`, { from: 0, messages: [question("q", "private")] })
@@ -145,7 +145,7 @@ test("rows that 0.1.4 has stored under a number are read, erased and deleted", a
 test("the stored sample with dropped ids and a run's metadata opens", async () => {
   const file = new URL("../../sdk/cases/chats/sample-dropped.json", import.meta.url)
   const sample = JSON.parse(readFileSync(file))
-  const chat = world.chat()
+  const chat = app.chat()
   await put(`${chat.stream}/history`, sample.history)
   assert.equal(await chat.call("add", [question("removed", "private")]), 0)
   assert.deepEqual(await chat.load(), sample.history[0].messages)

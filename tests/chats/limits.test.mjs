@@ -5,18 +5,18 @@ import { test } from "node:test"
 import { connectChat } from "streamkeeper/chats/client"
 import "./kit/shared.mjs"
 import { SingleServer } from "./kit/stores.mjs"
-import { WORKER, World, ask, becomes, eventually, lines, put, question, say } from "./kit/world.mjs"
+import { WORKER, ChatApp, ask, becomes, eventually, lines, put, question, say } from "./kit/app.mjs"
 
-const world = await new World().startWithoutWorkers(
+const app = await new ChatApp().startWithoutWorkers(
   ...["--max-stream-bytes", "4000", "--quota", "streams=3:users/few/"],
   ...["--quota", "bytes=2000:users/poor/"],
 )
-const worker = await world.worker(WORKER, { startTimeout: 60 })
-world.workers = [worker, worker]
+const worker = await app.worker(WORKER, { startTimeout: 60 })
+app.workers = [worker, worker]
 
 const answer = (text) => ({ body: { events: say(text) } })
 const idsOf = async (user) =>
-  (await world.call("list", [["users", user], { limit: 1000 }])).chats.map(({ id }) => id).sort()
+  (await app.call("list", [["users", user], { limit: 1000 }])).chats.map(({ id }) => id).sort()
 
 function follow(t, chat, where) {
   const client = connectChat(chat.url(where))
@@ -25,7 +25,7 @@ function follow(t, chat, where) {
 }
 
 test("a full chat can be loaded, stopped and deleted, and its tab learns why", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const one = "1".repeat(2000)
   const two = "2".repeat(2000)
   await chat.turn("q1", "one", answer(one))
@@ -42,7 +42,7 @@ test("a full chat can be loaded, stopped and deleted, and its tab learns why", a
 })
 
 test("an answer that fills its run ends, and the chat takes the next question", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const state = follow(t, chat)
   chat.model.paceMs = 1
   const last = await chat.turn("q", "w ".repeat(100).trim())
@@ -52,14 +52,14 @@ test("an answer that fills its run ends, and the chat takes the next question", 
 })
 
 test("a full list blocks no turn, and a deletion makes room", async () => {
-  const chats = Array.from({ length: 24 }, (_, index) => world.chat("busy", `c${10 + index}`))
+  const chats = Array.from({ length: 24 }, (_, index) => app.chat("busy", `c${10 + index}`))
   const start = (chat) => chat.turn("q", "title ".repeat(14), answer("ok"))
   for (const chat of chats) assert.equal((await start(chat)).how, "done")
   const listed = await idsOf("busy")
   assert.ok(listed.length < chats.length, "the list is not full")
   // The oldest row remains, so a trim alone frees nothing.
   for (const chat of chats.slice(5, 7)) await chat.call("delete")
-  await start(world.chat("busy", "c99"))
+  await start(app.chat("busy", "c99"))
   assert.deepEqual(await idsOf("busy"), [...listed.toSpliced(5, 2), "c99"])
 })
 
@@ -72,7 +72,7 @@ test("a worker that dies while it rewrites a full list loses no row", async () =
     headers: { operation: "upsert" },
   })
   const headers = { "Content-Type": "application/json", "Stream-Fold": "key" }
-  const list = `${world.streams}/users/unlucky/.chats`
+  const list = `${app.streams}/users/unlucky/.chats`
   await fetch(list, { method: "PUT", headers, body: JSON.stringify(rows.map(change)) })
   // Fills the table to its last byte.
   for (const key of ["c10", "c"])
@@ -90,11 +90,11 @@ test("a worker that dies while it rewrites a full list loses no row", async () =
     if (isTrimmed && method === "POST") return { status: 403, code: "forbidden" }
     isTrimmed ||= method === "PATCH"
   }
-  world.back.rules.add(rule)
-  await assert.rejects(world.chat("unlucky", "c49").call("delete"), { code: "forbidden" })
-  world.back.rules.delete(rule)
+  app.back.rules.add(rule)
+  await assert.rejects(app.chat("unlucky", "c49").call("delete"), { code: "forbidden" })
+  app.back.rules.delete(rule)
   assert.deepEqual(await idsOf("unlucky"), rows.slice(0, -1))
-  await world.chat("unlucky", "c48").call("delete")
+  await app.chat("unlucky", "c48").call("delete")
   assert.deepEqual(await idsOf("unlucky"), rows.slice(0, -2))
 })
 
@@ -108,31 +108,31 @@ const rowsOf = (prefix, count, title = "t") =>
 const FOLDED = { "Stream-Fold": "key" }
 
 test("a list with no room for a sorted copy returns from its spare stream", async () => {
-  const list = `${world.streams}/users/tight/.chats`
+  const list = `${app.streams}/users/tight/.chats`
   const rows = rowsOf("c", 30)
   // Small fillers bring the table to the number of changes from which it is sorted.
   await put(list, [...rows, ...Array(100).fill(0)], FOLDED)
-  await world.chat("tight", "new").call("add", [question("q", "one")])
+  await app.chat("tight", "new").call("add", [question("q", "one")])
   assert.equal((await fetch(`${list}/spare`, { method: "HEAD" })).status, 404)
   assert.deepEqual(await idsOf("tight"), [...rows.map(({ key }) => key), "new"].sort())
 })
 
 test("a chat leaves a full list, also if its row is in the spare stream", async () => {
-  const list = `${world.streams}/users/stuck/.chats`
+  const list = `${app.streams}/users/stuck/.chats`
   await put(list, rowsOf("a", 44), FOLDED)
   await put(`${list}/spare`, rowsOf("b", 40), FOLDED)
-  await world.chat("stuck", "b7").call("delete")
+  await app.chat("stuck", "b7").call("delete")
   const ids = await idsOf("stuck")
   assert.deepEqual([ids.length, ids.includes("b7")], [83, false])
 })
 
 test("a deleted row does not return when a spare stream is written again", async () => {
-  const list = `${world.streams}/users/haunted/.chats`
+  const list = `${app.streams}/users/haunted/.chats`
   const deletion = { type: "chat", key: "b0", headers: { operation: "delete" } }
   const rows = rowsOf("a", 22)
   await put(list, [deletion, ...rows, ...rows], FOLDED)
   await put(`${list}/spare`, rowsOf("b", 1), FOLDED)
-  await world.chat("haunted", "new").call("add", [question("q", "one ".repeat(20))])
+  await app.chat("haunted", "new").call("add", [question("q", "one ".repeat(20))])
   assert.equal((await fetch(`${list}/spare`, { method: "HEAD" })).status, 404)
   assert.deepEqual(await idsOf("haunted"), [...rows.map(({ key }) => key), "new"].sort())
 })
@@ -140,7 +140,7 @@ test("a deleted row does not return when a spare stream is written again", async
 test("deleting the oldest chats frees a full quota, even if they are tiny", async () => {
   // The deletion of a row contains this id twice, so it is larger than the chat.
   const idOf = (index) => `${index}`.padEnd(30, "x")
-  const chatAt = (index) => world.chat("poor", idOf(index))
+  const chatAt = (index) => app.chat("poor", idOf(index))
   const add = (index) => chatAt(index).call("add", [question("q", "a")])
   for (let index = 0; index < 9; index++) await add(index)
   await assert.rejects(add(9), { code: "refused" })
@@ -151,8 +151,8 @@ test("deleting the oldest chats frees a full quota, even if they are tiny", asyn
 })
 
 test("`remove` erases a title from a spare stream that does not fit into the list", async () => {
-  const list = `${world.streams}/users/split/.chats`
-  const chat = world.chat("split", "s0")
+  const list = `${app.streams}/users/split/.chats`
+  const chat = app.chat("split", "s0")
   await put(`${chat.stream}/history`, { from: 0, messages: [question("q", "secret")] })
   await put(list, rowsOf("a", 20), FOLDED)
   await put(`${list}/spare`, [...rowsOf("b", 40), ...rowsOf("s", 1, "secret")], FOLDED)
@@ -163,31 +163,31 @@ test("`remove` erases a title from a spare stream that does not fit into the lis
 
 test("chats that come and go leave no bytes in the list", async () => {
   for (let index = 0; index < 5; index++) {
-    const chat = world.chat("fickle")
+    const chat = app.chat("fickle")
     await chat.turn("q", "one", answer("ok"))
     await chat.call("delete")
   }
-  const { headers } = await fetch(`${world.streams}/users/fickle/.chats`, { method: "HEAD" })
+  const { headers } = await fetch(`${app.streams}/users/fickle/.chats`, { method: "HEAD" })
   assert.equal(headers.get("stream-bytes"), "0")
 })
 
 test("a chat beyond a quota leaves neither a row nor a stream", async () => {
-  const first = world.chat("few")
-  const second = world.chat("few")
+  const first = app.chat("few")
+  const second = app.chat("few")
   await first.turn("q", "one", answer("ok"))
   assert.equal((await second.post(ask("q", "two"))).reason, "full")
   assert.deepEqual([await idsOf("few"), await second.streams()], [[first.id], []])
 })
 
 test("a run expires without its worker", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   const { end } = await chat.turn("q", "one", answer("ok"))
   const { headers } = await fetch(`${chat.stream}/runs/${end}`, { method: "HEAD" })
   assert.equal(headers.get("stream-ttl"), String(30 * 86_400))
 })
 
 test("after a restore, an open tab keeps the text that the backup contains", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const { run } = await chat.post(
     { kind: "ask", message: question("q", "one") },
     { profile: "queue" },
@@ -200,7 +200,7 @@ test("after a restore, an open tab keeps the text that the backup contains", asy
       body: `data: ${JSON.stringify(event)}\n\n`,
     })
   for (const event of say("saved").slice(0, 2)) await append(event)
-  const store = new SingleServer(t, world.server)
+  const store = new SingleServer(t, app.server)
   store.backUp()
   await append(say(" and undone")[1])
   const state = follow(t, chat, { profile: "quick" })
@@ -210,11 +210,11 @@ test("after a restore, an open tab keeps the text that the backup contains", asy
 })
 
 test("after a restore, a worker does not complete an answer from its memory", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   await chat.post(ask("q", "saved #wait undone"))
   await becomes(async () => lines(await chat.load()).at(-1), "saved")
   await eventually("the model waits", () => chat.model.waiting.length)
-  const store = new SingleServer(t, world.server)
+  const store = new SingleServer(t, app.server)
   store.backUp()
   await chat.release()
   await becomes(async () => (await chat.last()).how, "done")

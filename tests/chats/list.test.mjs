@@ -5,8 +5,8 @@ import { readFileSync } from "node:fs"
 import { test } from "node:test"
 import { IS_LONG, randomOf } from "./kit/random.mjs"
 import { releasedPackage } from "./kit/released.mjs"
-import { world } from "./kit/shared.mjs"
-import { put, question, say } from "./kit/world.mjs"
+import { app } from "./kit/shared.mjs"
+import { put, question, say } from "./kit/app.mjs"
 
 const CHATS = IS_LONG ? 5000 : 1000
 
@@ -23,7 +23,7 @@ class Owner {
   constructor(user) {
     this.user = user
     this.name = ["users", user]
-    this.table = `${world.streams}/users/${user}/.chats`
+    this.table = `${app.streams}/users/${user}/.chats`
   }
 
   get expected() {
@@ -46,20 +46,20 @@ class Owner {
 
   async add(id, at, { title } = {}) {
     const messages = [question(`added${this.#added++}`, "Hi")]
-    await world.call("add", [[...this.name, id], messages, { at, title }])
+    await app.call("add", [[...this.name, id], messages, { at, title }])
     this.#rows.set(id, { id, title: "Hi", at })
     if (title) this.#titles.set(id, title)
   }
 
   async addByRelease(old, id, at) {
-    const history = `${world.streams}/users/${this.user}/${encodeURIComponent(id)}/history`
+    const history = `${app.streams}/users/${this.user}/${encodeURIComponent(id)}/history`
     await put(history, { from: 0, messages: [question("q", "Hi")] })
     await old.touch([...this.name, id], at)
     this.#rows.set(id, { id, title: "Hi", at })
   }
 
   async delete(id, old) {
-    await (old ? old.delete([...this.name, id]) : world.call("delete", [[...this.name, id]]))
+    await (old ? old.delete([...this.name, id]) : app.call("delete", [[...this.name, id]]))
     this.#rows.delete(id)
     if (!old) this.#titles.delete(id)
   }
@@ -68,13 +68,13 @@ class Owner {
   async checkPage(index, limit = 50) {
     const { expected } = this
     const after = index ? cursorOf(expected[index - 1]) : undefined
-    world.back.seen.length = 0
+    app.back.seen.length = 0
     // The other worker has made the changes.
-    const page = await world.call("list", [this.name, { limit, after }], world.workers[0])
+    const page = await app.call("list", [this.name, { limit, after }], app.workers[0])
     const chats = expected.slice(index, index + limit)
     const next = index + limit < expected.length ? cursorOf(chats.at(-1)) : null
     assert.deepEqual(page, { chats, next })
-    const requests = world.back.seen.filter(({ url }) => url.includes(`/${this.user}/.chats`))
+    const requests = app.back.seen.filter(({ url }) => url.includes(`/${this.user}/.chats`))
     const reads = requests.filter(({ method }) => method === "GET" || method === "HEAD")
     assert.deepEqual(requests, reads)
     return reads.reduce((sum, { bytes }) => sum + bytes, 0) / JSON.stringify(page).length
@@ -110,7 +110,7 @@ test(`at ${CHATS} chats, a page reads at most ten times what it returns`, async 
   const headers = { "Content-Type": "application/json" }
   const body = JSON.stringify(Array(CHATS / 5).fill(turn))
   await fetch(owner.table, { method: "POST", headers, body })
-  await world.chat(owner.user, "c1").turn("q2", "more", { body: { events: say("ok") } })
+  await app.chat(owner.user, "c1").turn("q2", "more", { body: { events: say("ok") } })
   await owner.add("c1", start + 5001)
   await checkPages("after many turns in one chat")
 
@@ -128,7 +128,7 @@ test(`at ${CHATS} chats, a page reads at most ten times what it returns`, async 
 })
 
 test("all pages are right after random changes by new workers and those of 0.1.3", async (t) => {
-  const old = releasedPackage(t)("./chats/index.js").createChats({ url: world.streams })
+  const old = releasedPackage(t)("./chats/index.js").createChats({ url: app.streams })
   const random = randomOf("list")
   const owner = new Owner("mixed")
   // Some ids need quotes in a filter, and the last one fits no filter.
@@ -171,9 +171,9 @@ test("chats with equal times have the same order in each language", async () => 
 test("the stored sample of a sorted list opens without its older rows", async () => {
   const url = new URL("../../sdk/cases/chats/sample-list.json", import.meta.url)
   const sample = JSON.parse(readFileSync(url))
-  await put(`${world.streams}/users/sampler3/.chats`, sample.list, { "Stream-Fold": "key" })
-  world.back.seen.length = 0
-  assert.deepEqual(await world.call("list", [["users", "sampler3"], { limit: 3 }]), sample.page)
-  const reads = world.back.seen.filter(({ url }) => url.includes("/sampler3/"))
+  await put(`${app.streams}/users/sampler3/.chats`, sample.list, { "Stream-Fold": "key" })
+  app.back.seen.length = 0
+  assert.deepEqual(await app.call("list", [["users", "sampler3"], { limit: 3 }]), sample.page)
+  const reads = app.back.seen.filter(({ url }) => url.includes("/sampler3/"))
   assert.ok(reads.reduce((sum, { bytes }) => sum + bytes, 0) < 2000)
 })

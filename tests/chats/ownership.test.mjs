@@ -7,8 +7,8 @@ import { test } from "node:test"
 import { createAnswers } from "streamkeeper/answers"
 import { ANSWER, BESIDE_A_CHAT, EVENTS, FOREIGN, putForeign } from "./kit/foreign.mjs"
 import { IS_LONG, checkCases } from "./kit/random.mjs"
-import { world } from "./kit/shared.mjs"
-import { put, question, say } from "./kit/world.mjs"
+import { app } from "./kit/shared.mjs"
+import { put, question, say } from "./kit/app.mjs"
 
 const RUN_TTL = { ...EVENTS, "Stream-TTL": String(30 * 86_400) }
 const newRun = (chat) => `${chat.stream}/runs/${randomBytes(16).toString("hex")}`
@@ -30,7 +30,7 @@ const CHATS = {
   saved: (chat) => put(`${chat.stream}/history`, [saved]),
   "saved and trimmed": (chat) => put(`${chat.stream}/history`, [{ ...saved, from: 3 }]),
   async kept(chat) {
-    const answers = createAnswers({ url: world.streams })
+    const answers = createAnswers({ url: app.streams })
     const response = await answers.keep(chat.name, async ({ save }) => {
       await save(saved.messages)
       return new Response('data: "yes"\n\n', { headers: EVENTS })
@@ -49,7 +49,7 @@ const CHATS = {
 }
 
 async function namesOf(owner) {
-  const { streams } = await (await fetch(`${world.streams}/?prefix=users/${owner}/`)).json()
+  const { streams } = await (await fetch(`${app.streams}/?prefix=users/${owner}/`)).json()
   return streams.map(({ name }) => name).sort()
 }
 
@@ -59,7 +59,7 @@ async function populate({ name: owner, random, pick, steps }, withoutChat = FORE
   const foreign = new Map()
   const checks = []
   for (const id of ["payments", "runs", "history", "a b"]) {
-    const chat = world.chat(owner, id)
+    const chat = app.chat(owner, id)
     const kind = random(2) ? pick(Object.keys(CHATS)) : undefined
     // The first question of this chat has lost its worker before the log was created.
     if (!kind && random(3) === 0) await put(newRun(chat), "", RUN_TTL)
@@ -103,7 +103,7 @@ test("`remove` and `delete` destroy all of a chat, and no other stream", () =>
 test("`erase` destroys all chats and no other stream, and reports its doubts", () =>
   checkCases("eraser", IS_LONG ? 200 : 3, async (given) => {
     const { chats, foreign, checkForeign } = await populate(given)
-    const { doubtful = [], ...erasure } = await world.call("erase", [["users", given.name]])
+    const { doubtful = [], ...erasure } = await app.call("erase", [["users", given.name]])
     await checkForeign()
     assert.deepEqual(await namesOf(given.name), [...foreign.keys()].sort())
     assert.deepEqual(erasure, { chats: chats.filter(({ kind }) => kind).length, notErased: [] })
@@ -115,8 +115,8 @@ test("`erase` destroys all chats and no other stream, and reports its doubts", (
   }))
 
 test("`delete` removes an answer of `keep` whose messages were never saved", async () => {
-  const chat = world.chat("unsaved")
-  const answers = createAnswers({ url: world.streams })
+  const chat = app.chat("unsaved")
+  const answers = createAnswers({ url: app.streams })
   const answer = () => new Response('data: "yes"\n\n', { headers: EVENTS })
   await (await answers.keep(chat.name, answer)).text()
   await chat.call("delete")
@@ -128,10 +128,10 @@ const OPERATIONS = [
   (chat) => chat.load(),
   (chat) => fetch(`${chat.url()}&tab=t&live=false`).then((response) => response.text()),
   (chat) => chat.call("stop"),
-  (chat) => world.call("write", [{ name: chat.name, run: "17" }]),
+  (chat) => app.call("write", [{ name: chat.name, run: "17" }]),
   (chat) => chat.call("remove", "q"),
   (chat) => chat.call("delete"),
-  (chat) => world.call("erase", [chat.name.slice(0, -1)]),
+  (chat) => app.call("erase", [chat.name.slice(0, -1)]),
 ]
 const BUILD = { path: "/runs/17", body: "data: a build log\n\n", headers: EVENTS }
 
@@ -140,7 +140,7 @@ test("records that name a build or a time do not make their streams a chat's", a
   const replies = [{}, { reply: null }, { reply: true }]
   const members = builds.flatMap((build) => replies.map((reply) => ({ ...build, ...reply })))
   for (const [index, member] of members.entries()) {
-    const chat = world.chat(`builder${index}`)
+    const chat = app.chat(`builder${index}`)
     const history = { path: "/history", body: [{ from: 0, messages: ["passed"], ...member }] }
     const checkBuild = await putForeign(chat.stream, [BUILD])
     const checkHistory = await putForeign(chat.stream, [history])
@@ -155,7 +155,7 @@ test("records that name a build or a time do not make their streams a chat's", a
 })
 
 test("text that looks like a turn is not a chat's history", async () => {
-  const chat = world.chat("quoter")
+  const chat = app.chat("quoter")
   const body = JSON.stringify([turnOf("17")])
   const history = { path: "/history", body, headers: { "Content-Type": "text/plain" } }
   const checkForeign = await putForeign(chat.stream, [history, BUILD])
@@ -164,10 +164,10 @@ test("text that looks like a turn is not a chat's history", async () => {
 })
 
 test("a listed chat whose history has foreign records is left, and not reported as erased", async () => {
-  const chat = world.chat("mixer")
+  const chat = app.chat("mixer")
   await asked(chat)
   const headers = { "Content-Type": "application/json" }
   await fetch(`${chat.stream}/history`, { method: "POST", headers, body: '{"invoice":1}' })
-  const { notErased, doubtful } = await world.call("erase", [["users", "mixer"]])
+  const { notErased, doubtful } = await app.call("erase", [["users", "mixer"]])
   assert.deepEqual([notErased, doubtful], [["unrecognized"], [`${chat.name.join("/")}/history`]])
 })

@@ -13,7 +13,7 @@ import * as ai from "ai"
 import { MockLanguageModelV4 } from "ai/test"
 import { chatTransport } from "streamkeeper/chats/client"
 import { IS_LONG, SEED, failuresOf, randomOf } from "./kit/random.mjs"
-import { Program, WORKER, World, becomes, isBusy } from "./kit/world.mjs"
+import { Program, WORKER, ChatApp, becomes, isBusy } from "./kit/app.mjs"
 
 const SEQUENCES = Number(process.env.STREAMKEEPER_PAGE_SEQUENCES ?? (IS_LONG ? 5000 : 30))
 const ONLY = process.env.STREAMKEEPER_PAGE_ONLY?.split(",")
@@ -151,7 +151,7 @@ class ReferencePage extends Page {
 }
 
 class StoredPage extends Page {
-  stored = world.chat()
+  stored = app.chat()
 
   async connect() {
     this.stored.model.answer = (messages) => {
@@ -159,7 +159,7 @@ class StoredPage extends Page {
       return this.model.answer(messages)
     }
     this.detach?.()
-    const url = `${world.workers[0].url}/chat/${this.stored.path}`
+    const url = `${app.workers[0].url}/chat/${this.stored.path}`
     this.transport = chatTransport(url, { tab: "tab", body: this.body })
     this.detach = this.transport.attach(this.chat)
     await becomes(() => this.transport.getState().connection, "live")
@@ -351,9 +351,9 @@ async function compare({ name, steps }) {
   }
 }
 
-const world = await new World().startWithoutWorkers()
-const worker = await world.worker(WORKER, { storage: new URL(world.server.url).origin })
-world.workers = [worker, worker]
+const app = await new ChatApp().startWithoutWorkers()
+const worker = await app.worker(WORKER, { storage: new URL(app.server.url).origin })
+app.workers = [worker, worker]
 
 // The sequences run before the test begins, because the runner tracks each promise, which slows the
 // SDK down.

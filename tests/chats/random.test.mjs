@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { isDeepStrictEqual } from "node:util"
 import { SEED, randomOf } from "./kit/random.mjs"
 import { nodeTab } from "./kit/tabs.mjs"
-import { Program, World, becomes, isBusy } from "./kit/world.mjs"
+import { Program, ChatApp, becomes, isBusy } from "./kit/app.mjs"
 
 const [ROUNDS, AT_ONCE] = process.env.STREAMKEEPER_LONG === "1" ? [25, 20] : [1, 4]
 const ACTIONS = 12
@@ -24,12 +24,12 @@ const SCRIPTS = [
   "a b #fail",
 ]
 
-const world = await new World().start()
+const app = await new ChatApp().start()
 
 const textOf = ({ parts }) => parts.map((part) => part.text ?? "").join("")
 
 class History {
-  chat = world.chat()
+  chat = app.chat()
   /** The runs that POSTs were answered with. */
   accepted = new Set()
   /** The longest text that any tab has shown, by the id of the answer. */
@@ -136,7 +136,7 @@ class History {
       messages: undefined,
       stored: tab.transport.getState().status,
     }))
-    const requests = world.front.seen.filter(({ url }) => url.includes(this.chat.path)).slice(-10)
+    const requests = app.front.seen.filter(({ url }) => url.includes(this.chat.path)).slice(-10)
     const state = {
       now: Date.now(),
       calls: this.chat.model.calls.length,
@@ -195,8 +195,8 @@ class History {
 async function makeFaults(round, histories) {
   const [random, chance] = [randomOf(`kills ${round}`), randomOf(`losses ${round}`)]
   const rule = () => ["lose", "drop"][chance(60)]
-  for (const relay of [world.front, world.back]) relay.rules.add(rule)
-  for (const programs = [world.server, ...world.workers]; programs.length; ) {
+  for (const relay of [app.front, app.back]) relay.rules.add(rule)
+  for (const programs = [app.server, ...app.workers]; programs.length; ) {
     const due = ((3.3 - programs.length + random(100) / 100) / 4) * ACTIONS * AT_ONCE
     await becomes(
       () => histories.reduce((sum, { step }) => sum + step, 0) >= due,
@@ -207,7 +207,7 @@ async function makeFaults(round, histories) {
     await program.kill()
     await program.start()
   }
-  for (const relay of [world.front, world.back]) relay.rules.delete(rule)
+  for (const relay of [app.front, app.back]) relay.rules.delete(rule)
 }
 
 async function playAll() {

@@ -7,18 +7,18 @@ import { readFileSync } from "node:fs"
 import { test } from "node:test"
 import { createAnswers } from "streamkeeper/answers"
 import { connectChat, plainText } from "streamkeeper/chats/client"
-import { world } from "./kit/shared.mjs"
+import { app } from "./kit/shared.mjs"
 import { openTab } from "./kit/tabs.mjs"
-import { ask, becomes, eventually, has, lines, put, question, sees } from "./kit/world.mjs"
+import { ask, becomes, eventually, has, lines, put, question, sees } from "./kit/app.mjs"
 
-const list = (user, page = {}) => world.call("list", [["users", user], page])
+const list = (user, page = {}) => app.call("list", [["users", user], page])
 const titles = async (user) => (await list(user)).chats.map(({ title }) => title)
 const streamsOf = async (chat) =>
-  (await (await fetch(`${world.streams}/?prefix=users/${chat.path}`)).json()).streams
-const loadAsAnswers = (chat) => createAnswers({ url: world.streams }).load(chat.name)
+  (await (await fetch(`${app.streams}/?prefix=users/${chat.path}`)).json()).streams
+const loadAsAnswers = (chat) => createAnswers({ url: app.streams }).load(chat.name)
 
 test("a chat that `keep` has saved with an open call continues, and both layers read it", async (t) => {
-  const chat = world.chat("old")
+  const chat = app.chat("old")
   const broken = {
     id: "",
     role: "assistant",
@@ -43,13 +43,13 @@ test("the stored sample opens", async () => {
   const sample = JSON.parse(
     readFileSync(new URL("../../sdk/cases/chats/sample.json", import.meta.url)),
   )
-  const chat = world.chat("sampler", "sample")
+  const chat = app.chat("sampler", "sample")
   await put(`${chat.stream}/history`, sample.history)
   await put(`${chat.stream}/runs/r2`, sample.runs.r2, {
     "Content-Type": "text/event-stream",
     "Stream-Closed": "true",
   })
-  await put(`${world.streams}/users/sampler/.chats`, sample.list, { "Stream-Fold": "key" })
+  await put(`${app.streams}/users/sampler/.chats`, sample.list, { "Stream-Fold": "key" })
   assert.deepEqual(
     [await chat.load(), await chat.last(), await titles("sampler")],
     [sample.messages, sample.end, ["Saved"]],
@@ -60,8 +60,8 @@ test("the stored sample with a checkpoint, pending answers and a spare list open
   const sample = JSON.parse(
     readFileSync(new URL("../../sdk/cases/chats/sample-checkpoint.json", import.meta.url)),
   )
-  const chat = world.chat("sampler2", "sample")
-  const table = `${world.streams}/users/sampler2/.chats`
+  const chat = app.chat("sampler2", "sample")
+  const table = `${app.streams}/users/sampler2/.chats`
   await put(`${chat.stream}/history`, sample.history)
   await put(table, sample.list, { "Stream-Fold": "key" })
   await put(`${table}/spare`, sample.spare, { "Stream-Fold": "key" })
@@ -69,10 +69,10 @@ test("the stored sample with a checkpoint, pending answers and a spare list open
 })
 
 test("the list has titles, newest first and in pages, and reads no chat", async () => {
-  const chats = ["a", "b", "c"].map((id) => world.chat("lister", id))
+  const chats = ["a", "b", "c"].map((id) => app.chat("lister", id))
   for (const chat of chats) await chat.turn("q", `about ${chat.id}`)
   await chats[0].turn("q2", "more")
-  world.back.seen.length = 0
+  app.back.seen.length = 0
   const first = await list("lister", { limit: 2 })
   const second = await list("lister", { limit: 2, after: first.next })
   assert.deepEqual(
@@ -80,18 +80,18 @@ test("the list has titles, newest first and in pages, and reads no chat", async 
     [["about a", "about c"], ["about b"]],
   )
   assert.equal(second.next, null)
-  assert.ok(!world.back.seen.some(({ url }) => /lister\/.\/history/.test(url)))
+  assert.ok(!app.back.seen.some(({ url }) => /lister\/.\/history/.test(url)))
   assert.deepEqual(await titles("nobody"), [])
   await assert.rejects(list("lister", { limit: 0 }), { code: "invalid_option" })
 })
 
 test("the first chats of an owner are all listed, also if they begin together", async () => {
-  await Promise.all(["a", "b", "c"].map((id) => world.chat("hurried").turn("q", id)))
+  await Promise.all(["a", "b", "c"].map((id) => app.chat("hurried").turn("q", id)))
   assert.deepEqual((await titles("hurried")).sort(), ["a", "b", "c"])
 })
 
 test("a deletion aborts the model, empties the tabs and leaves no stream", async (t) => {
-  const chat = world.chat("deleter")
+  const chat = app.chat("deleter")
   await put(chat.stream, ": streamkeeper\n\ndata: kept\n\n", {
     "Content-Type": "text/event-stream",
   })
@@ -110,8 +110,8 @@ test("a deletion aborts the model, empties the tabs and leaves no stream", async
 })
 
 test("a removed message leaves the tabs, the title and the disk, and the chat stays whole", async (t) => {
-  const chat = world.chat("private", 'a "b", c|d\\é')
-  await world.chat("private").turn("q", "neighbour")
+  const chat = app.chat("private", 'a "b", c|d\\é')
+  await app.chat("private").turn("q", "neighbour")
   const { reply } = await chat.turn("q1", "my-secret-address")
   await chat.post(ask("q2", "two #wait"))
   await assert.rejects(chat.call("remove", "q1"), { code: "busy" })
@@ -119,7 +119,7 @@ test("a removed message leaves the tabs, the title and the disk, and the chat st
   const tab = await openTab(t, chat)
   await has(tab, "ending", "done")
   const filesWithSecret = () =>
-    spawnSync("grep", ["-ral", "my-secret-address", world.server.data], { encoding: "utf8" }).stdout
+    spawnSync("grep", ["-ral", "my-secret-address", app.server.data], { encoding: "utf8" }).stdout
   assert.notEqual(filesWithSecret(), "")
   assert.deepEqual(
     [
@@ -137,7 +137,7 @@ test("a removed message leaves the tabs, the title and the disk, and the chat st
 })
 
 test("a log of many pages opens whole, and neither a reconnection nor a stop reads it again", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   await put(
     `${chat.stream}/history`,
     Array.from({ length: 100 }, (_, from) => ({
@@ -148,18 +148,18 @@ test("a log of many pages opens whole, and neither a reconnection nor a stop rea
   const tab = await openTab(t, chat, { worker: 1 })
   await chat.post(ask("q", "one #wait two #wait"))
   await sees(tab, "one")
-  world.back.seen.length = 0
+  app.back.seen.length = 0
   for (const connection of chat.connections()) connection.cut()
   await chat.release()
   await sees(tab, "one two")
   assert.equal(await tab.stop(), true)
   await has(tab, "ending", "stopped")
-  assert.ok(world.back.seen.reduce((sum, { bytes }) => sum + bytes, 0) < 50_000)
+  assert.ok(app.back.seen.reduce((sum, { bytes }) => sum + bytes, 0) < 50_000)
   assert.deepEqual([tab.state().messages.length, chat.model.calls[0].messages.length], [102, 101])
 })
 
 test("files and data parts reach all tabs, and transient data only the asking one", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tabs = [await openTab(t, chat), await openTab(t, chat, { worker: 1 })]
   const file = {
     type: "file",
@@ -195,7 +195,7 @@ test("files and data parts reach all tabs, and transient data only the asking on
 })
 
 test("an answer or a question that is too large for the server does not block the chat", async () => {
-  const chat = world.chat()
+  const chat = app.chat()
   const events = Array(12).fill({ type: "data-a", data: "x".repeat(100_000) })
   assert.equal((await chat.turn("q", "large", { body: { events } })).how, "failed")
   const direct = await chat.post(ask("q2", "x".repeat(1_050_000)))
@@ -205,7 +205,7 @@ test("an answer or a question that is too large for the server does not block th
 })
 
 test("the client without a framework serves a chat of plain text", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const client = connectChat(chat.url({ profile: "text" }), { format: plainText })
   let state
   t.after(client.subscribe((next) => (state = next)))
@@ -231,20 +231,20 @@ test("the client without a framework serves a chat of plain text", async (t) => 
 })
 
 test("a GET ends after `followFor`, and the tab continues", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   await chat.post(ask("q", "one #wait two"))
   const tab = await openTab(t, chat, { profile: "small" })
   await eventually(
     "three connections",
-    () => world.front.seen.filter(({ url }) => url.startsWith(`/small/${chat.path}`)).length >= 3,
+    () => app.front.seen.filter(({ url }) => url.startsWith(`/small/${chat.path}`)).length >= 3,
   )
   await chat.release()
   await chat.shows([tab], ["one #wait two", "one two"])
 })
 
 test("a tool runs with its stored input, and another user reaches nothing", async (t) => {
-  const chat = world.chat()
-  const other = world.chat("eve", chat.id)
+  const chat = app.chat()
+  const other = app.chat("eve", chat.id)
   const { end: seen, reply: id, messages } = await chat.turn("q", "#pay | paid")
   const approval = {
     kind: "continue",
@@ -263,13 +263,13 @@ test("a tool runs with its stored input, and another user reaches nothing", asyn
     chat.model.payments.map(({ input }) => input),
     [{ sum: 1 }],
   )
-  await assert.rejects(world.call("load", [["users", "eve", `../${chat.path}`]]), {
+  await assert.rejects(app.call("load", [["users", "eve", `../${chat.path}`]]), {
     code: "invalid_name",
   })
 })
 
 test("bad input gets a code, and stores nothing", async () => {
-  const chat = world.chat("careless")
+  const chat = app.chat("careless")
   const url = chat.url({ profile: "small" })
   const post = (body, type = "application/json") => ({
     method: "POST",

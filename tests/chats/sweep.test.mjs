@@ -14,7 +14,7 @@ import { IS_LONG, SEED, failuresOf, randomOf } from "./kit/random.mjs"
 import {
   Program,
   WORKER,
-  World,
+  ChatApp,
   ask,
   becomes,
   eventually,
@@ -22,7 +22,7 @@ import {
   put,
   question,
   say,
-} from "./kit/world.mjs"
+} from "./kit/app.mjs"
 
 const SAMPLE = process.env.STREAMKEEPER_SWEEP_CASES ?? (IS_LONG ? "all" : "50")
 const ONLY = process.env.STREAMKEEPER_SWEEP_ONLY
@@ -47,7 +47,7 @@ const FAULTS = {
 const turn = (json, profile) => (chat, worker) =>
   chat.post({ body: { events: say("new") }, ...json(chat) }, { worker, profile })
 const call = (verb, args) => (chat, worker) =>
-  world.call(verb, args?.(chat) ?? [chat.name], world.workers[worker]).then(
+  app.call(verb, args?.(chat) ?? [chat.name], app.workers[worker]).then(
     (result) => ({ result }),
     (error) => ({ error }),
   )
@@ -255,16 +255,16 @@ class Traffic {
 }
 
 const traffics = new Map()
-const world = await new World().startWithoutWorkers()
-world.workers = await Promise.all(
+const app = await new ChatApp().startWithoutWorkers()
+app.workers = await Promise.all(
   [0, 1].map(async (worker) => {
-    const relay = await new Relay().start(() => new URL(world.server.url).origin)
+    const relay = await new Relay().start(() => new URL(app.server.url).origin)
     relay.allowsBatches = false
     relay.rules.add((request) =>
       traffics.get(/owner\d+/.exec(request.url)?.[0])?.pass(request, worker),
     )
     const timeouts = { startTimeout: 0.2, retryTimeout: 0.2, heartbeat: 100, deadAfter: 600 }
-    return world.worker(WORKER, { storage: relay.url, ...timeouts })
+    return app.worker(WORKER, { storage: relay.url, ...timeouts })
   }),
 )
 
@@ -290,7 +290,7 @@ async function surround(chat, operation) {
 }
 
 async function begin(operation, key, fault) {
-  const chat = world.chat(`owner${owners++}`, "chat")
+  const chat = app.chat(`owner${owners++}`, "chat")
   if (operation.seed) await seed(chat, operation.seed)
   await operation.prepare?.(chat)
   const checkForeign = await surround(chat, operation)
@@ -308,7 +308,7 @@ const titleOf = (messages) => lines(messages.filter(({ role }) => role === "user
 
 /** The titles of the chat in its list. Checks that the rows of other chats remain. */
 async function titlesOf(chat, operation) {
-  const list = async (limit) => (await world.call("list", [ownerOf(chat), { limit }])).chats
+  const list = async (limit) => (await app.call("list", [ownerOf(chat), { limit }])).chats
   const rows = await list(1000)
   const others = rows.map(({ id }) => id).filter((id) => id !== chat.id)
   assert.deepEqual(others.sort(), idsOfOthers(operation.seed?.others).sort(), "a row is lost")

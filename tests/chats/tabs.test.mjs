@@ -5,17 +5,17 @@ import { readFileSync } from "node:fs"
 import { after, test } from "node:test"
 import { launch, serveTabs } from "./kit/browser.mjs"
 import { ANSWERS_BUNDLES, BUNDLE, bundle } from "./kit/bundle.mjs"
-import { world } from "./kit/shared.mjs"
-import { becomes, eventually, has, lines, sees } from "./kit/world.mjs"
+import { app } from "./kit/shared.mjs"
+import { becomes, eventually, has, lines, sees } from "./kit/app.mjs"
 
 // The first tab starts the browser: the runner would not wait for a file that awaits it here.
 let browser, opener
 const open = async (...given) =>
-  (await (opener ??= launch().then((it) => serveTabs(world, (browser = it)))))(...given)
+  (await (opener ??= launch().then((it) => serveTabs(app, (browser = it)))))(...given)
 after(() => browser?.close())
 
 async function twoTabs(t, options) {
-  const chat = world.chat()
+  const chat = app.chat()
   return [
     chat,
     ...(await Promise.all([0, 1].map((worker) => open(t, chat, { worker, ...options })))),
@@ -27,7 +27,7 @@ function hold(kind, worker) {
   let pass
   const matches = ({ body, url }) =>
     body.includes(`"kind":"${kind}"`) && url.includes(`worker=${worker}`)
-  return { arrived: world.front.once(matches, new Promise((resolve) => (pass = resolve))), pass }
+  return { arrived: app.front.once(matches, new Promise((resolve) => (pass = resolve))), pass }
 }
 
 /** Lets both tabs act on the same state. The request of the first one wins. */
@@ -45,10 +45,10 @@ test("an idle tab shows a question and its answer once, also when its worker is 
   await a.ask("one #wait two #wait three")
   await sees(b, "one")
   await has(b, "status", "streaming")
-  await world.workers[1].kill()
+  await app.workers[1].kill()
   await has(b, "connection", "reconnecting")
   await chat.release()
-  await world.workers[1].start()
+  await app.workers[1].start()
   await sees(b, "one two")
   await chat.release()
   await chat.shows([a, b], ["one #wait two #wait three", "one two three"])
@@ -129,7 +129,7 @@ test("two results of one call make one continuation", async (t) => {
 })
 
 test("an unmount and reloads keep a continued message whole, and repeat no callback", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const a = await open(t, chat)
   const script = "so #locate | #pay | one #wait two"
   await a.ask(script)
@@ -179,7 +179,7 @@ test("nothing restarts after a stop around a tool, and the chat continues", asyn
 })
 
 test("a stop before the first token, or before the question arrives, keeps the question", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const a = await open(t, chat)
   await a.ask("#wait one")
   await eventually("the model waits", () => chat.model.waiting.length)
@@ -221,7 +221,7 @@ test("a regeneration in two tabs is one run, and an edit reaches both", async (t
 })
 
 test("a silent connection is replaced", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const a = await open(t, chat, { profile: "beating" })
   for (const connection of chat.connections()) connection.isMuted = true
   await chat.turn("q", "one")
@@ -229,7 +229,7 @@ test("a silent connection is replaced", async (t) => {
 })
 
 test("ten visible tabs over HTTP/1.1 do not block each other", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tabs = []
   while (tabs.length < 10) tabs.push(await open(t, chat))
   await tabs[9].ask("#locate | one #wait two")
@@ -244,12 +244,12 @@ test("a page without a bundler loads the client as an ES module", async (t) => {
   assert.ok(text === (await bundle()), "run `npm run --prefix tests/chats bundle`")
   for (const file of ANSWERS_BUNDLES)
     assert.ok(readFileSync(file, "utf8") === (await bundle("answers")), `${file} is outdated`)
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await open(t, chat)
-  world.front.files["/client.mjs"] = { type: "text/javascript", text }
+  app.front.files["/client.mjs"] = { type: "text/javascript", text }
   const page = await browser.newPage()
   t.after(() => page.close())
-  await page.goto(world.front.url)
+  await page.goto(app.front.url)
   await page.evaluate(async (url) => {
     const { connectChat } = await import("/client.mjs")
     await connectChat(url).ask({ parts: [{ type: "text", text: "one" }] })
@@ -258,7 +258,7 @@ test("a page without a bundler loads the client as an ES module", async (t) => {
 })
 
 test("a question during the tab's own answer shows its refusal until it is sent again", async (t) => {
-  const chat = world.chat()
+  const chat = app.chat()
   const tab = await open(t, chat)
   await tab.ask("one #wait two")
   await sees(tab, "one")

@@ -45,7 +45,7 @@ FILES = [
 ]
 
 
-class World:
+class ChatBackend:
     """An application and its provider. `answer` selects the converter."""
 
     def __init__(self, stream_url):
@@ -193,67 +193,71 @@ def next_request(last, chance, files):
 
 
 @pytest.fixture(scope="module")
-def world(server):
-    world = World(server.url)
-    with Site(server.url, lambda _: world.app) as site:
-        world.connect(site.url)
-        yield world
+def backend(server):
+    backend = ChatBackend(server.url)
+    with Site(server.url, lambda _: backend.app) as site:
+        backend.connect(site.url)
+        yield backend
 
 
 @pytest.mark.parametrize("model", READABLE)
-def test_a_provider_accepts_each_prompt_of_a_random_chat(world, model):
+def test_a_provider_accepts_each_prompt_of_a_random_chat(backend, model):
     options = {} if model == "openai" else {"media_types": READABLE[model]}
     for seed in SEEDS:
-        world.converse(world.begin(seed, model, world.openai(**options)), seed, FILES)
-        assert world.provider.prompts
-        assert world.provider.refusals == [], f"seed {seed}"
+        backend.converse(backend.begin(seed, model, backend.openai(**options)), seed, FILES)
+        assert backend.provider.prompts
+        assert backend.provider.refusals == [], f"seed {seed}"
 
 
 @pytest.mark.parametrize("way", ["call_model", "through_generator", "returning_generator", "graph"])
-def test_the_usage_of_all_runs_equals_the_count_of_the_provider(world, way):
+def test_the_usage_of_all_runs_equals_the_count_of_the_provider(backend, way):
     for seed in SEEDS[:: 2 if "generator" in way else 1]:
         model = ["openai", "gemini"][seed % 2]
-        answer = world.langgraph(model) if way == "graph" else world.openai(getattr(world, way))
-        world.converse(world.begin(seed, model, answer), seed)
-        assert world.provider.usage["totalTokens"]
-        billed = sum(map(Counter, world.usage.values()), Counter())
-        assert billed == world.provider.usage, f"seed {seed}"
+        answer = (
+            backend.langgraph(model) if way == "graph" else backend.openai(getattr(backend, way))
+        )
+        backend.converse(backend.begin(seed, model, answer), seed)
+        assert backend.provider.usage["totalTokens"]
+        billed = sum(map(Counter, backend.usage.values()), Counter())
+        assert billed == backend.provider.usage, f"seed {seed}"
 
 
-def test_the_stored_answer_contains_the_usage(world):
-    end = world.begin(0, "openai", world.openai(), calls=0, **RELIABLE).ask("Hello")
-    assert end["messages"][-1]["metadata"] == {"usage": world.provider.usage}
+def test_the_stored_answer_contains_the_usage(backend):
+    end = backend.begin(0, "openai", backend.openai(), calls=0, **RELIABLE).ask("Hello")
+    assert end["messages"][-1]["metadata"] == {"usage": backend.provider.usage}
 
 
-def test_an_answer_has_no_usage_if_the_provider_reports_none(world):
+def test_an_answer_has_no_usage_if_the_provider_reports_none(backend):
     def call_model(messages):
-        return world.client.chat.completions.create(model="openai", messages=messages, stream=True)
+        return backend.client.chat.completions.create(
+            model="openai", messages=messages, stream=True
+        )
 
-    end = world.begin(0, "openai", world.openai(call_model), calls=0, **RELIABLE).ask("Hello")
+    end = backend.begin(0, "openai", backend.openai(call_model), calls=0, **RELIABLE).ask("Hello")
     assert (end["how"], end["messages"][-1].get("metadata")) == ("done", None)
 
 
 @pytest.mark.parametrize("way", ["call_model", "through_generator"])
 @pytest.mark.parametrize("model", READABLE)
-def test_a_refused_file_fails_only_its_own_question(world, model, way):
-    chat = world.begin(0, model, world.openai(getattr(world, way)), calls=0, **RELIABLE)
+def test_a_refused_file_fails_only_its_own_question(backend, model, way):
+    chat = backend.begin(0, model, backend.openai(getattr(backend, way)), calls=0, **RELIABLE)
     assert chat.ask("Look", file("image/png", b"damaged"))["how"] == "failed"
-    assert len(world.provider.prompts) == 1
+    assert len(backend.provider.prompts) == 1
     assert chat.ask("Are you there?")["how"] == "done"
-    assert "which you cannot read" in world.provider.prompts[-1][0]["content"]
+    assert "which you cannot read" in backend.provider.prompts[-1][0]["content"]
 
 
-def test_a_chat_continues_with_a_provider_that_refuses_the_members_of_another(world):
-    chat = world.begin(0, "deepseek", world.openai(), calls=0, **RELIABLE)
+def test_a_chat_continues_with_a_provider_that_refuses_the_members_of_another(backend):
+    chat = backend.begin(0, "deepseek", backend.openai(), calls=0, **RELIABLE)
     answer = chat.ask("Hello")["messages"][-1]
     assert [part["type"] for part in answer["parts"]] == ["step-start", "text"]
-    world.model = "openai"
+    backend.model = "openai"
     assert chat.ask("And you?")["how"] == "done"
-    assert world.provider.refusals[0].startswith("unknown member")
+    assert backend.provider.refusals[0].startswith("unknown member")
 
 
-def test_the_readable_images_reach_the_provider(world):
-    chat = world.begin(0, "openai", world.openai(), calls=0, **RELIABLE)
+def test_the_readable_images_reach_the_provider(backend):
+    chat = backend.begin(0, "openai", backend.openai(), calls=0, **RELIABLE)
     assert chat.ask("Look", *(file(*each) for each in IMAGES.items()))["how"] == "done"
-    blocks = world.provider.prompts[-1][0]["content"]
+    blocks = backend.provider.prompts[-1][0]["content"]
     assert [it["type"] for it in blocks] == ["text", *["image_url"] * 4, *["text"] * 4]

@@ -11,12 +11,12 @@ use streamkeeper_testkit::{
     Connection, DEADLINE, Request, Response, Server, Stream, binary, until,
 };
 
-struct Site {
+struct OperatedServer {
     server: Server,
     admin: SocketAddr,
 }
 
-impl Site {
+impl OperatedServer {
     async fn start(flags: &[&str]) -> Self {
         let server = Server::start(&[&["--admin-listen", "127.0.0.1:0"], flags].concat()).unwrap();
         let admin = until(DEADLINE, "the address for operators", async || {
@@ -63,21 +63,21 @@ impl Site {
 async fn du_sums_up_each_level_without_waking_a_stream() {
     let data = tempfile::tempdir().unwrap();
     let flags = ["--data-dir", data.path().to_str().unwrap()];
-    let site = Site::start(&flags).await;
-    site.create("chat", &["hi"]).await;
-    site.create("logs", &["x"]).await;
-    site.create("logs/a/1", &["one", "two"]).await;
-    site.create("logs/a/2", &[]).await;
-    site.create("logs/b", &["eleven byte"]).await;
-    site.server.terminate(DEADLINE).unwrap();
+    let operated = OperatedServer::start(&flags).await;
+    operated.create("chat", &["hi"]).await;
+    operated.create("logs", &["x"]).await;
+    operated.create("logs/a/1", &["one", "two"]).await;
+    operated.create("logs/a/2", &[]).await;
+    operated.create("logs/b", &["eleven byte"]).await;
+    operated.server.terminate(DEADLINE).unwrap();
 
-    let site = Site::start(&flags).await;
+    let operated = OperatedServer::start(&flags).await;
     let table = "SIZE  STREAMS  MESSAGES  NAME\n\
                  17 B  3        3         logs/\n\
                  2 B   1        1         chat\n\
                  1 B   1        1         (others)\n\
                  20 B  5        5         (total)\n";
-    assert_eq!(site.du(&["-n", "2"]), table);
+    assert_eq!(operated.du(&["-n", "2"]), table);
     let expected = json!({
         "prefix": "logs/",
         "total": { "streams": 3, "messages": 3, "bytes": 17 },
@@ -88,24 +88,24 @@ async fn du_sums_up_each_level_without_waking_a_stream() {
         "others": { "streams": 0, "messages": 0, "bytes": 0 },
     });
     for prefix in ["logs/", "/logs/", "logs/*"] {
-        assert_eq!(site.json(prefix), expected);
+        assert_eq!(operated.json(prefix), expected);
     }
-    let said = String::from_utf8(site.run_du(&["*/1"]).stderr).unwrap();
+    let said = String::from_utf8(operated.run_du(&["*/1"]).stderr).unwrap();
     assert!(said.starts_with("no stream name begins with `*/1`"), "{said}");
-    assert_eq!(site.json("no such&thing")["entries"], json!([]));
-    let processes = site.get("/v1/admin/processes").await.expect(200);
+    assert_eq!(operated.json("no such&thing")["entries"], json!([]));
+    let processes = operated.get("/v1/admin/processes").await.expect(200);
     assert_eq!(serde_json::from_slice::<Value>(&processes.body).unwrap()["total"], 0);
     for wrong in ["limit=1001", "prefx=logs/"] {
-        let response = site.get(&format!("/v1/admin/disk-usage?{wrong}")).await;
+        let response = operated.get(&format!("/v1/admin/disk-usage?{wrong}")).await;
         assert!(response.expect(400).text().contains("invalid_request"));
     }
 }
 
 #[tokio::test]
 async fn data_that_a_fork_shares_counts_once_even_after_its_source_is_deleted() {
-    let site = Site::start(&["--storage", "memory"]).await;
-    let source = site.create("source", &["shared"]).await;
-    let fork = site.stream("fork");
+    let operated = OperatedServer::start(&["--storage", "memory"]).await;
+    let source = operated.create("source", &["shared"]).await;
+    let fork = operated.stream("fork");
     fork.send(&fork.put().header("Stream-Forked-From", &source.path)).await.expect(201);
     fork.append("own").await;
     source.delete().await.expect(204);
@@ -113,17 +113,17 @@ async fn data_that_a_fork_shares_counts_once_even_after_its_source_is_deleted() 
         { "name": "source", "streams": 1, "messages": 1, "bytes": 6 },
         { "name": "fork", "streams": 1, "messages": 1, "bytes": 3 },
     ]);
-    assert_eq!(site.json("")["entries"], expected);
+    assert_eq!(operated.json("")["entries"], expected);
 }
 
 #[tokio::test]
 async fn the_observer_opens_level_by_level_and_shows_names_as_text() {
-    let site = Site::start(&["--storage", "memory"]).await;
-    site.create("%3Cb%3E%22&/%3Ci%3E", &["hello"]).await;
+    let operated = OperatedServer::start(&["--storage", "memory"]).await;
+    operated.create("%3Cb%3E%22&/%3Ci%3E", &["hello"]).await;
     let link = "disk-usage?prefix=%3Cb%3E%22%26/";
-    let top = site.get("/observer/disk-usage").await.expect(200).text().to_owned();
+    let top = operated.get("/observer/disk-usage").await.expect(200).text().to_owned();
     assert!(top.contains(&format!("href=\"{link}\">&lt;b&gt;&quot;&amp;/</a>")), "{top}");
-    let below = site.get(&format!("/observer/{link}")).await.expect(200).text().to_owned();
+    let below = operated.get(&format!("/observer/{link}")).await.expect(200).text().to_owned();
     assert!(below.contains("href=\"streams/%3Cb%3E%22%26/%3Ci%3E\">&lt;i&gt;</a>"), "{below}");
     assert!(below.contains("max=\"5\" value=\"5\""), "{below}");
     assert!(!below.contains("<b>") && !below.contains("<i>"), "{below}");
@@ -137,12 +137,12 @@ async fn only_operators_see_the_usage() {
     let mut create = Command::new(binary::path().unwrap());
     create.args(["key", "create", "--keys", keys, "--grant", "read,list:*"]);
     let reader = String::from_utf8(create.output().unwrap().stdout).unwrap();
-    let site = Site::start(&["--storage", "memory", "--keys", keys]).await;
+    let operated = OperatedServer::start(&["--storage", "memory", "--keys", keys]).await;
     for path in ["/v1/admin/disk-usage", "/observer/disk-usage"] {
-        site.get(path).await.expect(401);
+        operated.get(path).await.expect(401);
         let bearer = format!("Bearer {}", reader.trim());
         let request = Request::new("GET", path).header("Authorization", &bearer);
-        Connection::open(site.admin).await.send(&request).await.expect(403);
+        Connection::open(operated.admin).await.send(&request).await.expect(403);
     }
 }
 

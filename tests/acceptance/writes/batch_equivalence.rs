@@ -32,7 +32,7 @@ const HEADERS: [(&str, &str); 4] = [
     ("producerSeq", "producer-seq"),
 ];
 
-struct Site {
+struct KeyedServer {
     _server: Server,
     address: SocketAddr,
     admin: SocketAddr,
@@ -55,8 +55,8 @@ async fn compare(seed: u64, flags: &[&str]) {
     let key = create_key(&keys, &["read,append:own/", "close:own/closing"]);
     let root_key = create_key(&keys, &["*:*", "admin:*"]);
     let flags = [&["--keys", keys.as_str()], flags].concat();
-    let mut singly = Site::start(&flags, &key, &root_key).await;
-    let mut batched = Site::start(&flags, &key, &root_key).await;
+    let mut singly = KeyedServer::start(&flags, &key, &root_key).await;
+    let mut batched = KeyedServer::start(&flags, &key, &root_key).await;
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut producers = HashMap::new();
     for round in 0..20 {
@@ -116,7 +116,7 @@ fn entry(rng: &mut SmallRng, producers: &mut HashMap<&'static str, u64>) -> Valu
     entry
 }
 
-impl Site {
+impl KeyedServer {
     async fn start(flags: &[&str], key: &str, root_key: &str) -> Self {
         let admin = rig::address();
         let listen = admin.to_string();

@@ -7,7 +7,7 @@ import { createHash } from "node:crypto"
 import { join } from "node:path"
 import { after, test } from "node:test"
 import { launch } from "../kit/browser.mjs"
-import { Program, put, question, terminate, withVariables } from "../kit/world.mjs"
+import { Program, put, question, terminate, withVariables } from "../kit/app.mjs"
 
 const example = join(import.meta.dirname, "../../../examples/chat-aisdk")
 execFileSync("npm", ["run", "build"], { cwd: example })

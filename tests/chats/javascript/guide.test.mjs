@@ -7,7 +7,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { test } from "node:test"
 import { launch } from "../kit/browser.mjs"
-import { Program, terminate, withVariables } from "../kit/world.mjs"
+import { Program, terminate, withVariables } from "../kit/app.mjs"
 
 const CLONE = join(import.meta.dirname, "../../..")
 

@@ -11,7 +11,7 @@ import { aiSdk } from "streamkeeper/chats"
 import { promptOf } from "streamkeeper/chats/records.js"
 import { decideEnd } from "streamkeeper/chats/rules.js"
 import { listen } from "../kit/proxy.mjs"
-import { question } from "../kit/world.mjs"
+import { question } from "../kit/app.mjs"
 
 globalThis.AI_SDK_LOG_WARNINGS = false
 

@@ -6,7 +6,7 @@ import { test } from "node:test"
 import { readUIMessageStream, validateUIMessages } from "ai"
 import { aiSdk } from "streamkeeper/chats"
 import { Model } from "../kit/model.mjs"
-import { question } from "../kit/world.mjs"
+import { question } from "../kit/app.mjs"
 
 const folds = JSON.parse(
   readFileSync(new URL("../../../sdk/cases/chats/folds.json", import.meta.url)),

@@ -6,7 +6,7 @@ import { after, test } from "node:test"
 import * as ai from "ai"
 import { MockLanguageModelV4 } from "ai/test"
 import { createChats } from "streamkeeper/chats"
-import { Program, ask, eventually } from "../kit/world.mjs"
+import { Program, ask, eventually } from "../kit/app.mjs"
 
 after(() => Program.endAll())
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { IS_LONG } from "./random.mjs"
 import { openTab } from "./tabs.mjs"
-import { ask, becomes, has, lines, put, question, sees } from "./world.mjs"
+import { ask, becomes, has, lines, put, question, sees } from "./app.mjs"
 
 const OPERATIONS = new URL("../../../docs/ai/chats-operations.md", import.meta.url)
 const [EXPORT, IMPORT, ERASE] = readFileSync(OPERATIONS, "utf8").match(/(?<=```js\n).*?(?=```)/gs)
@@ -32,10 +32,10 @@ const importedChat = (at) => ({
 })
 
 /** Runs code of the operators' page. Its `chats` calls the functions of one worker. */
-function operate(world, worker, code, variables) {
+function operate(app, worker, code, variables) {
   const verbs = ["list", "load", "add", "erase"]
   const chats = Object.fromEntries(
-    verbs.map((verb) => [verb, (...args) => world.call(verb, args, world.workers[worker])]),
+    verbs.map((verb) => [verb, (...args) => app.call(verb, args, app.workers[worker])]),
   )
   const scope = { chats, user: USER, ...variables }
   return new AsyncFunction(...Object.keys(scope), code)(...Object.values(scope))
@@ -56,20 +56,20 @@ async function checkHook(chat, runs) {
 }
 
 /**
- * `first` and `second` are the numbers of two workers of `world`. The first one erases the account,
+ * `first` and `second` are the numbers of two workers of `app`. The first one erases the account,
  * and reports `notErased`.
  */
-export async function runAccount(t, world, store, { workers: [first, second], notErased }) {
-  const exportBy = (worker) => operate(world, worker, `${EXPORT}return exported`)
-  const neighbour = world.chat(`${USER}2`)
+export async function runAccount(t, app, store, { workers: [first, second], notErased }) {
+  const exportBy = (worker) => operate(app, worker, `${EXPORT}return exported`)
+  const neighbour = app.chat(`${USER}2`)
   await neighbour.turn("q", "neighbour")
-  await put(`${world.streams}/users/${USER}/settings`, { theme: "dark" })
+  await put(`${app.streams}/users/${USER}/settings`, { theme: "dark" })
 
   // The two halves of the import overlap.
   const imported = Array.from({ length: CHATS }, (_, at) => importedChat(at))
-  const [chat, deleted, running] = imported.slice(0, 3).map(({ id }) => world.chat(USER, id))
-  await operate(world, second, IMPORT, { exported: imported.slice(0, CHATS / 2) })
-  await operate(world, first, IMPORT, { exported: imported.slice(CHATS / 2 - 1) })
+  const [chat, deleted, running] = imported.slice(0, 3).map(({ id }) => app.chat(USER, id))
+  await operate(app, second, IMPORT, { exported: imported.slice(0, CHATS / 2) })
+  await operate(app, first, IMPORT, { exported: imported.slice(CHATS / 2 - 1) })
   await deleted.call("delete")
 
   // Each tab asks through its own worker.
@@ -81,7 +81,7 @@ export async function runAccount(t, world, store, { workers: [first, second], no
   history.push(`${SECRET} #locate | found`, `${SECRET} [output-available] found`)
   tabs[0].ask(history.at(-2))
   await chat.shows(tabs, history)
-  await world.call("rename", [chat.name, `${SECRET} plan`], world.workers[second])
+  await app.call("rename", [chat.name, `${SECRET} plan`], app.workers[second])
   history.push("look", "look")
   tabs[1].ask("look", undefined, [FILE])
   await chat.shows(tabs, history)
@@ -118,10 +118,10 @@ export async function runAccount(t, world, store, { workers: [first, second], no
   await running.post(ask("q2", `${SECRET} #wait`), { worker: second })
   await becomes(async () => lines(await running.load()).length, 4)
   assert.ok(store.contains(SECRET))
-  const erasure = await operate(world, first, `${ERASE}return { deleted, notErased }`)
+  const erasure = await operate(app, first, `${ERASE}return { deleted, notErased }`)
   assert.deepEqual(erasure, { deleted: CHATS - 1, notErased })
   for (const tab of tabs) await has(tab, "messages", [])
-  const { streams } = await (await fetch(`${world.streams}/?prefix=users/${USER}/`)).json()
+  const { streams } = await (await fetch(`${app.streams}/?prefix=users/${USER}/`)).json()
   assert.deepEqual([streams, await exportBy(second)], [[{ name: `users/${USER}/settings` }], []])
   assert.ok(!store.contains(SECRET), "a file still contains the account's text")
   assert.deepEqual(lines(await neighbour.load()), ["neighbour", "neighbour"])

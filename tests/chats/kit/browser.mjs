@@ -3,7 +3,7 @@
 import assert from "node:assert/strict"
 import { existsSync } from "node:fs"
 import { build } from "esbuild"
-import { has } from "./world.mjs"
+import { has } from "./app.mjs"
 
 /** The same engine without the windows of a browser, which cost more than the pages. */
 const SHELL = "/usr/bin/chromium-headless-shell"
@@ -27,7 +27,7 @@ export async function launch() {
  * Serves the page, and returns the function that opens a tab. All tabs share the connections of one
  * profile.
  */
-export async function serveTabs(world, browser) {
+export async function serveTabs(app, browser) {
   const bundle = {
     absWorkingDir: import.meta.dirname,
     entryPoints: ["page.jsx"],
@@ -36,11 +36,11 @@ export async function serveTabs(world, browser) {
   }
   const [script] = (await build({ ...bundle, bundle: true, write: false, minifyWhitespace: true }))
     .outputFiles
-  world.front.files["/"] = {
+  app.front.files["/"] = {
     type: "text/html",
     text: '<link rel="icon" href="data:,"><main></main><script src="/page.js"></script>',
   }
-  world.front.files["/page.js"] = { type: "text/javascript", text: script.text }
+  app.front.files["/page.js"] = { type: "text/javascript", text: script.text }
   const context = await browser.newContext()
   context.setDefaultTimeout(120_000)
   // Loading a page costs more than most tests, so pages are used again.
@@ -66,7 +66,7 @@ export async function serveTabs(world, browser) {
           page.evaluate(([name, args]) => globalThis.actions[name](...args), [name, args])
       await has(tab, "connection", "live")
     }
-    tab.reload = () => page.goto(world.front.url).then(show)
+    tab.reload = () => page.goto(app.front.url).then(show)
     await (used ? show() : tab.reload())
     return tab
   }

@@ -1,7 +1,7 @@
 // Streams of an application whose names resemble those of chats.
 
 import assert from "node:assert/strict"
-import { put } from "./world.mjs"
+import { put } from "./app.mjs"
 
 const TEXT = { "Content-Type": "text/plain" }
 export const EVENTS = { "Content-Type": "text/event-stream" }

@@ -1,7 +1,7 @@
-// One world for all test files that a process imports. Its start costs more than most tests.
+// One application for all test files that a process imports. Its start costs more than most tests.
 
 import { after } from "node:test"
-import { Program, World } from "./world.mjs"
+import { Program, ChatApp } from "./app.mjs"
 
-export const world = await new World().start("--page-size", "16KiB", "--max-body", "1MiB")
+export const app = await new ChatApp().start("--page-size", "16KiB", "--max-body", "1MiB")
 after(() => Program.endAll())

@@ -3,7 +3,7 @@
 import { Chat } from "@ai-sdk/react"
 import { chatTransport } from "streamkeeper/chats/client"
 import { controls } from "./controls.mjs"
-import { has } from "./world.mjs"
+import { has } from "./app.mjs"
 
 export function nodeTab(url, { manual, chatOptions, ...settings } = {}) {
   const transport = chatTransport(url, settings)

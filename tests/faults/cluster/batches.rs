@@ -7,13 +7,13 @@ use streamkeeper_testkit::rig::Signal;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
 
-use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_reach_each_owner_and_a_dead_one_fails_only_its_own() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     // The third node answers a batch like 0.1.2.
-    let nodes = [world.node("n1"), world.node("n2"), world.node_with("n3", &["--no-batch"])];
+    let nodes = [cluster.node("n1"), cluster.node("n2"), cluster.node_with("n3", &["--no-batch"])];
     let mut owned = Vec::new();
     for node in &nodes {
         node.until_shards(&["n1", "n2", "n3"].map(|name| (name, SHARDS / 3))).await;

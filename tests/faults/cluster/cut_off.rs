@@ -10,19 +10,19 @@ use streamkeeper_testkit::DEADLINE;
 use streamkeeper_testkit::link::{Link, Way};
 use tokio::time::{Instant, sleep_until};
 
-use crate::cluster::kit::{LEASE, SHARDS, World};
+use crate::cluster::kit::{Cluster, LEASE, SHARDS};
 use crate::cluster::long_retries;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_cut_off_lists_streams_created_by_others() {
-    let Some(world) = World::start(LEASE) else { return };
-    let link = Link::new(world.nats.ports().next().unwrap());
-    let node = world.node_by(&format!("nats://127.0.0.1:{}", link.port()), "n1", &[]);
+    let Some(cluster) = Cluster::start(LEASE) else { return };
+    let link = Link::new(cluster.nats.ports().next().unwrap());
+    let node = cluster.node_by(&format!("nats://127.0.0.1:{}", link.port()), "n1", &[]);
     node.until_shards(&[("n1", SHARDS)]).await;
 
     link.set(Way::Closed);
     let cut = Instant::now();
-    let nats = NatsOptions { servers: world.nats.urls(), ..NatsOptions::default() };
+    let nats = NatsOptions { servers: cluster.nats.urls(), ..NatsOptions::default() };
     let options = JetStreamOptions { nats, ..JetStreamOptions::default() };
     let storage = Arc::new(JetStreamStorage::connect(options).await.unwrap());
     let shard = shard_of(&StreamName::new("meanwhile").unwrap(), SHARDS as u32);

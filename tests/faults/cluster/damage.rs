@@ -5,14 +5,14 @@ use streamkeeper_testkit::rig::nats::Damage;
 use streamkeeper_testkit::{DEADLINE, rig, until};
 use tokio::task::block_in_place;
 
-use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 use crate::cluster::moves::{run, serve, stream};
-use crate::cluster::operators::cluster;
+use crate::cluster::operators::cluster_command;
 
 /// Waits until `doctor` has an exit status and prints a text.
-async fn until_doctor_says(world: &World, is_fine: bool, text: &str) {
+async fn until_doctor_says(cluster: &Cluster, is_fine: bool, text: &str) {
     let says_it = async || {
-        let output = block_in_place(|| cluster(world, &["doctor"]));
+        let output = block_in_place(|| cluster_command(cluster, &["doctor"]));
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         eprintln!("{said}");
         (output.status.success() == is_fine && said.contains(text)).then_some(())
@@ -22,8 +22,8 @@ async fn until_doctor_says(world: &World, is_fine: bool, text: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_names_a_damaged_server_until_it_is_emptied() {
-    let Some(mut world) = World::with_servers(3, LONG_LEASE) else { return };
-    let node = world.node("n1");
+    let Some(mut cluster) = Cluster::with_servers(3, LONG_LEASE) else { return };
+    let node = cluster.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;
     // This name is on shard 5.
     let chat = stream(&node.server, "chat");
@@ -31,25 +31,25 @@ async fn doctor_names_a_damaged_server_until_it_is_emptied() {
     chat.send(&chat.put().body(text.as_str())).await.expect(201);
     let last = chat.append("1").await;
     assert!(node.server.terminate(DEADLINE).unwrap().success());
-    until_doctor_says(&world, true, "with 3 replicas").await;
+    until_doctor_says(&cluster, true, "with 3 replicas").await;
 
-    block_in_place(|| world.nats.stop(1)).unwrap();
+    block_in_place(|| cluster.nats.stop(1)).unwrap();
     // With the seed 1, the server loses the whole shard.
     let kind = Damage::ALL[rig::seed() as usize % Damage::ALL.len()];
-    world.nats.damage(1, "streamkeeper-5", kind, 50_000 << 16).unwrap();
-    world.nats.restart(1).unwrap();
-    block_in_place(|| world.nats.make_leader("streamkeeper-5", 1)).unwrap();
-    until_doctor_says(&world, false, "shard 5: the NATS server n1 lacks").await;
+    cluster.nats.damage(1, "streamkeeper-5", kind, 50_000 << 16).unwrap();
+    cluster.nats.restart(1).unwrap();
+    block_in_place(|| cluster.nats.make_leader("streamkeeper-5", 1)).unwrap();
+    until_doctor_says(&cluster, false, "shard 5: the NATS server n1 lacks").await;
     let dir = tempfile::tempdir().unwrap();
-    block_in_place(|| run(&world, dir.path(), "backup NATS copy")).unwrap();
+    block_in_place(|| run(&cluster, dir.path(), "backup NATS copy")).unwrap();
     let text = text.replace(']', ",1]");
     assert!(stream(&serve(&dir.path().join("copy")), "chat").text().await == text);
-    let node = world.node("n1");
+    let node = cluster.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;
     let chat = stream(&node.server, "chat");
     assert_eq!(chat.tail().await, last);
     assert!(chat.text().await == text);
 
-    block_in_place(|| world.nats.empty(1)).unwrap();
-    until_doctor_says(&world, true, "with 3 replicas").await;
+    block_in_place(|| cluster.nats.empty(1)).unwrap();
+    until_doctor_says(&cluster, true, "with 3 replicas").await;
 }

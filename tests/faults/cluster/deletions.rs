@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng};
 use streamkeeper_testkit::{Client, Stream, rig, spawn};
 use tokio::time::sleep;
 
-use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 
 const STREAMS: usize = 40;
 const READERS: usize = 8;
@@ -30,9 +30,9 @@ async fn read_until_gone(stream: Stream) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_beside_a_deletion_is_whole_or_not_found() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     // A node that owns all shards never looks for a stream on another one.
-    let nodes = ["n1", "n2"].map(|name| world.node_with(name, &["--tail-cache", "0"]));
+    let nodes = ["n1", "n2"].map(|name| cluster.node_with(name, &["--tail-cache", "0"]));
     nodes[0].until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     let mut rng = SmallRng::seed_from_u64(rig::seed());
     for number in 0..STREAMS {
@@ -64,8 +64,8 @@ fn read_in_all_ways(stream: &Stream) -> impl Future<Output = Vec<u16>> + use<> {
 /// The node of a deleted source drops its data as soon as the last fork has ended.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_beside_the_deletion_of_a_fork_succeeds_or_finds_nothing() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let nodes = ["n1", "n2"].map(|name| world.node(name));
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = ["n1", "n2"].map(|name| cluster.node(name));
     nodes[0].until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     let mut rng = SmallRng::seed_from_u64(rig::seed());
     let mut answered = 0;

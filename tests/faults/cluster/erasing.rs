@@ -14,7 +14,7 @@ use streamkeeper_testkit::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::kit::{Cluster, LONG_LEASE, Node, SHARDS};
 use crate::cluster::moves::{JSON, run, serve};
 
 /// The time that the manual allows for the Raft logs.
@@ -70,8 +70,8 @@ async fn messages(stream: &Stream) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_node_serves_an_erased_message_and_forks_lose_it() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let [first, second, third] = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, second, third] = cluster.three().await;
     let source = first.fresh("source", JSON).await;
     let fork = second.fresh("fork", JSON).await;
     source.send(&source.put().body(r#"["secret-a","secret-b","secret-c"]"#)).await.expect(201);
@@ -97,12 +97,12 @@ async fn no_node_serves_an_erased_message_and_forks_lose_it() {
     erase(&fork, "message:2").await.expect(200);
     let expected = "- - - - public-e public-f";
     assert_eq!(messages(&fork).await, expected);
-    let is_gone = async || blocks_with(&world.nats, "secret-").is_empty().then_some(());
+    let is_gone = async || blocks_with(&cluster.nats, "secret-").is_empty().then_some(());
     until(DEADLINE, "the overwritten blocks", is_gone).await;
-    assert!(!blocks_with(&world.nats, "public-e").is_empty());
+    assert!(!blocks_with(&cluster.nats, "public-e").is_empty());
 
     let before = tag(&fork).await;
-    let late = world.node("n4");
+    let late = cluster.node("n4");
     for node in [first, second, third] {
         let stopped = tokio::task::block_in_place(|| node.server.terminate(DEADLINE));
         assert!(stopped.unwrap().success());
@@ -112,14 +112,14 @@ async fn no_node_serves_an_erased_message_and_forks_lose_it() {
     assert_eq!((messages(&fork).await, tag(&fork).await), (expected.to_owned(), before));
     assert_eq!(fork.read("offset=message:5").await.text(), r#"["public-f"]"#);
     let dir = tempfile::tempdir().unwrap();
-    run(&world, dir.path(), "backup NATS copy").unwrap();
+    run(&cluster, dir.path(), "backup NATS copy").unwrap();
     let copy = serve(&dir.path().join("copy"));
     let restored = Stream::at(copy.authority().parse().unwrap(), &fork.path, JSON);
     assert_eq!(messages(&restored).await, expected);
 
     fork.delete().await.expect(204);
     let jetstream =
-        async_nats::jetstream::new(async_nats::connect(world.nats.urls()).await.unwrap());
+        async_nats::jetstream::new(async_nats::connect(cluster.nats.urls()).await.unwrap());
     for shard in 0..SHARDS {
         let stream = jetstream.get_stream(format!("streamkeeper-{shard}")).await.unwrap();
         let replacements = format!("streamkeeper.{shard}.*.>");
@@ -130,15 +130,15 @@ async fn no_node_serves_an_erased_message_and_forks_lose_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erasure_under_load_leaves_neither_the_text_nor_the_key_of_its_journaled_copy() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = world.node("n1");
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = cluster.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;
     let [chat, busy] = [0, 0].map(|shard| on_shard(&node, shard));
     for stream in [&chat, &busy] {
         stream.send(&stream.put()).await.expect(201);
     }
     let jetstream =
-        async_nats::jetstream::new(async_nats::connect(world.nats.urls()).await.unwrap());
+        async_nats::jetstream::new(async_nats::connect(cluster.nats.urls()).await.unwrap());
     let shard = jetstream.get_stream("streamkeeper-0").await.unwrap();
     let erasures = async {
         for _ in 0..3 {
@@ -146,10 +146,10 @@ async fn an_erasure_under_load_leaves_neither_the_text_nor_the_key_of_its_journa
             let key = shard.get_last_raw_message_by_subject("streamkeeper.0._key").await.unwrap();
             let bytes = key.payload.iter().map(|byte| format!("(?-u:\\x{byte:02x})"));
             let key = String::from_iter(bytes);
-            assert_eq!(blocks_with(&world.nats, &key).len(), world.nats.urls().len());
+            assert_eq!(blocks_with(&cluster.nats, &key).len(), cluster.nats.urls().len());
             erase(&chat, "now-2").await.expect(200);
             let secrets = format!("secret-a|{key}");
-            let is_gone = async || blocks_with(&world.nats, &secrets).is_empty().then_some(());
+            let is_gone = async || blocks_with(&cluster.nats, &secrets).is_empty().then_some(());
             until(DEADLINE, "the overwritten blocks", is_gone).await;
         }
     };
@@ -167,8 +167,8 @@ async fn an_erasure_under_load_leaves_neither_the_text_nor_the_key_of_its_journa
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erasure_waits_for_a_backup_and_the_next_owner_completes_it() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let options = world.options();
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let options = cluster.options();
     let path = format!("{MOUNT}/chat");
     let flags = format!(
         "--storage jetstream --nats {} --nats-replicas {} --shards {SHARDS}",
@@ -194,28 +194,28 @@ async fn an_erasure_waits_for_a_backup_and_the_next_owner_completes_it() {
 
     server.kill().unwrap();
     drop(snapshot);
-    assert!(!blocks_with(&world.nats, "secret-a").is_empty());
+    assert!(!blocks_with(&cluster.nats, "secret-a").is_empty());
     let (chat, _server) = start();
-    let is_gone = async || blocks_with(&world.nats, "secret-a").is_empty().then_some(());
+    let is_gone = async || blocks_with(&cluster.nats, "secret-a").is_empty().then_some(());
     until(DEADLINE, "the overwritten block", is_gone).await;
     assert_eq!(messages(&chat).await, "- public-b");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erasure_that_waits_for_a_backup_follows_its_shard_to_another_node() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let [first, second] = ["n1", "n2"].map(|name| world.node(name));
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, second] = ["n1", "n2"].map(|name| cluster.node(name));
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     let chat = first.fresh("chat", JSON).await;
     chat.send(&chat.put().body(r#"["secret-a","public-b"]"#)).await.expect(201);
-    let snapshot = JetStreamSnapshot::take(world.options()).await.unwrap();
+    let snapshot = JetStreamSnapshot::take(cluster.options()).await.unwrap();
     let mut waiting = Connection::open(chat.address).await;
     waiting.write(&erasure(&chat, "message:0").encode()).await;
     let is_blank = async || (messages(&chat).await == "- public-b").then_some(());
     until(DEADLINE, "the blank", is_blank).await;
 
     let dir = tempfile::tempdir().unwrap();
-    run(&world, dir.path(), "cluster --nats NATS drain n1").unwrap();
+    run(&cluster, dir.path(), "cluster --nats NATS drain n1").unwrap();
     second.until_shards(&[("n1", 0), ("n2", SHARDS)]).await;
     let moved = through(&second, &chat);
     moved.append(r#""public-c""#).await;
@@ -223,20 +223,20 @@ async fn an_erasure_that_waits_for_a_backup_follows_its_shard_to_another_node() 
     drop(snapshot);
     waiting.response("PATCH").await.expect(200);
     assert_eq!(messages(&moved).await, "- public-b public-c");
-    let is_gone = async || blocks_with(&world.nats, "secret-a").is_empty().then_some(());
+    let is_gone = async || blocks_with(&cluster.nats, "secret-a").is_empty().then_some(());
     until(DEADLINE, "the overwritten block", is_gone).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nats_servers_overwrite_what_is_erased() {
-    let Some(mut world) = World::with_servers(3, LONG_LEASE) else { return };
-    let node = world.node("n1");
+    let Some(mut cluster) = Cluster::with_servers(3, LONG_LEASE) else { return };
+    let node = cluster.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;
     let [quiet, busy, deleted] = [0, 1, 0].map(|shard| on_shard(&node, shard));
     for (stream, text) in [(&quiet, "secret-a"), (&busy, "secret-b"), (&deleted, "purged-c")] {
         stream.send(&stream.put().body(format!(r#"["{text}","public"]"#))).await.expect(201);
     }
-    let is_stored = async || (blocks_with(&world.nats, "secret-a").len() == 3).then_some(());
+    let is_stored = async || (blocks_with(&cluster.nats, "secret-a").len() == 3).then_some(());
     until(DEADLINE, "three replicas", is_stored).await;
     deleted.delete().await.expect(204);
     for stream in [&quiet, &busy] {
@@ -245,8 +245,8 @@ async fn three_nats_servers_overwrite_what_is_erased() {
         until(4 * DEADLINE, "the erasure", is_erased).await;
     }
     let begun = Instant::now();
-    let is_gone = |text| files_with(&world.nats, text).is_empty();
-    let is_overwritten = async || blocks_with(&world.nats, "secret-").is_empty().then_some(());
+    let is_gone = |text| files_with(&cluster.nats, text).is_empty();
+    let is_overwritten = async || blocks_with(&cluster.nats, "secret-").is_empty().then_some(());
     until(DEADLINE, "the overwritten blocks", is_overwritten).await;
     assert_eq!(messages(&quiet).await, "- public");
     if !rig::is_long() {
@@ -256,7 +256,7 @@ async fn three_nats_servers_overwrite_what_is_erased() {
     eprintln!("{:.1?}: in no block", begun.elapsed());
     let mut left = vec!["secret-a", "secret-b"];
     while !left.is_empty() {
-        assert!(begun.elapsed() < RAFT_SNAPSHOTS, "{:?}", files_with(&world.nats, "secret-"));
+        assert!(begun.elapsed() < RAFT_SNAPSHOTS, "{:?}", files_with(&cluster.nats, "secret-"));
         for _ in 0..50 {
             busy.append("\"more\"").await;
             sleep(Duration::from_millis(20)).await;
@@ -265,15 +265,15 @@ async fn three_nats_servers_overwrite_what_is_erased() {
             eprintln!("{:.1?}: {text} is in no file", begun.elapsed());
         }
     }
-    eprintln!("deleted, and still in {:?}", files_with(&world.nats, "purged-c"));
+    eprintln!("deleted, and still in {:?}", files_with(&cluster.nats, "purged-c"));
 
     quiet.append(r#""secret-d""#).await;
-    let away = (world.nats.leader("streamkeeper-0").unwrap() + 1) % 3;
-    world.nats.kill(away).unwrap();
+    let away = (cluster.nats.leader("streamkeeper-0").unwrap() + 1) % 3;
+    cluster.nats.kill(away).unwrap();
     sleep(DEADLINE).await;
     erase(&quiet, "now-1").await.expect_problem(503, "storage_unavailable");
-    world.nats.restart(away).unwrap();
-    tokio::task::block_in_place(|| world.nats.wait(away)).unwrap();
-    let is_overwritten = async || blocks_with(&world.nats, "secret-d").is_empty().then_some(());
+    cluster.nats.restart(away).unwrap();
+    tokio::task::block_in_place(|| cluster.nats.wait(away)).unwrap();
+    let is_overwritten = async || blocks_with(&cluster.nats, "secret-d").is_empty().then_some(());
     until(4 * DEADLINE, "the erasure after the return of a server", is_overwritten).await;
 }

@@ -11,7 +11,7 @@ use streamkeeper_client::{Client, StreamError};
 use streamkeeper_testkit::{rig, spawn, until};
 use tokio::time::sleep;
 
-use crate::cluster::kit::{LEASE, SHARDS, World};
+use crate::cluster::kit::{Cluster, LEASE, SHARDS};
 use crate::cluster::long_retries;
 
 const WORKERS: usize = 6;
@@ -60,9 +60,9 @@ async fn work(client: Client, worker: usize, stop: Arc<AtomicBool>) -> Left {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forks_and_sources_agree_though_nodes_are_killed() {
-    let Some(world) = World::start(LEASE) else { return };
+    let Some(cluster) = Cluster::start(LEASE) else { return };
     let kills: usize = rig::setting("STREAMKEEPER_FORK_STORM_KILLS").unwrap_or(3);
-    let [first, second, third] = world.three().await;
+    let [first, second, third] = cluster.three().await;
     let client = first.client(long_retries());
     let stop = Arc::<AtomicBool>::default();
     let workers: Vec<_> =
@@ -76,7 +76,7 @@ async fn forks_and_sources_agree_though_nodes_are_killed() {
         if kill % 2 == 0 {
             first.until_shards(&[("n1", SHARDS / 2), (&others[0].name, SHARDS / 2)]).await;
         }
-        others.push(world.node(&name));
+        others.push(cluster.node(&name));
         let all = ["n1", "n2", "n3"].map(|name| (name, SHARDS / 3));
         first.until_shards(&all).await;
         sleep(Duration::from_millis(500)).await;

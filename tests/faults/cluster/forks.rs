@@ -8,7 +8,7 @@ use futures::future::join_all;
 use streamkeeper_testkit::stream::{MOUNT, offset};
 use streamkeeper_testkit::{Connection, Request, Stream, eventually, spawn, until};
 
-use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, Node, SHARDS};
 
 /// Maximum time for a takeover on a busy machine.
 const TAKEOVER: Duration = Duration::from_secs(60);
@@ -24,8 +24,8 @@ async fn until_gone(stream: &Stream) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chain_of_forks_spans_all_nodes() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let nodes = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = cluster.three().await;
     let mut chain: Vec<Stream> = Vec::new();
     for at in 0..6 {
         // Each fork is created through a node that owns neither the fork nor its source.
@@ -66,8 +66,8 @@ async fn a_chain_of_forks_spans_all_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_elsewhere_decides_as_one_on_the_same_node() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let nodes = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = cluster.three().await;
     let json = "application/json";
     let source = nodes[0].fresh("numbers", json).await;
     source.send(&source.put().header("Stream-Retention-Max-Messages", "1000")).await.expect(201);
@@ -102,8 +102,8 @@ async fn a_source_elsewhere_decides_as_one_on_the_same_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn inherited_data_is_read_in_pages_from_other_nodes() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let nodes = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = cluster.three().await;
     let source = nodes[0].fresh("long", "text/plain").await;
     source.send(&source.put()).await.expect(201);
     let mut all = Vec::new();
@@ -125,8 +125,8 @@ async fn inherited_data_is_read_in_pages_from_other_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_drops_what_it_may_and_keeps_what_its_forks_read() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let nodes = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = cluster.three().await;
     let source = nodes[0].fresh("short", "text/plain").await;
     source.send(&source.put().header("Stream-Retention-Max-Messages", "10")).await.expect(201);
     let earliest = async || source.read("offset=-1").await.expect(200).text();
@@ -150,8 +150,8 @@ async fn a_source_drops_what_it_may_and_keeps_what_its_forks_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_fork_fails_because_a_node_stops() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let [first, second, third] = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, second, third] = cluster.three().await;
     let stop = Arc::<AtomicBool>::default();
     let workers: Vec<_> = (0..6)
         .map(|worker| {
@@ -189,8 +189,8 @@ async fn no_fork_fails_because_a_node_stops() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forks_outlive_the_owners_of_their_sources() {
-    let Some(world) = World::start(LEASE) else { return };
-    let [first, second, third] = world.three().await;
+    let Some(cluster) = Cluster::start(LEASE) else { return };
+    let [first, second, third] = cluster.three().await;
     let source = through(&first, &second.fresh("source", "text/plain").await);
     source.send(&source.put()).await.expect(201);
     source.append("inherited ").await;
@@ -230,8 +230,8 @@ async fn forks_outlive_the_owners_of_their_sources() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_finds_out_that_its_fork_has_ended_with_its_owner() {
-    let Some(world) = World::start(LEASE) else { return };
-    let [first, second, third] = world.three().await;
+    let Some(cluster) = Cluster::start(LEASE) else { return };
+    let [first, second, third] = cluster.three().await;
     let source = second.fresh("source", "text/plain").await;
     source.send(&source.put()).await.expect(201);
     let fork = third.fresh("fork", "text/plain").await;
@@ -250,8 +250,8 @@ async fn a_source_finds_out_that_its_fork_has_ended_with_its_owner() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn questions_of_nodes_are_nothing_to_clients() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = world.node("n1");
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = cluster.node("n1");
     let ask = |path: &str| Request::new("POST", path).header("Content-Type", "application/json");
     let forged = ask("/_cluster/ask").header("Streamkeeper-Question", "00 00");
     for request in [ask("/_cluster/unknown"), ask("/_cluster/ask"), forged] {
@@ -262,8 +262,8 @@ async fn questions_of_nodes_are_nothing_to_clients() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_that_only_a_fork_keeps_have_their_numbers() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let nodes = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = cluster.three().await;
     let source = nodes[0].fresh("source", "text/plain").await;
     source.send(&source.put()).await.expect(201);
     source.append("x".repeat(300_000)).await;

@@ -26,13 +26,13 @@ pub(crate) const LEASE: Duration = Duration::from_secs(2);
 pub(crate) const LONG_LEASE: Duration = Duration::from_secs(30);
 
 /// A NATS cluster and the settings of its nodes.
-pub(crate) struct World {
+pub(crate) struct Cluster {
     pub(crate) nats: NatsServers,
     replicas: usize,
     lease: Duration,
 }
 
-impl World {
+impl Cluster {
     /// Returns `None` if NATS cannot run here.
     pub(crate) fn start(lease: Duration) -> Option<Self> {
         let servers = rig::setting("STREAMKEEPER_CLUSTER_NATS").unwrap_or(1);

@@ -10,7 +10,7 @@ use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, Stream, rig};
 use tokio::time::Instant;
 
-use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 use crate::cluster::moves::{JSON, run, serve};
 
 /// Number of streams of a family: one with a producer, its fork, and plain ones.
@@ -58,13 +58,13 @@ async fn resume(address: SocketAddr, (family, offset): &(usize, String)) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_streams_move_to_three_nodes_and_back() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let streams = rig::setting("STREAMKEEPER_CLUSTER_STREAMS").unwrap_or(200);
     let dir = tempfile::tempdir().unwrap();
     let families = streams / FAMILY;
     let begun = Instant::now();
     let run = |words: &str| {
-        tokio::task::block_in_place(|| run(&world, dir.path(), words)).unwrap();
+        tokio::task::block_in_place(|| run(&cluster, dir.path(), words)).unwrap();
         eprintln!("{:.1?}: {words}", begun.elapsed());
     };
     let server = serve(&dir.path().join("log"));
@@ -77,7 +77,7 @@ async fn many_streams_move_to_three_nodes_and_back() {
 
     run("log export log -o there.jsonl");
     run(&format!("log import there.jsonl NATS --shards {SHARDS}"));
-    let nodes = world.three().await;
+    let nodes = cluster.three().await;
     eprintln!("{:.1?}: three nodes serve them", begun.elapsed());
     run("backup NATS back");
     // The export of a backup records a restore, except in the format of 0.1.1.

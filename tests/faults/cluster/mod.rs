@@ -35,7 +35,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
-use kit::{LEASE, LONG_LEASE, SHARDS, World};
+use kit::{Cluster, LEASE, LONG_LEASE, SHARDS};
 use streamkeeper_client::{Client, Live, RetryPolicy, StreamOffset};
 use streamkeeper_testkit::rig::Signal;
 use streamkeeper_testkit::spawn;
@@ -56,8 +56,8 @@ fn long_retries() -> RetryPolicy {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_node_answers_for_every_stream() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let nodes = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = cluster.three().await;
     let clients = nodes.each_ref().map(|node| node.client(RetryPolicy::never()));
     for name in names() {
         clients[0].stream(&name).create().content_type("text/plain").await.unwrap();
@@ -136,8 +136,8 @@ fn tail(client: &Client, name: &str) -> JoinHandle<Vec<u64>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_lost_when_owners_die_or_sleep() {
-    let Some(world) = World::start(LEASE) else { return };
-    let [first, second, third] = world.three().await;
+    let Some(cluster) = Cluster::start(LEASE) else { return };
+    let [first, second, third] = cluster.three().await;
     let client = first.client(long_retries());
     for name in names() {
         client.stream(&name).create().content_type("application/json").await.unwrap();
@@ -188,8 +188,8 @@ async fn healed(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stops_fails_no_request() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let [first, second, third] = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, second, third] = cluster.three().await;
     let client = first.client(RetryPolicy::never());
     for name in names() {
         client.stream(&name).create().content_type("text/plain").await.unwrap();

@@ -19,14 +19,14 @@ use streamkeeper_storage_log::lines::ExportReader;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{DEADLINE, Request, Server, Stream, binary, rig, spawn, until};
 
-use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 
 pub(super) const JSON: &str = "application/json";
 
 /// Runs a command in a directory, where `NATS` stands for the URL and the flags of the cluster.
 /// Returns its output, or the message of its failure.
-pub(super) fn run(world: &World, dir: &Path, words: &str) -> Result<Vec<u8>, String> {
-    let options = world.options();
+pub(super) fn run(cluster: &Cluster, dir: &Path, words: &str) -> Result<Vec<u8>, String> {
+    let options = cluster.options();
     let nats = format!("{} --nats-replicas {}", options.nats.servers.join(","), options.replicas);
     let mut command = Command::new(binary::path().unwrap());
     command.current_dir(dir).args(words.replace("NATS", &nats).split(' '));
@@ -67,11 +67,11 @@ fn unpack(sample: &str, dir: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_export_of_a_cluster_is_that_of_the_log_that_it_imported() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     for sample in ["data-ccd8d3b", "data-format-3"] {
         let dir = tempfile::tempdir().unwrap();
         unpack(sample, dir.path());
-        let run = |words: &str| run(&world, dir.path(), &words.replace("NAME", sample));
+        let run = |words: &str| run(&cluster, dir.path(), &words.replace("NAME", sample));
         run("log import data/ordered.jsonl log").unwrap();
         let expected = run("log export log").unwrap();
         run("log import data/ordered.jsonl NATS --cluster-name NAME --shards 3").unwrap();
@@ -83,9 +83,9 @@ async fn the_export_of_a_cluster_is_that_of_the_log_that_it_imported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_continue_at_their_offsets_after_a_move() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let dir = tempfile::tempdir().unwrap();
-    let run = |words: &str| run(&world, dir.path(), words);
+    let run = |words: &str| run(&cluster, dir.path(), words);
     let server = serve(&dir.path().join("log"));
     let large = stream(&server, "large");
     let fork = stream(&server, "fork");
@@ -125,7 +125,7 @@ async fn clients_continue_at_their_offsets_after_a_move() {
     let import = format!("{import} log/keys/webhook-keys.json");
     run(&import).unwrap();
     refused(run(&import), "it has streams already");
-    let [first, second] = ["n1", "n2"].map(|name| world.node(name));
+    let [first, second] = ["n1", "n2"].map(|name| cluster.node(name));
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     refused(run(&import), "is running");
     assert_eq!(answers(&second.server).await, expected);
@@ -144,23 +144,23 @@ async fn clients_continue_at_their_offsets_after_a_move() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_node_serves_an_interrupted_import_and_it_can_be_repeated() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let dir = tempfile::tempdir().unwrap();
-    let run = |words: &str| run(&world, dir.path(), words);
+    let run = |words: &str| run(&cluster, dir.path(), words);
     unpack("data-format-3", dir.path());
     let file = fs::read(dir.path().join("data/ordered.jsonl")).unwrap();
     fs::write(dir.path().join("cut.jsonl"), &file[..file.len() - 9]).unwrap();
     refused(run("log import cut.jsonl NATS"), "file was cut");
     refused(run("log export NATS"), "has no cluster streamkeeper");
 
-    let mut import = JetStreamImport::connect(world.options()).await.unwrap();
+    let mut import = JetStreamImport::connect(cluster.options()).await.unwrap();
     import.begin().await.unwrap();
     let state = ExportReader::new(&file[..]).unwrap().next_stream().unwrap().unwrap().state.clone();
     import.storage.import(StreamName::new("left-over").unwrap(), state, None).await.unwrap();
-    let error = world.try_node("n1").unwrap_err().to_string();
+    let error = cluster.try_node("n1").unwrap_err().to_string();
     assert!(error.contains("an import into the cluster is incomplete"), "{error}");
     refused(run("log export NATS"), "is incomplete");
-    let doctor = super::operators::cluster(&world, &["doctor"]);
+    let doctor = super::operators::cluster_command(&cluster, &["doctor"]);
     let said = String::from_utf8(doctor.stdout).unwrap();
     assert!(!doctor.status.success() && said.contains("import into the cluster is incomplete"));
 
@@ -168,17 +168,17 @@ async fn no_node_serves_an_interrupted_import_and_it_can_be_repeated() {
     assert!(import.finish(false).await.is_err(), "the later import has replaced it");
     run("log import data/ordered.jsonl log").unwrap();
     assert!(run("log export NATS").unwrap() == run("log export log").unwrap());
-    world.node("n1").until_shards(&[("n1", SHARDS)]).await;
+    cluster.node("n1").until_shards(&[("n1", SHARDS)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_purge_nothing_that_a_snapshot_needs() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = world.node("n1");
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = cluster.node("n1");
     let deleted = stream(&node.server, "deleted");
     deleted.send(&deleted.put().body("[1,2]")).await.expect(201);
-    let snapshot = JetStreamSnapshot::take(world.options()).await.unwrap();
-    let client = async_nats::connect(world.nats.urls()).await.unwrap();
+    let snapshot = JetStreamSnapshot::take(cluster.options()).await.unwrap();
+    let client = async_nats::connect(cluster.nats.urls()).await.unwrap();
     let mut questions = client.subscribe("streamkeeper-snapshots").await.unwrap();
     client.flush().await.unwrap();
     deleted.append("3").await;
@@ -192,16 +192,16 @@ async fn nodes_purge_nothing_that_a_snapshot_needs() {
     assert_eq!(snapshot.read(range).await.unwrap()[0].batch.payload(), "1,2,");
 
     drop((snapshot, questions));
-    let messages = || world.nats.monitor(0, "/jsz?streams=true").unwrap()["messages"].as_u64();
+    let messages = || cluster.nats.monitor(0, "/jsz?streams=true").unwrap()["messages"].as_u64();
     let before = messages();
     until(DEADLINE, "the purge", async || (messages() < before).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_listener_in_nats_is_not_waited_for_again_but_a_snapshot_is() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = world.node("n1");
-    let client = async_nats::connect(world.nats.urls()).await.unwrap();
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = cluster.node("n1");
+    let client = async_nats::connect(cluster.nats.urls()).await.unwrap();
     let mut questions = client.subscribe("streamkeeper-snapshots").await.unwrap();
     client.flush().await.unwrap();
     let erased = Stream::create(node.address(), JSON).await;
@@ -213,7 +213,7 @@ async fn a_listener_in_nats_is_not_waited_for_again_but_a_snapshot_is() {
     let asked = std::iter::from_fn(|| questions.next().now_or_never()?).count();
     assert!(asked < 6, "{asked} questions");
 
-    let _snapshot = JetStreamSnapshot::take(world.options()).await.unwrap();
+    let _snapshot = JetStreamSnapshot::take(cluster.options()).await.unwrap();
     erased.delete().await.expect(204);
     for _ in 0..2 {
         streamkeeper_testkit::within("a question", questions.next()).await.unwrap();
@@ -247,8 +247,8 @@ async fn write(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_under_load_have_all_acknowledged_messages() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let [first, second] = ["n1", "n2"].map(|name| world.node(name));
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, second] = ["n1", "n2"].map(|name| cluster.node(name));
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     let written = Arc::<Mutex<BTreeMap<_, _>>>::default();
     let stop = Arc::<AtomicBool>::default();
@@ -259,7 +259,7 @@ async fn backups_under_load_have_all_acknowledged_messages() {
     for _ in 0..backups {
         let dir = tempfile::tempdir().unwrap();
         let before = written.lock().clone();
-        tokio::task::block_in_place(|| run(&world, dir.path(), "backup NATS copy")).unwrap();
+        tokio::task::block_in_place(|| run(&cluster, dir.path(), "backup NATS copy")).unwrap();
         let after = written.lock().clone();
         let copy = serve(&dir.path().join("copy"));
         let all = stream(&copy, "").send(&Request::new("GET", MOUNT)).await.expect(200);

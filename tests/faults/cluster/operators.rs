@@ -6,51 +6,54 @@ use streamkeeper_client::RetryPolicy;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, DEADLINE, Request, binary, until};
 
-use crate::cluster::kit::{LEASE, LONG_LEASE, SHARDS, World};
+use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, SHARDS};
 
 /// Runs `streamkeeper cluster`.
-pub(super) fn cluster(world: &World, words: &[&str]) -> Output {
+pub(super) fn cluster_command(cluster: &Cluster, words: &[&str]) -> Output {
     let mut command = Command::new(binary::path().unwrap());
-    command.args(["cluster", "--nats", &world.nats.urls().join(",")]).args(words);
+    command.args(["cluster", "--nats", &cluster.nats.urls().join(",")]).args(words);
     command.output().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_is_that_of_one_node_until_it_is_dead() {
     // Long enough that a busy machine does not miss heartbeats.
-    let Some(world) = World::start(2 * LEASE) else { return };
-    let first = world.node("n1");
+    let Some(cluster) = Cluster::start(2 * LEASE) else { return };
+    let first = cluster.node("n1");
     first.until_shards(&[("n1", SHARDS)]).await;
-    let error = world.try_node("n1").unwrap_err().to_string();
+    let error = cluster.try_node("n1").unwrap_err().to_string();
     assert!(error.contains("the node name n1 is already in use"), "{error}");
 
-    let healthy = cluster(&world, &["doctor"]);
+    let healthy = cluster_command(&cluster, &["doctor"]);
     let said = String::from_utf8(healthy.stdout).unwrap();
     assert!(healthy.status.success() && said.contains(&format!("n1: {SHARDS} shards")), "{said}");
-    let refused = cluster(&world, &["forget", "n1"]);
+    let refused = cluster_command(&cluster, &["forget", "n1"]);
     let said = String::from_utf8(refused.stderr).unwrap();
     assert!(!refused.status.success() && said.contains("n1 is running"), "{said}");
     first.server.kill().unwrap();
-    let next = world.node("n1");
+    let next = cluster.node("n1");
     next.until_shards(&[("n1", SHARDS)]).await;
     next.server.kill().unwrap();
-    let ill = cluster(&world, &["doctor"]);
+    let ill = cluster_command(&cluster, &["doctor"]);
     let said = String::from_utf8(ill.stdout).unwrap();
     assert!(!ill.status.success() && said.contains("shard 0: no node serves it"), "{said}");
-    let status = || String::from_utf8(cluster(&world, &["status"]).stdout).unwrap();
+    let status = || String::from_utf8(cluster_command(&cluster, &["status"]).stdout).unwrap();
     assert!(status().contains("silent"), "{}", status());
-    assert!(cluster(&world, &["drain", "n1"]).status.success(), "a dead node has no shards");
-    assert!(cluster(&world, &["forget", "n1"]).status.success());
+    assert!(
+        cluster_command(&cluster, &["drain", "n1"]).status.success(),
+        "a dead node has no shards"
+    );
+    assert!(cluster_command(&cluster, &["forget", "n1"]).status.success());
     assert!(!status().contains("n1"), "{}", status());
-    let unknown = cluster(&world, &["undrain", "n1"]);
+    let unknown = cluster_command(&cluster, &["undrain", "n1"]);
     let said = String::from_utf8(unknown.stderr).unwrap();
     assert!(!unknown.status.success() && said.contains("unknown node \"n1\""), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_and_the_observer_tell_how_the_shards_are() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = world.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = cluster.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
     node.until_shards(&[("n1", SHARDS)]).await;
     let address = node.operators_address().await;
     let answer = Connection::open(address).await.send(&Request::new("GET", "/metrics")).await;
@@ -72,9 +75,9 @@ async fn metrics_and_the_observer_tell_how_the_shards_are() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_disk_usage_covers_all_nodes() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = world.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
-    let _other = world.node("n2");
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = cluster.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
+    let _other = cluster.node("n2");
     node.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     let client = node.client(RetryPolicy::default());
     for number in 0..20 {
@@ -91,9 +94,9 @@ async fn the_disk_usage_covers_all_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_that_name_a_stream_reach_its_owner() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = world.node_with("n1", &["--admin-listen", "127.0.0.1:0", "--admin-actions"]);
-    let owner = world.node_with("n2", &["--restart-policy", "restarts=0"]);
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = cluster.node_with("n1", &["--admin-listen", "127.0.0.1:0", "--admin-actions"]);
+    let owner = cluster.node_with("n2", &["--restart-policy", "restarts=0"]);
     for node in [&node, &owner] {
         node.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     }
@@ -121,13 +124,13 @@ async fn commands_that_name_a_stream_reach_its_owner() {
 /// Requests wait while a shard changes owners, but fail while JetStream is unavailable.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_are_refused_while_jetstream_is_away() {
-    let Some(mut world) = World::start(LEASE) else { return };
-    let node = world.node("n1");
+    let Some(mut cluster) = Cluster::start(LEASE) else { return };
+    let node = cluster.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;
     let stream = node.client(RetryPolicy::never()).stream("s");
     stream.create().await.unwrap();
-    let servers = world.nats.urls().len();
-    (0..servers).for_each(|server| world.nats.kill(server).unwrap());
+    let servers = cluster.nats.urls().len();
+    (0..servers).for_each(|server| cluster.nats.kill(server).unwrap());
     // At first, the node answers from memory, because its lease is still valid.
     let refused = until(2 * DEADLINE, "a refusal", async || stream.read("-1").await.err());
     let refused = refused.await.to_string();
@@ -136,9 +139,9 @@ async fn requests_are_refused_while_jetstream_is_away() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_are_previewed_for_all_nodes_and_doctor_reports_different_ones() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let first = world.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
-    let _second = world.node_with("n2", &["--retention-rule", "max-age=1d:logs/"]);
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let first = cluster.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
+    let _second = cluster.node_with("n2", &["--retention-rule", "max-age=1d:logs/"]);
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     let names: Vec<String> = (0..20).map(|number| format!("logs/{number}")).collect();
     let mut connection = Connection::open(first.address()).await;
@@ -158,7 +161,7 @@ async fn rules_are_previewed_for_all_nodes_and_doctor_reports_different_ones() {
     assert!(names.iter().any(has_rule), "the owner of a stream answers");
 
     let of_node = run(&["doctor", first.server.url()]);
-    let of_cluster = String::from_utf8(cluster(&world, &["doctor"]).stdout).unwrap();
+    let of_cluster = String::from_utf8(cluster_command(&cluster, &["doctor"]).stdout).unwrap();
     for said in [of_node, of_cluster] {
         assert!(said.contains("different retention rules (n1: none, n2: "), "{said}");
     }
@@ -166,11 +169,11 @@ async fn rules_are_previewed_for_all_nodes_and_doctor_reports_different_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_the_configuration_keeps_the_holds_and_reports_the_quotas() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let file = tempfile::NamedTempFile::new().unwrap();
     let settings = "retention-rule = 'own-limits=replace:cases/'\nquota = 'streams=99:cases/'";
     std::fs::write(&file, settings).unwrap();
-    let first = world.node_with("n1", &["--config", file.path().to_str().unwrap()]);
+    let first = cluster.node_with("n1", &["--config", file.path().to_str().unwrap()]);
     first.until_shards(&[("n1", SHARDS)]).await;
     let mut connection = Connection::open(first.address()).await;
     let case = |method, number| Request::new(method, format!("/v1/stream/cases/{number}"));
@@ -178,7 +181,7 @@ async fn a_node_without_the_configuration_keeps_the_holds_and_reports_the_quotas
         let expired = case("PUT", number).header("stream-expires-at", "2020-01-01T00:00:00Z");
         connection.send(&expired).await.expect(201);
     }
-    let second = world.node_with("n2", &[]);
+    let second = cluster.node_with("n2", &[]);
     second.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     let mut connection = Connection::open(second.address()).await;
     for number in 0..20 {

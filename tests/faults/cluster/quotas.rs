@@ -3,14 +3,14 @@
 use futures::future::join_all;
 use streamkeeper_testkit::{DEADLINE, until};
 
-use crate::cluster::kit::{LONG_LEASE, SHARDS, World};
+use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 use crate::cluster::moves::stream;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quota_holds_for_all_nodes_together() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let flags = ["--quota", "streams=3:q/", "--quota", "streams=3:race/"];
-    let nodes = ["n1", "n2", "n3"].map(|name| world.node_with(name, &flags));
+    let nodes = ["n1", "n2", "n3"].map(|name| cluster.node_with(name, &flags));
     for node in &nodes {
         node.until_shards(&["n1", "n2", "n3"].map(|name| (name, SHARDS / 3))).await;
     }
@@ -40,9 +40,9 @@ async fn a_quota_holds_for_all_nodes_together() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_quota_stays_full_while_shards_move() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let flags = ["--quota", "streams=12:q/"];
-    let first = world.node_with("n1", &flags);
+    let first = cluster.node_with("n1", &flags);
     let create = async |number: usize| {
         let new = stream(&first.server, &format!("q/{number}"));
         new.send(&new.put()).await
@@ -55,7 +55,7 @@ async fn a_full_quota_stays_full_while_shards_move() {
             assert!(answer.text().contains("quota_exceeded"), "{answer:?}");
         }
     };
-    let second = world.node_with("n2", &flags);
+    let second = cluster.node_with("n2", &flags);
     expect_full().await;
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     expect_full().await;

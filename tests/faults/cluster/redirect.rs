@@ -4,7 +4,7 @@ use std::process::Command;
 
 use streamkeeper_testkit::{Connection, Request, Stream, binary};
 
-use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::kit::{Cluster, LONG_LEASE, Node, SHARDS};
 
 /// Accesses the same stream through another node.
 fn by(node: &Node, stream: &Stream) -> Stream {
@@ -15,7 +15,7 @@ fn by(node: &Node, stream: &Stream) -> Stream {
 /// answered where they arrive.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_requests_without_credentials_are_redirected() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let dir = tempfile::tempdir().unwrap();
     let keys = dir.path().join("keys.json").display().to_string();
     let mut create = Command::new(binary::path().unwrap());
@@ -25,7 +25,7 @@ async fn only_requests_without_credentials_are_redirected() {
     let access = ["--cluster-redirect", "--keys", &keys, "--anonymous", "read:*"];
     let open = [&access[..], &["--cors-origin", "*"]].concat();
     let [first, second] =
-        [("n1", &open[..]), ("n2", &access)].map(|(name, flags)| world.node_with(name, flags));
+        [("n1", &open[..]), ("n2", &access)].map(|(name, flags)| cluster.node_with(name, flags));
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     let far = second.fresh("a", "text/plain").await;
     let near = first.fresh("b", "text/plain").await;
@@ -57,8 +57,8 @@ async fn only_requests_without_credentials_are_redirected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn live_appends_and_web_pages_are_forwarded_to_the_owner() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let [first, second] = ["n1", "n2"].map(|name| world.node_with(name, &["--cluster-redirect"]));
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, second] = ["n1", "n2"].map(|name| cluster.node_with(name, &["--cluster-redirect"]));
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
     let far = second.fresh("a", "text/plain").await;
     let here = by(&first, &far);

@@ -12,7 +12,7 @@ use streamkeeper_testkit::subscription::body;
 use streamkeeper_testkit::{DEADLINE, Request, Server, Subscription, binary, rig, until};
 use tokio::time::Instant;
 
-use crate::cluster::kit::{LONG_LEASE, World};
+use crate::cluster::kit::{Cluster, LONG_LEASE};
 use crate::cluster::moves::{refused, run, serve, stream};
 use crate::cluster::subscriptions::ack_of;
 
@@ -47,11 +47,11 @@ async fn work(subscription: &Subscription) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_way_to_restore_refuses_lost_offsets_and_lets_workers_continue() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let dir = tempfile::tempdir().unwrap();
-    let node = world.node("n1");
+    let node = cluster.node("n1");
     let bucket = format!("file://{}/bucket", dir.path().display());
-    let run = |words: &str| run(&world, dir.path(), &words.replace("BUCKET", &bucket));
+    let run = |words: &str| run(&cluster, dir.path(), &words.replace("BUCKET", &bucket));
     let subscription = Subscription::pull_wake(node.address(), 600_000).await;
     work(&subscription).await;
     run("backup NATS BUCKET").unwrap();
@@ -75,8 +75,8 @@ async fn each_way_to_restore_refuses_lost_offsets_and_lets_workers_continue() {
     let lost = original.append("2").await;
 
     let logs = ["started", "fetched", "imported", "copied"].map(|it| serve(&dir.path().join(it)));
-    let cluster = world.node_with("n2", &["--cluster-name", "two"]);
-    for server in logs.iter().chain([&cluster.server]) {
+    let node = cluster.node_with("n2", &["--cluster-name", "two"]);
+    for server in logs.iter().chain([&node.server]) {
         let restored = stream(server, "s");
         restored.append("[3,4]").await;
         restored.read(&format!("offset={lost}")).await.expect_problem(410, "offset_stale");
@@ -90,8 +90,8 @@ async fn each_way_to_restore_refuses_lost_offsets_and_lets_workers_continue() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_busy_cluster_with_mixed_sizes_is_restored_with_no_cursor_ahead() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let mut node = world.node("n1");
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let mut node = cluster.node("n1");
     let large = if rig::is_long() { 10_000_000 } else { 1_200_000 };
     let sizes = [large, 100_000].into_iter().chain([10; 40]);
     let messages: Vec<_> = sizes.map(|size| format!("\"{}\"", "x".repeat(size))).collect();
@@ -104,9 +104,9 @@ async fn a_busy_cluster_with_mixed_sizes_is_restored_with_no_cursor_ahead() {
     let mut name = "streamkeeper".to_owned();
     for round in 0..rig::setting("STREAMKEEPER_CLUSTER_RESTORES").unwrap_or(1) {
         let dir = tempfile::tempdir().unwrap();
-        let run = |words: &str| run(&world, dir.path(), words).unwrap();
+        let run = |words: &str| run(&cluster, dir.path(), words).unwrap();
         // The delay lets the worker advance between the moments at which two shards are seen.
-        let link = Link::delayed(world.nats.ports().next().unwrap(), Duration::from_millis(10));
+        let link = Link::delayed(cluster.nats.ports().next().unwrap(), Duration::from_millis(10));
         let backup = format!("backup nats://127.0.0.1:{} --cluster-name {name} copy", link.port());
         let mut command = Command::new(binary::path().unwrap());
         let mut backup = command.current_dir(&dir).args(backup.split(' ')).spawn().unwrap();
@@ -120,7 +120,7 @@ async fn a_busy_cluster_with_mixed_sizes_is_restored_with_no_cursor_ahead() {
         name = format!("restored{round}");
         run("log export copy -o all.jsonl");
         run(&format!("log import all.jsonl NATS --cluster-name {name} --shards 6"));
-        node = world.node_with("n1", &["--cluster-name", &name]);
+        node = cluster.node_with("n1", &["--cluster-name", &name]);
         subscription.address = node.address();
         work(&subscription).await;
         for (number, message) in messages.iter().enumerate() {

@@ -8,7 +8,7 @@ use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
 use streamkeeper_testkit::{Receiver, Request, Subscription, eventually};
 
-use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, Node, SHARDS};
 
 /// A lease that never expires during a test.
 const LONG_WORK: u64 = 600_000;
@@ -69,8 +69,8 @@ pub(crate) fn ack_of(reported: &Value) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_gets_the_news_of_streams_on_other_nodes() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let nodes = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = cluster.three().await;
     let map = Map::of(&nodes[0]).await;
     for places in [["n1", "n2", "n3"], ["n2", "n3", "n1"], ["n3", "n3", "n2"]] {
         let (subscription, stream) = map.spread(&nodes[0], places);
@@ -103,8 +103,8 @@ async fn a_worker_gets_the_news_of_streams_on_other_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_node_lists_the_subscriptions_of_all() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let nodes = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = cluster.three().await;
     let map = Map::of(&nodes[0]).await;
     let mut ids = Vec::new();
     for places in [["n1", "n2", "n3"], ["n2", "n3", "n1"], ["n3", "n3", "n2"]] {
@@ -131,8 +131,8 @@ async fn each_node_lists_the_subscriptions_of_all() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_node_knows_the_keys_and_tokens_of_a_webhook() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let nodes = world.three().await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = cluster.three().await;
     let map = Map::of(&nodes[0]).await;
     let (subscription, stream) = map.spread(&nodes[0], ["n2", "n1", "n3"]);
     let mut receiver = Receiver::start().await;
@@ -162,8 +162,8 @@ async fn any_node_knows_the_keys_and_tokens_of_a_webhook() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_news_are_lost_with_the_node_of_a_subscription_or_of_a_stream() {
-    let Some(world) = World::start(LEASE) else { return };
-    let [first, second, third] = world.three().await;
+    let Some(cluster) = Cluster::start(LEASE) else { return };
+    let [first, second, third] = cluster.three().await;
     let map = Map::of(&first).await;
     let (subscription, stream) = map.spread(&first, ["n3", "n1", "n2"]);
     subscription.create_pull_wake(LONG_WORK).await;

@@ -13,13 +13,13 @@ use streamkeeper_testkit::{
 };
 use tokio::time::sleep;
 
-use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, Node, SHARDS};
 
 /// Size in bytes of a body of which the forwarding node keeps no copy.
 const LARGE: usize = 300_000;
 
-async fn two(world: &World) -> [Node; 2] {
-    let nodes = ["n1", "n2"].map(|name| world.node(name));
+async fn two(cluster: &Cluster) -> [Node; 2] {
+    let nodes = ["n1", "n2"].map(|name| cluster.node(name));
     until_balanced(&nodes).await;
     nodes
 }
@@ -40,8 +40,8 @@ async fn created(owner: &Node, name: &str, through: &Node) -> Stream {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_abandoned_write_takes_effect_when_its_owner_resumes() {
-    let Some(world) = World::start(LEASE) else { return };
-    let nodes = two(&world).await;
+    let Some(cluster) = Cluster::start(LEASE) else { return };
+    let nodes = two(&cluster).await;
     let [first, owner] = &nodes;
     let mut streams = Vec::new();
     for name in ["append", "large", "live", "batch", "delete", "trim", "erase", "close"] {
@@ -104,8 +104,8 @@ async fn no_abandoned_write_takes_effect_when_its_owner_resumes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_of_every_size_follow_a_handover() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let [first, owner] = &two(&world).await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, owner] = &two(&cluster).await;
     let stream = created(owner, "s", first).await;
     // An incomplete request keeps the handover of its shard waiting.
     let mut slow = Connection::open(owner.address()).await;
@@ -145,8 +145,8 @@ async fn writes_of_every_size_follow_a_handover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_receives_the_refusal_of_a_large_forwarded_write() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let [first, owner] = &two(&world).await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, owner] = &two(&cluster).await;
     let stream = created(owner, "s", first).await;
     let mut connection = Connection::open(first.address()).await;
     let invalid = stream.post(vec![b'x'; 4_000_000]).header("Content-Encoding", "unknown");
@@ -157,8 +157,8 @@ async fn a_client_receives_the_refusal_of_a_large_forwarded_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_without_a_name_answers_no_reads_once_another_has_taken_over() {
-    let Some(world) = World::with_servers(1, LONG_LEASE) else { return };
-    let nats = world.nats.urls().join(",");
+    let Some(cluster) = Cluster::with_servers(1, LONG_LEASE) else { return };
+    let nats = cluster.nats.urls().join(",");
     let flags = ["--storage", "jetstream", "--nats", &nats, "--nats-replicas", "1"];
     let first = Server::start(&flags).unwrap();
     let stale = super::moves::stream(&first, "chat");

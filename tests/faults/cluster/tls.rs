@@ -9,7 +9,7 @@ use streamkeeper_testkit::binary;
 use tempfile::TempDir;
 
 use crate::cluster::authority::{Authority, Issued};
-use crate::cluster::kit::{LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::kit::{Cluster, LONG_LEASE, Node, SHARDS};
 use crate::cluster::{long_retries, names};
 
 const WORKER: &str = "spiffe://test/worker";
@@ -35,12 +35,12 @@ impl Files {
         Self { dir, ca, keys }
     }
 
-    fn node(&self, world: &World, name: &str, authority: &Authority) -> Node {
+    fn node(&self, cluster: &Cluster, name: &str, authority: &Authority) -> Node {
         let [certificate, key] = authority.server().write(self.dir.path(), name);
         let tls = ["--tls-cert", &certificate, "--tls-key", &key, "--cluster-ca", &self.ca];
         let clients = ["--tls-client-ca", &self.ca, "--keys", &self.keys, "--anonymous", "read:*"];
         let health = ["--admin-listen", "127.0.0.1:0"];
-        world.node_with(name, &[&tls[..], &clients, &health].concat())
+        cluster.node_with(name, &[&tls[..], &clients, &health].concat())
     }
 }
 
@@ -62,12 +62,12 @@ fn client(node: &Node, authority: &Authority, shown: Option<&Issued>) -> Client 
 /// restarted.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_speak_tls_with_each_other() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let old = Authority::new();
     let new = Authority::new();
     let files = Files::new(&old);
-    let first = files.node(&world, "n1", &old);
-    let second = files.node(&world, "n2", &old);
+    let first = files.node(&cluster, "n1", &old);
+    let second = files.node(&cluster, "n2", &old);
     first.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2)]).await;
 
     let worker = old.client(WORKER);
@@ -81,7 +81,7 @@ async fn nodes_speak_tls_with_each_other() {
         assert!(is_refused, "{name}: {refused:?}");
     }
 
-    let third = files.node(&world, "n3", &new);
+    let third = files.node(&cluster, "n3", &new);
     third.until_shards(&["n1", "n2", "n3"].map(|name| (name, SHARDS / 3))).await;
     write_both(Path::new(&files.ca), &old, &new);
     for name in names() {

@@ -8,7 +8,7 @@ use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, DEADLINE, Request, Stream, rig, until};
 
-use crate::cluster::kit::{LEASE, LONG_LEASE, Node, SHARDS, World};
+use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, Node, SHARDS};
 use crate::cluster::moves;
 
 /// All messages of a cluster in format 1, by shard and sequence number, followed by its answers.
@@ -18,14 +18,14 @@ const ERASED_SAMPLE: &str = include_str!("format-2.jsonl");
 /// The same in format 3. The journal has a record that is also in a group, and one that is not.
 const JOURNAL_SAMPLE: &str = include_str!("format-3.jsonl");
 
-async fn connect(world: &World) -> Context {
-    jetstream::new(async_nats::connect(world.nats.urls()).await.unwrap())
+async fn connect(cluster: &Cluster) -> Context {
+    jetstream::new(async_nats::connect(cluster.nats.urls()).await.unwrap())
 }
 
 /// Stores the messages of a sample, starts a node, and compares its answers with the recorded ones.
-async fn serve(world: &World, sample: &str) -> Node {
-    drop(JetStreamStorage::connect(world.options()).await.unwrap());
-    let jetstream = connect(world).await;
+async fn serve(cluster: &Cluster, sample: &str) -> Node {
+    drop(JetStreamStorage::connect(cluster.options()).await.unwrap());
+    let jetstream = connect(cluster).await;
     let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
     // Releases up to 0.1.1 have neither key, and 0.1.2 has only the first.
     bucket.stream.purge().filter("$KV.streamkeeper.format").await.unwrap();
@@ -47,7 +47,7 @@ async fn serve(world: &World, sample: &str) -> Node {
         stream.purge().filter(format!("streamkeeper.{shard}.purged")).await.unwrap();
     }
 
-    let node = world.node("n1");
+    let node = cluster.node("n1");
     let text = Stream::at(node.address(), format!("{MOUNT}/text"), "text/plain");
     for answer in answers {
         let target = format!("{MOUNT}/{}", answer["read"].as_str().unwrap());
@@ -63,10 +63,10 @@ async fn serve(world: &World, sample: &str) -> Node {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_that_the_release_0_1_2_wrote_is_served_and_backed_up() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = serve(&world, include_str!("release-0.1.2.jsonl")).await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = serve(&cluster, include_str!("release-0.1.2.jsonl")).await;
     let dir = tempfile::tempdir().unwrap();
-    moves::run(&world, dir.path(), "backup NATS copy").unwrap();
+    moves::run(&cluster, dir.path(), "backup NATS copy").unwrap();
     for server in [&node.server, &moves::serve(&dir.path().join("copy"))] {
         let chat = moves::stream(server, "chat");
         chat.send(&chat.post("0").producer("p", 0, 1)).await.expect(204);
@@ -77,8 +77,8 @@ async fn data_that_the_release_0_1_2_wrote_is_served_and_backed_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn erased_data_of_the_second_format_is_served_and_erased_again() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = serve(&world, ERASED_SAMPLE).await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = serve(&cluster, ERASED_SAMPLE).await;
     let chat = Stream::at(node.address(), format!("{MOUNT}/chat"), "application/json");
     let erase = Request::new("PATCH", &chat.path).header("Stream-Erase", "message:2");
     chat.send(&erase).await.expect(200);
@@ -87,9 +87,9 @@ async fn erased_data_of_the_second_format_is_served_and_erased_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_of_the_first_format_is_served_and_continued() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = serve(&world, SAMPLE).await;
-    let bucket = connect(&world).await.get_key_value("streamkeeper").await.unwrap();
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = serve(&cluster, SAMPLE).await;
+    let bucket = connect(&cluster).await.get_key_value("streamkeeper").await.unwrap();
     let text = Stream::at(node.address(), format!("{MOUNT}/text"), "text/plain");
     text.send(&text.post("again").producer("p", 1, 3)).await.expect(204);
     text.send(&text.post("p4").producer("p", 1, 4)).await.expect(200);
@@ -114,10 +114,10 @@ async fn data_with_checkpoints_is_served_backed_up_and_erased() {
 }
 
 async fn back_up_and_erase(sample: &str) {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = serve(&world, sample).await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = serve(&cluster, sample).await;
     let dir = tempfile::tempdir().unwrap();
-    moves::run(&world, dir.path(), "backup NATS copy").unwrap();
+    moves::run(&cluster, dir.path(), "backup NATS copy").unwrap();
     for server in [&node.server, &moves::serve(&dir.path().join("copy"))] {
         let chat = moves::stream(server, "chat");
         chat.send(&chat.post("0").producer("p", 0, 4)).await.expect(204);
@@ -130,11 +130,11 @@ async fn back_up_and_erase(sample: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    world.create_in_first_format().await;
-    let jetstream = connect(&world).await;
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    cluster.create_in_first_format().await;
+    let jetstream = connect(&cluster).await;
     let dir = tempfile::tempdir().unwrap();
-    let upgrade = || moves::run(&world, dir.path(), "cluster --nats NATS upgrade-format");
+    let upgrade = || moves::run(&cluster, dir.path(), "cluster --nats NATS upgrade-format");
     // The name `chat` is on shard 5, which is set up and owned as by an older server.
     let mut shard = jetstream.get_stream("streamkeeper-5").await.unwrap();
     let mut config = shard.cached_info().config.clone();
@@ -142,16 +142,16 @@ async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
     republish.source = "streamkeeper.5.>".to_owned();
     republish.destination = "streamkeeper-tail.5.>".to_owned();
     jetstream.update_stream(config).await.unwrap();
-    world.nats.publish(0, ["streamkeeper.5._owner".to_owned()], "Sk-Owner: old").unwrap();
+    cluster.nats.publish(0, ["streamkeeper.5._owner".to_owned()], "Sk-Owner: old").unwrap();
     let is_announced = async || shard.get_raw_message(1).await.ok();
     until(DEADLINE, "the announcement", is_announced).await;
     moves::refused(upgrade(), "shard 5 was last served");
 
-    let node = world.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
+    let node = cluster.node_with("n1", &["--admin-listen", "127.0.0.1:0"]);
     node.until_shards(&[("n1", SHARDS)]).await;
     let chat = moves::stream(&node.server, "chat");
     chat.send(&chat.put()).await.expect(201);
-    announce_old_node(&world, node.server.url(), json!({})).await;
+    announce_old_node(&cluster, node.server.url(), json!({})).await;
     moves::refused(upgrade(), "node old is older than 0.1.5");
     let is_journaled = async || {
         chat.append("1").await;
@@ -177,36 +177,36 @@ async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
     assert_eq!(republish.unwrap().source, "streamkeeper.5._owner");
     let written = chat.text().await;
     node.server.kill().unwrap();
-    assert_eq!(moves::stream(&world.node("n1").server, "chat").text().await, written);
+    assert_eq!(moves::stream(&cluster.node("n1").server, "chat").text().await, written);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_refuse_data_of_a_later_format() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let running = world.node("n1");
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let running = cluster.node("n1");
     running.until_shards(&[("n1", SHARDS)]).await;
-    let jetstream = connect(&world).await;
+    let jetstream = connect(&cluster).await;
     jetstream.get_key_value("streamkeeper").await.unwrap().put("format", "4".into()).await.unwrap();
     jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
-    let error = world.try_node("n2").unwrap_err().to_string();
+    let error = cluster.try_node("n2").unwrap_err().to_string();
     assert!(error.contains("has format \"4\"") && error.contains("newer streamkeeper"), "{error}");
     running.until_shards(&[("n1", 0)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn filters_and_erasures_are_refused_while_a_node_is_older() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    world.create_in_first_format().await;
-    let node = world.node("n1");
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    cluster.create_in_first_format().await;
+    let node = cluster.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;
     let stream = node.fresh("g/a", "application/json").await;
     stream.send(&stream.put().body(r#"[{"a":1},{"a":2}]"#)).await.expect(201);
-    let jetstream = connect(&world).await;
+    let jetstream = connect(&cluster).await;
     let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
     let own = bucket.get("node.n1").await.unwrap().unwrap();
     assert_eq!(serde_json::from_slice::<Value>(&own).unwrap()["version"], 3);
 
-    announce_old_node(&world, node.server.url(), json!({})).await;
+    announce_old_node(&cluster, node.server.url(), json!({})).await;
     node.until_shards(&[("n1", SHARDS), ("old", 0)]).await;
     let delete = Request::new("DELETE", format!("{}?where=a=1", stream.path));
     let many = Request::new("GET", format!("{MOUNT}?prefix=g/&live=sse&offset=-1&wh%65re=a=1"));
@@ -230,8 +230,8 @@ async fn filters_and_erasures_are_refused_while_a_node_is_older() {
 }
 
 /// Writes the heartbeat of a node of 0.1.1 with these shards and terms.
-async fn announce_old_node(world: &World, url: &str, shards: Value) {
-    let jetstream = connect(world).await;
+async fn announce_old_node(cluster: &Cluster, url: &str, shards: Value) {
+    let jetstream = connect(cluster).await;
     let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
     // The node is leaving, so that it gets no other shards.
     let old = json!({"url": url, "shards": shards, "leaving": true, "start": 1, "beat": 1});
@@ -242,12 +242,12 @@ async fn announce_old_node(world: &World, url: &str, shards: Value) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_owner_gets_no_command_and_no_write_that_is_bound_to_an_incarnation() {
-    let Some(world) = World::start(LONG_LEASE) else { return };
-    let node = world.node_with("n1", &["--admin-listen", "127.0.0.1:0", "--admin-actions"]);
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = cluster.node_with("n1", &["--admin-listen", "127.0.0.1:0", "--admin-actions"]);
     // This name is on shard 5.
     let chat = moves::stream(&node.server, "chat");
     let created = chat.send(&chat.put()).await.expect(201);
-    announce_old_node(&world, node.server.url(), json!({"5": 999})).await;
+    announce_old_node(&cluster, node.server.url(), json!({"5": 999})).await;
     node.until_shards(&[("n1", SHARDS - 1), ("old", 1)]).await;
     for write in [chat.post("1"), Request::new("DELETE", &chat.path)] {
         let bound =
@@ -261,16 +261,16 @@ async fn an_old_owner_gets_no_command_and_no_write_that_is_bound_to_an_incarnati
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_old_node_prevents_erasures_until_it_is_forgotten() {
-    let Some(world) = World::start(2 * LEASE) else { return };
-    world.create_in_first_format().await;
-    announce_old_node(&world, &format!("http://{}", rig::address()), json!({})).await;
-    let node = world.node("n1");
+    let Some(cluster) = Cluster::start(2 * LEASE) else { return };
+    cluster.create_in_first_format().await;
+    announce_old_node(&cluster, &format!("http://{}", rig::address()), json!({})).await;
+    let node = cluster.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;
     let chat = moves::stream(&node.server, "chat");
     chat.send(&chat.put().body(r#"["secret"]"#)).await.expect(201);
     let erase = Request::new("PATCH", &chat.path).header("Stream-Erase", "message:0");
     chat.send(&erase).await.expect_problem(503, "node_too_old");
-    assert!(super::operators::cluster(&world, &["forget", "old"]).status.success());
+    assert!(super::operators::cluster_command(&cluster, &["forget", "old"]).status.success());
     until(DEADLINE, "the erasure", async || (chat.send(&erase).await.status == 200).then_some(()))
         .await;
 }

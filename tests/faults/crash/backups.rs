@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::kit::{self, LONG_LEASE};
 use crate::crash::eraser::Eraser;
+use crate::crash::ledger::{Ledger, Outcome, Shared};
 use crate::crash::progress::{COMPLETE_WITHIN, PAUSE, complete, read, send};
 use crate::crash::sizes::Sizes;
 use crate::crash::worker::{QUEUES, Worker};
-use crate::crash::world::{Outcome, Shared, World};
 
 /// The distance of the command from NATS. It lets clients advance between two shards.
 const DELAY: Duration = Duration::from_millis(40);
@@ -33,8 +33,13 @@ pub(crate) struct Backup {
 }
 
 impl Backup {
-    pub(crate) fn start(nats: &NatsServers, world: &World, sizes: &Sizes, eraser: Eraser) -> Self {
-        let tails = world.shared.iter().map(|shared| acknowledged(&shared.lock())).collect();
+    pub(crate) fn start(
+        nats: &NatsServers,
+        ledger: &Ledger,
+        sizes: &Sizes,
+        eraser: Eraser,
+    ) -> Self {
+        let tails = ledger.shared.iter().map(|shared| acknowledged(&shared.lock())).collect();
         let links: Vec<Link> = nats.ports().map(|port| Link::delayed(port, DELAY)).collect();
         let urls = links.iter().map(|link| format!("nats://127.0.0.1:{}", link.port()));
         let dir = tempfile::tempdir().unwrap();
@@ -55,14 +60,14 @@ impl Backup {
 
     /// Imports the backup into a new cluster, and compares that with the original one.
     pub(crate) async fn restore_and_check(self, original: SocketAddr, mut worker: Worker) {
-        let world = kit::World::with_servers(1, LONG_LEASE).unwrap();
+        let cluster = kit::Cluster::with_servers(1, LONG_LEASE).unwrap();
         let dir = self.dir.path();
         let import =
-            format!("log import all {} --nats-replicas 1 --shards 2", world.nats.urls()[0]);
+            format!("log import all {} --nats-replicas 1 --shards 2", cluster.nats.urls()[0]);
         for words in ["log export copy -o all", &import] {
             outcome(&mut spawn(dir, words), dir).await.unwrap();
         }
-        let node = world.node("restored");
+        let node = cluster.node("restored");
         let restored = node.address();
         for (name, tail) in &self.tails {
             let copy = read(restored, name).await;

@@ -12,10 +12,10 @@ use rand::{Rng, SeedableRng};
 use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::{Client, Request, spawn};
 
+use crate::crash::ledger::{Append, Ledger, Outcome, SHARED, Shared};
 use crate::crash::message;
 use crate::crash::probe::Probe;
 use crate::crash::solo::{Content, State};
-use crate::crash::world::{Append, Outcome, SHARED, Shared, World};
 
 /// Number of unchanged streams to check.
 const SAMPLE: usize = 40;
@@ -80,10 +80,10 @@ pub(crate) async fn fetch(
 }
 
 /// Checks all shared streams, and the changed ones among the others; all of them if `thorough`.
-pub(crate) async fn check(world: &Arc<World>, address: SocketAddr, seed: u64, thorough: bool) {
+pub(crate) async fn check(ledger: &Arc<Ledger>, address: SocketAddr, seed: u64, thorough: bool) {
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut solos: Vec<String> = {
-        let mut solos = world.solos.lock();
+        let mut solos = ledger.solos.lock();
         let all = solos.iter_mut();
         let touched = all.filter_map(|(name, solo)| {
             let touched = std::mem::take(&mut solo.touched);
@@ -91,23 +91,23 @@ pub(crate) async fn check(world: &Arc<World>, address: SocketAddr, seed: u64, th
         });
         touched.collect()
     };
-    let sample = world.solos.lock().keys().cloned().choose_multiple(&mut rng, SAMPLE);
+    let sample = ledger.solos.lock().keys().cloned().choose_multiple(&mut rng, SAMPLE);
     solos.extend(sample);
     let tasks: Vec<_> = (0..CHECKERS)
         .map(|part| {
-            let world = world.clone();
+            let ledger = ledger.clone();
             let mut rng = SmallRng::seed_from_u64(seed + part as u64);
             let mine: Vec<_> = solos.iter().skip(part).step_by(CHECKERS).cloned().collect();
             spawn(async move {
                 let mut client = Client::new(address);
                 for name in mine {
-                    let _ = world.verify(&mut client, &name).await;
+                    let _ = ledger.verify(&mut client, &name).await;
                 }
                 for index in (part..SHARED).step_by(CHECKERS) {
-                    let checked = shared(&world, &mut client, index, thorough, &mut rng).await;
+                    let checked = shared(&ledger, &mut client, index, thorough, &mut rng).await;
                     if let Err(what) = checked {
-                        let shared = world.shared[index].lock();
-                        world.violation(&shared.name, &what, &shared.lines);
+                        let shared = ledger.shared[index].lock();
+                        ledger.violation(&shared.name, &what, &shared.lines);
                     }
                 }
             })
@@ -119,14 +119,14 @@ pub(crate) async fn check(world: &Arc<World>, address: SocketAddr, seed: u64, th
 }
 
 async fn shared(
-    world: &World,
+    ledger: &Ledger,
     client: &mut Client,
     index: usize,
     thorough: bool,
     rng: &mut SmallRng,
 ) -> Result<(), String> {
     let (name, json, from) = {
-        let shared = world.shared[index].lock();
+        let shared = ledger.shared[index].lock();
         let from = shared.boundaries.choose(rng).copied().unwrap_or_default();
         (shared.name.clone(), shared.json, if thorough || rng.random_bool(0.3) { 0 } else { from })
     };
@@ -135,14 +135,14 @@ async fn shared(
     if content.closed {
         return Err("is closed, but was never closed by a client".into());
     }
-    world.counts.bytes_checked.fetch_add(content.bytes.len() as u64, Ordering::Relaxed);
+    ledger.counts.bytes_checked.fetch_add(content.bytes.len() as u64, Ordering::Relaxed);
     let tail = {
-        let mut shared = world.shared[index].lock();
+        let mut shared = ledger.shared[index].lock();
         let found = judge(&mut shared, from, &content.bytes)?;
-        world.counts.unknown_kept.fetch_add(found, Ordering::Relaxed);
+        ledger.counts.unknown_kept.fetch_add(found, Ordering::Relaxed);
         shared.content.len() as u64
     };
-    let mut probe = Probe { world, client, index };
+    let mut probe = Probe { ledger, client, index };
     probe.producers(rng, thorough).await?;
     probe.sequence().await?;
     probe.tail(tail).await?;

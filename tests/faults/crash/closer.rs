@@ -3,10 +3,10 @@
 use rand::Rng;
 use streamkeeper_testkit::{Client, Request};
 
+use crate::crash::ledger::Ledger;
 use crate::crash::message::content_type;
 use crate::crash::owners::OwnerContext;
 use crate::crash::solo::{Content, State};
-use crate::crash::world::World;
 use crate::crash::writers::Stop;
 
 /// Creates streams, appends to them as a producer, and closes them.
@@ -29,30 +29,30 @@ impl Closer {
     pub(crate) async fn step(
         &mut self,
         context: &mut OwnerContext,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
     ) -> Result<(), Stop> {
         let name = format!("closer/{}/{}", context.index, self.generation);
-        let State::Live(now) = world.state(&name, context.json) else {
+        let State::Live(now) = ledger.state(&name, context.json) else {
             self.seq = 0;
             self.pending = None;
-            return context.create(world, client, &name, None).await.map(drop);
+            return context.create(ledger, client, &name, None).await.map(drop);
         };
         if let Some(pending) = self.pending.clone() {
-            return self.resume(context, world, client, &name, now, pending).await;
+            return self.resume(context, ledger, client, &name, now, pending).await;
         }
         if now.closed {
             let request =
                 Request::stream("POST", &name).content(content_type(context.json), "\"late\"");
-            let answer = context.expect(world, client, &name, request, 409).await?;
-            context.ends_at(world, &name, &answer, now.bytes.len() as u64)?;
+            let answer = context.expect(ledger, client, &name, request, 409).await?;
+            context.ends_at(ledger, &name, &answer, now.bytes.len() as u64)?;
             self.generation += 1;
             return Ok(());
         }
         if context.rng.random_bool(0.1) {
             let request = Request::stream("POST", &name).closing();
             let next = State::Live(Content { closed: true, ..now });
-            return context.act(world, client, &name, request, 204, next).await.map(drop);
+            return context.act(ledger, client, &name, request, 204, next).await.map(drop);
         }
         let message = context.message(0);
         let request =
@@ -62,13 +62,13 @@ impl Closer {
         let request = if closed { request.closing() } else { request };
         let pending = Closing { request, stored: message.stored, closed };
         self.pending = Some(pending.clone());
-        self.write(context, world, client, &name, now, pending).await
+        self.write(context, ledger, client, &name, now, pending).await
     }
 
     async fn write(
         &mut self,
         context: &mut OwnerContext,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         name: &str,
         now: Content,
@@ -77,8 +77,8 @@ impl Closer {
         let bytes = [now.bytes, pending.stored].concat();
         let end = bytes.len() as u64;
         let next = State::Live(Content { bytes, closed: pending.closed });
-        let answer = context.act(world, client, name, pending.request, 200, next).await?;
-        context.ends_at(world, name, &answer, end)?;
+        let answer = context.act(ledger, client, name, pending.request, 200, next).await?;
+        context.ends_at(ledger, name, &answer, end)?;
         // Sometimes the same request is sent again nevertheless.
         if context.rng.random_bool(0.8) {
             self.pending = None;
@@ -92,19 +92,19 @@ impl Closer {
     async fn resume(
         &mut self,
         context: &mut OwnerContext,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         name: &str,
         now: Content,
         pending: Closing,
     ) -> Result<(), Stop> {
         if !now.bytes.ends_with(&pending.stored) {
-            return self.write(context, world, client, name, now, pending).await;
+            return self.write(context, ledger, client, name, now, pending).await;
         }
-        let answer = context.expect(world, client, name, pending.request, 204).await?;
+        let answer = context.expect(ledger, client, name, pending.request, 204).await?;
         if answer.closed() != now.closed {
             let what = format!("closed: {}; a duplicate got another answer", now.closed);
-            world.solo(name, context.json, |solo| world.violation(name, &what, solo.lines()));
+            ledger.solo(name, context.json, |solo| ledger.violation(name, &what, solo.lines()));
             return Err(Stop);
         }
         self.pending = None;

@@ -44,10 +44,10 @@ use crate::crash::backups::Backup;
 use crate::crash::crowd::{Crowd, NOTICE_WITHIN};
 use crate::crash::eraser::{Eraser, SECRET};
 use crate::crash::history::Recording;
+use crate::crash::ledger::Ledger;
 use crate::crash::nodes::{COUNT, Nodes};
 use crate::crash::sizes::Sizes;
 use crate::crash::worker::Worker;
-use crate::crash::world::World;
 use crate::crash::{checker, disk, probe, stalled};
 
 const READERS: usize = 64;
@@ -162,7 +162,7 @@ struct Campaign {
     seed: u64,
     rng: SmallRng,
     nodes: Nodes,
-    world: Arc<World>,
+    ledger: Arc<Ledger>,
     crowd: Crowd,
     eraser: Eraser,
     sizes: Sizes,
@@ -179,9 +179,9 @@ struct Campaign {
 impl Campaign {
     async fn new(seed: u64, lease: &'static str, largest: usize) -> Self {
         let nodes = Nodes::start(lease, Some("1")).await;
-        let world = Arc::new(World::new());
-        world.has_takeovers.store(true, Ordering::SeqCst);
-        probe::create_all(&world, nodes.addresses()[0]).await;
+        let ledger = Arc::new(Ledger::new());
+        ledger.has_takeovers.store(true, Ordering::SeqCst);
+        probe::create_all(&ledger, nodes.addresses()[0]).await;
         let rng = SmallRng::seed_from_u64(seed);
         let crowd = Crowd::new(seed, READERS);
         let sizes = Sizes::create(nodes.addresses()[0], largest).await;
@@ -193,7 +193,7 @@ impl Campaign {
             seed,
             rng,
             nodes,
-            world,
+            ledger,
             crowd,
             eraser,
             sizes,
@@ -206,16 +206,16 @@ impl Campaign {
     }
 
     async fn run_fault(&mut self, fault: Fault, restores: bool, upgrades: bool) {
-        let world = self.world.clone();
-        world.ending.store(false, Ordering::SeqCst);
-        world.over.store(false, Ordering::SeqCst);
+        let ledger = self.ledger.clone();
+        ledger.ending.store(false, Ordering::SeqCst);
+        ledger.over.store(false, Ordering::SeqCst);
         let mut addresses = self.nodes.addresses();
         addresses.rotate_left(self.rng.random_range(0..COUNT));
         let before = self.acknowledged();
-        let running = self.crowd.start(&world, &addresses);
+        let running = self.crowd.start(&ledger, &addresses);
         self.history = Recording::start(self.rng.random(), &addresses);
-        let erasing = spawn(self.eraser.run(world.clone(), addresses.clone()));
-        let working = spawn(self.worker.clone().run(world.clone(), addresses.clone()));
+        let erasing = spawn(self.eraser.run(ledger.clone(), addresses.clone()));
+        let working = spawn(self.worker.clone().run(ledger.clone(), addresses.clone()));
         let begun = Instant::now();
         while self.acknowledged() == before {
             assert!(begun.elapsed() < NOTICE_WITHIN, "no append is acknowledged");
@@ -224,7 +224,7 @@ impl Campaign {
         sleep(Duration::from_millis(self.rng.random_range(50..1500))).await;
 
         // From here on, connections may break and outcomes may be unknown.
-        world.ending.store(true, Ordering::SeqCst);
+        ledger.ending.store(true, Ordering::SeqCst);
         let appending = spawn(self.sizes.begin_next(addresses[0]));
         // Every other backup meets the fault.
         let backup = (restores && self.restores % 2 == 1).then(|| self.start_backup());
@@ -235,7 +235,7 @@ impl Campaign {
         if let Some(upgrade) = upgrade {
             self.finish_upgrade(upgrade);
         }
-        world.over.store(true, Ordering::SeqCst);
+        ledger.over.store(true, Ordering::SeqCst);
         self.history.stop();
         self.crowd.join(running).await;
         self.eraser = erasing.await.expect("no erased message is read");
@@ -251,7 +251,7 @@ impl Campaign {
         self.sizes.settle(address).await;
         self.eraser.settle(&self.nodes.addresses(), ERASURES).await;
         sleep(SETTLED).await;
-        world.ending.store(false, Ordering::SeqCst);
+        ledger.ending.store(false, Ordering::SeqCst);
         self.check(false).await;
         self.repair().await;
         let number = self.healed.len();
@@ -271,7 +271,7 @@ impl Campaign {
     }
 
     fn start_backup(&self) -> Backup {
-        Backup::start(&self.nodes.nats, &self.world, &self.sizes, self.eraser)
+        Backup::start(&self.nodes.nats, &self.ledger, &self.sizes, self.eraser)
     }
 
     /// Restores a backup. One that has met the fault may fail, but one of a healed cluster not.
@@ -357,7 +357,7 @@ impl Campaign {
             }
             Fault::StalledReaders => {
                 // The other clients stop, so that only the stalled readers can delay a response.
-                self.world.over.store(true, Ordering::SeqCst);
+                self.ledger.over.store(true, Ordering::SeqCst);
                 self.history.stop();
                 stalled::block_no_others(&mut self.nodes, at).await
             }
@@ -418,12 +418,12 @@ impl Campaign {
 
     /// Checks everything once more, after the stream owners have finished interrupted work.
     async fn final_check(&mut self) {
-        self.world.over.store(false, Ordering::SeqCst);
+        self.ledger.over.store(false, Ordering::SeqCst);
         self.check(true).await;
         let address = self.any_node();
         self.eraser.check_last(&self.nodes.addresses(), usize::MAX).await;
         self.sizes.check(address).await;
-        self.crowd.settle_owners(&self.world, address).await;
+        self.crowd.settle_owners(&self.ledger, address).await;
         self.check(true).await;
         assert!(self.acknowledged() > 0, "nothing was acknowledged, so nothing was tested");
     }
@@ -431,8 +431,8 @@ impl Campaign {
     async fn check(&mut self, thorough: bool) {
         let seed = self.rng.random();
         let address = self.any_node();
-        checker::check(&self.world, address, seed, thorough).await;
-        let violations = self.world.violations();
+        checker::check(&self.ledger, address, seed, thorough).await;
+        let violations = self.ledger.violations();
         if !violations.is_empty() {
             self.fail(&violations.join("\n"));
         }
@@ -455,7 +455,7 @@ impl Campaign {
     }
 
     fn acknowledged(&self) -> u64 {
-        self.world.counts.acknowledged.load(Ordering::Relaxed)
+        self.ledger.counts.acknowledged.load(Ordering::Relaxed)
     }
 
     fn figures(&self) -> String {
@@ -468,8 +468,8 @@ impl Campaign {
             kinds.into_iter().map(|(fault, healed)| format!("{fault:?}: {}", times(healed)));
         let kinds: Vec<String> = kinds.collect();
         let seed = self.seed;
-        let world = self.world.figures();
-        format!("seed {seed}; healed: {}; {}; {world}", times(all), kinds.join("; "))
+        let ledger = self.ledger.figures();
+        format!("seed {seed}; healed: {}; {}; {ledger}", times(all), kinds.join("; "))
     }
 }
 

@@ -8,9 +8,9 @@ use streamkeeper_testkit::spawn;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use crate::crash::ledger::Ledger;
 use crate::crash::owners::{OWNERS, Owner};
 use crate::crash::readers::Reader;
-use crate::crash::world::World;
 use crate::crash::writers::{WRITERS, Writer};
 
 /// Maximum time for the clients to notice that the server has ended.
@@ -41,25 +41,29 @@ impl Crowd {
 
     /// Distributes the clients over the addresses. They run until a request gets no response or the
     /// test stops them.
-    pub(crate) fn start(&mut self, world: &Arc<World>, addresses: &[SocketAddr]) -> RunningClients {
+    pub(crate) fn start(
+        &mut self,
+        ledger: &Arc<Ledger>,
+        addresses: &[SocketAddr],
+    ) -> RunningClients {
         let mut addresses = addresses.iter().copied().cycle();
-        let mut at = || (world.clone(), addresses.next().expect("an address"));
+        let mut at = || (ledger.clone(), addresses.next().expect("an address"));
         let writers = std::mem::take(&mut self.writers).into_iter();
         let writers = writers.map(|one| {
-            let (world, address) = at();
-            spawn(one.run(world, address))
+            let (ledger, address) = at();
+            spawn(one.run(ledger, address))
         });
         let writers = writers.collect();
         let owners = std::mem::take(&mut self.owners).into_iter();
         let owners = owners.map(|one| {
-            let (world, address) = at();
-            spawn(one.run(world, address))
+            let (ledger, address) = at();
+            spawn(one.run(ledger, address))
         });
         let owners = owners.collect();
         let readers = std::mem::take(&mut self.readers).into_iter();
         let readers = readers.map(|one| {
-            let (world, address) = at();
-            spawn(one.run(world, address))
+            let (ledger, address) = at();
+            spawn(one.run(ledger, address))
         });
         RunningClients { writers, owners, readers: readers.collect() }
     }
@@ -71,11 +75,11 @@ impl Crowd {
     }
 
     /// Lets the stream owners finish interrupted work while no other client runs.
-    pub(crate) async fn settle_owners(&mut self, world: &Arc<World>, address: SocketAddr) {
+    pub(crate) async fn settle_owners(&mut self, ledger: &Arc<Ledger>, address: SocketAddr) {
         let owners = std::mem::take(&mut self.owners).into_iter();
         let tasks = owners.map(|owner| {
-            let world = world.clone();
-            spawn(async move { owner.steps(&world, address, 100).await })
+            let ledger = ledger.clone();
+            spawn(async move { owner.steps(&ledger, address, 100).await })
         });
         self.owners = join_all(tasks.collect()).await;
     }

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use streamkeeper_testkit::Request;
 use tokio::time::sleep;
 
+use crate::crash::ledger::Ledger;
 use crate::crash::progress::{PAUSE, complete, send};
-use crate::crash::world::World;
 
 /// The text that every erased message begins with.
 pub(crate) const SECRET: &str = "erased-secret";
@@ -23,8 +23,8 @@ pub(crate) struct Eraser {
 
 impl Eraser {
     /// Runs until the phase ends.
-    pub(crate) async fn run(mut self, world: Arc<World>, addresses: Vec<SocketAddr>) -> Self {
-        for turn in (0..).take_while(|_| !world.over.load(Ordering::SeqCst)) {
+    pub(crate) async fn run(mut self, ledger: Arc<Ledger>, addresses: Vec<SocketAddr>) -> Self {
+        for turn in (0..).take_while(|_| !ledger.over.load(Ordering::SeqCst)) {
             self.done += usize::from(erase(self.done, turn, &addresses).await.is_some());
             sleep(PAUSE).await;
         }

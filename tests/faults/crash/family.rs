@@ -9,10 +9,10 @@ use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::{Client, Request};
 use tokio::time::Instant;
 
+use crate::crash::ledger::Ledger;
 use crate::crash::message::content_type;
 use crate::crash::owners::OwnerContext;
 use crate::crash::solo::{Content, State, Step};
-use crate::crash::world::World;
 use crate::crash::writers::Stop;
 
 /// Maximum time for the name of a source to become free after its last fork is deleted, while the
@@ -67,7 +67,7 @@ impl Family {
     pub(crate) async fn step(
         &mut self,
         context: &mut OwnerContext,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
     ) -> Result<(), Stop> {
         let index = context.index;
@@ -77,7 +77,7 @@ impl Family {
             child: format!("family/{index}/{generation}/child"),
             grandchild: format!("family/{index}/{generation}/grandchild"),
         };
-        let live = |name: &str| match world.state(name, context.json) {
+        let live = |name: &str| match ledger.state(name, context.json) {
             State::Live(content) => Some(content),
             _ => None,
         };
@@ -86,7 +86,7 @@ impl Family {
         let grandchild = live(&names.grandchild);
         self.stage = match (self.stage, source, child, grandchild) {
             (Stage::Source, None, ..) => {
-                let answer = context.create(world, client, &names.source, None).await?;
+                let answer = context.create(ledger, client, &names.source, None).await?;
                 self.ends = vec![answer.position().unwrap_or_default()];
                 Stage::Grow
             }
@@ -96,41 +96,41 @@ impl Family {
                 Stage::Grow
             }
             (Stage::Grow, Some(source), ..) => {
-                let answer = context.append(world, client, &names.source, source).await?;
+                let answer = context.append(ledger, client, &names.source, source).await?;
                 self.ends.extend(answer.position());
                 if context.rng.random_bool(0.3) { Stage::Child } else { Stage::Grow }
             }
             (Stage::Child, Some(source), None, _) => {
-                self.fork(context, world, client, &names.source, &source, &names.child).await?;
+                self.fork(context, ledger, client, &names.source, &source, &names.child).await?;
                 Stage::Diverge
             }
             (Stage::Diverge, Some(source), Some(child), _) => {
-                context.append(world, client, &names.child, child).await?;
-                context.append(world, client, &names.source, source).await?;
+                context.append(ledger, client, &names.child, child).await?;
+                context.append(ledger, client, &names.source, source).await?;
                 Stage::Grandchild
             }
             (Stage::Grandchild, _, Some(child), None) => {
-                self.fork(context, world, client, &names.child, &child, &names.grandchild).await?;
+                self.fork(context, ledger, client, &names.child, &child, &names.grandchild).await?;
                 Stage::Orphan
             }
             (Stage::Orphan, Some(_), Some(child), Some(grandchild)) => {
-                context.append(world, client, &names.grandchild, grandchild).await?;
-                context.append(world, client, &names.child, child).await?;
+                context.append(ledger, client, &names.grandchild, grandchild).await?;
+                context.append(ledger, client, &names.child, child).await?;
                 let request = Request::stream("DELETE", &names.source);
-                context.act(world, client, &names.source, request, 204, State::Gone).await?;
+                context.act(ledger, client, &names.source, request, 204, State::Gone).await?;
                 Stage::Read
             }
             (Stage::Read, ..) => {
-                world.verify(client, &names.source).await?;
-                world.verify(client, &names.child).await?;
-                world.verify(client, &names.grandchild).await?;
+                ledger.verify(client, &names.source).await?;
+                ledger.verify(client, &names.child).await?;
+                ledger.verify(client, &names.grandchild).await?;
                 let request = Request::stream("PUT", &names.source);
                 let request = request.header("Content-Type", content_type(context.json));
-                context.expect(world, client, &names.source, request, 409).await?;
+                context.expect(ledger, client, &names.source, request, 409).await?;
                 if context.rng.random_bool(0.5) { Stage::ElderFirst } else { Stage::YoungerFirst }
             }
             (Stage::ElderFirst, _, Some(_), _) => {
-                self.delete(context, world, client, &names.child, State::Gone, &[]).await?;
+                self.delete(context, ledger, client, &names.child, State::Gone, &[]).await?;
                 Stage::YoungerLast
             }
             (Stage::YoungerLast, _, _, Some(_)) => {
@@ -138,22 +138,22 @@ impl Family {
                     (names.source.as_str(), State::Settling),
                     (names.child.as_str(), State::Settling),
                 ];
-                self.delete(context, world, client, &names.grandchild, State::Absent, &along)
+                self.delete(context, ledger, client, &names.grandchild, State::Absent, &along)
                     .await?;
                 Stage::Free
             }
             (Stage::YoungerFirst, _, _, Some(_)) => {
-                self.delete(context, world, client, &names.grandchild, State::Absent, &[]).await?;
+                self.delete(context, ledger, client, &names.grandchild, State::Absent, &[]).await?;
                 Stage::ElderLast
             }
             (Stage::ElderLast, _, Some(_), _) => {
                 // The child is briefly soft-deleted if the deletion of its own fork is still in
                 // progress.
                 let along = [(names.source.as_str(), State::Settling)];
-                self.delete(context, world, client, &names.child, State::Settling, &along).await?;
+                self.delete(context, ledger, client, &names.child, State::Settling, &along).await?;
                 Stage::Free
             }
-            (Stage::Free, ..) => self.free(context, world, client, &names).await?,
+            (Stage::Free, ..) => self.free(context, ledger, client, &names).await?,
             // The step succeeded, but the response was lost.
             (Stage::Child, ..) => Stage::Diverge,
             (Stage::Grandchild, ..) => Stage::Orphan,
@@ -163,8 +163,8 @@ impl Family {
             (Stage::YoungerLast | Stage::ElderLast, ..) => Stage::Free,
             (Stage::Grow | Stage::Diverge | Stage::Orphan, ..) => {
                 let what = format!("{:?}: a stream of the family is not there", self.stage);
-                world.solo(&names.source, context.json, |solo| {
-                    world.violation(&names.source, &what, solo.lines());
+                ledger.solo(&names.source, context.json, |solo| {
+                    ledger.violation(&names.source, &what, solo.lines());
                 });
                 return Err(Stop);
             }
@@ -176,7 +176,7 @@ impl Family {
     async fn fork(
         &mut self,
         context: &mut OwnerContext,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         source: &str,
         content: &Content,
@@ -202,14 +202,14 @@ impl Family {
         }
         let bytes = content.bytes[..point as usize].to_vec();
         let next = State::Live(Content { bytes, closed: false });
-        let answer = context.act(world, client, fork, request, 201, next).await?;
-        context.ends_at(world, fork, &answer, point)
+        let answer = context.act(ledger, client, fork, request, 201, next).await?;
+        context.ends_at(ledger, fork, &answer, point)
     }
 
     async fn delete(
         &self,
         context: &OwnerContext,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         name: &str,
         next: State,
@@ -217,34 +217,34 @@ impl Family {
     ) -> Result<(), Stop> {
         let request = Request::stream("DELETE", name);
         let step = Step { name, request, accept: 204, next, along };
-        world.act(client, context.json, step).await.map(drop)
+        ledger.act(client, context.json, step).await.map(drop)
     }
 
     /// Waits until the source's name is free.
     async fn free(
         &mut self,
         context: &mut OwnerContext,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         names: &Names,
     ) -> Result<Stage, Stop> {
         let began = Instant::now();
-        world.verify(client, &names.grandchild).await?;
-        world.verify(client, &names.child).await?;
-        world.verify(client, &names.source).await?;
-        if world.state(&names.source, context.json) == State::Absent {
+        ledger.verify(client, &names.grandchild).await?;
+        ledger.verify(client, &names.child).await?;
+        ledger.verify(client, &names.source).await?;
+        if ledger.state(&names.source, context.json) == State::Absent {
             self.generation += 1;
             self.waited = Duration::ZERO;
             return Ok(Stage::Source);
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
         // During a fault of a cluster, the reads and the release both wait for an owner.
-        let most = if world.is_ending() { Duration::from_secs(1) } else { Duration::MAX };
+        let most = if ledger.is_ending() { Duration::from_secs(1) } else { Duration::MAX };
         self.waited += began.elapsed().min(most);
         if self.waited > FREE_WITHIN {
             let what = format!("its forks are gone, its name is not free after {:?}", self.waited);
-            world.solo(&names.source, context.json, |solo| {
-                world.violation(&names.source, &what, solo.lines());
+            ledger.solo(&names.source, context.json, |solo| {
+                ledger.violation(&names.source, &what, solo.lines());
             });
             return Err(Stop);
         }

@@ -23,6 +23,7 @@ mod disk;
 mod eraser;
 mod family;
 mod history;
+mod ledger;
 mod links;
 mod message;
 mod nodes;
@@ -36,7 +37,6 @@ mod sizes;
 mod solo;
 mod stalled;
 mod worker;
-mod world;
 mod writers;
 
 use std::net::SocketAddr;
@@ -52,8 +52,8 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 use crate::crash::crowd::{Crowd, NOTICE_WITHIN};
+use crate::crash::ledger::Ledger;
 use crate::crash::server::{CheckedServer, READY_WITHIN};
-use crate::crash::world::World;
 
 const READERS: usize = 20;
 
@@ -99,7 +99,7 @@ struct TestRun {
     rng: SmallRng,
     /// `None` only after a violation, when the directory is kept.
     dir: Option<TempDir>,
-    world: Arc<World>,
+    ledger: Arc<Ledger>,
     crowd: Crowd,
     starts: Vec<Duration>,
 }
@@ -112,7 +112,7 @@ impl TestRun {
             end,
             rng: SmallRng::seed_from_u64(seed),
             dir: Some(TempDir::with_prefix("streamkeeper-crash-").expect("a directory")),
-            world: Arc::new(World::new()),
+            ledger: Arc::new(Ledger::new()),
             crowd: Crowd::new(seed, READERS),
             starts: Vec::new(),
         }
@@ -122,14 +122,14 @@ impl TestRun {
         let server = self.start().await;
         self.check(server.address, self.cycle % 25 == 24).await;
         let before = self.acknowledged();
-        let clients = self.crowd.start(&self.world, &[server.address]);
+        let clients = self.crowd.start(&self.ledger, &[server.address]);
         // The time starts at the first response, so that a slow machine also gets some work done.
         let notice_deadline = Instant::now() + NOTICE_WITHIN;
         while self.acknowledged() == before && Instant::now() < notice_deadline {
             sleep(Duration::from_millis(2)).await;
         }
         sleep(Duration::from_millis(self.rng.random_range(50..800))).await;
-        self.world.ending.store(true, Ordering::SeqCst);
+        self.ledger.ending.store(true, Ordering::SeqCst);
         self.stop(server).await;
         self.crowd.join(clients).await;
         self.verdict();
@@ -139,17 +139,17 @@ impl TestRun {
     async fn last_look(&mut self) {
         let server = self.start().await;
         self.check(server.address, true).await;
-        self.world.ending.store(false, Ordering::SeqCst);
-        self.crowd.settle_owners(&self.world, server.address).await;
+        self.ledger.ending.store(false, Ordering::SeqCst);
+        self.crowd.settle_owners(&self.ledger, server.address).await;
         self.check(server.address, true).await;
         self.end = End::Terminate;
-        self.world.ending.store(true, Ordering::SeqCst);
+        self.ledger.ending.store(true, Ordering::SeqCst);
         self.stop(server).await;
         self.verdict();
     }
 
     async fn start(&mut self) -> CheckedServer {
-        self.world.ending.store(false, Ordering::SeqCst);
+        self.ledger.ending.store(false, Ordering::SeqCst);
         let binary = streamkeeper_testkit::binary::path().expect("the server is built");
         let dir = self.dir().to_owned();
         // Recovery must be repeatable, so it is sometimes interrupted.
@@ -171,10 +171,10 @@ impl TestRun {
 
     async fn check(&mut self, address: SocketAddr, thorough: bool) {
         if self.cycle == 0 && self.acknowledged() == 0 {
-            probe::create_all(&self.world, address).await;
+            probe::create_all(&self.ledger, address).await;
         }
         let seed = self.rng.random();
-        checker::check(&self.world, address, seed, thorough).await;
+        checker::check(&self.ledger, address, seed, thorough).await;
         self.verdict();
     }
 
@@ -201,7 +201,7 @@ impl TestRun {
 
     /// Fails if a guarantee was violated.
     fn verdict(&mut self) {
-        let violations = self.world.violations();
+        let violations = self.ledger.violations();
         if !violations.is_empty() {
             self.fail(&violations.join("\n"));
         }
@@ -220,7 +220,7 @@ impl TestRun {
     }
 
     fn acknowledged(&self) -> u64 {
-        self.world.counts.acknowledged.load(Ordering::Relaxed)
+        self.ledger.counts.acknowledged.load(Ordering::Relaxed)
     }
 
     fn figures(&self) -> String {
@@ -228,7 +228,7 @@ impl TestRun {
         starts.sort_unstable();
         let median = starts.get(starts.len() / 2).copied().unwrap_or_default();
         let longest = starts.last().copied().unwrap_or_default();
-        let world = self.world.figures();
-        format!("{} starts, median {median:?}, longest {longest:?}; {world}", starts.len())
+        let ledger = self.ledger.figures();
+        format!("{} starts, median {median:?}, longest {longest:?}; {ledger}", starts.len())
     }
 }

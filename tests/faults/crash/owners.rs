@@ -12,10 +12,10 @@ use tokio::time::Instant;
 
 use crate::crash::closer::Closer;
 use crate::crash::family::Family;
+use crate::crash::ledger::Ledger;
 use crate::crash::message::Message;
 use crate::crash::message::content_type;
 use crate::crash::solo::{Content, State, Step};
-use crate::crash::world::World;
 use crate::crash::writers::Stop;
 
 pub(crate) const OWNERS: usize = 18;
@@ -58,9 +58,9 @@ impl Owner {
     }
 
     /// Runs until the server ends.
-    pub(crate) async fn run(mut self, world: Arc<World>, address: SocketAddr) -> Self {
+    pub(crate) async fn run(mut self, ledger: Arc<Ledger>, address: SocketAddr) -> Self {
         let mut client = Client::new(address);
-        while !world.is_over() && self.step(&world, &mut client).await.is_ok() {
+        while !ledger.is_over() && self.step(&ledger, &mut client).await.is_ok() {
             let pause = Duration::from_millis(self.context.rng.random_range(1..12));
             tokio::time::sleep(pause).await;
         }
@@ -68,11 +68,16 @@ impl Owner {
     }
 
     /// Takes `steps` steps, and more while it waits for a name to become free.
-    pub(crate) async fn steps(mut self, world: &World, address: SocketAddr, steps: usize) -> Self {
+    pub(crate) async fn steps(
+        mut self,
+        ledger: &Ledger,
+        address: SocketAddr,
+        steps: usize,
+    ) -> Self {
         let mut client = Client::new(address);
         let mut taken = 0;
         while taken < steps || matches!(&self.role, Role::Family(family) if family.waits()) {
-            if self.step(world, &mut client).await.is_err() {
+            if self.step(ledger, &mut client).await.is_err() {
                 break;
             }
             taken += 1;
@@ -80,12 +85,12 @@ impl Owner {
         self
     }
 
-    async fn step(&mut self, world: &World, client: &mut Client) -> Result<(), Stop> {
+    async fn step(&mut self, ledger: &Ledger, client: &mut Client) -> Result<(), Stop> {
         match &mut self.role {
-            Role::Phoenix => self.context.phoenix(world, client).await,
-            Role::ExpiringStream(mortal) => mortal.step(&mut self.context, world, client).await,
-            Role::Closer(closer) => closer.step(&mut self.context, world, client).await,
-            Role::Family(family) => family.step(&mut self.context, world, client).await,
+            Role::Phoenix => self.context.phoenix(ledger, client).await,
+            Role::ExpiringStream(mortal) => mortal.step(&mut self.context, ledger, client).await,
+            Role::Closer(closer) => closer.step(&mut self.context, ledger, client).await,
+            Role::Family(family) => family.step(&mut self.context, ledger, client).await,
         }
     }
 }
@@ -102,7 +107,7 @@ impl OwnerContext {
     /// Creates a stream with a first message.
     pub(crate) async fn create(
         &mut self,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         name: &str,
         ttl: Option<u64>,
@@ -112,19 +117,19 @@ impl OwnerContext {
         let message = self.message(incarnation);
         let mut request =
             Request::stream("PUT", name).content(content_type(self.json), message.body);
-        world.solo(name, self.json, |solo| solo.begins_incarnation(incarnation));
+        ledger.solo(name, self.json, |solo| solo.begins_incarnation(incarnation));
         if let Some(ttl) = ttl {
             request = request.header("Stream-TTL", ttl.to_string());
-            world.solo(name, self.json, |solo| solo.expires_after(Duration::from_secs(ttl)));
+            ledger.solo(name, self.json, |solo| solo.expires_after(Duration::from_secs(ttl)));
         }
         let next = State::Live(Content { bytes: message.stored, closed: false });
-        self.act(world, client, name, request, 201, next).await
+        self.act(ledger, client, name, request, 201, next).await
     }
 
     /// Appends a message, and sometimes closes the stream with it.
     pub(crate) async fn append(
         &mut self,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         name: &str,
         now: Content,
@@ -134,26 +139,26 @@ impl OwnerContext {
         let bytes = [now.bytes, message.stored].concat();
         let end = bytes.len() as u64;
         let next = State::Live(Content { bytes, ..now });
-        let answer = self.act(world, client, name, request, 204, next).await?;
-        self.ends_at(world, name, &answer, end)?;
+        let answer = self.act(ledger, client, name, request, 204, next).await?;
+        self.ends_at(ledger, name, &answer, end)?;
         Ok(answer)
     }
 
     pub(crate) async fn act(
         &self,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         name: &str,
         request: Request,
         accept: u16,
         next: State,
     ) -> Result<Response, Stop> {
-        world.act(client, self.json, Step { name, request, accept, next, along: &[] }).await
+        ledger.act(client, self.json, Step { name, request, accept, next, along: &[] }).await
     }
 
     pub(crate) fn ends_at(
         &self,
-        world: &World,
+        ledger: &Ledger,
         name: &str,
         answer: &Response,
         end: u64,
@@ -162,48 +167,48 @@ impl OwnerContext {
             return Ok(());
         }
         let what = format!("reported to end at {:?}, ends at {end}", answer.position());
-        world.solo(name, self.json, |solo| world.violation(name, &what, solo.lines()));
+        ledger.solo(name, self.json, |solo| ledger.violation(name, &what, solo.lines()));
         Err(Stop)
     }
 
     /// Sends a request that must get this status and change nothing.
     pub(crate) async fn expect(
         &self,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         name: &str,
         request: Request,
         status: u16,
     ) -> Result<Response, Stop> {
-        let answer = world.ask(client, name, self.json, &request).await?;
+        let answer = ledger.ask(client, name, self.json, &request).await?;
         if answer.status == status {
             return Ok(answer);
         }
         let what = format!("{request:.300?}: expected {status}, got {}", answer.summary());
-        world.solo(name, self.json, |solo| world.violation(name, &what, solo.lines()));
+        ledger.solo(name, self.json, |solo| ledger.violation(name, &what, solo.lines()));
         Err(Stop)
     }
 
     /// Deletes a stream and creates it again under the same name.
-    async fn phoenix(&mut self, world: &World, client: &mut Client) -> Result<(), Stop> {
+    async fn phoenix(&mut self, ledger: &Ledger, client: &mut Client) -> Result<(), Stop> {
         let name = format!("phoenix/{}", self.index);
-        let State::Live(now) = world.state(&name, self.json) else {
-            return self.create(world, client, &name, None).await.map(drop);
+        let State::Live(now) = ledger.state(&name, self.json) else {
+            return self.create(ledger, client, &name, None).await.map(drop);
         };
         match self.rng.random_range(0..100) {
             0..15 => {
                 let request = Request::stream("DELETE", &name);
-                self.act(world, client, &name, request, 204, State::Absent).await?;
+                self.act(ledger, client, &name, request, 204, State::Absent).await?;
                 let over = self.number + 1;
-                world.solo(&name, self.json, |solo| solo.begins_incarnation(over));
+                ledger.solo(&name, self.json, |solo| solo.begins_incarnation(over));
             }
-            15..25 => world.verify(client, &name).await?,
+            15..25 => ledger.verify(client, &name).await?,
             25..30 => {
                 let request = Request::stream("PUT", &name);
                 let request = request.header("Content-Type", content_type(self.json));
-                self.expect(world, client, &name, request, 200).await?;
+                self.expect(ledger, client, &name, request, 200).await?;
             }
-            _ => drop(self.append(world, client, &name, now).await?),
+            _ => drop(self.append(ledger, client, &name, now).await?),
         }
         Ok(())
     }
@@ -219,11 +224,11 @@ impl ExpiringStream {
     async fn step(
         &mut self,
         context: &mut OwnerContext,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
     ) -> Result<(), Stop> {
         if self.idle_until.is_some_and(|until| Instant::now() < until) {
-            return if world.is_ending() { Err(Stop) } else { Ok(()) };
+            return if ledger.is_ending() { Err(Stop) } else { Ok(()) };
         }
         let name = format!("mortal/{}", context.index);
         let ttl = Duration::from_secs(self.ttl);
@@ -233,14 +238,14 @@ impl ExpiringStream {
             Duration::from_millis(context.rng.random_range(0..100))
         };
         self.idle_until = Some(Instant::now() + idle);
-        let State::Live(now) = world.state(&name, context.json) else {
-            let ttl = if world.has_takeovers.load(Ordering::SeqCst) { 86_400 } else { self.ttl };
-            return context.create(world, client, &name, Some(ttl)).await.map(drop);
+        let State::Live(now) = ledger.state(&name, context.json) else {
+            let ttl = if ledger.has_takeovers.load(Ordering::SeqCst) { 86_400 } else { self.ttl };
+            return context.create(ledger, client, &name, Some(ttl)).await.map(drop);
         };
         if context.rng.random_bool(0.5) {
-            world.verify(client, &name).await
+            ledger.verify(client, &name).await
         } else {
-            context.append(world, client, &name, now).await.map(drop)
+            context.append(ledger, client, &name, now).await.map(drop)
         }
     }
 }

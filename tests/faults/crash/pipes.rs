@@ -9,7 +9,7 @@ mod pipe;
 mod programs;
 mod reader;
 mod script;
-mod site;
+mod server;
 mod writer;
 
 use std::time::Duration;
@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::pipe::Pipe;
 use self::programs::Role;
 use self::script::{Kind, Script};
-use self::site::{Site, TIMEOUT};
+use self::server::{RestartedServer, TIMEOUT};
 
 /// Number of readers of each stream.
 const READERS: usize = 2;
@@ -42,19 +42,19 @@ async fn what_was_readable_survives_kills_of_server_writer_and_reader() {
     dir.disable_cleanup(true);
 
     let began = Instant::now();
-    let site = Site::start(dir.path()).await;
-    let lanes = Kind::ALL.map(|kind| use_streams(&site, kind, SmallRng::from_rng(&mut rng)));
-    let (lanes, ()) = join!(join_all(lanes), kill(&site, kills, &mut rng));
-    site.restart(None).await;
+    let server = RestartedServer::start(dir.path()).await;
+    let lanes = Kind::ALL.map(|kind| use_streams(&server, kind, SmallRng::from_rng(&mut rng)));
+    let (lanes, ()) = join!(join_all(lanes), kill(&server, kills, &mut rng));
+    server.restart(None).await;
     let pipes: Vec<Pipe<'_>> = lanes.into_iter().flatten().collect();
     for pipe in &pipes {
         let request = Request::stream("GET", &format!("{}?offset=-1&live=raw", pipe.name));
-        let answer = Client::new(site.address).send(&request).await.expect("an answer");
+        let answer = Client::new(server.address).send(&request).await.expect("an answer");
         assert_eq!(answer.status, 200, "{}: {}", pipe.name, answer.summary());
         pipe.check_data(0, &answer.body);
         assert_eq!(answer.body.len(), pipe.script.bytes.len(), "{} is not whole", pipe.name);
     }
-    eprintln!("{}, {} streams, {:?}", site.figures(), pipes.len(), began.elapsed());
+    eprintln!("{}, {} streams, {:?}", server.figures(), pipes.len(), began.elapsed());
     dir.disable_cleanup(false);
 }
 
@@ -67,11 +67,11 @@ fn streamkeeper(command: &str, url: &str) -> Command {
 }
 
 /// Writes and reads one stream after another until there are no more kills.
-async fn use_streams(site: &Site, kind: Kind, mut rng: SmallRng) -> Vec<Pipe<'_>> {
+async fn use_streams(server: &RestartedServer, kind: Kind, mut rng: SmallRng) -> Vec<Pipe<'_>> {
     let mut pipes = Vec::new();
-    while !site.is_over.get() {
+    while !server.is_over.get() {
         let name = format!("{kind:?}/{}", pipes.len());
-        let pipe = Pipe::new(site, name, Script::new(kind, &mut rng));
+        let pipe = Pipe::new(server, name, Script::new(kind, &mut rng));
         let mut readers: Vec<SmallRng> =
             (0..READERS).map(|_| SmallRng::from_rng(&mut rng)).collect();
         let reading = join_all(readers.iter_mut().map(|rng| reader::read(&pipe, rng)));
@@ -82,26 +82,26 @@ async fn use_streams(site: &Site, kind: Kind, mut rng: SmallRng) -> Vec<Pipe<'_>
 }
 
 /// Kills the server, a writer or a reader, again and again.
-async fn kill(site: &Site, kills: u64, rng: &mut SmallRng) {
+async fn kill(server: &RestartedServer, kills: u64, rng: &mut SmallRng) {
     for _ in 0..kills {
         sleep(Duration::from_millis(rng.random_range(0..40))).await;
         let role = match rng.random_range(0..3) {
             0 => {
                 // Each server gets some work done.
-                timeout(TIMEOUT, site.progress()).await.expect("data is read");
+                timeout(TIMEOUT, server.progress()).await.expect("data is read");
                 let cut_short = rng.random_bool(0.2).then(|| rng.random_range(0..30));
-                site.restart(cut_short.map(Duration::from_millis)).await;
+                server.restart(cut_short.map(Duration::from_millis)).await;
                 continue;
             }
             1 => Role::Writer,
             _ => Role::Reader,
         };
         let killed = async {
-            while !site.programs.kill(role, rng) {
+            while !server.programs.kill(role, rng) {
                 sleep(Duration::from_millis(1)).await;
             }
         };
         timeout(TIMEOUT, killed).await.expect("there is such a program");
     }
-    site.is_over.set(true);
+    server.is_over.set(true);
 }

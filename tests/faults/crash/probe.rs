@@ -7,15 +7,15 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use streamkeeper_testkit::{Client, Request, Response};
 
+use crate::crash::ledger::{Ledger, SHARED, count};
 use crate::crash::message::content_type;
-use crate::crash::world::{SHARED, World, count};
 
 /// Number of producers to check per stream, unless all are checked.
 const PRODUCER_SAMPLE: usize = 2;
 
 /// Sends requests that must change nothing.
 pub(crate) struct Probe<'a> {
-    pub(crate) world: &'a World,
+    pub(crate) ledger: &'a Ledger,
     pub(crate) client: &'a mut Client,
     pub(crate) index: usize,
 }
@@ -28,7 +28,7 @@ impl Probe<'_> {
         thorough: bool,
     ) -> Result<(), String> {
         let producers: Vec<_> = {
-            let shared = self.world.shared[self.index].lock();
+            let shared = self.ledger.shared[self.index].lock();
             let all = shared.producers.iter().map(|(id, last)| (*id, *last));
             let some = if thorough { shared.producers.len() } else { PRODUCER_SAMPLE };
             all.choose_multiple(rng, some)
@@ -47,7 +47,7 @@ impl Probe<'_> {
     }
 
     pub(crate) async fn sequence(&mut self) -> Result<(), String> {
-        let last = self.world.shared[self.index].lock().sequence.clone();
+        let last = self.ledger.shared[self.index].lock().sequence.clone();
         let Some(last) = last else { return Ok(()) };
         let answer = self.ask(self.append().header("Stream-Seq", &last)).await?;
         match answer.status {
@@ -57,7 +57,7 @@ impl Probe<'_> {
     }
 
     pub(crate) async fn tail(&mut self, tail: u64) -> Result<(), String> {
-        let name = self.world.shared[self.index].lock().name.clone();
+        let name = self.ledger.shared[self.index].lock().name.clone();
         self.expect(Request::stream("HEAD", &name), 200, ("", 0)).await.and_then(|answer| {
             let said = answer.position();
             (said == Some(tail)).then_some(()).ok_or(format!("HEAD: tail {said:?}, not {tail}"))
@@ -65,16 +65,16 @@ impl Probe<'_> {
     }
 
     pub(crate) async fn recreate(&mut self) -> Result<(), String> {
-        let name = self.world.shared[self.index].lock().name.clone();
+        let name = self.ledger.shared[self.index].lock().name.clone();
         self.expect(Request::stream("DELETE", &name), 204, ("", 0)).await?;
         self.expect(Request::stream("GET", &name), 404, ("", 0)).await?;
-        create(self.world, self.client, self.index).await?;
-        self.world.shared[self.index].lock().reset();
+        create(self.ledger, self.client, self.index).await?;
+        self.ledger.shared[self.index].lock().reset();
         Ok(())
     }
 
     fn append(&self) -> Request {
-        let shared = self.world.shared[self.index].lock();
+        let shared = self.ledger.shared[self.index].lock();
         Request::stream("POST", &shared.name).content(content_type(shared.json), "\"probe\"")
     }
 
@@ -94,23 +94,27 @@ impl Probe<'_> {
     }
 
     async fn ask(&mut self, request: Request) -> Result<Response, String> {
-        count(&self.world.counts.probes);
+        count(&self.ledger.counts.probes);
         self.client.send(&request).await.map_err(|error| format!("{request:?}: {error}"))
     }
 }
 
 /// Creates all shared streams.
-pub(crate) async fn create_all(world: &World, address: SocketAddr) {
+pub(crate) async fn create_all(ledger: &Ledger, address: SocketAddr) {
     let mut client = Client::new(address);
     for index in 0..SHARED {
-        create(world, &mut client, index).await.expect("a stream is created");
+        create(ledger, &mut client, index).await.expect("a stream is created");
     }
 }
 
 /// Creates a missing shared stream.
-pub(crate) async fn create(world: &World, client: &mut Client, index: usize) -> Result<(), String> {
+pub(crate) async fn create(
+    ledger: &Ledger,
+    client: &mut Client,
+    index: usize,
+) -> Result<(), String> {
     let (name, json) = {
-        let shared = world.shared[index].lock();
+        let shared = ledger.shared[index].lock();
         (shared.name.clone(), shared.json)
     };
     let request = Request::stream("PUT", &name).header("Content-Type", content_type(json));

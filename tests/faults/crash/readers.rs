@@ -15,9 +15,9 @@ use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::token::position;
 use streamkeeper_testkit::{Client, Request};
 
+use crate::crash::ledger::{Ledger, Lines, SHARED, Shown, count};
 use crate::crash::message::stored;
 use crate::crash::solo::Content;
-use crate::crash::world::{Lines, SHARED, Shown, World, count};
 use crate::crash::writers::Stop;
 
 /// The way in which a reader reads.
@@ -48,38 +48,38 @@ impl Reader {
     }
 
     /// Reads until the server ends.
-    pub(crate) async fn run(mut self, world: Arc<World>, address: SocketAddr) -> Self {
+    pub(crate) async fn run(mut self, ledger: Arc<Ledger>, address: SocketAddr) -> Self {
         let mut client = Client::new(address);
-        while !world.is_over() && self.step(&world, &mut client).await.is_ok() {
+        while !ledger.is_over() && self.step(&ledger, &mut client).await.is_ok() {
             let pause = Duration::from_millis(self.rng.random_range(1..20));
             tokio::time::sleep(pause).await;
         }
         self
     }
 
-    async fn step(&mut self, world: &World, client: &mut Client) -> Result<(), Stop> {
+    async fn step(&mut self, ledger: &Ledger, client: &mut Client) -> Result<(), Stop> {
         if self.mode == Mode::Solo {
-            return self.solo(world, client).await;
+            return self.solo(ledger, client).await;
         }
         if self.mode == Mode::CatchUp && self.rng.random_bool(0.2) {
             self.stream = self.rng.random_range(0..SHARED);
             self.offset = 0;
         }
         let (name, json, incarnation) = {
-            let shared = world.shared[self.stream].lock();
+            let shared = ledger.shared[self.stream].lock();
             (shared.name.clone(), shared.json, shared.incarnation)
         };
         if self.incarnation != incarnation {
             (self.incarnation, self.offset) = (incarnation, 0);
         }
         let read = match self.mode {
-            Mode::Sse => self.events(world, client, &name, json).await,
-            _ => self.page(world, client, &name, json).await,
+            Mode::Sse => self.events(ledger, client, &name, json).await,
+            _ => self.page(ledger, client, &name, json).await,
         };
         read.map_err(|error| {
-            if !world.is_ending() {
+            if !ledger.is_ending() {
                 let what = format!("{:?} from {}: {error}", self.mode, self.offset);
-                world.violation(&name, &what, &world.shared[self.stream].lock().lines);
+                ledger.violation(&name, &what, &ledger.shared[self.stream].lock().lines);
             }
             Stop
         })
@@ -87,7 +87,7 @@ impl Reader {
 
     async fn page(
         &mut self,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         name: &str,
         json: bool,
@@ -101,14 +101,14 @@ impl Reader {
             _ => return Err(io::Error::other(answer.summary())),
         }
         let how = if self.mode == Mode::LongPoll { "long-poll" } else { "catch-up" };
-        self.record(world, how, stored(json, &answer.body));
+        self.record(ledger, how, stored(json, &answer.body));
         self.stands_at(answer.position())
     }
 
     /// Reads one connection of server-sent events to its end.
     async fn events(
         &mut self,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         name: &str,
         json: bool,
@@ -124,13 +124,13 @@ impl Reader {
             while let Some(end) = text.find("\n\n") {
                 let rest = text.split_off(end + 2);
                 let event = std::mem::replace(&mut text, rest);
-                self.event(world, json, &event)?;
+                self.event(ledger, json, &event)?;
             }
         }
         Ok(())
     }
 
-    fn event(&mut self, world: &World, json: bool, event: &str) -> io::Result<()> {
+    fn event(&mut self, ledger: &Ledger, json: bool, event: &str) -> io::Result<()> {
         // Comments and reconnection times are no events.
         if !event.starts_with("event:") {
             return Ok(());
@@ -145,15 +145,15 @@ impl Reader {
         } else {
             STANDARD.decode(data).map_err(io::Error::other)?
         };
-        self.record(world, "sse", bytes);
+        self.record(ledger, "sse", bytes);
         Ok(())
     }
 
-    fn record(&mut self, world: &World, how: &'static str, bytes: Vec<u8>) {
-        count(&world.counts.pages_shown);
+    fn record(&mut self, ledger: &Ledger, how: &'static str, bytes: Vec<u8>) {
+        count(&ledger.counts.pages_shown);
         let from = self.offset;
         self.offset += bytes.len() as u64;
-        world.shared[self.stream].lock().shown.push(Shown { how, from, bytes });
+        ledger.shared[self.stream].lock().shown.push(Shown { how, from, bytes });
     }
 
     /// Checks that the reported offset matches the data received so far.
@@ -166,9 +166,9 @@ impl Reader {
         }
     }
 
-    async fn solo(&mut self, world: &World, client: &mut Client) -> Result<(), Stop> {
+    async fn solo(&mut self, ledger: &Ledger, client: &mut Client) -> Result<(), Stop> {
         let drawn = {
-            let solos = world.solos.lock();
+            let solos = ledger.solos.lock();
             let among = solos.iter().filter(|(name, _)| name.starts_with("phoenix"));
             let among: Vec<_> = among.collect();
             let drawn = among.get(self.rng.random_range(0..among.len().max(1)));
@@ -177,19 +177,19 @@ impl Reader {
         let Some((name, json, min_incarnation)) = drawn else { return Ok(()) };
         match client.send(&Request::stream("GET", &format!("{name}?offset=-1"))).await {
             Ok(answer) if answer.status == 200 => {
-                count(&world.counts.pages_shown);
+                count(&ledger.counts.pages_shown);
                 let bytes = stored(json, &answer.body);
                 let closed = answer.closed();
-                world.shown(&name, json, min_incarnation, Content { bytes, closed });
+                ledger.shown(&name, json, min_incarnation, Content { bytes, closed });
             }
             Ok(answer) if answer.status == 404 => {}
-            Ok(_) if world.is_ending() => return Err(Stop),
+            Ok(_) if ledger.is_ending() => return Err(Stop),
             Ok(answer) => {
-                world.violation(&name, &answer.summary(), &Lines::default());
+                ledger.violation(&name, &answer.summary(), &Lines::default());
                 return Err(Stop);
             }
             Err(error) => {
-                world.broken(&name, &error);
+                ledger.broken(&name, &error);
                 return Err(Stop);
             }
         }

@@ -7,8 +7,8 @@ use streamkeeper_testkit::{Client, Request, Response};
 use tokio::time::Instant;
 
 use crate::crash::checker::{Fetched, fetch};
+use crate::crash::ledger::{Ledger, Lines, count};
 use crate::crash::message;
-use crate::crash::world::{Lines, World, count};
 use crate::crash::writers::Stop;
 
 /// A possible state of a stream.
@@ -81,7 +81,7 @@ pub(crate) struct Step<'a> {
     pub(crate) along: &'a [(&'a str, State)],
 }
 
-impl World {
+impl Ledger {
     /// Accesses the known facts about a stream. A new name is free.
     pub(crate) fn solo<T>(
         &self,

@@ -10,8 +10,8 @@ use streamkeeper_testkit::token::position;
 use tokio::time::sleep;
 
 use crate::cluster::subscriptions::ack_of;
+use crate::crash::ledger::Ledger;
 use crate::crash::progress::{PAUSE, complete, send, send_or};
-use crate::crash::world::World;
 
 /// It is on the last shard and the queues on the first ones, which a backup sees earlier.
 const SUBSCRIPTION: &str = "__ds/subscriptions/jobs8";
@@ -39,8 +39,8 @@ impl Worker {
     }
 
     /// Runs until the phase ends.
-    pub(crate) async fn run(mut self, world: Arc<World>, addresses: Vec<SocketAddr>) -> Self {
-        for turn in (0..).take_while(|_| !world.is_over()) {
+    pub(crate) async fn run(mut self, ledger: Arc<Ledger>, addresses: Vec<SocketAddr>) -> Self {
+        for turn in (0..).take_while(|_| !ledger.is_over()) {
             let address = addresses[turn % addresses.len()];
             self.add_job(address, QUEUES[turn % QUEUES.len()]).await;
             self.work(address).await;

@@ -9,9 +9,9 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use streamkeeper_testkit::{Client, Request, Response};
 
+use crate::crash::ledger::{Ledger, SEQUENCED, SHARED, count};
 use crate::crash::message::Message;
 use crate::crash::message::content_type;
-use crate::crash::world::{SEQUENCED, SHARED, World, count};
 
 pub(crate) const WRITERS: usize = 64;
 
@@ -68,18 +68,18 @@ impl Writer {
     }
 
     /// Appends until the server ends.
-    pub(crate) async fn run(mut self, world: Arc<World>, address: SocketAddr) -> Self {
+    pub(crate) async fn run(mut self, ledger: Arc<Ledger>, address: SocketAddr) -> Self {
         let mut client = Client::new(address);
-        while !world.is_over() && self.step(&world, &mut client).await.is_ok() {
+        while !ledger.is_over() && self.step(&ledger, &mut client).await.is_ok() {
             let pause = Duration::from_millis(self.rng.random_range(0..8));
             tokio::time::sleep(pause).await;
         }
         self
     }
 
-    async fn step(&mut self, world: &World, client: &mut Client) -> Result<(), Stop> {
+    async fn step(&mut self, ledger: &Ledger, client: &mut Client) -> Result<(), Stop> {
         let stream = self.streams[self.rng.random_range(0..self.streams.len())];
-        let incarnation = world.shared[stream].lock().incarnation;
+        let incarnation = ledger.shared[stream].lock().incarnation;
         let standing = self.standings.entry(stream).or_default();
         if standing.incarnation != incarnation {
             *standing = StreamProgress { incarnation, ..StreamProgress::default() };
@@ -87,20 +87,20 @@ impl Writer {
         let pending = standing.pending.clone();
         let last = standing.last.clone();
         match (pending, last) {
-            (Some(pending), _) => self.resume(world, client, stream, pending).await,
+            (Some(pending), _) => self.resume(ledger, client, stream, pending).await,
             (None, Some(last)) if self.rng.random_bool(0.05) => {
-                self.repeat(world, client, stream, last).await
+                self.repeat(ledger, client, stream, last).await
             }
             _ => {
-                let next = self.next(world, stream);
-                self.send(world, client, stream, next, "200 (or 204 for a plain append)").await
+                let next = self.next(ledger, stream);
+                self.send(ledger, client, stream, next, "200 (or 204 for a plain append)").await
             }
         }
     }
 
-    fn next(&mut self, world: &World, stream: usize) -> Pending {
+    fn next(&mut self, ledger: &Ledger, stream: usize) -> Pending {
         self.number += 1;
-        let json = world.shared[stream].lock().json;
+        let json = ledger.shared[stream].lock().json;
         let restarts = self.rng.random_bool(0.02);
         let standing = self.standings.entry(stream).or_default();
         if restarts && standing.next_seq > 0 {
@@ -113,8 +113,8 @@ impl Writer {
         Pending { key, message, epoch, seq }
     }
 
-    fn request(&self, world: &World, stream: usize, pending: &Pending) -> Request {
-        let shared = world.shared[stream].lock();
+    fn request(&self, ledger: &Ledger, stream: usize, pending: &Pending) -> Request {
+        let shared = ledger.shared[stream].lock();
         let request = Request::stream("POST", &shared.name);
         let request = request.content(content_type(shared.json), pending.message.body.clone());
         match self.index {
@@ -127,24 +127,24 @@ impl Writer {
     /// Sends an append for the first time.
     async fn send(
         &mut self,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         stream: usize,
         pending: Pending,
         expected: &str,
     ) -> Result<(), Stop> {
-        let request = self.request(world, stream, &pending);
-        world.begin(stream, self.index, &pending.key, pending.message.stored.clone());
-        self.forget(world, stream);
+        let request = self.request(ledger, stream, &pending);
+        ledger.begin(stream, self.index, &pending.key, pending.message.stored.clone());
+        self.forget(ledger, stream);
         let standing = self.standings.entry(stream).or_default();
         standing.pending = Some(pending.clone());
-        let answer = self.answer(world, client, stream, &request).await?;
+        let answer = self.answer(ledger, client, stream, &request).await?;
         if answer.status != if self.producer { 200 } else { 204 } {
-            world.unexpected(stream, &pending.key, expected, &answer);
+            ledger.unexpected(stream, &pending.key, expected, &answer);
             return Err(Stop);
         }
-        world.acknowledged(stream, &pending.key, &answer);
-        self.settle(world, stream, pending);
+        ledger.acknowledged(stream, &pending.key, &answer);
+        self.settle(ledger, stream, pending);
         Ok(())
     }
 
@@ -152,29 +152,29 @@ impl Writer {
     /// response must match.
     async fn resume(
         &mut self,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         stream: usize,
         pending: Pending,
     ) -> Result<(), Stop> {
-        let there = world.shared[stream].lock().resolved.get(&pending.key).copied();
+        let there = ledger.shared[stream].lock().resolved.get(&pending.key).copied();
         if there != Some(true) {
             let retry = self.producer || self.index < SEQUENCED;
-            let next = if retry { pending } else { self.next(world, stream) };
+            let next = if retry { pending } else { self.next(ledger, stream) };
             let expected = "200 or 204: the append of unknown outcome is not there";
-            return self.send(world, client, stream, next, expected).await;
+            return self.send(ledger, client, stream, next, expected).await;
         }
         if !self.producer && self.index >= SEQUENCED {
-            self.settle(world, stream, pending);
+            self.settle(ledger, stream, pending);
             return Ok(());
         }
-        self.repeat(world, client, stream, pending).await
+        self.repeat(ledger, client, stream, pending).await
     }
 
     /// Repeats a stored append. The server must recognize it as a duplicate.
     async fn repeat(
         &mut self,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         stream: usize,
         pending: Pending,
@@ -184,35 +184,35 @@ impl Writer {
             0..SEQUENCED => 409,
             _ => return Ok(()),
         };
-        let request = self.request(world, stream, &pending);
-        let answer = self.answer(world, client, stream, &request).await?;
+        let request = self.request(ledger, stream, &pending);
+        let answer = self.answer(ledger, client, stream, &request).await?;
         if answer.status != expected {
             let expected = format!("{expected}: it is there already");
-            world.unexpected(stream, &pending.key, &expected, &answer);
+            ledger.unexpected(stream, &pending.key, &expected, &answer);
             return Err(Stop);
         }
-        count(&world.counts.duplicates_refused);
-        self.settle(world, stream, pending);
+        count(&ledger.counts.duplicates_refused);
+        self.settle(ledger, stream, pending);
         Ok(())
     }
 
     async fn answer(
         &self,
-        world: &World,
+        ledger: &Ledger,
         client: &mut Client,
         stream: usize,
         request: &Request,
     ) -> Result<Response, Stop> {
         match client.send(request).await {
             // A 503 leaves the outcome unknown, as does a missing response.
-            Ok(answer) if answer.status == 503 && world.is_ending() => {
-                count(&world.counts.unknown);
+            Ok(answer) if answer.status == 503 && ledger.is_ending() => {
+                count(&ledger.counts.unknown);
                 Err(Stop)
             }
             Ok(answer) => Ok(answer),
             Err(error) => {
-                let name = world.shared[stream].lock().name.clone();
-                world.broken(&name, &error);
+                let name = ledger.shared[stream].lock().name.clone();
+                ledger.broken(&name, &error);
                 Err(Stop)
             }
         }
@@ -220,8 +220,8 @@ impl Writer {
 
     /// Forgets the last acknowledged values, because nothing can be concluded from them while an
     /// append is in flight.
-    fn forget(&self, world: &World, stream: usize) {
-        let mut shared = world.shared[stream].lock();
+    fn forget(&self, ledger: &Ledger, stream: usize) {
+        let mut shared = ledger.shared[stream].lock();
         if self.producer {
             shared.producers.remove(&self.index);
         } else if self.index < SEQUENCED {
@@ -229,9 +229,9 @@ impl Writer {
         }
     }
 
-    fn settle(&mut self, world: &World, stream: usize, pending: Pending) {
+    fn settle(&mut self, ledger: &Ledger, stream: usize, pending: Pending) {
         let standing = self.standings.entry(stream).or_default();
-        let mut shared = world.shared[stream].lock();
+        let mut shared = ledger.shared[stream].lock();
         if self.producer {
             standing.next_seq = pending.seq + 1;
             shared.producers.insert(self.index, (pending.epoch, pending.seq));

@@ -10,7 +10,7 @@ use tokio::io::DuplexStream;
 use tokio::time::{sleep, timeout};
 
 use super::plan::Feature;
-use super::world::World;
+use super::state::Simulation;
 
 /// The time within which the server must answer every request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -23,7 +23,7 @@ const SHOWN: usize = 60;
 
 /// A client with at most one connection.
 pub(super) struct Client {
-    pub(super) world: Rc<World>,
+    pub(super) sim: Rc<Simulation>,
     pub(super) rng: SmallRng,
     is_lossy: bool,
     connection: Option<Connection<DuplexStream>>,
@@ -31,13 +31,13 @@ pub(super) struct Client {
 
 impl Client {
     /// Creates a client on the network that the plan has chosen.
-    pub(super) fn new(world: &Rc<World>) -> Self {
-        Self { is_lossy: world.plan.has(Feature::LossyNetwork), ..Self::reliable(world) }
+    pub(super) fn new(sim: &Rc<Simulation>) -> Self {
+        Self { is_lossy: sim.plan.has(Feature::LossyNetwork), ..Self::reliable(sim) }
     }
 
     /// Creates a client that loses nothing.
-    pub(super) fn reliable(world: &Rc<World>) -> Self {
-        Self { world: world.clone(), rng: world.rng(), is_lossy: false, connection: None }
+    pub(super) fn reliable(sim: &Rc<Simulation>) -> Self {
+        Self { sim: sim.clone(), rng: sim.rng(), is_lossy: false, connection: None }
     }
 
     /// Sends a request about a stream, and adds both to the transcript. Returns `None` if the
@@ -50,11 +50,11 @@ impl Client {
             None
         } else {
             let exchanged = timeout(RESPONSE_TIMEOUT, self.exchange(&request)).await;
-            exchanged.unwrap_or_else(|_| self.world.fail(name, format!("no answer: {request:?}")))
+            exchanged.unwrap_or_else(|_| self.sim.fail(name, format!("no answer: {request:?}")))
         };
         let query = request.target().split_once('?').map_or("", |(_, query)| query);
         let answer = response.as_ref().map_or_else(|| "no response".to_owned(), summary);
-        self.world.note(format!("{} {name} {query}: {answer}", request.method()));
+        self.sim.note(format!("{} {name} {query}: {answer}", request.method()));
         self.travel().await;
         response
     }
@@ -65,13 +65,13 @@ impl Client {
     }
 
     async fn travel(&mut self) {
-        if self.world.plan.latency > 0 {
-            self.pause(self.world.plan.latency).await;
+        if self.sim.plan.latency > 0 {
+            self.pause(self.sim.plan.latency).await;
         }
     }
 
     async fn exchange(&mut self, request: &Request) -> Option<Response> {
-        let connect = || self.world.server().connect();
+        let connect = || self.sim.server().connect();
         let mut connection = self.connection.take().unwrap_or_else(connect);
         let response = connection.try_response_to(request).await?;
         if !response.closes_connection() {
@@ -86,7 +86,7 @@ impl Client {
         if self.rng.random_ratio(1, 4) {
             return;
         }
-        let mut connection = self.world.server().connect();
+        let mut connection = self.sim.server().connect();
         connection.write(&request.encode()).await;
         self.pause(20).await;
     }

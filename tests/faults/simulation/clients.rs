@@ -14,7 +14,7 @@ use super::hooks;
 use super::model::{Change, Expiry, Form, Limits, StreamModel};
 use super::plan::{Feature, pick};
 use super::reads::{Mode, Start};
-use super::world::{BEGINNING, DAY, HOUR, Millis, SECOND, World};
+use super::state::{BEGINNING, DAY, HOUR, Millis, SECOND, Simulation};
 use super::writes::Outcome;
 
 /// The stream to which producers come once.
@@ -33,11 +33,11 @@ const FORKS: usize = 6;
 pub(super) const SHIFT: Duration = Duration::from_secs(15);
 
 /// Creates the streams that last for the whole run.
-pub(super) async fn set_up(world: &Rc<World>) {
-    let mut client = Client::reliable(world);
+pub(super) async fn set_up(sim: &Rc<Simulation>) {
+    let mut client = Client::reliable(sim);
     // Old files that are too large to be merged with others.
     client.create(StreamModel::new(OLD.into(), false), None).await;
-    while world.stream(OLD).is_some_and(|old| old.tail < world.plan.log.max_filed_bytes * 3 / 2) {
+    while sim.stream(OLD).is_some_and(|old| old.tail < sim.plan.log.max_filed_bytes * 3 / 2) {
         client.append(OLD, 8_000, false).await;
     }
     let age = |age| Limits { age: Some(age), ..Limits::default() };
@@ -52,11 +52,11 @@ pub(super) async fn set_up(world: &Rc<World>) {
         (Feature::Journals, "journals/roomy", bytes(1_000_000_000)),
         (Feature::Cron, CRON, messages(10)),
     ];
-    for (_, name, limits) in lasting.into_iter().filter(|(feature, ..)| world.plan.has(*feature)) {
+    for (_, name, limits) in lasting.into_iter().filter(|(feature, ..)| sim.plan.has(*feature)) {
         let stream = StreamModel { limits, ..StreamModel::new(name.into(), client.rng.random()) };
         let first = message(&mut client, &stream, 10);
         client.create(stream, Some(first)).await;
-        if world.plan.has(Feature::Forks) && name == "rings/bytes" {
+        if sim.plan.has(Feature::Forks) && name == "rings/bytes" {
             let fork = |_: &mut Client, source: &StreamModel| {
                 Change::Fork(Box::new(source.fork("archive/fork".into())))
             };
@@ -66,23 +66,23 @@ pub(super) async fn set_up(world: &Rc<World>) {
 }
 
 /// Runs the clients of one shift.
-pub(super) async fn work(world: &Rc<World>) {
-    let mut names = world.names();
+pub(super) async fn work(sim: &Rc<Simulation>) {
+    let mut names = sim.names();
     let mut add = |feature, count, prefix: &str| {
-        if world.plan.has(feature) {
-            names.extend((0..count).map(|_| format!("{prefix}/{}", world.tick())));
+        if sim.plan.has(feature) {
+            names.extend((0..count).map(|_| format!("{prefix}/{}", sim.tick())));
         }
     };
     add(Feature::Answers, ANSWERS, "answers");
     add(Feature::Webhooks, 2, "jobs");
     add(Feature::Watched, 1, "presence");
-    add(Feature::Watched, usize::from(world.stream("dashboard/0").is_none()), "dashboard");
-    join_all(names.iter().map(|name| visit(Client::new(world), name))).await;
+    add(Feature::Watched, usize::from(sim.stream("dashboard/0").is_none()), "dashboard");
+    join_all(names.iter().map(|name| visit(Client::new(sim), name))).await;
 }
 
 async fn visit(mut client: Client, name: &str) {
     client.pause(3_000).await;
-    let is_new = client.world.stream(name).is_none();
+    let is_new = client.sim.stream(name).is_none();
     match name.split('/').next().unwrap_or_default() {
         "answers" if is_new => answer(&mut client, name).await,
         "jobs" if is_new => job(&mut client, name).await,
@@ -92,7 +92,7 @@ async fn visit(mut client: Client, name: &str) {
         "journals" => keep_journal(&mut client, name).await,
         "forks" => use_fork(&mut client, name).await,
         "cron" => run_cron(&mut client).await,
-        "filler" if client.world.calm_since().is_some() => {
+        "filler" if client.sim.calm_since().is_some() => {
             client.write(name, |_, _| Change::Delete).await;
         }
         // Reading would keep it alive.
@@ -104,9 +104,9 @@ async fn visit(mut client: Client, name: &str) {
 
 /// Writes a short stream that expires, and sometimes deletes it before that.
 async fn answer(client: &mut Client, name: &str) {
-    let date = Expiry::At(client.world.now() + pick(&mut client.rng, &[HOUR, 3 * DAY]));
+    let date = Expiry::At(client.sim.now() + pick(&mut client.rng, &[HOUR, 3 * DAY]));
     let ttls = [5 * SECOND, HOUR, 2 * DAY, 5 * DAY].map(Expiry::Ttl);
-    let has_date = client.rng.random_ratio(1, 4) && !client.world.plan.has(Feature::ClockSteps);
+    let has_date = client.rng.random_ratio(1, 4) && !client.sim.plan.has(Feature::ClockSteps);
     let expiry = if has_date { date } else { pick(&mut client.rng, &ttls) };
     let stream = StreamModel { expiry, ..StreamModel::new(name.into(), client.rng.random()) };
     let first = message(client, &stream, 1_500);
@@ -129,7 +129,7 @@ async fn job(client: &mut Client, name: &str) {
         StreamModel { expiry: Expiry::Ttl(3 * DAY), ..StreamModel::new(name.into(), true) };
     client.create(stream, None).await;
     if client.append(name, 20, true).await == Outcome::Written {
-        hooks::expect_prompt_delivery(&client.world, name).await;
+        hooks::expect_prompt_delivery(&client.sim, name).await;
     }
 }
 
@@ -151,7 +151,7 @@ async fn watch(client: &mut Client, name: &str) {
 /// Keeps a stream with a TTL of days alive by reading it once a day.
 async fn keep_dashboard(client: &mut Client) {
     let name = "dashboard/0";
-    if client.world.stream(name).is_none() {
+    if client.sim.stream(name).is_none() {
         let expiry = Expiry::Ttl(2 * DAY);
         let stream = StreamModel { expiry, ..StreamModel::new(name.into(), false) };
         client.create(stream, Some("figures".into())).await;
@@ -177,7 +177,7 @@ async fn keep_journal(client: &mut Client, name: &str) {
     }
     client.pause(8_000).await;
     client.read_somehow(name).await;
-    let Some(stream) = client.world.stream(name) else { return };
+    let Some(stream) = client.sim.stream(name) else { return };
     if stream.messages.len() > JOURNAL_LENGTH {
         let before = stream.messages[JOURNAL_LENGTH / 3].start;
         client.write(name, |_, _| Change::Trim { before }).await;
@@ -204,11 +204,11 @@ async fn use_fork(client: &mut Client, name: &str) {
 }
 
 async fn fork_sometimes(client: &mut Client, name: &str) {
-    let world = client.world.clone();
-    let forks = world.names().iter().filter(|name| name.starts_with("forks/")).count();
-    if world.plan.has(Feature::Forks) && forks < FORKS && client.rng.random_ratio(1, 4) {
+    let sim = client.sim.clone();
+    let forks = sim.names().iter().filter(|name| name.starts_with("forks/")).count();
+    if sim.plan.has(Feature::Forks) && forks < FORKS && client.rng.random_ratio(1, 4) {
         let parent = if name.starts_with("forks/") { name } else { "forks" };
-        let fork = format!("{parent}/{}", world.tick());
+        let fork = format!("{parent}/{}", sim.tick());
         client.write(name, |_, source| Change::Fork(Box::new(source.fork(fork)))).await;
     }
 }
@@ -217,12 +217,12 @@ async fn fork_sometimes(client: &mut Client, name: &str) {
 async fn run_cron(client: &mut Client) {
     // A stream always keeps 1,000 such ids. The second month brings them, so that the costs are
     // steady within the first three.
-    let day = (client.world.now() - BEGINNING) / DAY;
+    let day = (client.sim.now() - BEGINNING) / DAY;
     let runs = if (30..60).contains(&day) { 45 } else { 3 };
     for _ in 0..runs {
         let append = |client: &mut Client, stream: &StreamModel| {
             let id = format!("sk-temporary-{:016x}", client.rng.random::<u64>());
-            let form = Form::Once { id, epoch: client.world.now().unsigned_abs() + 1 };
+            let form = Form::Once { id, epoch: client.sim.now().unsigned_abs() + 1 };
             Change::Append { text: message(client, stream, 20), closes: false, form }
         };
         client.write(CRON, append).await;
@@ -233,7 +233,7 @@ async fn run_cron(client: &mut Client) {
 /// Makes a unique message of up to about `size` bytes.
 fn message(client: &mut Client, stream: &StreamModel, size: usize) -> String {
     let padding = "x".repeat(client.rng.random_range(size / 2..=size));
-    let text = format!("{}{padding};", client.world.tick());
+    let text = format!("{}{padding};", client.sim.tick());
     if stream.is_json { format!("\"{text}\"") } else { text }
 }
 
@@ -257,30 +257,30 @@ impl Client {
 
     /// Appends while a second client waits at the tail, which must then receive the message.
     async fn append_while_followed(&mut self, name: &str) {
-        let Some(before) = self.world.stream(name).filter(|stream| stream.doubt.is_none()) else {
+        let Some(before) = self.sim.stream(name).filter(|stream| stream.doubt.is_none()) else {
             self.settle(name).await;
             return;
         };
-        let mut follower = Client::new(&self.world);
+        let mut follower = Client::new(&self.sim);
         let mode = pick(&mut self.rng, &[Mode::LongPoll, Mode::Sse]);
-        let began = self.world.now();
+        let began = self.sim.now();
         let write = async {
             self.pause(200).await;
             let outcome = self.append(name, 40, false).await;
-            outcome == Outcome::Written && self.world.now() - began < SECOND * 9 / 10
+            outcome == Outcome::Written && self.sim.now() - began < SECOND * 9 / 10
         };
         let follow = follower.fetch(name, Start::Offset(before.tail), mode);
         let (read, was_in_time) = tokio::join!(biased; follow, write);
         if !read.is_empty() {
             follower.check(name, &read);
-        } else if was_in_time && self.world.calm_since().is_some() {
-            self.world.fail(name, "a live reader has missed an append");
+        } else if was_in_time && self.sim.calm_since().is_some() {
+            self.sim.fail(name, "a live reader has missed an append");
         }
     }
 
     /// Reads from a random position in a random mode.
     pub(super) async fn read_somehow(&mut self, name: &str) {
-        let Some(stream) = self.world.stream(name) else { return };
+        let Some(stream) = self.sim.stream(name) else { return };
         let index = self.rng.random_range(0..=stream.messages.len());
         let message = stream.messages.get(index);
         let start = match (message, self.rng.random_range(0..6)) {

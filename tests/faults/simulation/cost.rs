@@ -13,7 +13,7 @@ use super::clients::{CRON, OLD};
 use super::hooks;
 use super::plan::{Feature, YEAR};
 use super::server::DATA;
-use super::world::World;
+use super::state::Simulation;
 use crate::storm::kit::name;
 
 /// The days of the first three months and of the last one.
@@ -30,24 +30,24 @@ pub(super) struct Costs(BTreeMap<&'static str, Vec<(u32, u64)>>);
 
 impl Costs {
     /// Measures the costs on the days that the rule compares, and checks the size of the disk.
-    pub(super) async fn sample(&mut self, world: &Rc<World>, day: u32) {
+    pub(super) async fn sample(&mut self, sim: &Rc<Simulation>, day: u32) {
         // The log looks for garbage every 10 s.
         sleep(Duration::from_secs(11)).await;
         // The old stream would hide the growth of everything else.
-        let disk = world.disk.used() - world.stream(OLD).expect("it is never deleted").tail;
-        let allowed = DISK_FACTOR * readable_bytes(world) + fixed_bytes(world);
+        let disk = sim.disk.used() - sim.stream(OLD).expect("it is never deleted").tail;
+        let allowed = DISK_FACTOR * readable_bytes(sim) + fixed_bytes(sim);
         assert!(disk <= allowed, "the disk holds {disk} bytes, more than {allowed}");
-        if world.plan.days < YEAR || (FIRST_MONTHS..LAST_MONTH).contains(&day) {
+        if sim.plan.days < YEAR || (FIRST_MONTHS..LAST_MONTH).contains(&day) {
             return;
         }
-        let server = world.server();
+        let server = sim.server();
         let stored = server.log.stats().expect("the log has statistics").streams;
         let scheduled = server.keeper.retention().status().await.expect("retention runs").streams;
         let actors = server.keeper.processes(None, 10_000).streams.len();
         let cron = server.log.load(&name(CRON)).await.expect("the log loads");
         let mut read_at_start = 0;
         // Other threads allocate a part of what this one frees.
-        allocation_counter::opt_out(|| read_at_start = bytes_read_at_start(world));
+        allocation_counter::opt_out(|| read_at_start = bytes_read_at_start(sim));
         let costs = [
             ("bytes on the disk", disk),
             ("bytes read at a start", read_at_start),
@@ -55,9 +55,9 @@ impl Costs {
             ("streams that retention watches", scheduled as u64),
             ("actors", actors as u64),
             ("producers", cron.map_or(0, |state| state.producers.len() as u64)),
-            ("links of a subscription", hooks::links(world).await),
+            ("links of a subscription", hooks::links(sim).await),
         ];
-        world.note(format!("costs: {costs:?}"));
+        sim.note(format!("costs: {costs:?}"));
         allocation_counter::opt_out(|| {
             for (what, cost) in costs {
                 self.0.entry(what).or_default().push((day, cost));
@@ -67,7 +67,7 @@ impl Costs {
 
     /// Checks that the costs of the last month are at most 1.25 times their peak in the first
     /// three. The median of the month counts, because a single day can have an outage behind it.
-    pub(super) fn check_growth(&self, world: &World) {
+    pub(super) fn check_growth(&self, sim: &Simulation) {
         let mut grown = Vec::new();
         for (what, samples) in &self.0 {
             let (early, late): (Vec<(u32, u64)>, Vec<_>) =
@@ -77,7 +77,7 @@ impl Costs {
             late.sort_unstable();
             let median = *late.get(late.len() / 2).expect("a late sample");
             let line = format!("{what}: at most {peak} at first, {median} after a year");
-            eprintln!("seed {}: {line}", world.plan.seed);
+            eprintln!("seed {}: {line}", sim.plan.seed);
             if median * 4 > peak * 5 {
                 grown.push(line);
             }
@@ -87,20 +87,20 @@ impl Costs {
 }
 
 /// Checks that a log without streams has returned its space, except for journal and reserve.
-pub(super) fn check_empty_disk(world: &World) {
-    let files = world.disk.files().into_iter();
+pub(super) fn check_empty_disk(sim: &Simulation) {
+    let files = sim.disk.files().into_iter();
     let compacted = files.filter(|(path, _)| path.extension().is_some_and(|it| it == "filed"));
     let compacted: u64 = compacted.map(|(_, bytes)| bytes.len() as u64).sum();
-    let segment_bytes = world.plan.log.segment_bytes;
+    let segment_bytes = sim.plan.log.segment_bytes;
     assert!(compacted <= segment_bytes, "without streams, {compacted} compacted bytes remain");
-    let disk = world.disk.used();
-    let allowed = 6 * segment_bytes + world.plan.log.max_filed_bytes;
+    let disk = sim.disk.used();
+    let allowed = 6 * segment_bytes + sim.plan.log.max_filed_bytes;
     assert!(disk <= allowed, "without streams, the disk holds {disk} bytes, more than {allowed}");
 }
 
 /// The space that does not depend on the readable data.
-fn fixed_bytes(world: &World) -> u64 {
-    let plan = &world.plan;
+fn fixed_bytes(sim: &Simulation) -> u64 {
+    let plan = &sim.plan;
     // With its spare file, and segments that are too small for a merge.
     let journal = 6 * plan.log.segment_bytes;
     let reserve = plan.log.max_filed_bytes;
@@ -111,19 +111,19 @@ fn fixed_bytes(world: &World) -> u64 {
     journal + reserve + producers + subscriptions
 }
 
-fn readable_bytes(world: &World) -> u64 {
-    let names = world.names().into_iter().filter(|name| name != OLD);
-    let streams = names.filter_map(|name| world.stream(&name));
+fn readable_bytes(sim: &Simulation) -> u64 {
+    let names = sim.names().into_iter().filter(|name| name != OLD);
+    let streams = names.filter_map(|name| sim.stream(&name));
     streams.map(|stream| stream.tail - stream.earliest()).sum()
 }
 
 /// Opens a copy of the disk.
-fn bytes_read_at_start(world: &World) -> u64 {
+fn bytes_read_at_start(sim: &Simulation) -> u64 {
     let copy = SimEnv::new(0);
-    for (path, bytes) in world.disk.files() {
+    for (path, bytes) in sim.disk.files() {
         copy.write_file(&path, &bytes).expect("the copy has space");
     }
-    let _log = LogStorage::simulate(copy.clone(), Path::new(DATA), world.plan.log)
-        .expect("the copy opens");
+    let _log =
+        LogStorage::simulate(copy.clone(), Path::new(DATA), sim.plan.log).expect("the copy opens");
     copy.bytes_read()
 }

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::client::Client;
 use super::model::{Change, Expiry, Form, StreamModel};
 use super::plan::pick;
-use super::world::{Millis, SECOND, Trouble, World, duration, time};
+use super::state::{Millis, SECOND, Simulation, Trouble, duration, time};
 use super::writes::Outcome;
 
 const MINUTE: Millis = 60 * SECOND;
@@ -45,14 +45,14 @@ struct Victim {
     name: String,
 }
 
-pub(super) async fn run(world: &Rc<World>) {
-    let mut client = Client::reliable(world);
+pub(super) async fn run(sim: &Rc<Simulation>) {
+    let mut client = Client::reliable(sim);
     let prefix = pick(&mut client.rng, &["default", "tolerant", "orders", "slow", "fragile"]);
-    let name = format!("{prefix}/{}", world.tick());
+    let name = format!("{prefix}/{}", sim.tick());
     let expiry = if client.rng.random() { Expiry::Ttl(5 * SECOND) } else { Expiry::Never };
     client.create(StreamModel { expiry, ..StreamModel::new(name.clone(), false) }, None).await;
     let is_frequent = client.rng.random();
-    let mut victim = Victim { client, keeper: world.server().keeper.clone(), name };
+    let mut victim = Victim { client, keeper: sim.server().keeper.clone(), name };
     match prefix {
         "fragile" => victim.go_through_quarantines().await,
         "slow" => victim.wait_for_delays().await,
@@ -66,12 +66,12 @@ pub(super) async fn run(world: &Rc<World>) {
 
 impl Victim {
     fn now(&self) -> Millis {
-        self.client.world.now()
+        self.client.sim.now()
     }
 
     fn ensure(&self, holds: bool, reason: String) {
         if !holds {
-            self.client.world.fail(&self.name, reason);
+            self.client.sim.fail(&self.name, reason);
         }
     }
 
@@ -91,7 +91,7 @@ impl Victim {
         while !self.keeper.kill(self.name.as_str()) {
             self.expect_append().await;
         }
-        self.client.world.note(format!("kill {} ", self.name));
+        self.client.sim.note(format!("kill {} ", self.name));
         sleep(Duration::from_millis(1)).await;
     }
 
@@ -120,7 +120,7 @@ impl Victim {
         }
         let took = self.now() - began;
         self.ensure(took < MINUTE, format!("{restarts} restarts in 60 s took {took} ms"));
-        self.client.world.receivers.allow_repeats();
+        self.client.sim.receivers.allow_repeats();
         self.kill().await;
         let reports = self.keeper.crash_reports_of(self.name.as_str());
         let last = reports.iter().max_by_key(|report| report.at).map(|report| report.verdict);
@@ -180,9 +180,9 @@ impl Victim {
 
     /// Appends every two seconds until a time, and once just before it.
     async fn expect_refusals(&mut self, until: Millis) {
-        let world = self.client.world.clone();
-        world.quarantined.replace(Some(self.name.clone()));
-        world.begin(Trouble::Crashes);
+        let sim = self.client.sim.clone();
+        sim.quarantined.replace(Some(self.name.clone()));
+        sim.begin(Trouble::Crashes);
         while self.now() < until - TRAVEL {
             sleep(duration((until - TRAVEL - self.now()).min(2 * SECOND))).await;
             let outcome = self.append().await;
@@ -190,6 +190,6 @@ impl Victim {
             self.ensure(is_refused, format!("{outcome:?} in a quarantine until {}", time(until)));
         }
         sleep(duration(until + 1 - self.now())).await;
-        world.end(Trouble::Crashes);
+        sim.end(Trouble::Crashes);
     }
 }

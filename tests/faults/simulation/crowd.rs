@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::client::Client;
 use super::model::{Change, StreamModel};
-use super::world::{Access, RECOVERY, Trouble, World};
+use super::state::{Access, RECOVERY, Simulation, Trouble};
 use super::writes::Outcome;
 
 /// The number of clients, and of the streams that each creates.
@@ -20,31 +20,31 @@ const FREE: u64 = 800 << 10;
 
 const FILLER: &str = "filler/0";
 
-pub(super) async fn fill_and_delete(world: &Rc<World>) {
-    world.disk.set_capacity(Some(world.disk.used() + FREE));
-    for_each_stream(world, "PUT", 201).await;
-    world.begin(Trouble::FullDisk);
-    let mut client = Client::reliable(world);
+pub(super) async fn fill_and_delete(sim: &Rc<Simulation>) {
+    sim.disk.set_capacity(Some(sim.disk.used() + FREE));
+    for_each_stream(sim, "PUT", 201).await;
+    sim.begin(Trouble::FullDisk);
+    let mut client = Client::reliable(sim);
     client.create(StreamModel::new(FILLER.into(), false), None).await;
     // Compaction may free some space after the first refusal.
     for _ in 0..3 {
         while client.append(FILLER, 8_000, false).await == Outcome::Written {}
         sleep(RECOVERY).await;
     }
-    for_each_stream(world, "DELETE", 204).await;
+    for_each_stream(sim, "DELETE", 204).await;
     sleep(RECOVERY).await;
-    world.end(Trouble::FullDisk);
+    sim.end(Trouble::FullDisk);
     for _ in 0..6 {
         client.append(FILLER, 8_000, false).await;
     }
     client.write(FILLER, |_, _| Change::Delete).await;
-    world.disk.set_capacity(None);
+    sim.disk.set_capacity(None);
 }
 
 /// Sends a request to each small stream. On a full disk it may have to wait for compaction.
-async fn for_each_stream(world: &Rc<World>, method: &str, status: u16) {
+async fn for_each_stream(sim: &Rc<Simulation>, method: &str, status: u16) {
     join_all((0..CLIENTS).map(async |owner| {
-        let mut client = Client::reliable(world);
+        let mut client = Client::reliable(sim);
         for index in 0..STREAMS {
             let name = format!("crowd/a-customer-with-a-long-name/{owner}/{index}/answer");
             let body = if method == "PUT" { "twenty bytes of text" } else { "" };
@@ -55,10 +55,10 @@ async fn for_each_stream(world: &Rc<World>, method: &str, status: u16) {
                 if response.status == status {
                     break;
                 }
-                if !world.excuses(&name, Access::Write).contains(&&*response.code())
+                if !sim.excuses(&name, Access::Write).contains(&&*response.code())
                     || waited > RECOVERY
                 {
-                    world.fail(&name, format!("after {waited:?}: {}", response.summary()));
+                    sim.fail(&name, format!("after {waited:?}: {}", response.summary()));
                 }
                 sleep(Duration::from_secs(5)).await;
                 waited += Duration::from_secs(5);

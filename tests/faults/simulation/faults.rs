@@ -14,7 +14,7 @@ use super::client::Client;
 use super::clients::SHIFT;
 use super::model::StreamModel;
 use super::plan::{Feature, pick};
-use super::world::{DAY, HOUR, Trouble, World};
+use super::state::{DAY, HOUR, Simulation, Trouble};
 use super::writes::Outcome;
 
 /// The end of a process.
@@ -32,17 +32,17 @@ pub(super) async fn some_time(rng: &mut SmallRng) {
 }
 
 /// Kills actors, workers and supervisors, each at most once. No client may notice.
-pub(super) async fn kill_nodes(world: &Rc<World>) {
-    let mut rng = world.rng();
-    let keeper = world.server().keeper.clone();
+pub(super) async fn kill_nodes(sim: &Rc<Simulation>) {
+    let mut rng = sim.rng();
+    let keeper = sim.server().keeper.clone();
     let mut killed = Vec::new();
-    world.receivers.allow_repeats();
+    sim.receivers.allow_repeats();
     for _ in 0..8 {
         sleep(Duration::from_millis(rng.random_range(0..2_500))).await;
         let Some(path) = paths(&keeper).await.choose(&mut rng).cloned() else { continue };
         if !killed.contains(&path) {
             let was_running = keeper.kill_node(&path).await;
-            world.note(format!("kill {} : {was_running}", path.replacen('/', " ", 1)));
+            sim.note(format!("kill {} : {was_running}", path.replacen('/', " ", 1)));
             killed.push(path);
         }
     }
@@ -61,28 +61,28 @@ async fn paths(keeper: &Streamkeeper) -> Vec<String> {
 }
 
 /// Ends the process in the middle of one of the next calls to the disk.
-pub(super) async fn cut_power(world: &World) -> Ending {
-    let mut rng = world.rng();
+pub(super) async fn cut_power(sim: &Simulation) -> Ending {
+    let mut rng = sim.rng();
     some_time(&mut rng).await;
     // Requests fail between that call and the end of the process.
-    world.begin(Trouble::BrokenDisk);
-    world.disk.crash_at(rng.random_range(1..30));
+    sim.begin(Trouble::BrokenDisk);
+    sim.disk.crash_at(rng.random_range(1..30));
     for _ in 0..500 {
-        if world.disk.is_down() {
+        if sim.disk.is_down() {
             break;
         }
         sleep(Duration::from_millis(4)).await;
     }
-    world.end(Trouble::BrokenDisk);
+    sim.end(Trouble::BrokenDisk);
     pick(&mut rng, &[Ending::PowerLoss, Ending::PowerLoss, Ending::Killed])
 }
 
 /// Lets the machine's clock step on some days. Returns whether it has.
-pub(super) async fn step_clock_sometimes(world: &World) -> bool {
-    let mut rng = world.rng();
-    let steps = world.plan.has(Feature::ClockSteps) && rng.random_ratio(1, 3);
+pub(super) async fn step_clock_sometimes(sim: &Simulation) -> bool {
+    let mut rng = sim.rng();
+    let steps = sim.plan.has(Feature::ClockSteps) && rng.random_ratio(1, 3);
     if steps {
-        world.step_clock(pick(&mut rng, &[HOUR, 3 * DAY, 10 * DAY, -HOUR, -3 * DAY]));
+        sim.step_clock(pick(&mut rng, &[HOUR, 3 * DAY, 10 * DAY, -HOUR, -3 * DAY]));
         // The server looks at the clock once a second, and then stores what it has seen.
         sleep(Duration::from_secs(3)).await;
     }
@@ -90,19 +90,19 @@ pub(super) async fn step_clock_sometimes(world: &World) -> bool {
 }
 
 /// Shuts the server down in order.
-pub(super) async fn shut_down(world: &World) -> Ending {
-    world.server().shut_down(world).await;
+pub(super) async fn shut_down(sim: &Simulation) -> Ending {
+    sim.server().shut_down(sim).await;
     Ending::Shutdown
 }
 
 /// Lets another program take the free space of the disk, or lets the disk fail.
-pub(super) async fn begin_outage(world: &Rc<World>, trouble: Trouble) {
-    world.begin(trouble);
+pub(super) async fn begin_outage(sim: &Rc<Simulation>, trouble: Trouble) {
+    sim.begin(trouble);
     if trouble == Trouble::FullDisk {
-        world.disk.set_capacity(Some(world.disk.used()));
+        sim.disk.set_capacity(Some(sim.disk.used()));
         // The journal has space that it has allocated before.
-        let name = format!("filler/{}", world.tick());
-        let mut client = Client::reliable(world);
+        let name = format!("filler/{}", sim.tick());
+        let mut client = Client::reliable(sim);
         client.create(StreamModel::new(name.clone(), false), None).await;
         for size in [4_000, 400, 2] {
             while client.append(&name, size, false).await == Outcome::Written {}
@@ -110,13 +110,13 @@ pub(super) async fn begin_outage(world: &Rc<World>, trouble: Trouble) {
         return;
     }
     let all = [Syscall::Write, Syscall::Sync, Syscall::Create, Syscall::Open, Syscall::Read];
-    let calls = pick::<&[Syscall]>(&mut world.rng(), &[&all, &all[..1], &all[1..2], &all[4..]]);
-    calls.iter().for_each(|call| world.disk.set_rate(*call, 1));
+    let calls = pick::<&[Syscall]>(&mut sim.rng(), &[&all, &all[..1], &all[1..2], &all[4..]]);
+    calls.iter().for_each(|call| sim.disk.set_rate(*call, 1));
 }
 
 /// Makes the disk work again. The caller ends the trouble when the server has had time to recover.
-pub(super) fn repair_disk(world: &World) {
-    world.note("the disk works again");
-    world.disk.set_capacity(None);
-    world.disk.clear_faults();
+pub(super) fn repair_disk(sim: &Simulation) {
+    sim.note("the disk works again");
+    sim.disk.set_capacity(None);
+    sim.disk.clear_faults();
 }

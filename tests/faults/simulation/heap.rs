@@ -8,7 +8,7 @@ use std::rc::Rc;
 use streamkeeper::CreateRequest;
 use streamkeeper::storage::Storage;
 
-use super::world::World;
+use super::state::Simulation;
 
 /// The number of streams that come and go each day, so that a small leak for each adds up.
 const DAILY_STREAMS: u32 = 60;
@@ -35,14 +35,14 @@ impl Heap {
         result.expect("the part has run")
     }
 
-    pub(super) fn sample(&mut self, world: &World) {
-        let files = i64::try_from(world.disk.memory()).expect("a small disk");
+    pub(super) fn sample(&mut self, sim: &Simulation) {
+        let files = i64::try_from(sim.disk.memory()).expect("a small disk");
         self.samples.push(self.bytes - files);
     }
 
     /// Compares the end of the run with the end of its first third, when the caches are full.
-    pub(super) fn check_growth(&self, world: &World) {
-        if !world.plan.is_uninterrupted() {
+    pub(super) fn check_growth(&self, sim: &Simulation) {
+        if !sim.plan.is_uninterrupted() {
             return;
         }
         let later = &self.samples[self.samples.len() / 3..];
@@ -52,17 +52,17 @@ impl Heap {
         let days = i64::try_from(later.len() - WINDOW).expect("a few days");
         let allowed = days * i64::from(DAILY_STREAMS) * LEAK_BYTES;
         let line = format!("allocated bytes: {early}, and {late} after {days} more days");
-        eprintln!("seed {}: {line}", world.plan.seed);
+        eprintln!("seed {}: {line}", sim.plan.seed);
         assert!(late - early <= allowed, "memory leaks: {line}, which is over {allowed} more");
     }
 }
 
 /// Creates and deletes the streams of one day.
-pub(super) async fn churn(world: &Rc<World>) {
-    let server = world.server();
+pub(super) async fn churn(sim: &Rc<Simulation>) {
+    let server = sim.server();
     let keeper = &server.keeper;
     let come_and_go = async |_| {
-        let name = format!("scratch/{}", world.tick());
+        let name = format!("scratch/{}", sim.tick());
         keeper.create(&*name, CreateRequest::text().body("x")).await.expect("it is created");
         keeper.delete(&*name).await.expect("it is deleted");
     };

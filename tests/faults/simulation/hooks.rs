@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::client::Client;
 use super::model::{StreamModel, position};
 use super::plan::Feature;
-use super::world::{SECOND, World};
+use super::state::{SECOND, Simulation};
 
 const HEALTHY: &str = "healthy";
 const FLAKY: &str = "flaky";
@@ -107,84 +107,84 @@ impl Webhooks for Receivers {
 }
 
 /// The ids and patterns of the subscriptions.
-fn subscriptions(world: &World) -> Vec<(String, &'static str)> {
+fn subscriptions(sim: &Simulation) -> Vec<(String, &'static str)> {
     let working = [HEALTHY, FLAKY].map(|id| (id.to_owned(), "jobs/*"));
-    let count = if world.receivers.0.lock().are_failing_removed { 0 } else { FAILING };
+    let count = if sim.receivers.0.lock().are_failing_removed { 0 } else { FAILING };
     let failing = (0..count).map(|index| (format!("failing-{index}"), "alarms/*"));
-    working.into_iter().chain(failing).filter(|_| world.plan.has(Feature::Webhooks)).collect()
+    working.into_iter().chain(failing).filter(|_| sim.plan.has(Feature::Webhooks)).collect()
 }
 
-async fn ask(world: &Rc<World>, method: &str, target: &str, body: String) -> Response {
+async fn ask(sim: &Rc<Simulation>, method: &str, target: &str, body: String) -> Response {
     let path = format!("__ds/subscriptions/{target}");
     let request = Request::stream(method, &path).body(body);
-    Client::reliable(world).send(&path, request).await.expect("nothing is lost")
+    Client::reliable(sim).send(&path, request).await.expect("nothing is lost")
 }
 
-pub(super) async fn set_up(world: &Rc<World>) {
-    for (id, pattern) in subscriptions(world) {
+pub(super) async fn set_up(sim: &Rc<Simulation>) {
+    for (id, pattern) in subscriptions(sim) {
         let webhook = json!({ "url": format!("http://localhost/{id}") });
         let body = json!({ "type": "webhook", "pattern": pattern, "webhook": webhook });
-        ask(world, "PUT", &id, body.to_string()).await.expect(201);
+        ask(sim, "PUT", &id, body.to_string()).await.expect(201);
     }
     let alarm = StreamModel::new("alarms/0".into(), false);
-    Client::reliable(world).create(alarm, Some("never acknowledged".into())).await;
+    Client::reliable(sim).create(alarm, Some("never acknowledged".into())).await;
 }
 
-pub(super) async fn unsubscribe(world: &Rc<World>) {
-    for (id, _) in subscriptions(world) {
-        ask(world, "DELETE", &id, String::new()).await.expect(204);
+pub(super) async fn unsubscribe(sim: &Rc<Simulation>) {
+    for (id, _) in subscriptions(sim) {
+        ask(sim, "DELETE", &id, String::new()).await.expect(204);
     }
 }
 
 /// Removes the failing subscriptions once their time has come.
-pub(super) async fn remove_failing(world: &Rc<World>, day: u32) {
+pub(super) async fn remove_failing(sim: &Rc<Simulation>, day: u32) {
     if day < FAILING_UNTIL {
         return;
     }
-    for (id, _) in subscriptions(world).iter().filter(|(id, _)| id.starts_with("failing")) {
-        ask(world, "DELETE", id, String::new()).await.expect(204);
+    for (id, _) in subscriptions(sim).iter().filter(|(id, _)| id.starts_with("failing")) {
+        ask(sim, "DELETE", id, String::new()).await.expect(204);
     }
-    world.receivers.0.lock().are_failing_removed = true;
+    sim.receivers.0.lock().are_failing_removed = true;
 }
 
 /// Decides whether the flaky receiver works today.
-pub(super) fn choose_failures(world: &World, rng: &mut SmallRng) {
-    world.receivers.0.lock().is_flaky_down = rng.random_ratio(1, 3);
+pub(super) fn choose_failures(sim: &Simulation, rng: &mut SmallRng) {
+    sim.receivers.0.lock().is_flaky_down = rng.random_ratio(1, 3);
 }
 
 /// Returns the number of streams that the healthy subscription tracks.
-pub(super) async fn links(world: &Rc<World>) -> u64 {
-    if !world.plan.has(Feature::Webhooks) {
+pub(super) async fn links(sim: &Rc<Simulation>) -> u64 {
+    if !sim.plan.has(Feature::Webhooks) {
         return 0;
     }
-    let response = ask(world, "GET", &format!("{HEALTHY}?limit=1000"), String::new()).await;
+    let response = ask(sim, "GET", &format!("{HEALTHY}?limit=1000"), String::new()).await;
     let described: Value = serde_json::from_slice(&response.expect(200).body).expect("JSON");
     described["streams"].as_array().map_or(0, |streams| streams.len() as u64)
 }
 
 /// Checks that a job that was just written reaches the healthy receiver, whatever the others do.
-pub(super) async fn expect_prompt_delivery(world: &World, name: &str) {
+pub(super) async fn expect_prompt_delivery(sim: &Simulation, name: &str) {
     sleep(PROMPT).await;
     // After a fault, the subscription may be waiting for a retry of its own.
-    let is_calm = !world.receivers.0.lock().may_repeat;
-    let stream = world.stream(name).filter(|_| is_calm && world.calm_since().is_some());
-    if stream.is_some_and(|stream| !world.receivers.has_processed(HEALTHY, &stream)) {
-        world.fail(name, format!("the healthy webhook was not called within {PROMPT:?}"));
+    let is_calm = !sim.receivers.0.lock().may_repeat;
+    let stream = sim.stream(name).filter(|_| is_calm && sim.calm_since().is_some());
+    if stream.is_some_and(|stream| !sim.receivers.has_processed(HEALTHY, &stream)) {
+        sim.fail(name, format!("the healthy webhook was not called within {PROMPT:?}"));
     }
 }
 
 /// Checks that every working receiver has processed every job, and none twice without a reason.
-pub(super) fn expect_all_deliveries(world: &World) {
-    let is_flaky_down = world.receivers.0.lock().is_flaky_down;
+pub(super) fn expect_all_deliveries(sim: &Simulation) {
+    let is_flaky_down = sim.receivers.0.lock().is_flaky_down;
     let working = if is_flaky_down { &[HEALTHY][..] } else { &[HEALTHY, FLAKY] };
-    let jobs = world.names().into_iter().filter(|name| name.starts_with("jobs/"));
-    let jobs = jobs.filter_map(|name| world.stream(&name));
-    for job in jobs.filter(|job| !job.may_have_expired(world.now() + SECOND)) {
-        if let Some(id) = working.iter().find(|id| !world.receivers.has_processed(id, &job)) {
-            world.fail(&job.name, format!("it was not delivered to {id}"));
+    let jobs = sim.names().into_iter().filter(|name| name.starts_with("jobs/"));
+    let jobs = jobs.filter_map(|name| sim.stream(&name));
+    for job in jobs.filter(|job| !job.may_have_expired(sim.now() + SECOND)) {
+        if let Some(id) = working.iter().find(|id| !sim.receivers.has_processed(id, &job)) {
+            sim.fail(&job.name, format!("it was not delivered to {id}"));
         }
     }
-    let received = &mut *world.receivers.0.lock();
+    let received = &mut *sim.receivers.0.lock();
     assert!(received.repeats.is_empty(), "delivered again: {:?}", received.repeats);
     received.may_repeat = false;
 }

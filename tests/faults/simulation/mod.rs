@@ -21,7 +21,7 @@
 //! 2. Nothing expires or is trimmed early, and positions by time are as exact as documented:
 //!    [`model`] and [`reads`]. That includes steps of the clock, and accidents with the [`rules`].
 //! 3. Every delay and quarantine lasts as long as announced: [`crashes`].
-//! 4. When faults end, streams accept writes and jobs are delivered within [`world::RECOVERY`]:
+//! 4. When faults end, streams accept writes and jobs are delivered within [`state::RECOVERY`]:
 //!    [`audit`], [`crowd`] and [`hooks`].
 //! 5. The disk, the memory and the bytes read at a start follow the readable data: [`cost`] and
 //!    [`heap`].
@@ -54,8 +54,8 @@ mod reads;
 mod rules;
 mod run;
 mod server;
+mod state;
 mod storm;
-mod world;
 mod writes;
 
 use streamkeeper_testkit::rig;

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::world::{Millis, SECOND};
+use super::state::{Millis, SECOND};
 
 /// The time after its deadline within which a stream must be gone, beyond a second TTL.
 const EXPIRY_DELAY: Millis = 5 * SECOND;

@@ -6,7 +6,7 @@ use streamkeeper_testkit::{Request, Response};
 
 use super::client::Client;
 use super::model::{Message, StreamModel, offset, position};
-use super::world::{Access, Millis, SECOND, time};
+use super::state::{Access, Millis, SECOND, time};
 use super::writes::is_missing;
 
 /// The position at which a read begins.
@@ -71,10 +71,10 @@ impl Read {
 impl Client {
     /// Reads a stream, and checks the response.
     pub(super) async fn read(&mut self, name: &str, start: Start, mode: Mode) {
-        if let Some(mut stream) = self.world.stream(name) {
+        if let Some(mut stream) = self.sim.stream(name) {
             if mode != Mode::Head {
-                stream.requested = self.world.now();
-                self.world.store(stream);
+                stream.requested = self.sim.now();
+                self.sim.store(stream);
             }
             let read = self.fetch(name, start, mode).await;
             self.check(name, &read);
@@ -83,40 +83,40 @@ impl Client {
 
     /// Sends a read, and leaves the model alone.
     pub(super) async fn fetch(&mut self, name: &str, start: Start, mode: Mode) -> Read {
-        let sent = self.world.now();
+        let sent = self.sim.now();
         let response = self.send(name, request(name, start, mode)).await;
         Read { start, mode, sent, response }
     }
 
     /// Compares a response with the model, and updates the model with what the response has shown.
     pub(super) fn check(&self, name: &str, read: &Read) {
-        let world = &self.world;
-        let Some(stream) = world.stream(name) else { return };
+        let sim = &self.sim;
+        let Some(stream) = sim.stream(name) else { return };
         let Some(response) = &read.response else { return };
         if response.status >= 500 {
-            let excuses = world.excuses(name, Access::Read);
+            let excuses = sim.excuses(name, Access::Read);
             // A response to HEAD has no code.
             let is_explained = match read.mode {
                 Mode::Head => !excuses.is_empty(),
                 _ => excuses.contains(&&*response.code()),
             };
             if !is_explained {
-                world.fail(name, format!("no fault explains {}", response.summary()));
+                sim.fail(name, format!("no fault explains {}", response.summary()));
             }
             if read.mode != Mode::Head {
-                world.store(stream.refused(read.sent, world.now()));
+                sim.store(stream.refused(read.sent, sim.now()));
             }
             return;
         }
-        let now = world.now();
+        let now = sim.now();
         let checked = compare(&stream, read, response, now).or_else(|without| {
             let Some(doubt) = &stream.doubt else { return Err(without) };
             let with = compare(&stream.settled(now), read, response, now);
             with.map_err(|with| format!("{without}; and after {:?}: {with}", doubt.change))
         });
         match checked {
-            Ok(stream) => world.store(stream),
-            Err(reason) => world.fail(name, format!("{:?} {:?}: {reason}", read.mode, read.start)),
+            Ok(stream) => sim.store(stream),
+            Err(reason) => sim.fail(name, format!("{:?} {:?}: {reason}", read.mode, read.start)),
         }
     }
 }

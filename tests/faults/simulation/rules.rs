@@ -15,7 +15,7 @@ use super::faults::some_time;
 use super::model::{Limits, Rule};
 use super::plan::{Feature, pick};
 use super::reads::{Mode, Start};
-use super::world::{DAY, HOUR, Millis, World, duration};
+use super::state::{DAY, HOUR, Millis, Simulation, duration};
 
 /// The path of the configuration file.
 const FILE: &str = "/streamkeeper.toml";
@@ -124,92 +124,92 @@ impl Operator {
 }
 
 /// In some shifts, replaces all rules or loses them.
-pub(super) async fn change_sometimes(world: &World) {
-    let mut rng = world.rng();
-    if !world.plan.has(Feature::Rules) || !rng.random_ratio(1, 3) {
+pub(super) async fn change_sometimes(sim: &Simulation) {
+    let mut rng = sim.rng();
+    if !sim.plan.has(Feature::Rules) || !rng.random_ratio(1, 3) {
         return;
     }
     some_time(&mut rng).await;
-    if have_accident_sometimes(world) {
-        reload(world).await;
-    } else if !world.plan.has(Feature::Accidents) || world.operator.borrow().is_remembered {
-        set(world, Rules::draw(&mut rng)).await;
+    if have_accident_sometimes(sim) {
+        reload(sim).await;
+    } else if !sim.plan.has(Feature::Accidents) || sim.operator.borrow().is_remembered {
+        set(sim, Rules::draw(&mut rng)).await;
     }
 }
 
-pub(super) fn start_by_accident_sometimes(world: &World) {
-    have_accident_sometimes(world);
+pub(super) fn start_by_accident_sometimes(sim: &Simulation) {
+    have_accident_sometimes(sim);
 }
 
 /// During an accident, sometimes keeps the server down for longer than a protection lasts. Returns
 /// the downtime.
-pub(super) fn prolong_during_accident(world: &World, downtime: Millis) -> Millis {
-    let mut operator = world.operator.borrow_mut();
+pub(super) fn prolong_during_accident(sim: &Simulation, downtime: Millis) -> Millis {
+    let mut operator = sim.operator.borrow_mut();
     let Some((_, since)) = &mut operator.accident else { return downtime };
-    let downtime = pick(&mut world.rng(), &[downtime, 30 * HOUR]);
+    let downtime = pick(&mut sim.rng(), &[downtime, 30 * HOUR]);
     *since += downtime;
     downtime
 }
 
-fn have_accident_sometimes(world: &World) -> bool {
-    let mut rng = world.rng();
-    let mut operator = world.operator.borrow_mut();
-    if !world.plan.has(Feature::Accidents) || !operator.is_remembered || !rng.random_ratio(1, 3) {
+fn have_accident_sometimes(sim: &Simulation) -> bool {
+    let mut rng = sim.rng();
+    let mut operator = sim.operator.borrow_mut();
+    if !sim.plan.has(Feature::Accidents) || !operator.is_remembered || !rng.random_ratio(1, 3) {
         return false;
     }
     let accident = pick(&mut rng, &[Accident::NoFile, Accident::OtherFile, Accident::Flag]);
-    world.note(format!("the rules are lost: {accident:?}"));
-    operator.accident = Some((accident, world.now()));
+    sim.note(format!("the rules are lost: {accident:?}"));
+    operator.accident = Some((accident, sim.now()));
     operator.is_remembered = false;
-    world.add_rules(operator.wanted.protections());
+    sim.add_rules(operator.wanted.protections());
     true
 }
 
 /// Checks late in the day that an accident has cost no data. Then repairs the configuration,
 /// sometimes only after the protections have ended.
-pub(super) async fn end_accident(world: &Rc<World>) {
-    let Some((_, since)) = world.operator.borrow().accident else { return };
-    let server = world.server();
-    world.skip_to(since + 22 * HOUR).await;
+pub(super) async fn end_accident(sim: &Rc<Simulation>) {
+    let Some((_, since)) = sim.operator.borrow().accident else { return };
+    let server = sim.server();
+    sim.skip_to(since + 22 * HOUR).await;
     server.guard.check(&server.keeper).await;
     let lost = server.guard.lost();
-    for prefix in world.operator.borrow().wanted.protections().0.keys() {
+    for prefix in sim.operator.borrow().wanted.protections().0.keys() {
         let is_protected = lost.iter().any(|lost| lost.rule().prefix() == *prefix);
         assert!(is_protected, "the protection of {prefix} has ended early");
     }
-    let mut client = Client::reliable(world);
-    for name in world.names() {
+    let mut client = Client::reliable(sim);
+    for name in sim.names() {
         client.read(&name, Start::Beginning, Mode::Head).await;
     }
-    if client.rng.random_ratio(1, 4) && world.allowed_delay() == 0 {
-        world.add_rules(Rules::default());
+    if client.rng.random_ratio(1, 4) && sim.allowed_delay() == 0 {
+        sim.add_rules(Rules::default());
         // A restart may have begun the day again, if the disk had refused the note.
-        world.skip_to(since + 26 * HOUR).await;
+        sim.skip_to(since + 26 * HOUR).await;
         server.guard.check(&server.keeper).await;
         assert_eq!(server.guard.lost(), [], "a protection lasts for a day");
     }
-    let wanted = world.operator.borrow().wanted.clone();
-    set(world, wanted).await;
+    let wanted = sim.operator.borrow().wanted.clone();
+    set(sim, wanted).await;
 }
 
 /// Notes that the server has stored its rules, at a time without faults.
-pub(super) async fn remember(world: &World) {
-    let server = world.server();
+pub(super) async fn remember(sim: &Simulation) {
+    let server = sim.server();
     server.guard.check(&server.keeper).await;
-    let mut operator = world.operator.borrow_mut();
+    let mut operator = sim.operator.borrow_mut();
     operator.is_remembered = operator.accident.is_none();
 }
 
-pub(super) async fn set(world: &World, rules: Rules) {
-    world.note(format!("the rules are now {rules:?}"));
-    world.add_rules(rules.clone());
-    world.operator.replace(Operator { wanted: rules, accident: None, is_remembered: false });
-    reload(world).await;
+pub(super) async fn set(sim: &Simulation, rules: Rules) {
+    sim.note(format!("the rules are now {rules:?}"));
+    sim.add_rules(rules.clone());
+    sim.operator.replace(Operator { wanted: rules, accident: None, is_remembered: false });
+    reload(sim).await;
 }
 
-async fn reload(world: &World) {
-    let server = world.server();
-    let (rules, origin) = world.operator.borrow().configuration();
+async fn reload(sim: &Simulation) {
+    let server = sim.server();
+    let (rules, origin) = sim.operator.borrow().configuration();
     server.guard.reload(&server.keeper, &rules, &origin);
     server.guard.check(&server.keeper).await;
 }

@@ -17,7 +17,7 @@ use super::faults::{self, Ending};
 use super::heap::{self, Heap};
 use super::plan::{Feature, Plan, pick};
 use super::server::Server;
-use super::world::{BEGINNING, DAY, HOUR, Millis, RECOVERY, SECOND, Trouble, World};
+use super::state::{BEGINNING, DAY, HOUR, Millis, RECOVERY, SECOND, Simulation, Trouble};
 use super::{audit, clients, crashes, crowd, hooks, rules, storm};
 use crate::storm::kit::prepare;
 
@@ -39,7 +39,7 @@ struct Outage {
 }
 
 struct Calendar {
-    world: Rc<World>,
+    sim: Rc<Simulation>,
     rng: SmallRng,
     /// The day of the next shift.
     day: u32,
@@ -56,43 +56,43 @@ struct Calendar {
 /// If the server breaks a rule.
 pub(super) fn run(plan: Plan) -> Vec<String> {
     prepare();
-    let world = World::new(plan);
-    let mut calendar = Calendar::new(&world);
+    let sim = Simulation::new(plan);
+    let mut calendar = Calendar::new(&sim);
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| calendar.run())) {
-        eprintln!("the last operations:\n{}", world.last_operations(""));
-        eprintln!("the disk: {}", world.disk.dump());
-        eprintln!("{:?}\nto replay it: STREAMKEEPER_SEED={}", world.plan, world.plan.seed);
+        eprintln!("the last operations:\n{}", sim.last_operations(""));
+        eprintln!("the disk: {}", sim.disk.dump());
+        eprintln!("{:?}\nto replay it: STREAMKEEPER_SEED={}", sim.plan, sim.plan.seed);
         resume_unwind(panic);
     }
-    world.take_transcript()
+    sim.take_transcript()
 }
 
 impl Calendar {
-    fn new(world: &Rc<World>) -> Self {
-        let mut rng = world.rng();
+    fn new(sim: &Rc<Simulation>) -> Self {
+        let mut rng = sim.rng();
         let once = [Feature::Storm, Feature::Crowd].into_iter();
-        let once = once.filter(|feature| world.plan.has(*feature));
+        let once = once.filter(|feature| sim.plan.has(*feature));
         // Early, because they leave traces in the costs.
-        let once = once.map(|feature| (rng.random_range(0..world.plan.days.min(25)), feature));
+        let once = once.map(|feature| (rng.random_range(0..sim.plan.days.min(25)), feature));
         let once = once.collect();
-        Self { world: world.clone(), rng, day: 0, once, outage: None, costs: Costs::default() }
+        Self { sim: sim.clone(), rng, day: 0, once, outage: None, costs: Costs::default() }
     }
 
     fn run(&mut self) {
-        let world = self.world.clone();
+        let sim = self.sim.clone();
         loop {
             let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
             let runtime = runtime.expect("a runtime starts");
             let ending = self.run_process(&runtime);
             let _inside = runtime.enter();
-            world.note(format!("the process ends: {ending:?}"));
+            sim.note(format!("the process ends: {ending:?}"));
             match ending {
-                Some(Ending::PowerLoss) => world.disk.crash(),
-                _ => world.disk.restart(),
+                Some(Ending::PowerLoss) => sim.disk.crash(),
+                _ => sim.disk.restart(),
             }
             let downtime = pick(&mut self.rng, &[0, SECOND, 30 * SECOND, HOUR]);
-            world.stop_clock(rules::prolong_during_accident(&world, downtime));
-            world.set_server(None);
+            sim.stop_clock(rules::prolong_during_accident(&sim, downtime));
+            sim.set_server(None);
             if ending.is_none() {
                 return;
             }
@@ -101,66 +101,66 @@ impl Calendar {
 
     /// Runs shifts until a fault ends the process. Returns `None` at the end of the run.
     fn run_process(&mut self, runtime: &Runtime) -> Option<Ending> {
-        let world = self.world.clone();
+        let sim = self.sim.clone();
         let mut heap = Heap::default();
         heap.count(|| runtime.block_on(self.start()));
-        while self.day < world.plan.days || self.outage.is_some() {
+        while self.day < sim.plan.days || self.outage.is_some() {
             if let Some(ending) = heap.count(|| runtime.block_on(self.shift())) {
                 return Some(ending);
             }
-            heap.sample(&world);
+            heap.sample(&sim);
         }
-        heap.check_growth(&world);
-        self.costs.check_growth(&world);
+        heap.check_growth(&sim);
+        self.costs.check_growth(&sim);
         runtime.block_on(async {
-            rules::end_accident(&world).await;
-            audit::delete_everything(&world).await;
-            world.server().shut_down(&world).await;
+            rules::end_accident(&sim).await;
+            audit::delete_everything(&sim).await;
+            sim.server().shut_down(&sim).await;
         });
         None
     }
 
     async fn start(&mut self) {
-        let world = self.world.clone();
-        rules::start_by_accident_sometimes(&world);
-        world.set_server(Some(Rc::new(Server::start(&world).await)));
+        let sim = self.sim.clone();
+        rules::start_by_accident_sometimes(&sim);
+        sim.set_server(Some(Rc::new(Server::start(&sim).await)));
         if self.day == 0 {
-            clients::set_up(&world).await;
-            hooks::set_up(&world).await;
+            clients::set_up(&sim).await;
+            hooks::set_up(&sim).await;
         } else if self.outage.is_none() {
-            audit::after_fault(&world).await;
+            audit::after_fault(&sim).await;
         }
     }
 
     async fn shift(&mut self) -> Option<Ending> {
-        let world = self.world.clone();
-        rules::end_accident(&world).await;
-        world.skip_to(BEGINNING + Millis::from(self.day) * DAY + HOUR).await;
+        let sim = self.sim.clone();
+        rules::end_accident(&sim).await;
+        sim.skip_to(BEGINNING + Millis::from(self.day) * DAY + HOUR).await;
         self.day += 1;
         // The server cannot note a step on a disk that takes no writes.
-        let has_stepped = self.outage.is_none() && faults::step_clock_sometimes(&world).await;
+        let has_stepped = self.outage.is_none() && faults::step_clock_sometimes(&sim).await;
         // Only the next process can mistake a step for elapsed time.
         let fault = if has_stepped && self.rng.random() {
             Some(pick(&mut self.rng, &[Feature::Restarts, Feature::PowerLoss]))
         } else {
             self.draw_fault()
         };
-        world.note(format!("a shift begins, with {fault:?}"));
-        hooks::choose_failures(&world, &mut self.rng);
-        let mut rng = world.rng();
+        sim.note(format!("a shift begins, with {fault:?}"));
+        hooks::choose_failures(&sim, &mut self.rng);
+        let mut rng = sim.rng();
         let ends_process = async {
             match fault {
-                Some(Feature::PowerLoss) => faults::cut_power(&world).await,
+                Some(Feature::PowerLoss) => faults::cut_power(&sim).await,
                 Some(Feature::Restarts) => {
                     faults::some_time(&mut rng).await;
-                    faults::shut_down(&world).await
+                    faults::shut_down(&sim).await
                 }
                 _ => pending().await,
             }
         };
         let works = async {
-            let changes_rules = rules::change_sometimes(&world);
-            tokio::join!(biased; clients::work(&world), changes_rules, self.disturb(fault));
+            let changes_rules = rules::change_sometimes(&sim);
+            tokio::join!(biased; clients::work(&sim), changes_rules, self.disturb(fault));
             if matches!(fault, Some(Feature::PowerLoss | Feature::Restarts)) {
                 pending::<()>().await;
             }
@@ -171,8 +171,8 @@ impl Calendar {
             () = works => {}
         }
         match fault {
-            Some(Feature::Storm) => storm::run(&world).await,
-            Some(Feature::Crowd) => crowd::fill_and_delete(&world).await,
+            Some(Feature::Storm) => storm::run(&sim).await,
+            Some(Feature::Crowd) => crowd::fill_and_delete(&sim).await,
             _ => {}
         }
         self.end_shift(fault.is_some()).await
@@ -180,7 +180,7 @@ impl Calendar {
 
     fn draw_fault(&mut self) -> Option<Feature> {
         let due = self.once.iter().position(|(day, _)| *day < self.day);
-        let plan = &self.world.plan;
+        let plan = &self.sim.plan;
         // Long runs need calm periods, in which whatever only grows has the time to show.
         let odds = if plan.days > 60 { 4 } else { 1 };
         let fault = pick(&mut self.rng, &REPEATED);
@@ -201,8 +201,8 @@ impl Calendar {
     /// Causes a fault that the process survives.
     async fn disturb(&mut self, fault: Option<Feature>) {
         let trouble = match fault {
-            Some(Feature::Kills) => return faults::kill_nodes(&self.world).await,
-            Some(Feature::Crashes) => return crashes::run(&self.world).await,
+            Some(Feature::Kills) => return faults::kill_nodes(&self.sim).await,
+            Some(Feature::Crashes) => return crashes::run(&self.sim).await,
             Some(Feature::FullDisk) => Trouble::FullDisk,
             Some(Feature::BrokenDisk) => Trouble::BrokenDisk,
             _ => return,
@@ -210,40 +210,40 @@ impl Calendar {
         faults::some_time(&mut self.rng).await;
         let days = pick(&mut self.rng, &[0, 0, 0, 1, 4]);
         self.outage = Some(Outage { trouble, last_day: self.day + days });
-        faults::begin_outage(&self.world, trouble).await;
+        faults::begin_outage(&self.sim, trouble).await;
         if days == 0 {
             faults::some_time(&mut self.rng).await;
-            faults::repair_disk(&self.world);
+            faults::repair_disk(&self.sim);
         }
     }
 
     /// Ends an outage on its last day, and checks the server unless an outage continues.
     async fn end_shift(&mut self, had_fault: bool) -> Option<Ending> {
-        let world = self.world.clone();
+        let sim = self.sim.clone();
         let ended = self.outage.take_if(|outage| outage.last_day <= self.day);
         if self.outage.is_some() {
             return None;
         }
         if let Some(Outage { trouble, .. }) = ended {
-            faults::repair_disk(&world);
+            faults::repair_disk(&sim);
             if trouble == Trouble::BrokenDisk {
                 // After a failed write or sync, the manual asks for a restart.
-                let ending = faults::shut_down(&world).await;
-                world.end(trouble);
+                let ending = faults::shut_down(&sim).await;
+                sim.end(trouble);
                 return Some(ending);
             }
             sleep(RECOVERY).await;
-            world.end(trouble);
+            sim.end(trouble);
         }
         if had_fault || ended.is_some() || self.day.is_multiple_of(7) {
-            audit::after_fault(&world).await;
+            audit::after_fault(&sim).await;
         }
-        hooks::remove_failing(&world, self.day).await;
-        rules::remember(&world).await;
-        if world.plan.is_uninterrupted() {
-            heap::churn(&world).await;
+        hooks::remove_failing(&sim, self.day).await;
+        rules::remember(&sim).await;
+        if sim.plan.is_uninterrupted() {
+            heap::churn(&sim).await;
         }
-        self.costs.sample(&world, self.day).await;
+        self.costs.sample(&sim, self.day).await;
         None
     }
 }

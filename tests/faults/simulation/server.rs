@@ -18,7 +18,7 @@ use streamkeeper_testkit::{Connection, spawn};
 use tokio::io::{DuplexStream, duplex};
 
 use super::crashes;
-use super::world::{Trouble, World};
+use super::state::{Simulation, Trouble};
 use crate::storm::kit::{Fate, FaultConfig, FaultInjector};
 
 /// The directory of the log on the simulated disk.
@@ -39,33 +39,33 @@ pub(super) struct Server {
 
 impl Server {
     /// Starts a server in the current runtime.
-    pub(super) async fn start(world: &World) -> Self {
-        let clock = world.start_clock();
-        let seed = world.rng().random();
-        let opened = LogStorage::simulate(world.disk.process(), Path::new(DATA), world.plan.log);
+    pub(super) async fn start(sim: &Simulation) -> Self {
+        let clock = sim.start_clock();
+        let seed = sim.rng().random();
+        let opened = LogStorage::simulate(sim.disk.process(), Path::new(DATA), sim.plan.log);
         let log = Arc::new(opened.expect("the log opens"));
-        let ticks = world.ticks.clone();
+        let ticks = sim.ticks.clone();
         let tick = Arc::new(move || ticks.fetch_add(1, Ordering::SeqCst));
         let config = FaultConfig { odds: 25, grace: 8, slowest: 30, journaled: is_in_storm };
-        let injector = FaultInjector::over(log.clone(), seed, config, world.journal.clone(), tick);
-        let (rules, origin) = world.operator.borrow().configuration();
+        let injector = FaultInjector::over(log.clone(), seed, config, sim.journal.clone(), tick);
+        let (rules, origin) = sim.operator.borrow().configuration();
         let notes = Arc::new(StoredNotes(log.clone()));
         let guard = RuleGuard::open(Some(notes), &rules, &origin).await;
         let mut builder = Streamkeeper::builder()
             .shared_storage(injector.clone())
-            .webhooks(world.receivers.clone())
-            .config(world.plan.system)
+            .webhooks(sim.receivers.clone())
+            .config(sim.plan.system)
             .clock(SteadyClock::new(clock))
             .seed(seed);
         for fate in Fate::ALL {
-            builder = builder.policy_for(&format!("{}/", fate.prefix()), world.book.clone());
+            builder = builder.policy_for(&format!("{}/", fate.prefix()), sim.book.clone());
         }
         builder = guard.in_effect().iter().cloned().fold(builder, Builder::retention_rule);
         let keeper = crashes::with_policies(builder).start().await.expect("the system starts");
         let options =
             HttpConfig::default().long_poll_timeout(LIVE_TIME).sse_lifetime(LIVE_TIME).batch(true);
         let routes = streamkeeper_http::router(keeper.clone(), options);
-        world.note("the server starts");
+        sim.note("the server starts");
         Self { keeper, guard, log, injector, app: Router::new().nest("/v1/stream", routes) }
     }
 
@@ -84,14 +84,14 @@ impl Server {
     }
 
     /// Stops in order, as after SIGTERM.
-    pub(super) async fn shut_down(&self, world: &World) {
-        world.begin(Trouble::Shutdown);
+    pub(super) async fn shut_down(&self, sim: &Simulation) {
+        sim.begin(Trouble::Shutdown);
         let report = self.keeper.shutdown(Duration::from_secs(10)).await;
         assert!(report.is_clean(), "{report:?}");
-        world.begin(Trouble::ClosingLog);
+        sim.begin(Trouble::ClosingLog);
         self.log.close().await;
-        world.end(Trouble::ClosingLog);
-        world.end(Trouble::Shutdown);
+        sim.end(Trouble::ClosingLog);
+        sim.end(Trouble::Shutdown);
     }
 }
 

@@ -6,7 +6,7 @@ use streamkeeper_testkit::{Request, Response};
 
 use super::client::Client;
 use super::model::{Change, Doubt, Expiry, Form, StreamModel, offset, position};
-use super::world::{Access, SECOND, time};
+use super::state::{Access, SECOND, time};
 
 /// The codes for which the manual says that the write may have happened.
 const UNKNOWN: [&str; 2] = ["outcome_unknown", "storage_unavailable"];
@@ -59,7 +59,7 @@ impl Client {
         name: &str,
         choose: impl FnOnce(&mut Self, &StreamModel) -> Change,
     ) -> Outcome {
-        let Some(stream) = self.world.stream(name) else { return Outcome::Gone };
+        let Some(stream) = self.sim.stream(name) else { return Outcome::Gone };
         if stream.doubt.is_some() {
             return self.attempt(stream, true).await;
         }
@@ -69,7 +69,7 @@ impl Client {
 
     /// Repeats the write in doubt, if there is one.
     pub(super) async fn settle(&mut self, name: &str) -> Outcome {
-        match self.world.stream(name) {
+        match self.sim.stream(name) {
             Some(stream) if stream.doubt.is_some() => self.attempt(stream, true).await,
             Some(_) => Outcome::Written,
             None => Outcome::Gone,
@@ -77,25 +77,25 @@ impl Client {
     }
 
     async fn begin_write(&mut self, mut stream: StreamModel, change: Change) -> Outcome {
-        stream.doubt = Some(Doubt { change, sent: self.world.now() });
+        stream.doubt = Some(Doubt { change, sent: self.sim.now() });
         self.attempt(stream, false).await
     }
 
     async fn attempt(&mut self, mut stream: StreamModel, is_repeat: bool) -> Outcome {
-        let world = self.world.clone();
+        let sim = self.sim.clone();
         let name = stream.name.clone();
         let change = stream.doubt.clone().expect("a write is in doubt").change;
-        let sent = world.now();
+        let sent = sim.now();
         stream.requested = sent;
         // The power may fail before the response.
-        world.store(stream.clone());
+        sim.store(stream.clone());
         let response = self.send(&name, request(&stream, &change, is_repeat)).await;
         let Some(answer) = response.as_ref().map(Answer::of) else { return Outcome::Unknown };
-        let now = world.now();
+        let now = sim.now();
         stream.requested = now;
         if answer.status >= 500 {
-            if !world.excuses(&name, Access::Write).contains(&&*answer.code) {
-                world.fail(&name, format!("no fault explains {answer:?}"));
+            if !sim.excuses(&name, Access::Write).contains(&&*answer.code) {
+                sim.fail(&name, format!("no fault explains {answer:?}"));
             }
             let is_unknown = UNKNOWN.contains(&answer.code.as_str());
             if matches!(change, Change::Append { .. }) {
@@ -104,7 +104,7 @@ impl Client {
             if !is_unknown && !is_repeat {
                 stream.doubt = None;
             }
-            world.store(stream);
+            sim.store(stream);
             return if is_unknown { Outcome::Unknown } else { Outcome::Refused(answer.code) };
         }
         let settled = stream.settled(now);
@@ -113,17 +113,17 @@ impl Client {
                 // Retention may have dropped messages of the source before the fork began.
                 fork.released = settled.droppable(now);
                 fork.requested = now;
-                world.store(*fork);
+                sim.store(*fork);
             }
-            world.store(settled);
+            sim.store(settled);
             return Outcome::Written;
         }
         if is_missing(answer.status, &answer.code) && stream.may_have_expired(now) {
-            world.store(stream.gone());
+            sim.store(stream.gone());
             return Outcome::Gone;
         }
         let deadline = stream.describe_deadline();
-        world.fail(&name, format!("{answer:?} to {change:?} at {}; {deadline}", stream.tail))
+        sim.fail(&name, format!("{answer:?} to {change:?} at {}; {deadline}", stream.tail))
     }
 }
 

@@ -21,27 +21,27 @@ use tokio::time::sleep;
 
 use super::http2::begin;
 use super::sequence::{Call, EVENTS, Sequence};
-use super::site::{Site, receive, request, send, within_timeout};
+use super::server::{ComparedServer, receive, request, send, within_timeout};
 
 const EVENT: &str = "data: x\n\n";
 
-async fn site_with_stream(has_tls: bool, flags: &[&str]) -> Site {
-    let site = Site::start(has_tls, flags);
+async fn server_with_stream(has_tls: bool, flags: &[&str]) -> ComparedServer {
+    let server = ComparedServer::start(has_tls, flags);
     assert_eq!(
-        site.call(&Call::new("PUT", "a").body(EVENTS, vec![EVENT.into()])).await.status,
+        server.call(&Call::new("PUT", "a").body(EVENTS, vec![EVENT.into()])).await.status,
         201
     );
-    site
+    server
 }
 
 #[tokio::test]
 async fn a_client_that_is_still_sending_receives_the_last_response() {
     for has_tls in [false, true] {
-        let site = site_with_stream(has_tls, &[]).await;
-        site.call(&Call::new("POST", "a").with("stream-closed", "true")).await;
+        let server = server_with_stream(has_tls, &[]).await;
+        server.call(&Call::new("POST", "a").with("stream-closed", "true")).await;
         let live = Call::new("POST", "a").with("stream-append", "live");
         for (call, status) in [(live, 409), (Call::new("PATCH", "a"), 405)] {
-            let mut link = site.connect("http/1.1").await;
+            let mut link = server.connect("http/1.1").await;
             send(&mut link, &request(&call, "/").head("Transfer-Encoding: chunked\r\n"))
                 .await
                 .unwrap();
@@ -58,17 +58,17 @@ async fn a_client_that_is_still_sending_receives_the_last_response() {
 #[tokio::test]
 async fn unread_input_does_not_hide_that_a_live_reader_has_left() {
     for has_tls in [false, true] {
-        let site = site_with_stream(has_tls, &["--max-live-readers", "1"]).await;
+        let server = server_with_stream(has_tls, &["--max-live-readers", "1"]).await;
         let poll = Call::new("GET", "a?offset=-1&live=long-poll");
         for (live, input) in [("raw", 1), ("sse", 10_000)] {
-            let mut link = site.connect("http/1.1").await;
+            let mut link = server.connect("http/1.1").await;
             let read = Call::new("GET", format!("a?offset=now&live={live}"));
             send(&mut link, &request(&read, "/").encode()).await.unwrap();
             within_timeout(link.fill_buf()).await.unwrap();
             send(&mut link, &b"\r\n".repeat(input)).await.unwrap();
-            assert_eq!(site.call(&poll).await.status, 503);
+            assert_eq!(server.call(&poll).await.status, 503);
             link.shutdown().await.unwrap();
-            eventually("the slot is free", async || site.call(&poll).await.status == 200).await;
+            eventually("the slot is free", async || server.call(&poll).await.status == 200).await;
         }
     }
 }

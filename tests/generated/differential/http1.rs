@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::reference::Reference;
 use super::sequence::{Call, Ending, Sequence, pieces};
-use super::site::{Site, receive, request, send_in_pieces, within_timeout};
+use super::server::{ComparedServer, receive, request, send_in_pieces, within_timeout};
 
 /// Time for which the live read of a half-closed connection may be silent.
 const LIVE_SILENCE: Duration = Duration::from_millis(250);
@@ -58,7 +58,7 @@ impl Encoded {
     }
 }
 
-pub(super) async fn run(site: &Site, sequence: &Sequence) {
+pub(super) async fn run(server: &ComparedServer, sequence: &Sequence) {
     let random = &mut sequence.random();
     let ending = sequence.ending;
     let mut calls = &sequence.calls[..];
@@ -69,7 +69,7 @@ pub(super) async fn run(site: &Site, sequence: &Sequence) {
         cut = calls.split_off_last().zip(encoded.last_mut().unwrap().cut(random));
     }
     let bytes = encoded.into_iter().map(|request| request.bytes).collect::<Vec<_>>().concat();
-    let (from, mut to) = tokio::io::split(site.connect("http/1.1").await);
+    let (from, mut to) = tokio::io::split(server.connect("http/1.1").await);
     let mut from = BufReader::new(from);
     let mut replies = Vec::new();
     let began = Instant::now();
@@ -88,11 +88,11 @@ pub(super) async fn run(site: &Site, sequence: &Sequence) {
     if ending == Ending::EarlyAbort {
         tokio::select! { () = sending => {}, () = receiving => {} }
         drop((from, to));
-        return compare_with_any_start(Reference::new(site, sequence).await, calls).await;
+        return compare_with_any_start(Reference::new(server, sequence).await, calls).await;
     }
     tokio::join!(sending, receiving);
     let may_be_silent = ending == Ending::HalfClose && began.elapsed() >= LIVE_SILENCE;
-    let mut reference = Reference::new(site, sequence).await;
+    let mut reference = Reference::new(server, sequence).await;
     let mut replies = replies.into_iter();
     for call in calls {
         let reply = replies.next();

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::reference::Reference;
 use super::sequence::{Call, Ending, Sequence, pieces};
-use super::site::{Link, Reply, Site, send_in_pieces, within_timeout};
+use super::server::{ComparedServer, Link, Reply, send_in_pieces, within_timeout};
 
 /// Time for which a read waits for the writes before it. A busy machine can need longer.
 const READ_WAIT: Duration = Duration::from_secs(2);
@@ -22,9 +22,9 @@ const READ_WAIT: Duration = Duration::from_secs(2);
 /// Size of the head of a frame.
 const FRAME_HEAD: usize = 9;
 
-pub(super) async fn run(site: &Site, sequence: &Sequence) {
-    let mut reference = Reference::new(site, sequence).await;
-    let mut link = site.connect("h2").await;
+pub(super) async fn run(server: &ComparedServer, sequence: &Sequence) {
+    let mut reference = Reference::new(server, sequence).await;
+    let mut link = server.connect("h2").await;
     let (near, far) = duplex(1 << 20);
     let allowed = Cell::new(usize::MAX);
     let (client, mut connection) = h2::client::handshake(near).await.unwrap();

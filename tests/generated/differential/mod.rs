@@ -9,7 +9,7 @@ mod http1;
 mod http2;
 mod reference;
 mod sequence;
-mod site;
+mod server;
 
 use std::panic::AssertUnwindSafe;
 
@@ -17,26 +17,27 @@ use futures::{FutureExt, StreamExt, stream};
 use streamkeeper_testkit::rig;
 
 use self::sequence::Sequence;
-use self::site::Site;
+use self::server::ComparedServer;
 
 /// Number of sequences that run at the same time, and share the syncs of the log.
 const AT_ONCE: usize = 8;
 
 #[tokio::test]
 async fn sequences_on_one_connection_equal_single_requests() {
-    let sites = [Site::start(false, &[]), Site::start(true, &["--storage", "memory"])];
-    for site in &sites {
+    let servers =
+        [ComparedServer::start(false, &[]), ComparedServer::start(true, &["--storage", "memory"])];
+    for server in &servers {
         for call in sequence::fixtures() {
-            assert!(site.call(&call).await.status < 300);
+            assert!(server.call(&call).await.status < 300);
         }
     }
     let failure = async |seed| {
         let sequence = Sequence::new(seed);
-        let site = &sites[usize::from(sequence.has_tls)];
+        let server = &servers[usize::from(sequence.has_tls)];
         let run = if sequence.is_http2 {
-            http2::run(site, &sequence).boxed_local()
+            http2::run(server, &sequence).boxed_local()
         } else {
-            http1::run(site, &sequence).boxed_local()
+            http1::run(server, &sequence).boxed_local()
         };
         let has_failed = AssertUnwindSafe(run).catch_unwind().await.is_err();
         has_failed.then(|| eprintln!("in {sequence:?}")).map(|()| seed)

@@ -5,30 +5,30 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::sequence::{Call, STREAMS, Sequence};
-use super::site::{Link, Reply, Site, TIMEOUT, exchange};
+use super::server::{ComparedServer, Link, Reply, TIMEOUT, exchange};
 
 /// Time for a server to store what it should not. A longer delay hides a fault, but fails no test.
 const SETTLING: Duration = Duration::from_millis(30);
 
 pub(super) struct Reference<'a> {
-    site: &'a Site,
+    server: &'a ComparedServer,
     link: Link,
     folder: String,
     tested: String,
 }
 
 impl<'a> Reference<'a> {
-    pub(super) async fn new(site: &'a Site, sequence: &Sequence) -> Self {
-        let link = site.connect("http/1.1").await;
+    pub(super) async fn new(server: &'a ComparedServer, sequence: &Sequence) -> Self {
+        let link = server.connect("http/1.1").await;
         let folder = format!("/{}/single/", sequence.seed);
-        Self { site, link, folder, tested: sequence.folder() }
+        Self { server, link, folder, tested: sequence.folder() }
     }
 
     /// Returns the response to a request, and whether it ends an HTTP/1.1 connection.
     pub(super) async fn call(&mut self, call: &Call) -> (Reply, bool) {
         let (reply, is_last) = exchange(&mut self.link, call, &self.folder).await;
         if is_last {
-            self.link = self.site.connect("http/1.1").await;
+            self.link = self.server.connect("http/1.1").await;
         }
         (reply, is_last)
     }

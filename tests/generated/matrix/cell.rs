@@ -9,7 +9,7 @@ use streamkeeper_auth::{Secret, signed_url};
 
 use super::client::{Answer, Call, Exchange, Version};
 use super::requests::{JSON, MESSAGE, Mode, Needs, Row, STORED, SUBSCRIPTION};
-use super::site::Site;
+use super::server::RuleServer;
 
 /// A message that is written while a request is open.
 pub(super) const LATE: &str =
@@ -33,7 +33,7 @@ pub(super) struct Case {
 }
 
 pub(super) struct Cell<'a> {
-    pub(super) site: &'a Site,
+    pub(super) server: &'a RuleServer,
     case: &'a Case,
     /// The value of `{N}`.
     pub(super) names: String,
@@ -68,27 +68,27 @@ impl Open {
 }
 
 impl<'a> Cell<'a> {
-    pub(super) fn new(site: &'a Site, case: &'a Case) -> Self {
+    pub(super) fn new(server: &'a RuleServer, case: &'a Case) -> Self {
         let names = format!("{}/{}", case.id, case.folder);
-        Self { site, case, names, tail: String::new(), claim: Value::Null }
+        Self { server, case, names, tail: String::new(), claim: Value::Null }
     }
 
     /// Creates what the request needs.
     pub(super) async fn prepare(&mut self) {
-        let site = self.site;
+        let server = self.server;
         if self.row.is_control() {
-            site.arrange(self.json("PUT", "{B}/{N}-wake", "")).await;
-            site.arrange(self.json("PUT", "{B}/__ds/subscriptions/{S}", SUBSCRIPTION)).await;
+            server.arrange(self.json("PUT", "{B}/{N}-wake", "")).await;
+            server.arrange(self.json("PUT", "{B}/__ds/subscriptions/{S}", SUBSCRIPTION)).await;
         }
-        let created = site.arrange(self.json("PUT", "{B}/{N}/a", STORED)).await;
+        let created = server.arrange(self.json("PUT", "{B}/{N}/a", STORED)).await;
         self.tail = created.header("stream-next-offset");
         if self.row.is_control() {
             // There is work to claim once the wake stream has an event.
-            site.arrange(self.json("GET", "{B}/{N}-wake?offset=-1&live=long-poll", "")).await;
+            server.arrange(self.json("GET", "{B}/{N}-wake?offset=-1&live=long-poll", "")).await;
         }
         if self.row.needs == Needs::WorkerToken {
             let claim = self.json("POST", "{B}/__ds/subscriptions/{S}/claim", r#"{"worker":"w"}"#);
-            self.claim = serde_json::from_str(&site.arrange(claim).await.text).unwrap();
+            self.claim = serde_json::from_str(&server.arrange(claim).await.text).unwrap();
         }
     }
 
@@ -139,7 +139,7 @@ impl<'a> Cell<'a> {
 
     /// Sends a request on a new connection.
     pub(super) async fn send(&self, call: &Call) -> Answer {
-        self.site.clients.connect(self.version).await.begin(call).answer().await
+        self.server.clients.connect(self.version).await.begin(call).answer().await
     }
 
     /// Lets a long-poll wait, instead of returning the stored messages.
@@ -151,7 +151,7 @@ impl<'a> Cell<'a> {
     /// Begins a live read that has all stored messages, a live append whose first message is
     /// stored, or a write without its body. A long-poll may not have arrived yet.
     pub(super) async fn open(&self, call: Call) -> Open {
-        let mut connection = self.site.clients.connect(self.version).await;
+        let mut connection = self.server.clients.connect(self.version).await;
         match self.row.mode {
             Mode::Short => Open::Waiting(connection.begin_upload(&call).await),
             Mode::LongPoll => Open::Waiting(connection.begin(&self.at_tail(call))),
@@ -178,7 +178,7 @@ impl<'a> Cell<'a> {
         let mut snapshot = String::new();
         let subscriptions = self.row.is_control().then_some("{B}/__ds/subscriptions?prefix={S}");
         for target in ["{B}/{N}/a", "{B}/{N}/new"].into_iter().chain(subscriptions) {
-            let read = self.site.as_root(self.json("GET", target, "")).await;
+            let read = self.server.as_root(self.json("GET", target, "")).await;
             let text = if read.status == 200 { &read.text } else { "" };
             snapshot += &format!("{} {} {text}\n", read.status, read.header("stream-closed"));
         }
@@ -192,7 +192,7 @@ impl<'a> Cell<'a> {
 
     /// Notes a fault unless a condition holds.
     pub(super) fn require(&self, what: &str, holds: bool, seen: &dyn Debug) {
-        let (checks, wrong) = &mut *self.site.verdicts.lock();
+        let (checks, wrong) = &mut *self.server.verdicts.lock();
         *checks += 1;
         if !holds {
             let Row { method, target, headers, .. } = self.row;
@@ -244,7 +244,7 @@ pub(super) async fn open_all(cells: &[Cell<'_>]) -> Vec<Open> {
             }
         }
         if polls {
-            cells[0].site.await_readers(all.iter().flatten().count()).await;
+            cells[0].server.await_readers(all.iter().flatten().count()).await;
         }
     }
     for cell in cells.iter().filter(|cell| cell.row.mode == Mode::LiveAppend) {

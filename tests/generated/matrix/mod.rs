@@ -15,7 +15,7 @@ mod cell;
 mod client;
 mod requests;
 mod rules;
-mod site;
+mod server;
 
 use std::ops::Range;
 

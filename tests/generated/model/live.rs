@@ -30,7 +30,7 @@ impl Run {
         let selection = if is_raw { Selection::AS_STORED } else { self.selection(id) };
         let query = if is_raw { String::new() } else { selection.query() };
         let target = format!("{}?offset={offset}&live={live}{query}", self.model.streams[id].name);
-        let mut connection = self.site.open(&target).await;
+        let mut connection = self.server.open(&target).await;
         let (mode, head) = match live {
             "long-poll" => return Reader { mode: Mode::LongPoll(connection), selection, from },
             "raw" => {
@@ -56,7 +56,7 @@ impl Run {
         let mut readers = vec![self.open(id, "sse", start).await];
         let Stream { name, kind, is_closed, .. } = &self.model.streams[id];
         if *is_closed {
-            let whole = self.site.get(&format!("{name}?offset={offset}&live=raw"), false).await;
+            let whole = self.server.get(&format!("{name}?offset={offset}&live=raw"), false).await;
             let view = View::live(&self.model, id, Selection::AS_STORED);
             view.assert(from..view.stream.end(), &raw_content(*kind, &whole.expect(200).body));
         } else {

@@ -97,7 +97,7 @@ impl Run {
     async fn follow(&mut self, progress: &mut Progress, offset: &str, last: usize) -> EventReader {
         let deleted = progress.forget_deleted(&self.model);
         progress.join(&self.model, last);
-        let connection = self.site.open(&format!("?live=sse&prefix=m/&offset={offset}")).await;
+        let connection = self.server.open(&format!("?live=sse&prefix=m/&offset={offset}")).await;
         let mut events = EventReader::begin(connection).await;
         assert_eq!(events.head.status, 200, "{:?}", events.head);
         let mut event = progress.receive(&self.model, &mut events).await;

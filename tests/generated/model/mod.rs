@@ -14,7 +14,7 @@ mod live;
 mod many;
 mod message;
 mod pages;
-mod site;
+mod server;
 mod steps;
 mod streams;
 mod tables;
@@ -27,12 +27,12 @@ use streamkeeper_testkit::NatsServers;
 use streamkeeper_testkit::rig::{self, Tool};
 
 use self::many::Progress;
-use self::site::{Backend, Nats, Site};
+use self::server::{Backend, ModelledServer, Nats};
 use self::streams::{Id, Model};
 
 /// A server, its model, and the source of all decisions.
 struct Run {
-    site: Site,
+    server: ModelledServer,
     model: Model,
     random: SmallRng,
     /// The reader of many streams that continues after each step.
@@ -68,9 +68,14 @@ async fn runs(backend: Backend, focus: Focus) {
     for seed in rig::seeds("STREAMKEEPER_MODEL_SEEDS", 1) {
         // Each backend gets other steps, so that a short run tries more.
         let mut random = SmallRng::seed_from_u64(3 * seed + backend.number());
-        let site = Site::start(backend.clone(), seed, &mut random).await;
-        let mut run =
-            Run { site, model: Model::new(backend == Backend::Log), random, progress: None, focus };
+        let server = ModelledServer::start(backend.clone(), seed, &mut random).await;
+        let mut run = Run {
+            server,
+            model: Model::new(backend == Backend::Log),
+            random,
+            progress: None,
+            focus,
+        };
         for _ in 0..rig::setting("STREAMKEEPER_MODEL_STEPS").unwrap_or(50) {
             let changed = run.step().await;
             run.settle().await;

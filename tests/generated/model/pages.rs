@@ -54,12 +54,12 @@ impl Run {
         for name in NAMES {
             let deadline = Instant::now() + DEADLINE;
             let id = self.model.named(name);
-            let mut head = self.site.head(name).await;
+            let mut head = self.server.head(name).await;
             while !is_settled(&self.model, name, &head) {
                 let stream = id.map(|id| &self.model.streams[id]);
                 assert!(Instant::now() < deadline, "HEAD {name}: {head:?}\n{stream:?}");
                 sleep(Duration::from_millis(5)).await;
-                head = self.site.head(name).await;
+                head = self.server.head(name).await;
             }
             let Some(id) = id.filter(|_| head.status == 200) else { continue };
             let stream = &mut self.model.streams[id];
@@ -113,7 +113,7 @@ impl Run {
             return (from, format!("{ANY_EPOCH}_{inside:016}"));
         }
         // A read that counts back begins later if the messages exceed a page.
-        if self.model.bytes(id, from..end) > self.site.page_bytes() {
+        if self.model.bytes(id, from..end) > self.server.page_bytes() {
             return (from, self.model.offset(id, from).to_string());
         }
         (from, self.position(id, from))
@@ -137,10 +137,10 @@ impl Run {
             let limit = if is_small { format!("&page-size={size}") } else { String::new() };
             let target = format!("{name}?offset={offset}{query}{live}{limit}");
             let begin = Instant::now();
-            let page = self.site.get(&target, gzip).await;
+            let page = self.server.get(&target, gzip).await;
             let is_quick = begin.elapsed() < FOLD_TIME;
             let next = compare_page(&view, from, &page);
-            let most = self.site.page_bytes().min(if is_small { size } else { u64::MAX });
+            let most = self.server.page_bytes().min(if is_small { size } else { u64::MAX });
             let fits = view.bytes(from..next) <= most || next == from + 1;
             assert!(fits || !view.is_plain(), "the page is too large: {page:?}");
             if is_quick && view.bytes(from..next) < most / 2 {
@@ -175,10 +175,10 @@ impl Run {
         let mut offset = "now".to_owned();
         for _ in 0..=SMALL_PAGES {
             let query = format!("offset={offset}-{count}&page-size={size}{}", selection.query());
-            let page = self.site.get(&format!("{name}?{query}"), gzip).await;
+            let page = self.server.get(&format!("{name}?{query}"), gzip).await;
             let start = start_of(&view, &page);
             assert_eq!(compare_page(&view, start, &page), end, "{page:?}");
-            let most = self.site.page_bytes().min(size);
+            let most = self.server.page_bytes().min(size);
             let fits = |start: &usize| view.bytes(*start..end) <= most || start + 1 == end;
             let wanted = (end.saturating_sub(count).max(*first)..=end).find(fits);
             assert_eq!(Some(start), wanted, "{page:?}");
@@ -197,7 +197,7 @@ impl Run {
         let end = view.stream.end();
         let from = self.random.random_range(*first..=end + 1);
         let query = format!("offset=message:{from}&page-size={size}{}", selection.query());
-        let page = self.site.get(&format!("{name}?{query}"), false).await;
+        let page = self.server.get(&format!("{name}?{query}"), false).await;
         let next = compare_page(&view, from.min(end), &page) as u64;
         let expected = selection.filter.is_none().then_some(next);
         assert_eq!(number(&page, "stream-next-message"), expected, "{page:?}");
@@ -208,7 +208,7 @@ impl Run {
             let offset = if self.random.random() { by_offset } else { by_number };
             let live = ["", "&live=long-poll", "&live=sse", "&live=raw"];
             let live = live[self.random.random_range(0..live.len())];
-            let gone = self.site.get(&format!("{name}?offset={offset}{live}"), false).await;
+            let gone = self.server.get(&format!("{name}?offset={offset}{live}"), false).await;
             let gone = gone.expect_problem(410, "offset_trimmed");
             assert_eq!(gone.header("stream-earliest-offset"), Some(&view.offset(*first)[..]));
         }

@@ -9,7 +9,7 @@ use streamkeeper_testkit::request::chunk_of;
 use streamkeeper_testkit::{OffsetToken, Request, Response, eventually};
 
 use super::message::{FILTERS, Kind, Message, Role};
-use super::site::{describe, request};
+use super::server::{describe, request};
 use super::streams::{Append, Id, Refusal, Removed, Retention, Stream};
 use super::{Focus, Run};
 
@@ -103,7 +103,7 @@ impl Run {
     }
 
     async fn put(&mut self, put: &Request, outcome: Result<Id, Refusal>) -> Option<Id> {
-        let response = expect(self.site.write(put).await, outcome.map(|_| 201));
+        let response = expect(self.server.write(put).await, outcome.map(|_| 201));
         let id = outcome.ok()?;
         assert_eq!(response.next_offset(), self.model.offset(id, self.model.streams[id].end()));
         Some(id)
@@ -146,7 +146,7 @@ impl Run {
 
     async fn delete(&mut self, id: Id) {
         self.model.streams[id].is_deleted = true;
-        self.site.write(&request("DELETE", &self.model.streams[id].name)).await.expect(204);
+        self.server.write(&request("DELETE", &self.model.streams[id].name)).await.expect(204);
     }
 
     fn some_messages(&mut self, kind: Kind, most: usize) -> Vec<Message> {
@@ -233,7 +233,7 @@ impl Run {
 
     async fn append(&mut self, id: Id) {
         let Drawn { post, outcome, offset, .. } = self.draw_append(id);
-        let response = expect(self.site.write(&post).await, outcome);
+        let response = expect(self.server.write(&post).await, outcome);
         if let Some(offset) = offset {
             assert_eq!(response.next_offset(), offset);
         }
@@ -251,7 +251,7 @@ impl Run {
         eventually("all entries have reached their streams", async || {
             let body = json!({ "entries": Vec::from_iter(all.iter().map(|(entry, ..)| entry)) });
             let post = request("POST", "__ds/batch").header("Content-Type", "application/json");
-            let response = self.site.write(&post.body(body.to_string())).await.expect(200);
+            let response = self.server.write(&post.body(body.to_string())).await.expect(200);
             let response: Value = serde_json::from_slice(&response.body).unwrap();
             let mut results = response["results"].as_array().unwrap().iter();
             all.retain(|(_, outcome, offset)| {
@@ -293,15 +293,15 @@ impl Run {
         let tail = self.model.offset(id, self.model.streams[id].end());
 
         let head = post.head("Transfer-Encoding: chunked\r\n");
-        self.site.note(format!("breaks: {breaks}, {}", describe(&[&head[..], &body].concat())));
-        let mut connection = self.site.connect().await;
+        self.server.note(format!("breaks: {breaks}, {}", describe(&[&head[..], &body].concat())));
+        let mut connection = self.server.connect().await;
         connection.write(&head).await;
         for piece in body.chunks(self.random.random_range(body.len().div_ceil(8)..=body.len())) {
             connection.write(&chunk_of(piece)).await;
         }
         if breaks {
             connection.write(&chunk_of(b"{\"incomplete")).await;
-            let is_stored = async || self.site.head(&name).await.next_offset() == tail;
+            let is_stored = async || self.server.head(&name).await.next_offset() == tail;
             eventually("the complete messages are stored", is_stored).await;
         } else {
             connection.write(&chunk_of(b"")).await;
@@ -330,7 +330,7 @@ impl Run {
         let before = draw().min(draw());
         let patch = request("PATCH", &stream.name);
         let patch = patch.header("Stream-Earliest-Offset", self.position(id, before));
-        expect_removed(&self.site.write(&patch).await.expect(200), self.model.trim(id, before));
+        expect_removed(&self.server.write(&patch).await.expect(200), self.model.trim(id, before));
     }
 
     async fn erase(&mut self, id: Id) {
@@ -361,7 +361,7 @@ impl Run {
         let filter = (stream.kind == Kind::Json && self.chance(30)).then(|| self.pick(FILTERS));
         let query = filter.map(|(text, _)| format!("?where={text}")).unwrap_or_default();
         let patch = request("PATCH", &format!("{}{query}", stream.name));
-        let response = self.site.write(&patch.header("Stream-Erase", items.join(","))).await;
+        let response = self.server.write(&patch.header("Stream-Erase", items.join(","))).await;
         let outcome = self.model.erase(id, numbers, filter, response.status == 409);
         let response = expect(response, outcome.as_ref().map(|_| 200).map_err(|error| *error));
         if let Ok((removed, marks)) = outcome {
@@ -372,8 +372,8 @@ impl Run {
             // The earlier changes of a row may be trimmed.
             let sources = std::iter::successors(Some(id), |id| self.model.streams[*id].source);
             let has_rows = { sources }.any(|id| self.model.streams[id].is_folded);
-            if !has_rows || self.site.backend.erases_deleted() {
-                self.site.assert_not_stored(&marks);
+            if !has_rows || self.server.backend.erases_deleted() {
+                self.server.assert_not_stored(&marks);
             }
         }
     }
@@ -383,11 +383,11 @@ impl Run {
         // No name is a prefix of another.
         let (target, prefix) = self.pick([(name, name), (name, name), ("?prefix=m/", "m/")]);
         let response =
-            self.site.write(&request("PATCH", target).header("Stream-Erase", "deleted")).await;
+            self.server.write(&request("PATCH", target).header("Stream-Erase", "deleted")).await;
         let (outcome, marks) = self.model.erase_deleted(prefix);
-        if self.site.backend.erases_deleted() {
+        if self.server.backend.erases_deleted() {
             expect(response, outcome);
-            self.site.assert_not_stored(&marks);
+            self.server.assert_not_stored(&marks);
         } else {
             expect(response, Err(UNSUPPORTED));
         }
@@ -395,15 +395,15 @@ impl Run {
 
     /// Restarts the server, or leaves it time for dormancy and compaction.
     async fn pause(&mut self) {
-        let restarts = self.site.backend.restarts();
+        let restarts = self.server.backend.restarts();
         if !restarts.is_empty() && self.chance(70) {
             let restart = *self.pick(restarts);
-            self.site.restart(restart).await;
-            if matches!(restart, super::site::Restart::Backup) {
+            self.server.restart(restart).await;
+            if matches!(restart, super::server::Restart::Backup) {
                 self.model.restore();
             }
         } else {
-            self.site.note("pause".to_owned());
+            self.server.note("pause".to_owned());
             tokio::time::sleep(Duration::from_millis(80)).await;
         }
     }

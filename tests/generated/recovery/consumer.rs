@@ -18,10 +18,10 @@ use streamkeeper_client::{
 use streamkeeper_http::HttpConfig;
 use tokio::time::sleep;
 
+use super::environment::{DOWNTIME, Environment, Feed};
 use super::faults::{Fault, Faults, Step};
 use super::ledger::Ledger;
 use super::network::{self, Link};
-use super::world::{DOWNTIME, Feed, World};
 use super::{Case, Subject, Sweep};
 
 const STREAM: &str = "orders";
@@ -40,18 +40,18 @@ fn a_consumer_actor_recovers_from_a_fault_at_each_step() {
 
 async fn stopped_and_started(case: Case, faults: Arc<Faults>) {
     let program = Program::new(&case, faults).await;
-    let world = &program.world;
+    let env = &program.env;
     loop {
         let consumer = program.builder().start(program.clone());
         let is_done = tokio::select! {
-            () = world.until_handled(STREAM) => true,
-            () = world.until_kill() => false,
+            () = env.until_handled(STREAM) => true,
+            () = env.until_kill() => false,
         };
-        match world.stopped(consumer.stop()).await {
+        match env.stopped(consumer.stop()).await {
             ConsumerExit::Stopped { .. } | ConsumerExit::EndOfStream { .. } => {}
             // The caller learns that the last batch will be repeated.
             ConsumerExit::Failed(ConsumerError::Offsets(_)) => program.ledger().forget_unrecorded(),
-            exit => world.faults.report("a temporary failure ends no loop", format!("{exit:?}")),
+            exit => env.faults.report("a temporary failure ends no loop", format!("{exit:?}")),
         }
         if is_done {
             return;
@@ -62,26 +62,26 @@ async fn stopped_and_started(case: Case, faults: Arc<Faults>) {
 
 async fn supervised(case: Case, faults: Arc<Faults>) {
     let program = Program::new(&case, faults).await;
-    let world = program.world.clone();
+    let env = program.env.clone();
     let start = ConsumerStart::new(move || {
         program.ledger().forget_unrecorded();
         (program.builder(), program.clone())
     });
     let make = move || (ConsumerActor::default(), start.clone());
     let child = ChildSpec::actor("consumer", StandardPolicy::transient(), make);
-    let supervisor = world.supervise(child).await;
-    world.until_handled(STREAM).await;
+    let supervisor = env.supervise(child).await;
+    env.until_handled(STREAM).await;
     let report = supervisor.shutdown(super::DEADLINE).await;
     // An offset store that is down may delay the end beyond the child's timeout.
     if !report.is_clean() && case.plan.count(&[Fault::Outage, Fault::LongOutage]) == 0 {
-        world.faults.report("`stop` returns", format!("{report:?}"));
+        env.faults.report("`stop` returns", format!("{report:?}"));
     }
 }
 
 /// The options, the handler and the offset store of a consumer. Its clones share the stored data.
 #[derive(Clone)]
 struct Program {
-    world: Arc<World>,
+    env: Arc<Environment>,
     stream: Stream,
     from: StreamOffset,
     live: Live,
@@ -95,15 +95,15 @@ impl Program {
     async fn new(case: &Case, faults: Arc<Faults>) -> Self {
         let mut random = case.random();
         let feed = if random.random_ratio(1, 5) { Feed::Late } else { Feed::Existing };
-        let world = World::start(case, faults, &[STREAM], feed).await;
+        let env = Environment::start(case, faults, &[STREAM], feed).await;
         let starts = [StreamOffset::beginning(), StreamOffset::now(), StreamOffset::last(1)];
         let from = starts.choose(&mut random).unwrap().clone();
         if from == StreamOffset::beginning() {
-            world.expect_all_messages(case);
+            env.expect_all_messages(case);
         }
         Self {
-            stream: network::client(case, &world, HttpConfig::default()).stream(STREAM),
-            world,
+            stream: network::client(case, &env, HttpConfig::default()).stream(STREAM),
+            env,
             from,
             live: *[Live::LongPoll, Live::Auto].choose(&mut random).unwrap(),
             is_transactional: random.random(),
@@ -118,11 +118,11 @@ impl Program {
     }
 
     fn ledger(&self) -> &Ledger {
-        self.world.ledger(STREAM)
+        self.env.ledger(STREAM)
     }
 
     async fn step<T>(&self, kind: Step, effect: impl FnOnce() -> T) -> Result<T, BoxError> {
-        let result = self.world.faults.step(kind, async { effect() }).await;
+        let result = self.env.faults.step(kind, async { effect() }).await;
         result.map_err(|injected| format!("{injected:?}").into())
     }
 }

@@ -103,7 +103,7 @@ struct State {
     /// The times of the steps within [`SPIN_PERIOD`].
     recent: VecDeque<Instant>,
     outage_ends: BTreeMap<Step, Instant>,
-    /// The faults that the world has yet to carry out.
+    /// The faults that the environment has yet to carry out.
     actions: VecDeque<Fault>,
     broken: Vec<(&'static str, String)>,
 }
@@ -173,7 +173,7 @@ impl Faults {
         self.state.lock().outage_ends.get(&kind).copied()
     }
 
-    /// Waits for a fault that the world carries out, and returns it with its delay. Cancel safe.
+    /// Waits for a fault that the environment carries out. Returns it with its delay. Cancel safe.
     pub(super) async fn next_action(&self) -> (Fault, Duration) {
         loop {
             if let Some(action) = self.state.lock().actions.pop_front() {

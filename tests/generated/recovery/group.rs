@@ -8,10 +8,10 @@ use rand::Rng;
 use streamkeeper::{GroupUpdate, Offset, ReadFrom, StreamName};
 use tokio::time::sleep;
 
+use super::environment::{DOWNTIME, Environment, Feed};
 use super::faults::{Faults, Step};
 use super::listener::{numbers, temporary_faults};
 use super::network::Link;
-use super::world::{DOWNTIME, Feed, World};
 use super::{Case, Subject, Sweep};
 
 const STREAMS: [&str; 2] = ["orders/1", "orders/2"];
@@ -24,30 +24,30 @@ fn a_group_recovers_from_a_fault_at_each_step() {
 
 async fn projected(case: Case, faults: Arc<Faults>) {
     let feed = if case.random().random_ratio(1, 4) { Feed::Late } else { Feed::Existing };
-    let world = World::start(&case, faults, &STREAMS, feed).await;
-    world.count_reads_as_requests();
-    world.expect_all_messages(&case);
+    let env = Environment::start(&case, faults, &STREAMS, feed).await;
+    env.count_reads_as_requests();
+    env.expect_all_messages(&case);
     let mut offsets = BTreeMap::new();
     let restarting = async {
         loop {
             tokio::select! {
-                () = project(&world, &mut offsets) => return,
-                () = world.until_kill() => sleep(DOWNTIME).await,
+                () = project(&env, &mut offsets) => return,
+                () = env.until_kill() => sleep(DOWNTIME).await,
             }
         }
     };
     tokio::select! {
-        () = restarting => world.faults.report("a temporary failure ends no loop", "`None`"),
-        _ = futures::future::join_all(STREAMS.map(|name| world.until_handled(name))) => {}
+        () = restarting => env.faults.report("a temporary failure ends no loop", "`None`"),
+        _ = futures::future::join_all(STREAMS.map(|name| env.until_handled(name))) => {}
     }
 }
 
 /// Follows the streams from their stored offsets, until the group ends.
-async fn project(world: &World, offsets: &mut BTreeMap<StreamName, Offset>) {
-    let mut group = world.keeper.group();
+async fn project(env: &Environment, offsets: &mut BTreeMap<StreamName, Offset>) {
+    let mut group = env.keeper.group();
     group.watch_all("orders/");
     while let Some((name, update)) = group.next().await {
-        let ledger = world.ledger(name.as_str());
+        let ledger = env.ledger(name.as_str());
         match update {
             GroupUpdate::Appeared => {
                 let from = offsets.get(&name).copied().map_or(ReadFrom::Start, ReadFrom::At);
@@ -62,7 +62,7 @@ async fn project(world: &World, offsets: &mut BTreeMap<StreamName, Offset>) {
                     ledger.finish(&messages);
                     offsets.insert(name.clone(), page.next_offset);
                 };
-                let result = world.faults.step(Step::Handler, commit).await;
+                let result = env.faults.step(Step::Handler, commit).await;
                 if page.closed {
                     ledger.due_from_now();
                 }
@@ -73,7 +73,7 @@ async fn project(world: &World, offsets: &mut BTreeMap<StreamName, Offset>) {
             }
             GroupUpdate::Trimmed(_) => ledger.entries().is_gap_reported = true,
             GroupUpdate::Unavailable(_) => {}
-            update => world.faults.report("a stream remains in its group", format!("{update:?}")),
+            update => env.faults.report("a stream remains in its group", format!("{update:?}")),
         }
     }
 }

@@ -10,10 +10,10 @@ use streamkeeper::supervisor::{ChildSpec, StandardPolicy};
 use streamkeeper::{ListenerStatus, Message, PendingUpdate, ReadError, ReadFrom, Update};
 use tokio::time::sleep;
 
+use super::environment::{DOWNTIME, Environment, Feed};
 use super::faults::{Fault, Faults, Step};
 use super::ledger::FIRST;
 use super::network::Link;
-use super::world::{DOWNTIME, Feed, World};
 use super::{Case, Subject, Sweep};
 
 const STREAM: &str = "chat";
@@ -43,21 +43,21 @@ pub(super) fn numbers(messages: &[Message]) -> Vec<u64> {
     messages.iter().filter_map(|message| message.text().parse().ok()).collect()
 }
 
-async fn start(case: &Case, faults: Arc<Faults>) -> Arc<World> {
+async fn start(case: &Case, faults: Arc<Faults>) -> Arc<Environment> {
     let feed = if case.random().random_ratio(1, 4) { Feed::Late } else { Feed::Existing };
-    let world = World::start(case, faults, &[STREAM], feed).await;
-    world.count_reads_as_requests();
-    world
+    let env = Environment::start(case, faults, &[STREAM], feed).await;
+    env.count_reads_as_requests();
+    env
 }
 
 async fn listened(case: Case, faults: Arc<Faults>) {
-    let world = start(&case, faults).await;
-    let ledger = world.ledger(STREAM);
-    let mut listener = world.keeper.listener().wait_for_stream();
+    let env = start(&case, faults).await;
+    let ledger = env.ledger(STREAM);
+    let mut listener = env.keeper.listener().wait_for_stream();
     let from_now = case.seed.is_multiple_of(2);
     listener.listen(STREAM, if from_now { ReadFrom::Now } else { ReadFrom::Start });
     if !from_now {
-        world.expect_all_messages(&case);
+        env.expect_all_messages(&case);
     }
     let next_at_start = ledger.entries().next;
     let mut has_streamed = false;
@@ -65,7 +65,7 @@ async fn listened(case: Case, faults: Arc<Faults>) {
     loop {
         let update = tokio::select! {
             biased;
-            () = world.until_kill() => {
+            () = env.until_kill() => {
                 listener.stop();
                 // Such a listener resumes at the earliest message, as documented.
                 if !has_streamed {
@@ -78,7 +78,7 @@ async fn listened(case: Case, faults: Arc<Faults>) {
             update = listener.next() => update,
         };
         // A listener cannot repeat an update, so the step only matters for its other faults.
-        let _ = world.faults.step(Step::Handler, async {}).await;
+        let _ = env.faults.step(Step::Handler, async {}).await;
         match update {
             Some(Update::Status(ListenerStatus::Streaming)) => {
                 has_streamed = true;
@@ -88,7 +88,7 @@ async fn listened(case: Case, faults: Arc<Faults>) {
             Some(Update::Data(messages)) => {
                 let messages = numbers(&messages);
                 if messages.iter().any(|message| *message < first_wanted) {
-                    world.faults.report("`now` is resolved once", format!("{messages:?}"));
+                    env.faults.report("`now` is resolved once", format!("{messages:?}"));
                 }
                 let _running = ledger.begin(&messages);
                 ledger.finish(&messages);
@@ -99,7 +99,7 @@ async fn listened(case: Case, faults: Arc<Faults>) {
             }
             Some(Update::Complete) => break,
             end => {
-                return world.faults.report("a temporary failure ends no loop", format!("{end:?}"));
+                return env.faults.report("a temporary failure ends no loop", format!("{end:?}"));
             }
         }
     }
@@ -109,33 +109,33 @@ async fn listened(case: Case, faults: Arc<Faults>) {
         ledger.due_from(next_at_start);
     }
     ledger.due_from_now();
-    world.until_handled(STREAM).await;
+    env.until_handled(STREAM).await;
 }
 
 async fn subscribed(case: Case, faults: Arc<Faults>) {
-    let world = start(&case, faults).await;
-    world.expect_all_messages(&case);
-    let actor = Projection { world: world.clone(), from: Arc::new(Mutex::new(ReadFrom::Start)) };
+    let env = start(&case, faults).await;
+    env.expect_all_messages(&case);
+    let actor = Projection { env: env.clone(), from: Arc::new(Mutex::new(ReadFrom::Start)) };
     let child = ChildSpec::actor("actor", StandardPolicy::transient(), move || (actor.clone(), ()));
-    world.supervise(child).await;
-    world.until_handled(STREAM).await;
+    env.supervise(child).await;
+    env.until_handled(STREAM).await;
 }
 
 /// An actor that stores its offset with its result, and crashes if that fails.
 #[derive(Clone)]
 struct Projection {
-    world: Arc<World>,
+    env: Arc<Environment>,
     from: Arc<Mutex<ReadFrom>>,
 }
 
 impl Projection {
     fn subscribe(&self, myself: &ActorRef<PendingUpdate>) {
         let from = *self.from.lock();
-        self.world.keeper.subscribe_actor(STREAM, from, myself, |update| update);
+        self.env.keeper.subscribe_actor(STREAM, from, myself, |update| update);
     }
 
     async fn apply(&self, messages: &[Message]) -> Result<(), ActorProcessingErr> {
-        let ledger = self.world.ledger(STREAM);
+        let ledger = self.env.ledger(STREAM);
         let numbers = numbers(messages);
         // After a crash, `Start` would lead to another message if the stream is trimmed meanwhile.
         *self.from.lock() = ReadFrom::At(messages[0].start);
@@ -144,7 +144,7 @@ impl Projection {
             ledger.finish(&numbers);
             *self.from.lock() = ReadFrom::At(messages.last().unwrap().offset);
         };
-        let result = self.world.faults.step(Step::Handler, commit).await;
+        let result = self.env.faults.step(Step::Handler, commit).await;
         result.map_err(|injected| format!("{injected:?}").into())
     }
 }
@@ -169,7 +169,7 @@ impl Actor for Projection {
         update: PendingUpdate,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        let ledger = self.world.ledger(STREAM);
+        let ledger = self.env.ledger(STREAM);
         match update.take() {
             Update::Data(messages) => self.apply(&messages).await?,
             Update::Status(_) => {}
@@ -180,7 +180,7 @@ impl Actor for Projection {
                 self.subscribe(&myself);
             }
             Update::Error(error) => {
-                self.world.faults.report("a temporary failure ends no loop", error.to_string());
+                self.env.faults.report("a temporary failure ends no loop", error.to_string());
             }
         }
         Ok(())

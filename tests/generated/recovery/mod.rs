@@ -19,6 +19,7 @@
 //! `STREAMKEEPER_SEED` is the first seed. `STREAMKEEPER_LONG=1` runs 30 seeds instead of one.
 
 mod consumer;
+mod environment;
 mod faults;
 mod group;
 mod ledger;
@@ -28,7 +29,6 @@ mod network;
 mod projection;
 mod stops;
 mod worker;
-mod world;
 mod writer;
 
 use std::collections::BTreeMap;

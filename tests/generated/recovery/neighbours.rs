@@ -22,7 +22,7 @@ use streamkeeper_testkit_embedded::faulty::ReadFault;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::world::supervisor;
+use super::environment::supervisor;
 use super::{DEADLINE, in_paused_time, seeds};
 
 /// The time in which a new event must be handled.

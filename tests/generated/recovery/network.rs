@@ -18,8 +18,8 @@ use streamkeeper_http::HttpConfig;
 use streamkeeper_testkit::spawn;
 
 use super::Case;
+use super::environment::Environment;
 use super::faults::{Faults, Injected, Step};
-use super::world::World;
 
 type Reply = Result<Response<TransportBody>, TransportError>;
 
@@ -37,9 +37,9 @@ impl Link {
 }
 
 /// Returns a client with the default retry policy.
-pub(super) fn client(case: &Case, world: &World, config: HttpConfig) -> Client {
-    let routes = streamkeeper_http::router(world.keeper.clone(), config);
-    let network = Network { link: case.link, routes, faults: world.faults.clone() };
+pub(super) fn client(case: &Case, env: &Environment, config: HttpConfig) -> Client {
+    let routes = streamkeeper_http::router(env.keeper.clone(), config);
+    let network = Network { link: case.link, routes, faults: env.faults.clone() };
     Client::builder("http://localhost").transport(network).seed(case.seed).build().unwrap()
 }
 

@@ -15,9 +15,9 @@ use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::spawn;
 use tokio::time::{sleep, sleep_until, timeout};
 
+use super::environment::{Environment, Feed};
 use super::faults::{Fault, Faults, Step};
 use super::network::{self, Link};
-use super::world::{Feed, World};
 use super::{Case, DEADLINE, Subject, Sweep};
 
 const STREAM: &str = "orders";
@@ -49,57 +49,57 @@ fn a_consumer_stores_its_offset_when_it_is_stopped() {
 }
 
 async fn drained(case: Case, faults: Arc<Faults>) {
-    let world = World::start(&case, faults, &[STREAM], Feed::BySubject).await;
-    let stream = network::client(&case, &world, HttpConfig::default()).stream(STREAM);
+    let env = Environment::start(&case, faults, &[STREAM], Feed::BySubject).await;
+    let stream = network::client(&case, &env, HttpConfig::default()).stream(STREAM);
     let (child, writer) = stream.writer("till").child_spec("writer").unwrap();
-    let supervisor = world.supervise(child).await;
+    let supervisor = env.supervise(child).await;
     let producer = spawn(produce(writer.clone()));
     let mut random = case.random();
     if random.random_ratio(1, 3) {
         sleep(random.random_range(Duration::ZERO..10 * SECOND)).await;
     } else {
         // The outage may end during the drain.
-        until_outage_ends(&world, &mut random, 3 * SECOND).await;
+        until_outage_ends(&env, &mut random, 3 * SECOND).await;
     }
     let accepted = writer.stats().appended;
-    world.stopped(supervisor.shutdown(DEADLINE)).await;
-    let stored = world.keeper.load::<u64>(STREAM).await.unwrap().items;
-    if is_up(&world) && (stored.len() as u64) < accepted {
-        world.faults.report(RULE, format!("{accepted} items were accepted, {stored:?} stored"));
+    env.stopped(supervisor.shutdown(DEADLINE)).await;
+    let stored = env.keeper.load::<u64>(STREAM).await.unwrap().items;
+    if is_up(&env) && (stored.len() as u64) < accepted {
+        env.faults.report(RULE, format!("{accepted} items were accepted, {stored:?} stored"));
     }
     if timeout(PROMPT, producer).await.is_err() {
-        world.faults.report("no call outlives its owner", "`append` or `flush` still waits");
+        env.faults.report("no call outlives its owner", "`append` or `flush` still waits");
     }
 }
 
 async fn detached(case: Case, faults: Arc<Faults>) {
-    let world = World::start(&case, faults, &[STREAM], Feed::BySubject).await;
-    let stream = network::client(&case, &world, HttpConfig::default()).stream(STREAM);
+    let env = Environment::start(&case, faults, &[STREAM], Feed::BySubject).await;
+    let stream = network::client(&case, &env, HttpConfig::default()).stream(STREAM);
     let writer = stream.writer("till").start().unwrap();
     spawn(produce(writer.clone()));
-    until_outage_ends(&world, &mut case.random(), Duration::ZERO).await;
-    if timeout(PROMPT, writer.detach()).await.is_err() && is_up(&world) {
-        world.faults.report(RULE, "`detach` waits although the network is up");
+    until_outage_ends(&env, &mut case.random(), Duration::ZERO).await;
+    if timeout(PROMPT, writer.detach()).await.is_err() && is_up(&env) {
+        env.faults.report(RULE, "`detach` waits although the network is up");
     }
 }
 
 async fn stopped(case: Case, faults: Arc<Faults>) {
-    let world = World::start(&case, faults, &[STREAM], Feed::Existing).await;
-    world.keeper.create("offsets", CreateRequest::json()).await.unwrap();
-    let offsets = network::client(&case, &world, HttpConfig::default()).stream("offsets");
-    let service = StreamService::new(world.keeper.clone(), HttpConfig::default());
+    let env = Environment::start(&case, faults, &[STREAM], Feed::Existing).await;
+    env.keeper.create("offsets", CreateRequest::json()).await.unwrap();
+    let offsets = network::client(&case, &env, HttpConfig::default()).stream("offsets");
+    let service = StreamService::new(env.keeper.clone(), HttpConfig::default());
     let stream = Client::embedded(service).unwrap().stream(STREAM);
     let consumer = Consumer::builder(stream).offsets(StreamOffsets::new(offsets)).start(Ignore);
-    until_outage_ends(&world, &mut case.random(), Duration::ZERO).await;
-    let exit = world.stopped(consumer.stop()).await;
-    if matches!(exit, ConsumerExit::Failed(_)) && is_up(&world) {
-        world.faults.report(RULE, format!("{exit:?}"));
+    until_outage_ends(&env, &mut case.random(), Duration::ZERO).await;
+    let exit = env.stopped(consumer.stop()).await;
+    if matches!(exit, ConsumerExit::Failed(_)) && is_up(&env) {
+        env.faults.report(RULE, format!("{exit:?}"));
     }
 }
 
 /// Whether the network has been up for a second.
-fn is_up(world: &World) -> bool {
-    world.faults.outage_end(Step::Request).is_none_or(|end| end.elapsed() > SECOND)
+fn is_up(env: &Environment) -> bool {
+    env.faults.outage_end(Step::Request).is_none_or(|end| end.elapsed() > SECOND)
 }
 
 /// Appends an item each second, until the writer fails.
@@ -115,9 +115,9 @@ async fn produce(writer: Writer) {
 
 /// Lets the subject work, and then waits until about the end of an outage, if one has begun. It
 /// returns up to `early` before that end.
-async fn until_outage_ends(world: &World, random: &mut SmallRng, early: Duration) {
+async fn until_outage_ends(env: &Environment, random: &mut SmallRng, early: Duration) {
     sleep(7 * SECOND).await;
-    if let Some(end) = world.faults.outage_end(Step::Request) {
+    if let Some(end) = env.faults.outage_end(Step::Request) {
         let later = random.random_range(Duration::ZERO..early + 2 * SECOND);
         sleep_until(end - early + later).await;
     }

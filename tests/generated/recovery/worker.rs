@@ -13,10 +13,10 @@ use streamkeeper_client::{Client, DataBatch, SubscriptionSpec};
 use streamkeeper_http::{HttpConfig, StreamService};
 use tokio::time::{Instant, sleep};
 
+use super::environment::{DOWNTIME, Environment, Feed};
 use super::faults::{Fault, Faults, Step};
 use super::ledger::FIRST;
 use super::network::{self, Link};
-use super::world::{DOWNTIME, Feed, World};
 use super::{Case, Subject, Sweep};
 
 const BAD: &str = "jobs/bad";
@@ -34,51 +34,51 @@ fn a_worker_recovers_from_a_fault_at_each_step() {
 }
 
 async fn worked(case: Case, faults: Arc<Faults>) {
-    let world = World::start(&case, faults, &[BAD, GOOD], Feed::Late).await;
-    let service = StreamService::new(world.keeper.clone(), HttpConfig::default());
+    let env = Environment::start(&case, faults, &[BAD, GOOD], Feed::Late).await;
+    let service = StreamService::new(env.keeper.clone(), HttpConfig::default());
     let direct = Client::embedded(service).unwrap();
-    world.keeper.create("wakes", CreateRequest::json()).await.unwrap();
+    env.keeper.create("wakes", CreateRequest::json()).await.unwrap();
     let spec = SubscriptionSpec::pull_wake("wakes").pattern("jobs/*").lease(LEASE);
     direct.subscription("jobs").create(&spec).await.unwrap();
-    world.ledger(GOOD).due_from(FIRST);
-    world.add_unused_stream(&case, "jobs/unused").await;
+    env.ledger(GOOD).due_from(FIRST);
+    env.add_unused_stream(&case, "jobs/unused").await;
 
     let has_rival = case.random().random();
     let has_outage = case.plan.count(OUTAGES) > 0;
     // An acknowledgement is lost only if its worker ends, or loses its lease to the rival.
     let is_stopped = case.plan.count(&[Fault::KillSubject]) > 0;
     let may_repeat = (has_rival && has_outage) || (is_stopped && case.plan.at_steps.len() > 1);
-    let program = Program { case: &case, world: &world, may_repeat };
-    let client = network::client(&case, &world, HttpConfig::default());
+    let program = Program { case: &case, env: &env, may_repeat };
+    let client = network::client(&case, &env, HttpConfig::default());
     let restarting = async {
         loop {
-            program.work(&client, world.until_kill()).await;
+            program.work(&client, env.until_kill()).await;
             sleep(DOWNTIME).await;
         }
     };
     let started = Instant::now();
     tokio::select! {
-        () = world.until_handled(GOOD) => {}
+        () = env.until_handled(GOOD) => {}
         () = restarting => {}
         () = program.work(&direct, std::future::pending()), if has_rival => {}
     }
     if !has_outage && started.elapsed() > PROMPT {
-        world.faults.report("a failing stream delays no other", format!("{:?}", started.elapsed()));
+        env.faults.report("a failing stream delays no other", format!("{:?}", started.elapsed()));
     }
 }
 
 struct Program<'a> {
     case: &'a Case,
-    world: &'a Arc<World>,
+    env: &'a Arc<Environment>,
     may_repeat: bool,
 }
 
 impl Program<'_> {
     async fn work(&self, client: &Client, stop: impl Future<Output = ()>) {
-        let world = self.world.clone();
+        let env = self.env.clone();
         let worker = client.subscription("jobs").worker("worker").on_event(move |event| {
             if let WorkerEvent::Skipped { path, .. } = event {
-                world.ledger(path).entries().is_gap_reported = true;
+                env.ledger(path).entries().is_gap_reported = true;
             }
         });
         let mut failures = Vec::new();
@@ -90,20 +90,20 @@ impl Program<'_> {
         let mut run = Box::pin(worker.run_until(handle, stop.clone()));
         let exit = tokio::select! {
             exit = &mut run => exit,
-            () = stop => self.world.stopped(run).await,
+            () = stop => self.env.stopped(run).await,
         };
         if !matches!(exit, WorkerExit::Stopped) {
-            self.world.faults.report("a temporary failure ends no loop", exit.to_string());
+            self.env.faults.report("a temporary failure ends no loop", exit.to_string());
         }
     }
 
     async fn handle(&self, batch: &DataBatch) -> Result<(), BoxError> {
-        let ledger = self.world.ledger(GOOD);
+        let ledger = self.env.ledger(GOOD);
         let messages = batch.items_without_erased::<u64>()?;
         let _running = ledger.begin(&messages);
         // The first job needs an extension of its lease.
         let duration = if messages.contains(&FIRST) { LEASE * 3 / 2 } else { Duration::ZERO };
-        let result = self.world.faults.step(Step::Handler, sleep(duration)).await;
+        let result = self.env.faults.step(Step::Handler, sleep(duration)).await;
         result.map_err(|injected| format!("{injected:?}"))?;
         if self.may_repeat {
             ledger.forget(&messages);
@@ -121,7 +121,7 @@ impl Program<'_> {
             && self.case.plan.count(&[Fault::Trim]) == 0
         {
             let detail = format!("failure {} came after {:?}", failures.len(), last - previous);
-            self.world.faults.report("retries back off", detail);
+            self.env.faults.report("retries back off", detail);
         }
         Err("this job always fails".into())
     }

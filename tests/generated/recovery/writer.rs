@@ -10,9 +10,9 @@ use streamkeeper_client::{Writer, WriterBuilder, WriterError};
 use streamkeeper_http::HttpConfig;
 use tokio::time::sleep;
 
+use super::environment::{Environment, Feed};
 use super::faults::{Fault, Faults};
 use super::network::{self, Link};
-use super::world::{Feed, World};
 use super::{Case, Subject, Sweep};
 
 const STREAM: &str = "orders";
@@ -38,23 +38,23 @@ fn a_supervised_writer_recovers_from_a_fault_at_each_step() {
 }
 
 async fn resumed(case: Case, faults: Arc<Faults>) {
-    let world = World::start(&case, faults, &[STREAM], Feed::BySubject).await;
-    let writer = builder(&case, &world).start().unwrap();
+    let env = Environment::start(&case, faults, &[STREAM], Feed::BySubject).await;
+    let writer = builder(&case, &env).start().unwrap();
     let may_fail = case.plan.count(&[Fault::LongOutage]) > 0
         || (case.plan.count(&[Fault::Outage]) > 0 && case.plan.at_steps.len() > 1);
-    Program { world, writer, may_fail }.write(&case).await;
+    Program { env, writer, may_fail }.write(&case).await;
 }
 
 async fn supervised(case: Case, faults: Arc<Faults>) {
-    let world = World::start(&case, faults, &[STREAM], Feed::BySubject).await;
-    let (child, writer) = builder(&case, &world).child_spec("writer").unwrap();
-    world.supervise(child).await;
-    Program { world, writer, may_fail: false }.write(&case).await;
+    let env = Environment::start(&case, faults, &[STREAM], Feed::BySubject).await;
+    let (child, writer) = builder(&case, &env).child_spec("writer").unwrap();
+    env.supervise(child).await;
+    Program { env, writer, may_fail: false }.write(&case).await;
 }
 
-fn builder(case: &Case, world: &World) -> WriterBuilder {
+fn builder(case: &Case, env: &Environment) -> WriterBuilder {
     let mut random = case.random();
-    let client = network::client(case, world, HttpConfig::default().max_body_bytes(MAX_BYTES));
+    let client = network::client(case, env, HttpConfig::default().max_body_bytes(MAX_BYTES));
     let builder = client.stream(STREAM).writer("till").max_batch_bytes(MAX_BYTES);
     let builder = if random.random() { builder.epoch(3) } else { builder };
     let unacknowledged = *[MAX_BYTES, 10 * MAX_BYTES].choose(&mut random).unwrap();
@@ -75,7 +75,7 @@ fn bad_items() -> [Vec<u8>; 7] {
 }
 
 struct Program {
-    world: Arc<World>,
+    env: Arc<Environment>,
     writer: Writer,
     /// Whether an outage may outlast the writer's retries.
     may_fail: bool,
@@ -102,11 +102,11 @@ impl Program {
         }
         // The system may be restarting.
         sleep(Duration::from_secs(10)).await;
-        let stored = self.world.keeper.read_all(STREAM).await.unwrap();
+        let stored = self.env.keeper.read_all(STREAM).await.unwrap();
         let stored: Vec<_> = stored.iter().map(|message| message.text()).collect();
         if stored != items || self.writer.stats().acknowledged != ITEMS as u64 {
             let detail = format!("{:?}, {stored:?}", self.writer.stats());
-            self.world.faults.report("each item is stored once", detail);
+            self.env.faults.report("each item is stored once", detail);
         }
     }
 
@@ -114,14 +114,14 @@ impl Program {
         let result = self.writer.append(item.to_vec()).await;
         if !matches!(result, Err(WriterError::InvalidItem(_))) {
             let detail = format!("{}: {result:?}", item.escape_ascii());
-            self.world.faults.report("a bad item fails when it is given", detail);
+            self.env.faults.report("a bad item fails when it is given", detail);
         }
     }
 
     /// Continues after an error.
     async fn resume(&self, error: &WriterError) {
         if !self.may_fail || !error.is_retryable() || self.writer.resume().is_err() {
-            self.world.faults.report("a temporary failure ends no loop", error.to_string());
+            self.env.faults.report("a temporary failure ends no loop", error.to_string());
             std::future::pending().await
         }
     }

@@ -30,12 +30,12 @@ pub(crate) fn eventually(what: &str, mut attempt: impl FnMut() -> bool) {
 }
 
 /// A server with a listener for operators.
-pub(crate) struct Site {
+pub(crate) struct OperatedServer {
     pub(crate) server: Server,
     pub(crate) admin: String,
 }
 
-impl Site {
+impl OperatedServer {
     pub(crate) fn start(flags: &[&str], streams: &[&str]) -> Self {
         let mut server = Server::in_memory(&[&["--admin-listen", "127.0.0.1:0"], flags].concat());
         let admin = server.admin();
@@ -76,24 +76,28 @@ pub(crate) fn assert_fails(output: &Output, code: i32, message: &str) {
 #[test]
 fn a_policy_quarantines_its_prefix_until_an_operator_releases_it() {
     let policies = "quarantine=10m restarts=0,quarantine=0s:strict/";
-    let site =
-        Site::start(&["--admin-actions", "--restart-policy", policies], &["strict/a b", "lax"]);
-    assert_eq!(site.json(&["kill", "lax"]), json!({ "killed": "lax" }));
-    site.does(&["kill", "strict/a b"]);
-    eventually("doctor warns", || site.doctor().contains("\nwarn  quarantined: 1 stream is in"));
-    assert!(!site.doctor().contains("strict"), "health checks need no credential");
-    site.server.does(&["append", "lax", "second"]);
+    let operated = OperatedServer::start(
+        &["--admin-actions", "--restart-policy", policies],
+        &["strict/a b", "lax"],
+    );
+    assert_eq!(operated.json(&["kill", "lax"]), json!({ "killed": "lax" }));
+    operated.does(&["kill", "strict/a b"]);
+    eventually("doctor warns", || {
+        operated.doctor().contains("\nwarn  quarantined: 1 stream is in")
+    });
+    assert!(!operated.doctor().contains("strict"), "health checks need no credential");
+    operated.server.does(&["append", "lax", "second"]);
 
-    let streams = &site.json(&["ps", "--sort", "restarts"])["streams"];
+    let streams = &operated.json(&["ps", "--sort", "restarts"])["streams"];
     assert_eq!(streams[0]["name"], "lax");
     assert_eq!(streams[0]["policy"], "5 restarts in 60s, then quarantine for 600s");
     assert_eq!(streams[1]["policy"], "0 restarts in 60s, then quarantine until released");
-    let listed = site.does(&["ps", "a b"]);
+    let listed = operated.does(&["ps", "a b"]);
     assert!(listed.contains("\nstrict/a b  quarantined  0") && !listed.contains("lax"), "{listed}");
     let cells: Vec<_> = listed.lines().last().unwrap().split_whitespace().collect();
     assert_eq!(cells[5], "-", "the number of readers is unknown without an actor: {listed}");
-    assert!(site.does(&["ps", "--quarantined"]).ends_with("strict/a b  released  killed\n"));
-    let report = site.does(&["events"]);
+    assert!(operated.does(&["ps", "--quarantined"]).ends_with("strict/a b  released  killed\n"));
+    let report = operated.does(&["events"]);
     assert!(
         report.contains("strict/a b  crash report: killed; request: none; queued: 0"),
         "{report}"
@@ -102,15 +106,21 @@ fn a_policy_quarantines_its_prefix_until_an_operator_releases_it() {
         report.contains("verdict: quarantine\n") && report.contains("verdict: restart at once\n")
     );
 
-    let refused =
-        site.run(&["append", "--url", &site.server.url, "--retry-for=0s", "strict/a b", "x"]);
+    let refused = operated.run(&[
+        "append",
+        "--url",
+        &operated.server.url,
+        "--retry-for=0s",
+        "strict/a b",
+        "x",
+    ]);
     assert_fails(&refused, 6, "`streamkeeper release`");
 
-    assert_eq!(site.json(&["release", "strict/a b"]), json!({ "released": "strict/a b" }));
-    site.server.does(&["append", "strict/a b", "second"]);
-    assert_eq!(site.server.does(&["read", "strict/a b"]), "first\nsecond\n");
-    assert!(!site.doctor().contains("quarantine"));
-    assert_fails(&site.run(&["release", "lax"]), 4, "lax: the stream is not in quarantine");
+    assert_eq!(operated.json(&["release", "strict/a b"]), json!({ "released": "strict/a b" }));
+    operated.server.does(&["append", "strict/a b", "second"]);
+    assert_eq!(operated.server.does(&["read", "strict/a b"]), "first\nsecond\n");
+    assert!(!operated.doctor().contains("quarantine"));
+    assert_fails(&operated.run(&["release", "lax"]), 4, "lax: the stream is not in quarantine");
 }
 
 #[test]
@@ -123,13 +133,16 @@ fn a_long_delay_causes_warnings_and_its_stream_is_listed() {
     };
     assert!(check("delay=1h:slow/") && !check("restarts=100:slow/"));
 
-    let site = Site::start(&["--admin-actions", "--restart-policy", "delay=1h"], &["slow"]);
-    site.does(&["kill", "slow"]);
-    eventually("doctor warns", || site.doctor().contains("\nwarn  restart_delayed: 1 stream is"));
-    let listed = site.does(&["ps", "--delayed"]);
+    let operated =
+        OperatedServer::start(&["--admin-actions", "--restart-policy", "delay=1h"], &["slow"]);
+    operated.does(&["kill", "slow"]);
+    eventually("doctor warns", || {
+        operated.doctor().contains("\nwarn  restart_delayed: 1 stream is")
+    });
+    let listed = operated.does(&["ps", "--delayed"]);
     assert!(listed.contains("\nslow ") && listed.ends_with("killed\n"), "{listed}");
-    site.does(&["release", "slow"]);
-    assert!(!site.doctor().contains("restart_delayed"));
+    operated.does(&["release", "slow"]);
+    assert!(!operated.doctor().contains("restart_delayed"));
 }
 
 #[test]
@@ -137,8 +150,8 @@ fn a_policy_is_a_flag_a_variable_and_a_key_of_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("streamkeeper.toml");
     std::fs::write(&file, r#"restart-policy = ["restarts=7", "then=stop:a"]"#).unwrap();
-    let site = Site::start(&["--config", file.to_str().unwrap()], &["a"]);
-    assert_eq!(site.json(&["ps"])["streams"][0]["policy"], "7 restarts in 60s, then stop");
+    let operated = OperatedServer::start(&["--config", file.to_str().unwrap()], &["a"]);
+    assert_eq!(operated.json(&["ps"])["streams"][0]["policy"], "7 restarts in 60s, then stop");
 
     let by_flag = command(&["config", "check", "--restart-policy", "then=retry"]).output();
     let mut by_variable = command(&["config", "check"]);
@@ -153,29 +166,29 @@ fn a_policy_is_a_flag_a_variable_and_a_key_of_the_file() {
 #[test]
 fn escalations_end_the_process_with_an_error_but_kills_of_supervisors_do_not() {
     let flags = ["--admin-actions", "--restart-policy", "restarts=0,then=escalate"];
-    let mut site = Site::start(&flags, &["a"]);
+    let mut operated = OperatedServer::start(&flags, &["a"]);
     for _ in 0..5 {
         let kill = ["kill", "--node", "stream_supervisor"];
-        eventually("it is killed", || site.run(&kill).status.success());
+        eventually("it is killed", || operated.run(&kill).status.success());
     }
-    assert_eq!(site.server.does(&["read", "a"]), "first\n");
+    assert_eq!(operated.server.does(&["read", "a"]), "first\n");
     eventually("the server exits", || {
-        site.server.run(&["append", "a", "more", "--retry-for", "0s"]);
-        site.run(&["kill", "a"]);
-        site.server.process.try_wait().unwrap().is_some()
+        operated.server.run(&["append", "a", "more", "--retry-for", "0s"]);
+        operated.run(&["kill", "a"]);
+        operated.server.process.try_wait().unwrap().is_some()
     });
-    assert_eq!(site.server.process.wait().unwrap().code(), Some(1));
+    assert_eq!(operated.server.process.wait().unwrap().code(), Some(1));
 }
 
 #[test]
 fn events_show_rest_for_one_at_work() {
-    let site = Site::start(&["--admin-actions"], &["a"]);
-    let mut follow = site.command(&["events", "-f", "--output", "json"]);
+    let operated = OperatedServer::start(&["--admin-actions"], &["a"]);
+    let mut follow = operated.command(&["events", "-f", "--output", "json"]);
     let mut follow = Started(follow.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
     let mut notes = BufReader::new(follow.0.stderr.take().unwrap()).lines();
     assert_eq!(notes.next().unwrap().unwrap(), "waiting for events");
 
-    site.does(&["kill", "--node", "passivation"]);
+    operated.does(&["kill", "--node", "passivation"]);
     let lines = BufReader::new(follow.0.stdout.take().unwrap()).lines().take(3);
     let events: Vec<Value> =
         lines.map(|line| serde_json::from_str(&line.unwrap()).unwrap()).collect();
@@ -186,24 +199,24 @@ fn events_show_rest_for_one_at_work() {
     ]);
     assert_eq!(json!(events), expected);
 
-    let tree = site.does(&["ps", "--tree"]);
+    let tree = operated.does(&["ps", "--tree"]);
     for part in
         ["rest_for_one, 3 restarts in 60s", "│  └─ a ", "│  └─ scheduler ", "└─ expiry_queue "]
     {
         assert!(tree.contains(part), "{part} is not in\n{tree}");
     }
-    assert_fails(&site.run(&["kill", "--node", "storage"]), 4, "no running node");
+    assert_fails(&operated.run(&["kill", "--node", "storage"]), 4, "no running node");
 }
 
 #[test]
 fn a_command_that_cannot_work_names_the_missing_flag() {
-    let site = Site::start(&[], &["a"]);
-    assert_fails(&site.run(&["kill", "a"]), 5, "--admin-actions");
-    assert_fails(&site.run(&["ps", "--admin-url", &site.server.url]), 1, "--admin-listen");
-    assert_fails(&site.run(&["kill", "../keys/1"]), 2, "expected a name");
-    let admin = format!("{}/observer/tree", site.admin);
-    assert!(site.does(&["ps", "--admin-url", &admin]).contains("\na  "));
-    drop(site);
+    let operated = OperatedServer::start(&[], &["a"]);
+    assert_fails(&operated.run(&["kill", "a"]), 5, "--admin-actions");
+    assert_fails(&operated.run(&["ps", "--admin-url", &operated.server.url]), 1, "--admin-listen");
+    assert_fails(&operated.run(&["kill", "../keys/1"]), 2, "expected a name");
+    let admin = format!("{}/observer/tree", operated.admin);
+    assert!(operated.does(&["ps", "--admin-url", &admin]).contains("\na  "));
+    drop(operated);
     assert_fails(&command(&["ps", "--admin-url", &admin]).output().unwrap(), 6, "--admin-listen");
 }
 

@@ -95,7 +95,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 0..120)
 }
 
-struct World {
+struct WriterSimulation {
     server: ModelServer,
     machine: Machine<u64>,
     carried: BTreeMap<u64, Carried>,
@@ -109,7 +109,7 @@ fn item(number: u64) -> Bytes {
     format!("{number:04};").into()
 }
 
-impl World {
+impl WriterSimulation {
     fn new(limits: BatchLimits, server: ModelServer, auto_claim: bool) -> Self {
         let machine = Machine::new(limits, 0, auto_claim);
         let carried = BTreeMap::new();
@@ -232,22 +232,23 @@ proptest! {
         // A writer that asks for its epoch works with any state that earlier instances have left.
         let known = known.filter(|_| auto_claim);
         let server = ModelServer { state: known, ..ModelServer::default() };
-        let mut world = World::new(limits, server, auto_claim);
-        world.run(&steps, limits);
+        let mut sim = WriterSimulation::new(limits, server, auto_claim);
+        sim.run(&steps, limits);
         if close {
-            prop_assert!(world.machine.close());
+            prop_assert!(sim.machine.close());
         } else {
-            world.machine.stop();
+            sim.machine.stop();
         }
-        world.finish(limits);
-        let expected: Vec<u8> = (0..world.appended).flat_map(|number| item(number).to_vec()).collect();
-        prop_assert_eq!(&world.server.stream, &expected);
-        world.confirmed.sort_unstable();
-        prop_assert_eq!(&world.confirmed, &(0..world.appended).collect::<Vec<_>>());
-        prop_assert_eq!(world.machine.settled(), world.appended);
-        prop_assert_eq!(world.server.closed_by.is_some(), close);
-        if world.appended > 0 {
-            prop_assert_eq!(world.machine.epoch(), known.map_or(0, |(epoch, _)| epoch + 1));
+        sim.finish(limits);
+        let expected: Vec<u8> =
+            (0..sim.appended).flat_map(|number| item(number).to_vec()).collect();
+        prop_assert_eq!(&sim.server.stream, &expected);
+        sim.confirmed.sort_unstable();
+        prop_assert_eq!(&sim.confirmed, &(0..sim.appended).collect::<Vec<_>>());
+        prop_assert_eq!(sim.machine.settled(), sim.appended);
+        prop_assert_eq!(sim.server.closed_by.is_some(), close);
+        if sim.appended > 0 {
+            prop_assert_eq!(sim.machine.epoch(), known.map_or(0, |(epoch, _)| epoch + 1));
         }
     }
 }

@@ -34,7 +34,7 @@ pub(crate) struct Naive {
 
 /// All streams, the current time, and the number of incarnations so far.
 #[derive(Debug, Default)]
-pub(crate) struct World {
+pub(crate) struct NaiveStreams {
     pub(crate) streams: [Option<Naive>; NAMES.len()],
     pub(crate) now: i64,
     pub(crate) incarnations: u64,
@@ -92,7 +92,7 @@ impl Naive {
     }
 }
 
-impl World {
+impl NaiveStreams {
     /// The position of a fork offset, for both the model and the product.
     pub(crate) fn anchored(&self, from: &From) -> Option<u64> {
         match (from.anchor, &self.streams[from.source]) {

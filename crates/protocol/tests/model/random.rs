@@ -9,12 +9,12 @@ use proptest::test_runner::{RngSeed, TestRunner};
 use streamkeeper_protocol::stream::{Expiry, StreamState};
 
 use crate::command::{Command, End, NAMES, commands};
-use crate::naive::{Naive, World};
+use crate::naive::{Naive, NaiveStreams};
 use crate::real::{Real, Resolved};
 use crate::words::id;
 
 /// Runs a command on both, compares the results, and returns the result.
-fn step(model: &mut World, real: &mut Real, command: &Command) -> String {
+fn step(model: &mut NaiveStreams, real: &mut Real, command: &Command) -> String {
     let resolved = resolve(model, command);
     let allowed = model.run(command);
     let word = real.run(command, &resolved);
@@ -25,7 +25,7 @@ fn step(model: &mut World, real: &mut Real, command: &Command) -> String {
     word
 }
 
-fn resolve(model: &World, command: &Command) -> Resolved {
+fn resolve(model: &NaiveStreams, command: &Command) -> Resolved {
     let anchor = match command {
         Command::Create { fork: Some(from), .. } => model.anchored(from),
         _ => None,
@@ -107,7 +107,7 @@ fn ended_incarnations_stay_ended(real: &Real) {
 }
 
 fn live(commands: &[Command]) -> Vec<String> {
-    let mut model = World::default();
+    let mut model = NaiveStreams::default();
     let mut real = Real::default();
     let words = commands.iter().map(|command| step(&mut model, &mut real, command)).collect();
     ended_incarnations_stay_ended(&real);
@@ -128,10 +128,10 @@ proptest! {
 fn everything_happens() {
     let config = ProptestConfig { rng_seed: RngSeed::Fixed(7), ..Default::default() };
     let mut runner = TestRunner::new(config);
-    let worlds = commands(150);
+    let sequences = commands(150);
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     for _ in 0..300 {
-        let commands = worlds.new_tree(&mut runner).unwrap().current();
+        let commands = sequences.new_tree(&mut runner).unwrap().current();
         for (word, command) in live(&commands).into_iter().zip(&commands) {
             let forks = matches!(command, Command::Create { fork: Some(_), .. });
             let word = word.split([',']).next().unwrap().split(" at ").next().unwrap().to_owned();

@@ -29,6 +29,6 @@ mod power;
 mod random;
 mod rot;
 mod scripts;
+mod state;
 mod stats;
 mod steps;
-mod world;

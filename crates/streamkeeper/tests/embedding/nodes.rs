@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::kit::*;
-use crate::subscriptions::kit::World;
+use crate::subscriptions::kit::SubscriptionSystem;
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -65,17 +65,17 @@ async fn a_kill_restarts_the_node_and_the_siblings_after_it() {
 
 #[tokio::test(start_paused = true)]
 async fn streams_and_subscriptions_are_restarted_alone() {
-    let world = World::new().await;
-    world.subscribe("s").await;
-    world.create("e/a", "1").await;
-    let events = world.keeper.events();
+    let system = SubscriptionSystem::new().await;
+    system.subscribe("s").await;
+    system.create("e/a", "1").await;
+    let events = system.keeper.events();
     for path in ["stream_supervisor/e/a", "subscription_supervisor/s"] {
-        assert_eq!(restarted_by_killing(&world.keeper, path).await, [path]);
+        assert_eq!(restarted_by_killing(&system.keeper, path).await, [path]);
     }
-    assert_eq!(world.cursors("s").await, [("e/a".to_owned(), 0)]);
+    assert_eq!(system.cursors("s").await, [("e/a".to_owned(), 0)]);
 
     // A shutdown is no crash, and streams have events of their own.
-    world.keeper.shutdown(SECOND).await;
+    system.keeper.shutdown(SECOND).await;
     let of_nodes = events.filter(|event| future::ready(event.name().is_none()));
     let path = "subscription_supervisor/s".to_owned();
     let crashed = SupervisionEvent::NodeCrashed { path: path.clone(), cause: ExitReason::Killed };

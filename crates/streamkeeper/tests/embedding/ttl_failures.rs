@@ -63,14 +63,14 @@ impl RestartPolicy for Always {
     }
 }
 
-struct Site {
+struct RestartableSystem {
     memory: Arc<MemoryStorage>,
     storage: Arc<Scripted>,
     clock: TestClock,
     keeper: Streamkeeper,
 }
 
-impl Site {
+impl RestartableSystem {
     async fn start(memory: Arc<MemoryStorage>, clock: TestClock, verdict: Verdict) -> Self {
         let storage = Scripted::over(memory.clone());
         let config = SystemConfig::default().dormant_after(SECOND / 5);
@@ -87,23 +87,23 @@ impl Site {
             Failure::ShortDelay => Verdict::Restart { after: 4 * SECOND },
             _ => Verdict::Restart { after: Duration::ZERO },
         };
-        let site = Self::start(Arc::default(), TestClock::following_tokio(0), verdict).await;
-        let Self { storage, keeper, .. } = &site;
+        let system = Self::start(Arc::default(), TestClock::following_tokio(0), verdict).await;
+        let Self { storage, keeper, .. } = &system;
         keeper.create("s", stream().ttl(TTL).body("precious")).await.unwrap();
         match failure {
             Failure::RefusedAsFull => storage.script(|_| Fault::Refuse(StorageError::Full)),
             Failure::FailedAsFull => storage.script(|_| Fault::Fail(StorageError::Full)),
             Failure::Unavailable => {
-                site.set_available(false);
+                system.set_available(false);
                 keeper.append("s", message("x")).await.unwrap_err();
             }
             Failure::UnavailableWhileDormant => {
                 sleep(SECOND / 2).await;
                 assert_eq!(keeper.processes(None, 1).streams, []);
-                site.set_available(false);
+                system.set_available(false);
             }
             Failure::UnavailableAfterACrash => {
-                site.set_available(false);
+                system.set_available(false);
                 assert!(keeper.kill("s"));
             }
             Failure::Quarantine | Failure::LongDelay | Failure::ShortDelay => {
@@ -111,7 +111,7 @@ impl Site {
             }
         }
         settle().await;
-        site
+        system
     }
 
     fn set_available(&self, is_available: bool) {
@@ -143,43 +143,43 @@ impl Site {
 }
 
 async fn expires_on_time(failure: Failure, how: Use, then: Then) -> Result<(), &'static str> {
-    let mut site = Site::failing(failure).await;
+    let mut system = RestartableSystem::failing(failure).await;
     for _ in 0..6 {
         if failure == Failure::ShortDelay {
-            site.keeper.kill("s");
+            system.keeper.kill("s");
             settle().await;
         } else {
             sleep(PACE).await;
         }
-        site.attempt(how).await;
+        system.attempt(how).await;
     }
     let last_use = Instant::now();
     match then {
         Then::Nothing | Then::Passivation => {}
         Then::KillOfTheActor if failure == Failure::ShortDelay => {}
-        Then::KillOfTheActor => _ = site.keeper.kill("s"),
-        Then::KillOfTheSupervisor => assert!(site.keeper.kill_node("stream_supervisor").await),
+        Then::KillOfTheActor => _ = system.keeper.kill("s"),
+        Then::KillOfTheSupervisor => assert!(system.keeper.kill_node("stream_supervisor").await),
         Then::Shutdown => {
-            site.keeper.shutdown(SECOND / 2).await;
-            site = site.successor().await;
+            system.keeper.shutdown(SECOND / 2).await;
+            system = system.successor().await;
         }
         Then::PowerLoss => {
             sleep(SECOND + SECOND / 10).await;
-            site.storage.cut();
-            site = site.successor().await;
+            system.storage.cut();
+            system = system.successor().await;
         }
     }
     if !matches!(then, Then::Passivation) {
-        site.set_available(true);
+        system.set_available(true);
     }
     tokio::time::sleep_until(last_use + SECOND * 3 / 2).await;
-    site.set_available(true);
+    system.set_available(true);
     tokio::time::sleep_until(last_use + PACE).await;
-    if !site.is_there().await {
+    if !system.is_there().await {
         return Err("it has expired early");
     }
     sleep(2 * TTL).await;
-    site.storage.state("s").map_or(Ok(()), |_| Err("it has not expired"))
+    system.storage.state("s").map_or(Ok(()), |_| Err("it has not expired"))
 }
 
 #[tokio::test(start_paused = true)]
@@ -206,75 +206,81 @@ async fn a_failure_neither_keeps_an_idle_stream_nor_revives_an_expired_one() {
     use Failure::*;
     for failure in [RefusedAsFull, Unavailable, UnavailableWhileDormant, Quarantine, LongDelay] {
         for how in USES {
-            let site = Site::failing(failure).await;
+            let system = RestartableSystem::failing(failure).await;
             sleep(PACE).await;
-            drop(site.keeper.metadata("s").await);
+            drop(system.keeper.metadata("s").await);
             sleep(SECOND).await;
-            site.attempt(how).await;
-            site.set_available(true);
+            system.attempt(how).await;
+            system.set_available(true);
             sleep(2 * SECOND).await;
-            assert!(!site.is_there().await, "{failure:?}, {how:?}");
+            assert!(!system.is_there().await, "{failure:?}, {how:?}");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn refused_uses_are_stored_later_and_then_extend_no_other_stream() {
-    let site = Site::start(Arc::default(), TestClock::following_tokio(0), Verdict::Stop).await;
+    let system =
+        RestartableSystem::start(Arc::default(), TestClock::following_tokio(0), Verdict::Stop)
+            .await;
     for s in ["s", "idle"] {
-        site.keeper.create(s, CreateRequest { expiry: ttl(100), ..stream() }).await.unwrap();
+        system.keeper.create(s, CreateRequest { expiry: ttl(100), ..stream() }).await.unwrap();
     }
     sleep(80 * SECOND).await;
-    site.set_available(false);
-    site.attempt(Use::Append).await;
+    system.set_available(false);
+    system.attempt(Use::Append).await;
     sleep(2 * SECOND).await;
-    site.set_available(true);
+    system.set_available(true);
     sleep(3 * SECOND).await;
-    site.keeper.shutdown(SECOND).await;
+    system.keeper.shutdown(SECOND).await;
     // The time without a server counts.
     sleep(90 * SECOND).await;
-    let site = site.successor().await;
-    assert!(site.is_there().await);
-    assert_eq!(site.keeper.exists("idle").await, Ok(false));
+    let system = system.successor().await;
+    assert!(system.is_there().await);
+    assert_eq!(system.keeper.exists("idle").await, Ok(false));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_outlasts_the_time_in_which_no_system_could_serve_it() {
     for is_taken_over in [false, true] {
-        let site = Site::start(Arc::default(), TestClock::following_tokio(0), Verdict::Stop).await;
-        site.keeper.create("s", stream().ttl(TTL)).await.unwrap();
-        site.keeper.hand_over(|_| true).await;
+        let system =
+            RestartableSystem::start(Arc::default(), TestClock::following_tokio(0), Verdict::Stop)
+                .await;
+        system.keeper.create("s", stream().ttl(TTL)).await.unwrap();
+        system.keeper.hand_over(|_| true).await;
         if is_taken_over {
             sleep(10 * TTL).await;
-            site.keeper.take_over(|_| true).await;
+            system.keeper.take_over(|_| true).await;
         } else {
             // The startup scan cannot load the stream.
-            site.set_available(false);
-            assert!(site.keeper.kill_node("startup_scan").await);
+            system.set_available(false);
+            assert!(system.keeper.kill_node("startup_scan").await);
             sleep(10 * TTL).await;
-            site.set_available(true);
+            system.set_available(true);
         }
         sleep(TTL / 2).await;
-        assert!(site.is_there().await, "taken over: {is_taken_over}");
+        assert!(system.is_there().await, "taken over: {is_taken_over}");
         sleep(2 * TTL).await;
-        assert!(site.storage.state("s").is_none());
+        assert!(system.storage.state("s").is_none());
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_ttl_ends_while_other_systems_refuse_the_requests() {
-    let site = Site::start(Arc::default(), TestClock::following_tokio(0), Verdict::Stop).await;
-    site.keeper.create("s", stream().ttl(TTL)).await.unwrap();
-    site.keeper.create("followed", stream().ttl(TTL)).await.unwrap();
-    let _follower = site.keeper.follow("followed", ReadFrom::Now, ALL).await.unwrap();
+    let system =
+        RestartableSystem::start(Arc::default(), TestClock::following_tokio(0), Verdict::Stop)
+            .await;
+    system.keeper.create("s", stream().ttl(TTL)).await.unwrap();
+    system.keeper.create("followed", stream().ttl(TTL)).await.unwrap();
+    let _follower = system.keeper.follow("followed", ReadFrom::Now, ALL).await.unwrap();
     for _ in 0..30 {
         sleep(SECOND).await;
-        site.keeper.note_outage();
+        system.keeper.note_outage();
     }
     sleep(PACE).await;
-    assert!(site.is_there().await && site.keeper.exists("followed").await.unwrap());
+    assert!(system.is_there().await && system.keeper.exists("followed").await.unwrap());
     sleep(SECOND).await;
-    assert!(!site.is_there().await && !site.keeper.exists("followed").await.unwrap());
+    assert!(!system.is_there().await && !system.keeper.exists("followed").await.unwrap());
 }
 
 #[tokio::test]

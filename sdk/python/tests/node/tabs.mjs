@@ -2,7 +2,7 @@
 // maps the URL of each chat to its number of runs. Prints the parts of each tab's answer.
 
 import { nodeTab } from "../../../../tests/chats/kit/tabs.mjs";
-import { becomes, has } from "../../../../tests/chats/kit/world.mjs";
+import { becomes, has } from "../../../../tests/chats/kit/app.mjs";
 
 /** The rule of `is_approved` in graph_kit.py. */
 const isApproved = (id) => Buffer.from(id).reduce((a, b) => a + b) % 3 > 0;

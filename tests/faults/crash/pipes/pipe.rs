@@ -5,11 +5,11 @@ use std::cell::Cell;
 use streamkeeper_testkit::{Client, Request};
 
 use super::script::Script;
-use super::site::Site;
+use super::server::RestartedServer;
 
 /// One stream. All its clients run in one thread.
 pub(super) struct Pipe<'a> {
-    pub(super) site: &'a Site,
+    pub(super) server: &'a RestartedServer,
     pub(super) name: String,
     pub(super) script: Script,
     /// Number of bytes that any client has seen: they must stay.
@@ -27,22 +27,24 @@ pub(super) struct Tail {
 }
 
 impl<'a> Pipe<'a> {
-    pub(super) fn new(site: &'a Site, name: String, script: Script) -> Self {
-        Self { site, name, script, seen: Cell::new(0), may_be_closed: Cell::new(false) }
+    pub(super) fn new(server: &'a RestartedServer, name: String, script: Script) -> Self {
+        Self { server, name, script, seen: Cell::new(0), may_be_closed: Cell::new(false) }
     }
 
     pub(super) fn url(&self) -> String {
-        format!("http://{}/v1/stream/{}", self.site.address, self.name)
+        format!("http://{}/v1/stream/{}", self.server.address, self.name)
     }
 
     /// Asks for the end of the stream until there is an answer, and checks it. `None` if the stream
     /// does not exist.
     pub(super) async fn tail(&self) -> Option<Tail> {
         loop {
-            self.site.server().await;
+            self.server.until_up().await;
             let seen = self.seen.get();
             let request = Request::stream("HEAD", &self.name);
-            let Ok(answer) = Client::new(self.site.address).send(&request).await else { continue };
+            let Ok(answer) = Client::new(self.server.address).send(&request).await else {
+                continue;
+            };
             if answer.status == 404 {
                 assert_eq!(seen, 0, "{}: {seen} bytes are lost with the stream", self.name);
                 return None;
@@ -82,6 +84,6 @@ impl<'a> Pipe<'a> {
     fn note(&self, position: usize) {
         let more = position.saturating_sub(self.seen.get());
         self.seen.set(self.seen.get() + more);
-        self.site.seen.set(self.site.seen.get() + more);
+        self.server.seen.set(self.server.seen.get() + more);
     }
 }

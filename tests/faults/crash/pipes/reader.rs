@@ -20,10 +20,10 @@ pub(super) async fn read(pipe: &Pipe<'_>, rng: &mut SmallRng) {
     let incarnation = incarnation.split('_').next().unwrap_or_default();
     let mut end = 0;
     loop {
-        pipe.site.server().await;
+        pipe.server.until_up().await;
         let (from, mut command) = resume(pipe, incarnation, end, rng);
         let (program, Pipes { mut output, mut errors, input }) =
-            pipe.site.programs.start(Role::Reader, &mut command);
+            pipe.server.programs.start(Role::Reader, &mut command);
         drop(input);
         end = from;
         let mut data = vec![0; 16 << 10];

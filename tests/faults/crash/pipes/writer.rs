@@ -40,8 +40,8 @@ async fn write_by_client(pipe: &Pipe<'_>, rng: &mut SmallRng) {
     let request = Request::stream("PUT", &pipe.name);
     let request = request.header("Content-Type", pipe.script.kind.content_type());
     loop {
-        pipe.site.server().await;
-        match Client::new(pipe.site.address).send(&request).await {
+        pipe.server.until_up().await;
+        match Client::new(pipe.server.address).send(&request).await {
             Ok(answer) if matches!(answer.status, 200 | 201) => break,
             Ok(answer) => panic!("{}: {}", pipe.name, answer.summary()),
             Err(_) => {}
@@ -104,7 +104,7 @@ async fn run(
     rng: &mut SmallRng,
 ) -> (ExitStatus, String) {
     let (program, Pipes { input, mut output, mut errors }) =
-        pipe.site.programs.start(Role::Writer, command);
+        pipe.server.programs.start(Role::Writer, command);
     let mut printed = String::new();
     let mut complaints = String::new();
     let (_, read, read_errors) = join!(

@@ -8,7 +8,7 @@ use streamkeeper_testkit::Response;
 use tokio::time::sleep;
 
 use crate::simulation::client::Client;
-use crate::simulation::world::{Millis, World};
+use crate::simulation::state::{Millis, Simulation};
 use crate::storm::kit::{Call, CallResult, Seen};
 
 /// The TTL of expiring streams.
@@ -26,7 +26,7 @@ pub(super) const NAMES: [(&str, Option<Duration>); 6] = [
 
 /// A client of one name.
 pub(super) struct ShortLivedClient {
-    world: Rc<World>,
+    sim: Rc<Simulation>,
     id: usize,
     pub(super) name: &'static str,
     ttl: Option<Duration>,
@@ -35,28 +35,28 @@ pub(super) struct ShortLivedClient {
 }
 
 impl ShortLivedClient {
-    pub(super) fn new(world: &Rc<World>, id: usize) -> Self {
+    pub(super) fn new(sim: &Rc<Simulation>, id: usize) -> Self {
         let (name, ttl) = NAMES[id % NAMES.len()];
-        Self { world: world.clone(), id, name, ttl, client: Client::new(world), calls: Vec::new() }
+        Self { sim: sim.clone(), id, name, ttl, client: Client::new(sim), calls: Vec::new() }
     }
 
     /// Performs random operations until the storm ends.
     pub(super) async fn run(&mut self, storm_end: Millis) {
         for i in 0.. {
-            if self.world.now() > storm_end {
+            if self.sim.now() > storm_end {
                 return;
             }
             let text = format!("{}.{i};", self.id);
-            let begin = self.world.tick();
-            let at = self.world.now();
+            let begin = self.sim.tick();
+            let at = self.sim.now();
             let result = match self.client.rng.random_range(0..100) {
                 0..20 => self.create(text).await,
                 20..60 => self.append(text).await,
                 60..68 => self.delete().await,
                 _ => self.read().await,
             };
-            let end = self.world.tick();
-            let until = self.world.now();
+            let end = self.sim.tick();
+            let until = self.sim.now();
             self.calls.push(Call { begin, end, at, until, result });
             sleep(self.pause()).await;
         }

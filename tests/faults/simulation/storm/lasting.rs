@@ -9,7 +9,7 @@ use streamkeeper_testkit::Response;
 use tokio::time::sleep;
 
 use crate::simulation::client::Client;
-use crate::simulation::world::{Millis, World};
+use crate::simulation::state::{Millis, Simulation};
 use crate::storm::kit::{Call, CallResult, Seen};
 
 /// The names of the long-lived streams. They include the fates.
@@ -21,7 +21,7 @@ pub(super) const NAMES: [&str; 12] = [
 /// Writes to one stream until the storm ends, and retries each message until it is known to be
 /// written.
 pub(super) struct Producer {
-    world: Rc<World>,
+    sim: Rc<Simulation>,
     id: usize,
     pub(super) name: &'static str,
     client: Client,
@@ -29,23 +29,23 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    pub(super) fn new(world: &Rc<World>, id: usize) -> Self {
+    pub(super) fn new(sim: &Rc<Simulation>, id: usize) -> Self {
         let name = NAMES[id % NAMES.len()];
-        Self { world: world.clone(), id, name, client: Client::new(world), calls: Vec::new() }
+        Self { sim: sim.clone(), id, name, client: Client::new(sim), calls: Vec::new() }
     }
 
     pub(super) async fn run(&mut self, storm_end: Millis) {
         self.create().await;
         for seq in 0.. {
-            if self.world.now() > storm_end {
+            if self.sim.now() > storm_end {
                 break;
             }
             let text = format!("{}.{seq};", self.id);
-            let begin = self.world.tick();
-            let at = self.world.now();
+            let begin = self.sim.tick();
+            let at = self.sim.now();
             self.append(seq, &text).await;
-            let end = self.world.tick();
-            let until = self.world.now();
+            let end = self.sim.tick();
+            let until = self.sim.now();
             let result = CallResult::Wrote(text, None);
             self.calls.push(Call { begin, end, at, until, result });
             sleep(Duration::from_millis(self.client.rng.random_range(0..400))).await;
@@ -106,7 +106,7 @@ impl Producer {
 
 /// Reads one stream by long-poll, from its beginning to its end.
 pub(super) struct Reader {
-    world: Rc<World>,
+    sim: Rc<Simulation>,
     pub(super) name: &'static str,
     client: Client,
     /// The content read so far.
@@ -115,11 +115,11 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(world: &Rc<World>, id: usize) -> Self {
+    pub(super) fn new(sim: &Rc<Simulation>, id: usize) -> Self {
         let name = NAMES[id % NAMES.len()];
         let content = String::new();
         let calls = Vec::new();
-        Self { world: world.clone(), name, client: Client::new(world), content, calls }
+        Self { sim: sim.clone(), name, client: Client::new(sim), content, calls }
     }
 
     pub(super) async fn run(&mut self) {
@@ -133,8 +133,8 @@ impl Reader {
 
     /// Reads once. Returns whether the stream has ended.
     async fn read(&mut self) -> bool {
-        let begin = self.world.tick();
-        let at = self.world.now();
+        let begin = self.sim.tick();
+        let at = self.sim.now();
         let offset = format!("{:016}_{:016}", 0, self.content.len());
         let path = format!("{}?offset={offset}&live=long-poll", self.name);
         let answer = self.client.ask("GET", &path, &[], "").await;
@@ -157,8 +157,8 @@ impl Reader {
         assert_eq!(answer.position(), Some(self.content.len() as u64), "{answer:?}");
         if answer.up_to_date() {
             let seen = Seen::Content(self.content.clone(), answer.closed());
-            let end = self.world.tick();
-            let until = self.world.now();
+            let end = self.sim.tick();
+            let until = self.sim.now();
             self.calls.push(Call { begin, end, at, until, result: CallResult::Saw(seen) });
         }
         answer.closed()

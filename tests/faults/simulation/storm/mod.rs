@@ -18,7 +18,7 @@ use self::brief::{ShortLivedClient, TTL};
 use self::lasting::{Producer, Reader};
 use super::client::Client;
 use super::plan::pick;
-use super::world::{Millis, SECOND, World};
+use super::state::{Millis, SECOND, Simulation};
 use crate::storm::kit::{Fate, name};
 
 const LENGTH: Millis = 6 * SECOND;
@@ -30,11 +30,11 @@ const PRODUCERS: usize = 24;
 const READERS: usize = 12;
 const BRIEF: usize = 12;
 
-pub(super) async fn run(world: &Rc<World>) {
-    let end = world.now() + LENGTH;
-    let mut producers: Vec<_> = (0..PRODUCERS).map(|id| Producer::new(world, id)).collect();
-    let mut readers: Vec<_> = (0..READERS).map(|id| Reader::new(world, id)).collect();
-    let mut briefs: Vec<_> = (0..BRIEF).map(|id| ShortLivedClient::new(world, id)).collect();
+pub(super) async fn run(sim: &Rc<Simulation>) {
+    let end = sim.now() + LENGTH;
+    let mut producers: Vec<_> = (0..PRODUCERS).map(|id| Producer::new(sim, id)).collect();
+    let mut readers: Vec<_> = (0..READERS).map(|id| Reader::new(sim, id)).collect();
+    let mut briefs: Vec<_> = (0..BRIEF).map(|id| ShortLivedClient::new(sim, id)).collect();
     let write = async {
         join_all(producers.iter_mut().map(|producer| producer.run(end))).await;
         join_all(producers.iter_mut().map(Producer::close)).await;
@@ -44,16 +44,16 @@ pub(super) async fn run(world: &Rc<World>) {
     tokio::select! {
         biased;
         _ = async { tokio::join!(biased; write, read, come_and_go) } => {}
-        () = operate(world, end) => {}
+        () = operate(sim, end) => {}
         () = sleep(TIMEOUT) => panic!("the clients of the storm do not finish"),
     }
-    world.server().injector.calm();
+    sim.server().injector.calm();
     // Streams with a TTL expire by themselves, even if they are dormant.
     sleep(3 * TTL + Duration::from_secs(10)).await;
-    let left = world.server().log.list("brief/ttl/", None, 100).await.expect("the log lists");
+    let left = sim.server().log.list("brief/ttl/", None, 100).await.expect("the log lists");
     assert!(left.is_empty(), "outlived their TTL: {left:?}");
-    verdict::check_all(world, &producers, &readers, &briefs);
-    let mut client = Client::reliable(world);
+    verdict::check_all(sim, &producers, &readers, &briefs);
+    let mut client = Client::reliable(sim);
     for name in lasting::NAMES.into_iter().chain(brief::NAMES.map(|(name, _)| name)) {
         let response = client.ask("DELETE", name, &[], "").await.expect("nothing is lost");
         assert!(matches!(response.status, 204 | 404), "{name}: {response:?}");
@@ -61,15 +61,15 @@ pub(super) async fn run(world: &Rc<World>) {
 }
 
 /// Kills actors during the storm. Then ends the faults, and keeps lifting quarantines.
-async fn operate(world: &World, end: Millis) {
-    let mut rng = world.rng();
-    let server = world.server();
+async fn operate(sim: &Simulation, end: Millis) {
+    let mut rng = sim.rng();
+    let server = sim.server();
     let killed = lasting::NAMES.iter().filter(|name| name.starts_with(Fate::Killed.prefix()));
     let victims: Vec<_> = killed.copied().chain(brief::NAMES.map(|(name, _)| name)).collect();
-    while world.now() < end {
+    while sim.now() < end {
         let victim = pick(&mut rng, &victims);
         let was_running = server.keeper.kill(victim);
-        world.note(format!("kill {victim} : {was_running}"));
+        sim.note(format!("kill {victim} : {was_running}"));
         sleep(Duration::from_millis(rng.random_range(50..600))).await;
     }
     server.injector.calm();
@@ -77,7 +77,7 @@ async fn operate(world: &World, end: Millis) {
         for name in lasting::NAMES.map(name) {
             let lifted = server.keeper.lift_quarantine(&name).await;
             if lifted != Ok(false) {
-                world.note(format!("lift {name} : {lifted:?}"));
+                sim.note(format!("lift {name} : {lifted:?}"));
             }
         }
         sleep(Duration::from_millis(100)).await;

@@ -5,17 +5,17 @@ use streamkeeper_protocol::stream::Record;
 
 use super::brief::{self, ShortLivedClient};
 use super::lasting::{self, Producer, Reader};
-use crate::simulation::world::World;
+use crate::simulation::state::Simulation;
 use crate::storm::kit::{Call, CallResult, DOOMED_RESTARTS, Durable, Fate, check, name};
 
 /// Checks the results that clients got against the durable records.
 pub(super) fn check_all(
-    world: &World,
+    sim: &Simulation,
     producers: &[Producer],
     readers: &[Reader],
     briefs: &[ShortLivedClient],
 ) {
-    let journal = world.journal.lock().clone();
+    let journal = sim.journal.lock().clone();
     let of = |wanted: &str| -> Vec<&Durable> {
         let wanted = name(wanted);
         journal.iter().filter(|durable| durable.entry.name == wanted).collect()
@@ -36,7 +36,7 @@ pub(super) fn check_all(
         let written =
             calls.iter().filter(|call| matches!(call.result, CallResult::Wrote(..))).count();
         assert_eq!(content.matches(';').count(), written, "{lasting}: more than was sent");
-        check_book(world, lasting);
+        check_book(sim, lasting);
     }
     for (brief, ttl) in brief::NAMES {
         let clients = briefs.iter().filter(|client| client.name == brief);
@@ -55,8 +55,8 @@ fn content(entries: &[&Durable]) -> String {
 
 /// Checks that the policy was asked only about streams with faults, and that its verdicts match the
 /// fates.
-fn check_book(world: &World, name: &str) {
-    for line in world.book.lines(name) {
+fn check_book(sim: &Simulation, name: &str) {
+    for line in sim.book.lines(name) {
         let restart = |verdict| matches!(verdict, Some(Decided::Restart { .. }));
         let as_configured = match Fate::of_text(name) {
             Fate::Calm => false,

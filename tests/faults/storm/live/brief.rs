@@ -14,7 +14,7 @@ use streamkeeper_protocol::Ttl;
 use streamkeeper_protocol::stream::{AppendRejection, CreateRejection};
 use tokio::time::sleep;
 
-use super::world::{World, text};
+use super::state::{Storm, text};
 use crate::storm::kit::{Call, CallResult, Seen, name};
 
 /// The TTL of expiring streams: the shortest possible one.
@@ -39,7 +39,7 @@ pub(super) fn names() -> Vec<(StreamName, Option<Duration>)> {
 
 /// A client of one name.
 pub(super) struct Client {
-    world: Arc<World>,
+    storm: Arc<Storm>,
     id: usize,
     rng: SmallRng,
     pub(super) name: StreamName,
@@ -48,32 +48,32 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(world: &Arc<World>, id: usize, seed: u64) -> Self {
+    pub(super) fn new(storm: &Arc<Storm>, id: usize, seed: u64) -> Self {
         let rng = SmallRng::seed_from_u64(seed.wrapping_mul(3_000_017).wrapping_add(id as u64));
         let index = match id {
             id if id < 3 * LASTING => id % LASTING,
             id => LASTING + id % EXPIRING,
         };
         let (name, ttl) = names().swap_remove(index);
-        Self { world: world.clone(), id, rng, name, ttl, calls: Vec::new() }
+        Self { storm: storm.clone(), id, rng, name, ttl, calls: Vec::new() }
     }
 
     pub(super) async fn run(mut self) -> Self {
         for i in 0.. {
-            if self.world.is_stopped() {
+            if self.storm.is_stopped() {
                 break;
             }
             let text = format!("{}.{i};", self.id);
-            let begin = self.world.tick();
-            let at = self.world.keeper.now().as_millis();
+            let begin = self.storm.tick();
+            let at = self.storm.keeper.now().as_millis();
             let result = match self.rng.random_range(0..100) {
                 0..20 => self.create(text).await,
                 20..60 => self.append(text).await,
                 60..68 => self.delete().await,
                 _ => self.read().await,
             };
-            let end = self.world.tick();
-            let until = self.world.keeper.now().as_millis();
+            let end = self.storm.tick();
+            let until = self.storm.keeper.now().as_millis();
             self.calls.push(Call { begin, end, at, until, result });
             sleep(self.pause()).await;
         }
@@ -104,7 +104,7 @@ impl Client {
             closed,
             ..Default::default()
         };
-        match self.world.keeper.create(&self.name, request).await {
+        match self.storm.keeper.create(&self.name, request).await {
             Ok(created) if created.fresh => {
                 CallResult::Wrote(content, Some(created.next_offset.position()))
             }
@@ -121,7 +121,7 @@ impl Client {
         let close = self.rng.random_ratio(1, 30);
         let body = content.clone().into();
         let request = AppendRequest { content_type: text(), body, close, ..Default::default() };
-        match self.world.keeper.append(&self.name, request).await {
+        match self.storm.keeper.append(&self.name, request).await {
             Ok(appended) => CallResult::Wrote(content, Some(appended.next_offset.position())),
             Err(AppendError::Rejected(AppendRejection::NotFound)) => {
                 CallResult::Refused(Some(content), Seen::Absent)
@@ -135,7 +135,7 @@ impl Client {
     }
 
     async fn delete(&mut self) -> CallResult {
-        match self.world.keeper.delete(&self.name).await {
+        match self.storm.keeper.delete(&self.name).await {
             Ok(()) => CallResult::Deleted,
             Err(DeleteError::Rejected(_)) => CallResult::Refused(None, Seen::Absent),
             Err(DeleteError::Unavailable(_)) => CallResult::Unknown(None),
@@ -144,7 +144,7 @@ impl Client {
     }
 
     async fn read(&mut self) -> CallResult {
-        match self.world.keeper.read(&self.name, ReadFrom::Start, ALL).await {
+        match self.storm.keeper.read(&self.name, ReadFrom::Start, ALL).await {
             Ok(page) => {
                 assert!(page.up_to_date, "a brief stream is small");
                 let content = page.stored().concat();

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::brief::{self, Client};
 use super::readers::Reader;
-use super::world::{World, text};
+use super::state::{Storm, text};
 use super::writers::{Sent, WriteOutcome, Writer};
 use crate::storm::kit::{Call, Durable, Fate, INJECTED, check};
 
@@ -36,37 +36,37 @@ pub(super) struct Finale {
 
 impl Finale {
     pub(super) async fn play(
-        world: &Arc<World>,
+        storm: &Arc<Storm>,
         writers: Vec<Writer>,
         readers: Vec<JoinHandle<Reader>>,
         clients: Vec<Client>,
     ) -> Self {
-        for (fate, name) in &world.streams {
+        for (fate, name) in &storm.streams {
             if fate.is_quarantined() {
-                doom(world, name).await;
+                doom(storm, name).await;
             }
         }
-        world.faults.calm();
-        for (fate, name) in &world.streams {
-            recover(world, *fate, name).await;
+        storm.faults.calm();
+        for (fate, name) in &storm.streams {
+            recover(storm, *fate, name).await;
         }
         let writers = join_all(writers.into_iter().map(Writer::finish)).await;
-        for (_, name) in &world.streams {
-            close(world, name).await;
+        for (_, name) in &storm.streams {
+            close(storm, name).await;
         }
-        check_tree(world).await;
+        check_tree(storm).await;
         let readers = timeout(TIMEOUT, join_all(readers)).await;
         let readers = readers.expect("every reader sees the end of its stream");
         let readers = readers.into_iter().map(|reader| reader.expect("a reader")).collect();
         let mut contents = Vec::new();
-        for (_, name) in &world.streams {
-            contents.push(content(&world.keeper, name).await);
+        for (_, name) in &storm.streams {
+            contents.push(content(&storm.keeper, name).await);
         }
-        let streams = world.streams.clone();
+        let streams = storm.streams.clone();
         let finale = Self { streams, contents, writers, readers, clients };
         finale.check_appends();
         finale.check_readers();
-        finale.check_brief(world).await;
+        finale.check_brief(storm).await;
         finale
     }
 
@@ -101,21 +101,21 @@ impl Finale {
     }
 
     /// Checks the results of calls to short-lived streams, and that those with a TTL expire.
-    async fn check_brief(&self, world: &World) {
+    async fn check_brief(&self, storm: &Storm) {
         eventually("streams end when their TTL has expired", async || {
-            let storage = &world.faults;
+            let storage = &storm.faults;
             let left = streamkeeper::storage::Storage::list(&**storage, "brief/ttl/", None, 100);
             left.await.expect("names can be listed").is_empty()
         })
         .await;
-        let journal = world.faults.journal();
+        let journal = storm.faults.journal();
         for (name, ttl) in brief::names() {
             let entries: Vec<&Durable> =
                 journal.iter().filter(|durable| durable.entry.name == name).collect();
             let clients = self.clients.iter().filter(|client| client.name == name);
             let calls: Vec<Call> = clients.flat_map(|client| client.calls.clone()).collect();
             check(ttl, &entries, &calls);
-            world.book.check(name.as_str());
+            storm.book.check(name.as_str());
         }
     }
 
@@ -128,21 +128,21 @@ impl Finale {
 
     /// Shuts the system down. Nothing has to be killed, and nothing refers to the system
     /// afterwards.
-    pub(super) async fn shut_down(&mut self, world: Arc<World>) {
-        assert_eq!(world.keeper.health(), Ok(()));
-        let report = world.keeper.shutdown(Duration::from_secs(60)).await;
+    pub(super) async fn shut_down(&mut self, storm: Arc<Storm>) {
+        assert_eq!(storm.keeper.health(), Ok(()));
+        let report = storm.keeper.shutdown(Duration::from_secs(60)).await;
         assert!(report.is_clean(), "{report:?}");
-        let faults = Arc::downgrade(&world.faults);
+        let faults = Arc::downgrade(&storm.faults);
         self.writers.clear();
         self.readers.clear();
         self.clients.clear();
-        drop(world);
+        drop(storm);
         eventually("the storage is released", async || faults.strong_count() == 0).await;
     }
 }
 
 /// Crashes a stream until it is in quarantine, in case the storm was too short for that.
-async fn doom(world: &World, name: &StreamName) {
+async fn doom(storm: &Storm, name: &StreamName) {
     let doomed = async {
         loop {
             let request = AppendRequest {
@@ -150,7 +150,7 @@ async fn doom(world: &World, name: &StreamName) {
                 body: "finale;".into(),
                 ..Default::default()
             };
-            let answer = world.keeper.append(name, request).await;
+            let answer = storm.keeper.append(name, request).await;
             if let Err(AppendError::Unavailable(Unavailable::Quarantined { .. })) = answer {
                 return;
             }
@@ -160,57 +160,57 @@ async fn doom(world: &World, name: &StreamName) {
 }
 
 /// Checks the supervision tree: only streams have crashed, and all of them are up again.
-async fn check_tree(world: &World) {
-    let tree = world.keeper.tree().await;
+async fn check_tree(storm: &Storm) {
+    let tree = storm.keeper.tree().await;
     for process in &tree.processes {
         assert_eq!((&process.state, process.restarts), (&ChildState::Running, 0), "{process:?}");
     }
     assert_eq!(tree.streams.quarantined, 0, "{tree:?}");
     eventually("the last crash is recovered from", async || {
-        world.keeper.tree().await.streams.restarting == 0
+        storm.keeper.tree().await.streams.restarting == 0
     })
     .await;
 }
 
 /// Checks that the stream is in the state that its fate requires, and then makes it writable.
-async fn recover(world: &World, fate: Fate, name: &StreamName) {
+async fn recover(storm: &Storm, fate: Fate, name: &StreamName) {
     let hello =
         || AppendRequest { content_type: text(), body: "finale;".into(), ..Default::default() };
     if fate.is_quarantined() {
-        match world.keeper.append(name, hello()).await {
+        match storm.keeper.append(name, hello()).await {
             Err(AppendError::Unavailable(Unavailable::Quarantined { reason })) => {
                 assert!(reason.contains(INJECTED), "{name}: {reason}");
             }
             // Its quarantine has just expired.
             Ok(_) => {}
-            other => panic!("{name} is not in quarantine: {other:?}, {:?}", book(world, name)),
+            other => panic!("{name} is not in quarantine: {other:?}, {:?}", book(storm, name)),
         }
-        world.book.check(name.as_str());
-        assert!(!content(&world.keeper, name).await.is_empty(), "{name} can still be read");
-        assert!(world.keeper.lift_quarantine(name).await.is_ok(), "{name}");
+        storm.book.check(name.as_str());
+        assert!(!content(&storm.keeper, name).await.is_empty(), "{name} can still be read");
+        assert!(storm.keeper.lift_quarantine(name).await.is_ok(), "{name}");
     }
-    assert_eq!(world.keeper.lift_quarantine(name).await, Ok(false), "{name}");
+    assert_eq!(storm.keeper.lift_quarantine(name).await, Ok(false), "{name}");
     // A stream that crashed at the end of the storm is restarted.
     let written = async {
-        while let Err(error) = world.keeper.append(name, hello()).await {
+        while let Err(error) = storm.keeper.append(name, hello()).await {
             assert_ne!(fate, Fate::Calm, "{name}: {error:?}");
             sleep(Duration::from_millis(5)).await;
         }
     };
     let written = timeout(TIMEOUT, written).await;
-    assert!(written.is_ok(), "{name} has not come back: {:?}", book(world, name));
+    assert!(written.is_ok(), "{name} has not come back: {:?}", book(storm, name));
     if !fate.is_quarantined() {
-        world.book.check(name.as_str());
+        storm.book.check(name.as_str());
     }
 }
 
-fn book(world: &World, name: &StreamName) -> Vec<impl std::fmt::Debug> {
-    world.book.lines(name.as_str())
+fn book(storm: &Storm, name: &StreamName) -> Vec<impl std::fmt::Debug> {
+    storm.book.lines(name.as_str())
 }
 
-async fn close(world: &World, name: &StreamName) {
+async fn close(storm: &Storm, name: &StreamName) {
     let request = AppendRequest { close: true, ..Default::default() };
-    let closed = world.keeper.append(name, request).await;
+    let closed = storm.keeper.append(name, request).await;
     assert!(closed.is_ok_and(|appended| appended.closed), "{name}");
 }
 

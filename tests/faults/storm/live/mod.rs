@@ -9,7 +9,7 @@ mod brief;
 mod finale;
 mod readers;
 mod report;
-mod world;
+mod state;
 mod writers;
 
 use std::path::Path;
@@ -27,7 +27,7 @@ use tokio::time::sleep;
 
 use self::finale::Finale;
 use self::readers::Reader;
-use self::world::{World, text};
+use self::state::{Storm, text};
 use self::writers::Writer;
 use crate::storm::kit::{Book, FaultConfig, FaultInjector, prepare};
 
@@ -50,7 +50,7 @@ fn duration() -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn upon_memory() {
-    storm("memory", Arc::new(MemoryStorage::new())).await;
+    run("memory", Arc::new(MemoryStorage::new())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -59,7 +59,7 @@ async fn upon_the_log() {
     // Small segments, so that they are compacted and merged during the storm.
     let options = LogOptions { segment_bytes: 4 << 20, ..LogOptions::default() };
     let (log, _) = LogStorage::open(dir.path(), options).expect("a new log opens");
-    let finale = storm("log", Arc::new(log)).await;
+    let finale = run("log", Arc::new(log)).await;
     // All data is on disk: another process would find the same.
     let (log, report) = open_again(dir.path(), options).await;
     assert!(report.damage.is_empty(), "{report:?}");
@@ -79,32 +79,32 @@ async fn open_again(dir: &Path, options: LogOptions) -> (LogStorage, OpenReport)
     opened.expect("it has opened")
 }
 
-async fn storm(backend: &str, storage: Arc<dyn Storage>) -> Finale {
+async fn run(backend: &str, storage: Arc<dyn Storage>) -> Finale {
     prepare();
     let seed = rig::seed();
     eprintln!("storm on {backend}: STREAMKEEPER_SEED={seed}");
-    let world = begin(storage, seed).await;
+    let storm = begin(storage, seed).await;
     let writers: Vec<_> =
-        (0..WRITERS).map(|id| spawn(Writer::new(&world, id, seed).run())).collect();
+        (0..WRITERS).map(|id| spawn(Writer::new(&storm, id, seed).run())).collect();
     let readers: Vec<_> =
-        (0..READERS).map(|id| spawn(Reader::new(&world, id, seed).run())).collect();
+        (0..READERS).map(|id| spawn(Reader::new(&storm, id, seed).run())).collect();
     let clients: Vec<_> =
-        (0..brief::CLIENTS).map(|id| spawn(brief::Client::new(&world, id, seed).run())).collect();
-    let killer = spawn(world.clone().kill(seed));
+        (0..brief::CLIENTS).map(|id| spawn(brief::Client::new(&storm, id, seed).run())).collect();
+    let killer = spawn(storm.clone().kill(seed));
     sleep(duration()).await;
-    world.stop();
+    storm.stop();
     killer.await.expect("the killer");
     let writers = join_all(writers).await.into_iter().map(|writer| writer.expect("a writer"));
     let clients = join_all(clients).await.into_iter().map(|client| client.expect("a client"));
     let writers = writers.collect();
     let clients = clients.collect();
-    let mut finale = Finale::play(&world, writers, readers, clients).await;
-    finale.report(backend, duration(), &world);
-    finale.shut_down(world).await;
+    let mut finale = Finale::play(&storm, writers, readers, clients).await;
+    finale.report(backend, duration(), &storm);
+    finale.shut_down(storm).await;
     finale
 }
 
-async fn begin(storage: Arc<dyn Storage>, seed: u64) -> Arc<World> {
+async fn begin(storage: Arc<dyn Storage>, seed: u64) -> Arc<Storm> {
     let ticks = Arc::new(AtomicU64::new(1));
     let tick = {
         let ticks = ticks.clone();
@@ -119,14 +119,14 @@ async fn begin(storage: Arc<dyn Storage>, seed: u64) -> Arc<World> {
         .restart_patience(Duration::from_secs(20));
     let builder = Streamkeeper::builder().shared_storage(faults.clone()).policy(book.clone());
     let keeper = builder.config(limits).seed(seed).start().await.expect("it starts");
-    let world = World::new(keeper, faults, book, ticks);
-    for (fate, name) in &world.streams {
+    let storm = Storm::new(keeper, faults, book, ticks);
+    for (fate, name) in &storm.streams {
         let request = CreateRequest { content_type: text(), ..Default::default() };
         // Faults may already occur here, so retry.
-        while let Err(error) = world.keeper.create(name, request.clone()).await {
+        while let Err(error) = storm.keeper.create(name, request.clone()).await {
             assert_ne!(*fate, crate::storm::kit::Fate::Calm, "{name}: {error:?}");
             sleep(Duration::from_millis(2)).await;
         }
     }
-    world
+    storm
 }

@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng};
 use streamkeeper::{Offset, Page, ReadError, ReadFrom, Unavailable};
 use tokio::time::{sleep, timeout};
 
-use super::world::World;
+use super::state::Storm;
 use crate::storm::kit::Fate;
 
 /// The page size; small, so that there are many pages.
@@ -33,7 +33,7 @@ pub(super) struct Seen {
 
 /// A reader.
 pub(super) struct Reader {
-    world: Arc<World>,
+    storm: Arc<Storm>,
     rng: SmallRng,
     mode: ReadMode,
     pub(super) stream: usize,
@@ -44,11 +44,11 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(world: &Arc<World>, id: usize, seed: u64) -> Self {
+    pub(super) fn new(storm: &Arc<Storm>, id: usize, seed: u64) -> Self {
         let rng = SmallRng::seed_from_u64(seed.wrapping_mul(2_000_003).wrapping_add(id as u64));
-        let streams = world.streams.len();
+        let streams = storm.streams.len();
         Self {
-            world: world.clone(),
+            storm: storm.clone(),
             rng,
             mode: [ReadMode::CatchUp, ReadMode::LongPoll, ReadMode::Subscription]
                 [(id + id / streams) % 3],
@@ -76,13 +76,13 @@ impl Reader {
     }
 
     async fn catch_up(&mut self) -> Result<(), ReadError> {
-        let name = &self.world.streams[self.stream].1;
-        let page = self.world.keeper.read(name, self.from(), PAGE).await?;
+        let name = &self.storm.streams[self.stream].1;
+        let page = self.storm.keeper.read(name, self.from(), PAGE).await?;
         let at_tail = page.up_to_date;
         self.note(&page);
         if at_tail && !self.closed {
             sleep(Duration::from_millis(self.rng.random_range(1..30))).await;
-            if self.rng.random_ratio(1, 8) && !self.world.is_stopped() {
+            if self.rng.random_ratio(1, 8) && !self.storm.is_stopped() {
                 // Read again from a random earlier page.
                 self.at = self.seen[self.rng.random_range(0..self.seen.len())].start;
             }
@@ -91,16 +91,16 @@ impl Reader {
     }
 
     async fn long_poll(&mut self) -> Result<(), ReadError> {
-        let name = &self.world.streams[self.stream].1;
+        let name = &self.storm.streams[self.stream].1;
         let wait = Duration::from_millis(self.rng.random_range(1..500));
-        let page = self.world.keeper.read_live(name, self.from(), PAGE, wait).await?;
+        let page = self.storm.keeper.read_live(name, self.from(), PAGE, wait).await?;
         self.note(&page);
         Ok(())
     }
 
     async fn subscribe(&mut self) -> Result<(), ReadError> {
-        let name = &self.world.streams[self.stream].1;
-        let mut subscription = self.world.keeper.follow(name, self.from(), PAGE).await?;
+        let name = &self.storm.streams[self.stream].1;
+        let mut subscription = self.storm.keeper.follow(name, self.from(), PAGE).await?;
         let pages = self.rng.random_range(1..2_000);
         for _ in 0..pages {
             // `next` is cancel safe: nothing is lost if a wait times out.
@@ -117,7 +117,7 @@ impl Reader {
     }
 
     fn note(&mut self, page: &Page) {
-        let name = &self.world.streams[self.stream].1;
+        let name = &self.storm.streams[self.stream].1;
         let start = page.start.position();
         let end = page.next_offset.position();
         assert_eq!(start, self.at, "{name}: a page begins elsewhere");
@@ -131,7 +131,7 @@ impl Reader {
     }
 
     async fn failed(&mut self, error: &ReadError) {
-        let (fate, name) = &self.world.streams[self.stream];
+        let (fate, name) = &self.storm.streams[self.stream];
         let expected = match error {
             ReadError::Unavailable(Unavailable::Quarantined { .. }) => fate.is_quarantined(),
             ReadError::Unavailable(Unavailable::Restarting | Unavailable::Storage(_)) => {

@@ -4,13 +4,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::finale::Finale;
-use super::world::World;
+use super::state::Storm;
 use super::writers::WriteOutcome;
 use crate::storm::kit::Fate;
 
 impl Finale {
     /// Prints the metrics.
-    pub(super) fn report(&self, backend: &str, duration: Duration, world: &World) {
+    pub(super) fn report(&self, backend: &str, duration: Duration, storm: &Storm) {
         let sent = || self.writers.iter().flat_map(|writer| &writer.sent);
         let written =
             sent().filter(|sent| matches!(sent.outcome, WriteOutcome::Written(_))).count();
@@ -20,7 +20,7 @@ impl Finale {
         let pages: usize = self.readers.iter().map(|reader| reader.seen.len()).sum();
         let errors: u64 = self.readers.iter().map(|reader| reader.errors).sum();
         let brief: usize = self.clients.iter().map(|client| client.calls.len()).sum();
-        let counts = &world.faults.counts;
+        let counts = &storm.faults.counts;
         let of = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
         let quarantined = self.streams.iter().filter(|(fate, _)| fate.is_quarantined()).count();
         let calm = self.streams.iter().filter(|(fate, _)| *fate == Fate::Calm).count();
@@ -38,11 +38,11 @@ impl Finale {
             self.readers.len(),
             self.streams.len(),
             of(&counts.panics),
-            of(&world.kills),
+            of(&storm.kills),
             of(&counts.failures),
             of(&counts.loads),
-            world.book.exits(),
-            world.book.restarts(),
+            storm.book.exits(),
+            storm.book.restarts(),
             percentile(50),
             percentile(99),
         );

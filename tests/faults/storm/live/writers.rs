@@ -10,7 +10,7 @@ use streamkeeper::{AppendError, AppendOutcome, AppendRequest, Producer, Unavaila
 use streamkeeper_protocol::ProducerId;
 use tokio::time::{Instant, sleep};
 
-use super::world::{World, text};
+use super::state::{Storm, text};
 use crate::storm::kit::Fate;
 
 /// The number of streams per writer.
@@ -19,7 +19,7 @@ const STREAMS: usize = 4;
 /// A message, and the result that its writer got.
 #[derive(Debug, Clone)]
 pub(super) struct Sent {
-    /// The index of the stream in the world's list.
+    /// The index of the stream in the storm's list.
     pub(super) stream: usize,
     pub(super) text: String,
     pub(super) begin: u64,
@@ -39,7 +39,7 @@ pub(super) enum WriteOutcome {
 
 /// A writer.
 pub(super) struct Writer {
-    world: Arc<World>,
+    storm: Arc<Storm>,
     id: usize,
     /// Whether it is an idempotent producer, which retries until the outcome is known.
     idempotent: bool,
@@ -64,17 +64,17 @@ struct Lane {
 }
 
 impl Writer {
-    pub(super) fn new(world: &Arc<World>, id: usize, seed: u64) -> Self {
+    pub(super) fn new(storm: &Arc<Storm>, id: usize, seed: u64) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed.wrapping_mul(1_000_003).wrapping_add(id as u64));
         let mut streams: Vec<usize> =
-            rand::seq::index::sample(&mut rng, world.streams.len(), STREAMS).into_vec();
+            rand::seq::index::sample(&mut rng, storm.streams.len(), STREAMS).into_vec();
         // Ensures that the writers together cover all streams.
-        streams[0] = id % world.streams.len();
+        streams[0] = id % storm.streams.len();
         streams.sort_unstable();
         streams.dedup();
         let lane = |stream| Lane { stream, seq: 0, open: None, tail: 0 };
         Self {
-            world: world.clone(),
+            storm: storm.clone(),
             id,
             idempotent: id % 2 == 1,
             rng,
@@ -88,7 +88,7 @@ impl Writer {
 
     /// Writes until the storm ends.
     pub(super) async fn run(mut self) -> Self {
-        while !self.world.is_stopped() {
+        while !self.storm.is_stopped() {
             let lane = self.rng.random_range(0..self.lanes.len());
             if self.lanes[lane].open.is_none() {
                 self.write(lane).await;
@@ -114,7 +114,7 @@ impl Writer {
         let text = format!("{}.{}.{pad};", self.id, self.count);
         self.count += 1;
         let stream = self.lanes[lane].stream;
-        let begin = self.world.tick();
+        let begin = self.storm.tick();
         let outcome = WriteOutcome::Unknown;
         self.sent.push(Sent { stream, text, begin, end: u64::MAX, outcome });
         let index = self.sent.len() - 1;
@@ -160,8 +160,8 @@ impl Writer {
         });
         let body = self.sent[index].text.clone().into();
         let request = AppendRequest { content_type: text(), body, producer, ..Default::default() };
-        let (fate, name) = self.world.streams[self.lanes[lane].stream].clone();
-        match self.world.keeper.append(&name, request).await {
+        let (fate, name) = self.storm.streams[self.lanes[lane].stream].clone();
+        match self.storm.keeper.append(&name, request).await {
             Ok(appended) if appended.outcome == AppendOutcome::Appended => {
                 (WriteOutcome::Written(Some(appended.next_offset.position())), false)
             }
@@ -179,15 +179,15 @@ impl Writer {
         if let WriteOutcome::Written(Some(tail)) = outcome {
             self.lanes[lane].tail = tail;
         }
-        let end = self.world.tick();
+        let end = self.storm.tick();
         let sent = &mut self.sent[index];
         (sent.outcome, sent.end) = (outcome, end);
     }
 
     /// Checks that an acknowledged append is visible at once.
     async fn read_own_write(&self, lane: usize) {
-        let (fate, name) = &self.world.streams[self.lanes[lane].stream];
-        match self.world.keeper.metadata(name).await {
+        let (fate, name) = &self.storm.streams[self.lanes[lane].stream];
+        match self.storm.keeper.metadata(name).await {
             Ok(metadata) => {
                 let tail = metadata.next_offset.position();
                 assert!(tail >= self.lanes[lane].tail, "{name} has lost its tail");
@@ -197,7 +197,7 @@ impl Writer {
     }
 
     fn fate(&self, lane: usize) -> Fate {
-        self.world.streams[self.lanes[lane].stream].0
+        self.storm.streams[self.lanes[lane].stream].0
     }
 }
 

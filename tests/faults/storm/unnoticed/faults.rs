@@ -15,41 +15,41 @@ use streamkeeper_testkit_embedded::FaultyStorage;
 use streamkeeper_testkit_embedded::faulty::Fault;
 use tokio::time::sleep;
 
-use super::world::World;
+use super::system::ServedSystem;
 use crate::storm::kit::{INJECTED, name};
 
 const POISON: &str = "poison\n";
 
 /// Kills `count` nodes. One in five is not a stream.
-pub(super) async fn kill(world: &World, count: usize, seed: u64) {
+pub(super) async fn kill(system: &ServedSystem, count: usize, seed: u64) {
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut kills = 0;
     while kills < count {
         sleep(Duration::from_millis(rng.random_range(0..6))).await;
-        let root = world.keeper.tree_root().await;
+        let root = system.keeper.tree_root().await;
         let wants_stream = rng.random_bool(0.8);
         let nodes = root.nodes().into_iter();
         let nodes: Vec<_> =
             nodes.filter(|node| (node.kind == NodeKind::Stream) == wants_stream).collect();
         if let Some(node) = nodes.choose(&mut rng) {
-            kills += usize::from(world.keeper.kill_node(&node.path).await);
+            kills += usize::from(system.keeper.kill_node(&node.path).await);
         }
     }
 }
 
 /// Sends `count` requests that panic. Each must fail, and reach the storage exactly once.
 pub(super) async fn poison(
-    world: &World,
+    system: &ServedSystem,
     storage: &Poisoned,
     names: &[StreamName],
     count: usize,
     seed: u64,
 ) {
     let mut rng = SmallRng::seed_from_u64(seed);
-    let never_created = world.stream(&name("never-created"));
+    let never_created = system.stream(&name("never-created"));
     for sent in 1..=count {
         sleep(Duration::from_millis(rng.random_range(0..6))).await;
-        let stream = world.stream(names.choose(&mut rng).unwrap());
+        let stream = system.stream(names.choose(&mut rng).unwrap());
         let response = match rng.random_range(0..5) {
             0 => never_created.send(&never_created.put().body(POISON)).await,
             _ => stream.send(&stream.post(POISON)).await,

@@ -7,7 +7,7 @@
 mod faults;
 mod readers;
 mod side_clients;
-mod world;
+mod system;
 mod writers;
 
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::{Subscription, spawn, within};
 
 use self::faults::{Poisoned, slow_memory};
-use self::world::World;
+use self::system::ServedSystem;
 use crate::storm::kit::prepare;
 
 #[derive(Debug, Clone, Copy)]
@@ -68,25 +68,25 @@ async fn on_each_backend(fault: Fault, total: usize) {
 
 async fn run(backend: &str, storage: Arc<dyn Storage>, fault: Fault, count: usize, seed: u64) {
     let storage = Poisoned::over(storage);
-    let world = World::start(storage.clone(), seed).await;
-    let subscription = Subscription::pull_wake(world.address, 600_000).await;
-    let names = world.create_streams(&subscription.prefix, writers::KINDS.len()).await;
+    let system = ServedSystem::start(storage.clone(), seed).await;
+    let subscription = Subscription::pull_wake(system.address, 600_000).await;
+    let names = system.create_streams(&subscription.prefix, writers::KINDS.len()).await;
 
     let mut writers = Vec::new();
     let mut readers = Vec::new();
     for (name, kind) in names.iter().zip(writers::KINDS) {
-        writers.push(spawn(writers::write(world.clone(), name.clone(), kind)));
-        let read = |kind| spawn(readers::read(world.clone(), name.clone(), kind));
+        writers.push(spawn(writers::write(system.clone(), name.clone(), kind)));
+        let read = |kind| spawn(readers::read(system.clone(), name.clone(), kind));
         readers.push(readers::KINDS.map(read));
     }
-    let forks = spawn(side_clients::fork_and_delete(world.clone(), names.clone()));
-    let trims = spawn(side_clients::append_and_trim(world.clone()));
+    let forks = spawn(side_clients::fork_and_delete(system.clone(), names.clone()));
+    let trims = spawn(side_clients::append_and_trim(system.clone()));
 
     match fault {
-        Fault::Kills => faults::kill(&world, count, seed).await,
-        Fault::Panics => faults::poison(&world, &storage, &names, count, seed).await,
+        Fault::Kills => faults::kill(&system, count, seed).await,
+        Fault::Panics => faults::poison(&system, &storage, &names, count, seed).await,
     }
-    world.stop();
+    system.stop();
 
     let written = within("the writers end", try_join_all(writers)).await.expect("a writer");
     for ((name, lines), readers) in names.iter().zip(&written).zip(readers) {
@@ -95,8 +95,8 @@ async fn run(backend: &str, storage: Arc<dyn Storage>, fault: Fault, count: usiz
     }
     let forks = within("the forks end", forks).await.expect("the client of forks");
     within("the trims end", trims).await.expect("the client of retention");
-    side_clients::check_subscription(&world, &subscription, &names).await;
+    side_clients::check_subscription(&system, &subscription, &names).await;
     let lines: u64 = written.iter().sum();
     eprintln!("{backend}: {count} {fault:?}, {lines} messages, {forks} forks, no error");
-    world.shut_down().await;
+    system.shut_down().await;
 }

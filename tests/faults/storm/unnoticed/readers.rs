@@ -7,7 +7,7 @@ use streamkeeper::{GroupUpdate, Page, ReadFrom, StreamName};
 use streamkeeper_testkit::{Connection, OffsetToken};
 use tokio::time::sleep;
 
-use super::world::{Lines, World};
+use super::system::{Lines, ServedSystem};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
@@ -23,22 +23,22 @@ pub(super) const KINDS: [Kind; 6] =
     [Kind::CatchUp, Kind::LongPoll, Kind::Sse, Kind::Raw, Kind::Follower, Kind::Group];
 
 /// Returns the number of lines.
-pub(super) async fn read(world: Arc<World>, name: StreamName, kind: Kind) -> u64 {
+pub(super) async fn read(system: Arc<ServedSystem>, name: StreamName, kind: Kind) -> u64 {
     let mut lines = Lines::default();
     match kind {
-        Kind::CatchUp => pages(&world, &name, "", &mut lines).await,
-        Kind::LongPoll => pages(&world, &name, "&live=long-poll", &mut lines).await,
-        Kind::Sse => sse(&world, &name, &mut lines).await,
-        Kind::Raw => raw(&world, &name, &mut lines).await,
-        Kind::Follower => follower(&world, &name, &mut lines).await,
-        Kind::Group => group(&world, &name, &mut lines).await,
+        Kind::CatchUp => pages(&system, &name, "", &mut lines).await,
+        Kind::LongPoll => pages(&system, &name, "&live=long-poll", &mut lines).await,
+        Kind::Sse => sse(&system, &name, &mut lines).await,
+        Kind::Raw => raw(&system, &name, &mut lines).await,
+        Kind::Follower => follower(&system, &name, &mut lines).await,
+        Kind::Group => group(&system, &name, &mut lines).await,
     }
     lines.count
 }
 
-async fn pages(world: &World, name: &StreamName, mode: &str, lines: &mut Lines) {
-    let stream = world.stream(name);
-    let mut connection = Connection::open(world.address).await;
+async fn pages(system: &ServedSystem, name: &StreamName, mode: &str, lines: &mut Lines) {
+    let stream = system.stream(name);
+    let mut connection = Connection::open(system.address).await;
     let mut offset = OffsetToken::from("-1");
     loop {
         let page = connection.send(&stream.get(&format!("offset={offset}{mode}"))).await;
@@ -52,8 +52,8 @@ async fn pages(world: &World, name: &StreamName, mode: &str, lines: &mut Lines) 
     }
 }
 
-async fn sse(world: &World, name: &StreamName, lines: &mut Lines) {
-    let mut events = world.stream(name).sse("-1").await;
+async fn sse(system: &ServedSystem, name: &StreamName, lines: &mut Lines) {
+    let mut events = system.stream(name).sse("-1").await;
     loop {
         let (data, control) = events.step().await.expect("the response ends with the stream");
         lines.add(data.unwrap_or_default().as_bytes());
@@ -63,24 +63,24 @@ async fn sse(world: &World, name: &StreamName, lines: &mut Lines) {
     }
 }
 
-async fn raw(world: &World, name: &StreamName, lines: &mut Lines) {
-    let mut connection = Connection::open(world.address).await;
-    connection.write(&world.stream(name).get("offset=-1&live=raw").encode()).await;
+async fn raw(system: &ServedSystem, name: &StreamName, lines: &mut Lines) {
+    let mut connection = Connection::open(system.address).await;
+    connection.write(&system.stream(name).get("offset=-1&live=raw").encode()).await;
     connection.head().await.expect("a response").expect(200);
     while let Some(chunk) = connection.chunk().await.expect("the response is complete") {
         lines.add(&chunk);
     }
 }
 
-async fn follower(world: &World, name: &StreamName, lines: &mut Lines) {
-    let mut follower = world.keeper.follow(name, ReadFrom::Start, 64).await.unwrap();
+async fn follower(system: &ServedSystem, name: &StreamName, lines: &mut Lines) {
+    let mut follower = system.keeper.follow(name, ReadFrom::Start, 64).await.unwrap();
     while let Some(page) = follower.next().await.unwrap() {
         add_page(lines, &page);
     }
 }
 
-async fn group(world: &World, name: &StreamName, lines: &mut Lines) {
-    let mut group = world.keeper.group();
+async fn group(system: &ServedSystem, name: &StreamName, lines: &mut Lines) {
+    let mut group = system.keeper.group();
     group.add([name.clone()], |_| ReadFrom::Start).await;
     while let Some((_, update)) = group.next().await {
         let GroupUpdate::Page(page) = update else { panic!("{update:?}") };

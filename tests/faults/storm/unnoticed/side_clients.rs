@@ -9,14 +9,14 @@ use streamkeeper_testkit::subscription::body;
 use streamkeeper_testkit::{Request, Subscription, eventually};
 use tokio::time::sleep;
 
-use super::world::{Lines, World};
+use super::system::{Lines, ServedSystem};
 use crate::storm::kit::name;
 
 /// Forks the streams in turn under one name, and deletes each fork again. Returns their number.
-pub(super) async fn fork_and_delete(world: Arc<World>, sources: Vec<StreamName>) -> usize {
-    let keeper = &world.keeper;
+pub(super) async fn fork_and_delete(system: Arc<ServedSystem>, sources: Vec<StreamName>) -> usize {
+    let keeper = &system.keeper;
     let mut count = 0;
-    while !world.is_stopped() {
+    while !system.is_stopped() {
         let source = sources[count % sources.len()].clone();
         // Near the beginning, so that reading the fork stays cheap.
         let offset = Some(keeper.read(&source, ReadFrom::Start, 64).await.unwrap().next_offset);
@@ -37,14 +37,14 @@ pub(super) async fn fork_and_delete(world: Arc<World>, sources: Vec<StreamName>)
 }
 
 /// Appends to a stream with a retention policy, and trims it too. The pauses let it become dormant.
-pub(super) async fn append_and_trim(world: Arc<World>) {
-    let keeper = &world.keeper;
+pub(super) async fn append_and_trim(system: Arc<ServedSystem>) {
+    let keeper = &system.keeper;
     let name = name("retained");
     let retention = Retention { max_messages: NonZeroU64::new(3), ..Default::default() };
     let request = CreateRequest { retention: Some(retention), ..CreateRequest::text() };
     keeper.create(&name, request).await.unwrap();
     let mut count = 0;
-    while !world.is_stopped() || count < 10 {
+    while !system.is_stopped() || count < 10 {
         let appended = keeper.append(&name, AppendRequest::text("x")).await.unwrap();
         count += 1;
         assert_eq!(appended.next_offset.position(), count);
@@ -63,7 +63,7 @@ pub(super) async fn append_and_trim(world: Arc<World>) {
 /// Checks that the subscription was woken and knows the tail of each stream, and that no deleted
 /// fork has left a reference.
 pub(super) async fn check_subscription(
-    world: &World,
+    system: &ServedSystem,
     subscription: &Subscription,
     names: &[StreamName],
 ) {
@@ -76,9 +76,9 @@ pub(super) async fn check_subscription(
     for name in names {
         let streams = claimed["streams"].as_array().unwrap();
         let link = streams.iter().find(|link| link["path"] == name.as_str()).expect("a link");
-        let tail = world.keeper.metadata(name).await.unwrap().next_offset;
+        let tail = system.keeper.metadata(name).await.unwrap().next_offset;
         assert_eq!(link["tail_offset"], tail.to_string(), "{name}");
-        let has_no_fork = async || world.keeper.metadata(name).await.unwrap().fork_count == 0;
+        let has_no_fork = async || system.keeper.metadata(name).await.unwrap().fork_count == 0;
         eventually("the forks are released", has_no_fork).await;
     }
 }

@@ -11,7 +11,7 @@ use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, Request};
 use tokio::time::sleep;
 
-use super::world::World;
+use super::system::ServedSystem;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
@@ -28,7 +28,7 @@ pub(super) const KINDS: [Kind; 5] =
 
 /// The source of a writer's lines.
 struct Numbers<'a> {
-    world: &'a World,
+    system: &'a ServedSystem,
     next: u64,
 }
 
@@ -36,7 +36,7 @@ impl Numbers<'_> {
     /// Returns the next lines after a short pause; `None` once the faults have ended.
     async fn take(&mut self, count: u64) -> Option<Vec<String>> {
         sleep(Duration::from_millis(4)).await;
-        if self.world.is_stopped() {
+        if self.system.is_stopped() {
             return None;
         }
         self.next += count;
@@ -45,22 +45,22 @@ impl Numbers<'_> {
 }
 
 /// Returns the number of lines.
-pub(super) async fn write(world: Arc<World>, name: StreamName, kind: Kind) -> u64 {
-    let mut numbers = Numbers { world: &world, next: 0 };
+pub(super) async fn write(system: Arc<ServedSystem>, name: StreamName, kind: Kind) -> u64 {
+    let mut numbers = Numbers { system: &system, next: 0 };
     match kind {
-        Kind::Post => post(&world, &name, &mut numbers).await,
-        Kind::Batch => batch(&world, &name, &mut numbers).await,
-        Kind::LiveOverHttp => live_over_http(&world, &name, &mut numbers).await,
-        Kind::Concurrent => concurrent(&world, &name, &mut numbers).await,
-        Kind::LiveEmbedded => live_embedded(&world, &name, &mut numbers).await,
+        Kind::Post => post(&system, &name, &mut numbers).await,
+        Kind::Batch => batch(&system, &name, &mut numbers).await,
+        Kind::LiveOverHttp => live_over_http(&system, &name, &mut numbers).await,
+        Kind::Concurrent => concurrent(&system, &name, &mut numbers).await,
+        Kind::LiveEmbedded => live_embedded(&system, &name, &mut numbers).await,
     }
-    world.keeper.close(&name).await.unwrap();
+    system.keeper.close(&name).await.unwrap();
     numbers.next
 }
 
-async fn post(world: &World, name: &StreamName, numbers: &mut Numbers<'_>) {
-    let stream = world.stream(name);
-    let mut connection = Connection::open(world.address).await;
+async fn post(system: &ServedSystem, name: &StreamName, numbers: &mut Numbers<'_>) {
+    let stream = system.stream(name);
+    let mut connection = Connection::open(system.address).await;
     while let Some(lines) = numbers.take(1).await {
         let appended = connection.send(&stream.post(lines.concat())).await.expect(204);
         let head = connection.send(&Request::new("HEAD", &stream.path)).await.expect(200);
@@ -68,8 +68,8 @@ async fn post(world: &World, name: &StreamName, numbers: &mut Numbers<'_>) {
     }
 }
 
-async fn batch(world: &World, name: &StreamName, numbers: &mut Numbers<'_>) {
-    let mut connection = Connection::open(world.address).await;
+async fn batch(system: &ServedSystem, name: &StreamName, numbers: &mut Numbers<'_>) {
+    let mut connection = Connection::open(system.address).await;
     while let Some(lines) = numbers.take(3).await {
         let entry = |text| json!({"stream": name, "contentType": "text/plain", "text": text});
         let body = json!({"entries": lines.iter().map(entry).collect::<Vec<_>>()}).to_string();
@@ -82,9 +82,9 @@ async fn batch(world: &World, name: &StreamName, numbers: &mut Numbers<'_>) {
     }
 }
 
-async fn live_over_http(world: &World, name: &StreamName, numbers: &mut Numbers<'_>) {
-    let request = world.stream(name).post("").header("Stream-Append", "live");
-    let mut connection = Connection::open(world.address).await;
+async fn live_over_http(system: &ServedSystem, name: &StreamName, numbers: &mut Numbers<'_>) {
+    let request = system.stream(name).post("").header("Stream-Append", "live");
+    let mut connection = Connection::open(system.address).await;
     connection.write(&request.head("Transfer-Encoding: chunked\r\n")).await;
     while let Some(lines) = numbers.take(1).await {
         connection.write(&chunk_of(lines.concat().as_bytes())).await;
@@ -93,18 +93,18 @@ async fn live_over_http(world: &World, name: &StreamName, numbers: &mut Numbers<
     connection.response("POST").await.expect(204);
 }
 
-async fn concurrent(world: &World, name: &StreamName, numbers: &mut Numbers<'_>) {
+async fn concurrent(system: &ServedSystem, name: &StreamName, numbers: &mut Numbers<'_>) {
     while let Some(lines) = numbers.take(4).await {
-        let append = |line| world.keeper.append(name, AppendRequest::text(line));
+        let append = |line| system.keeper.append(name, AppendRequest::text(line));
         let answers = join_all(lines.into_iter().map(append)).await;
         let offsets: Vec<_> = answers.into_iter().map(|it| it.unwrap().next_offset).collect();
-        let tail = world.keeper.metadata(name).await.unwrap().next_offset;
+        let tail = system.keeper.metadata(name).await.unwrap().next_offset;
         assert_eq!(offsets.last(), Some(&tail), "a read lacks an answered append");
     }
 }
 
-async fn live_embedded(world: &World, name: &StreamName, numbers: &mut Numbers<'_>) {
-    let mut append = world.keeper.append_live(name, LiveAppendRequest::default()).await.unwrap();
+async fn live_embedded(system: &ServedSystem, name: &StreamName, numbers: &mut Numbers<'_>) {
+    let mut append = system.keeper.append_live(name, LiveAppendRequest::default()).await.unwrap();
     while let Some(lines) = numbers.take(2).await {
         append.write(lines.concat()).await.unwrap();
     }

@@ -9,7 +9,7 @@ use super::{can_last, is_live};
 use crate::matrix::cell::{Case, Cell, LATE, Open, open_all};
 use crate::matrix::client::{Answer, Call};
 use crate::matrix::requests::{Mode, Needs, Row};
-use crate::matrix::site::{Keys, PAST, Site};
+use crate::matrix::server::{Keys, PAST, RuleServer};
 
 /// A time after the end of every test.
 const FUTURE: Timestamp = Timestamp::from_millis(4_000_000_000_000);
@@ -30,13 +30,13 @@ fn add_insufficient(case: &mut Case, keys: &mut Keys) -> Option<String> {
     None
 }
 
-pub(in crate::matrix) async fn permissions(seed: u64) -> Site {
-    let site = Site::start_with(seed, &[], |case, keys| {
+pub(in crate::matrix) async fn permissions(seed: u64) -> RuleServer {
+    let server = RuleServer::start_with(seed, &[], |case, keys| {
         case.others.push(keys.add("*:*", |entry| entry.expires_at = Some(PAST.to_rfc3339())));
         add_insufficient(case, keys)
     })
     .await;
-    for cell in site.cells().await {
+    for cell in server.cells().await {
         let call = || cell.anonymous();
         let before = cell.snapshot().await;
         let (expired, insufficient) = cell.others.split_first().unwrap();
@@ -62,12 +62,12 @@ pub(in crate::matrix) async fn permissions(seed: u64) -> Site {
         cell.check("after refusals", cell.snapshot().await, before);
         cell.succeeds("exact grants", &cell.call()).await;
     }
-    site
+    server
 }
 
-pub(in crate::matrix) async fn concealment(seed: u64) -> Site {
-    let site = Site::start_with(seed, &["--conceal"], add_insufficient).await;
-    for mut cell in site.bare_cells().filter(|cell| !cell.others.is_empty()) {
+pub(in crate::matrix) async fn concealment(seed: u64) -> RuleServer {
+    let server = RuleServer::start_with(seed, &["--conceal"], add_insufficient).await;
+    for mut cell in server.bare_cells().filter(|cell| !cell.others.is_empty()) {
         let code = |answer: &Answer| {
             let is_subscription = answer.text.contains("SUBSCRIPTION");
             if is_subscription { "subscription_not_found" } else { "stream_not_found" }
@@ -90,17 +90,17 @@ pub(in crate::matrix) async fn concealment(seed: u64) -> Site {
             cell.refused("lacking", &answer, 404, code(&answer));
         }
     }
-    site
+    server
 }
 
-pub(in crate::matrix) async fn tenants(seed: u64) -> Site {
-    let site = Site::start_with(seed, &[], |case, keys| {
+pub(in crate::matrix) async fn tenants(seed: u64) -> RuleServer {
+    let server = RuleServer::start_with(seed, &[], |case, keys| {
         let tenant = format!("{}/", case.id);
         case.others.push(keys.add("*:*", |entry| entry.tenant = tenant));
         None
     })
     .await;
-    for mut cell in site.cells_of(Row::needs_key).await {
+    for mut cell in server.cells_of(Row::needs_key).await {
         cell.names = cell.folder.to_owned();
         let key = cell.others[0].reveal();
         if cell.row.is_control() {
@@ -121,12 +121,12 @@ pub(in crate::matrix) async fn tenants(seed: u64) -> Site {
             cell.require("the start page lists own names", lists, &home);
         }
     }
-    site
+    server
 }
 
-pub(in crate::matrix) async fn signatures(seed: u64) -> Site {
-    let site = Site::start(seed, &[]).await;
-    for cell in site.cells_of(Row::needs_key).await {
+pub(in crate::matrix) async fn signatures(seed: u64) -> RuleServer {
+    let server = RuleServer::start(seed, &[]).await;
+    for cell in server.cells_of(Row::needs_key).await {
         let row = cell.row;
         let before = cell.snapshot().await;
         let signed = cell.sign(cell.anonymous(), true, FUTURE);
@@ -167,7 +167,7 @@ pub(in crate::matrix) async fn signatures(seed: u64) -> Site {
             signed_page(&cell, &signed, &answer.text).await;
         }
     }
-    site
+    server
 }
 
 /// Checks the requests that a page makes with its signature.
@@ -191,14 +191,14 @@ async fn signed_page(cell: &Cell<'_>, link: &Call, page: &str) {
     cell.succeeds("the signature of the stream", &page).await;
 }
 
-pub(in crate::matrix) async fn revocation(seed: u64) -> Site {
-    let site = Site::start(seed, &[]).await;
-    let cells = site.cells_of(|row| row.needs_key() && can_last(row)).await;
+pub(in crate::matrix) async fn revocation(seed: u64) -> RuleServer {
+    let server = RuleServer::start(seed, &[]).await;
+    let cells = server.cells_of(|row| row.needs_key() && can_last(row)).await;
     let opened = open_all(&cells).await;
-    site.revoke_keys().await;
+    server.revoke_keys().await;
     for (cell, mut open) in cells.iter().zip(opened) {
         if cell.row.is_live_read() {
-            site.arrange(cell.json("POST", "{B}/{N}/a", LATE)).await;
+            server.arrange(cell.json("POST", "{B}/{N}/a", LATE)).await;
         }
         let before = cell.snapshot().await;
         if let (Open::Waiting(upload), false) = (&mut open, cell.row.is_live_read()) {
@@ -208,19 +208,19 @@ pub(in crate::matrix) async fn revocation(seed: u64) -> Site {
         ended(cell, open, 401).await;
         cell.check("after the revocation", cell.snapshot().await, before);
     }
-    for cell in site.bare_cells().filter(|cell| cell.row.needs_key()) {
+    for cell in server.bare_cells().filter(|cell| cell.row.needs_key()) {
         cell.fails("revoked", &cell.call(), 401, "invalid_token").await;
     }
     drop(cells);
-    site
+    server
 }
 
-pub(in crate::matrix) async fn expiry(seed: u64) -> Site {
-    let site = Site::start(seed, &[]).await;
-    let cells = site.cells_of(is_live).await;
+pub(in crate::matrix) async fn expiry(seed: u64) -> RuleServer {
+    let server = RuleServer::start(seed, &[]).await;
+    let cells = server.cells_of(is_live).await;
     join_all(cells.iter().map(expire)).await;
     drop(cells);
-    site
+    server
 }
 
 async fn expire(cell: &Cell<'_>) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::matrix::cell::Cell;
 use crate::matrix::client::{Answer, Call};
 use crate::matrix::requests::{Caching, Mode, Row};
-use crate::matrix::site::Site;
+use crate::matrix::server::RuleServer;
 
 pub(super) const ORIGIN: &str = "https://app.example";
 
@@ -22,10 +22,10 @@ const NOT_FOR_SCRIPTS: &[&str] = &[
     "x-content-type-options",
 ];
 
-pub(in crate::matrix) async fn versions(seed: u64) -> Site {
-    let site = Site::start(seed, &[]).await;
+pub(in crate::matrix) async fn versions(seed: u64) -> RuleServer {
+    let server = RuleServer::start(seed, &[]).await;
     let mut firsts = BTreeMap::new();
-    for cell in site.cells().await {
+    for cell in server.cells().await {
         let mut responses = Vec::new();
         let refusal = cell.send(&cell.anonymous().bearer("sk_x").header("x-request-id", "1")).await;
         for mut answer in [refusal, cell.succeeds("allowed", &cell.call()).await] {
@@ -44,13 +44,13 @@ pub(in crate::matrix) async fn versions(seed: u64) -> Site {
         let row = cell.id[..cell.id.len() - 1].to_owned();
         cell.check("other version", &responses, firsts.entry(row).or_insert(responses.clone()));
     }
-    site
+    server
 }
 
-pub(in crate::matrix) async fn origins(seed: u64) -> Site {
+pub(in crate::matrix) async fn origins(seed: u64) -> RuleServer {
     let flags = ["--cors-origin", ORIGIN, "--allow-host", "streams.example"];
-    let site = Site::start(seed, &flags).await;
-    for cell in site.cells_of(Row::is_api).await {
+    let server = RuleServer::start(seed, &flags).await;
+    for cell in server.cells_of(Row::is_api).await {
         preflight(&cell).await;
         let before = cell.snapshot().await;
         let misdirected = Call { host: "other.example", ..cell.call() };
@@ -66,7 +66,7 @@ pub(in crate::matrix) async fn origins(seed: u64) -> Site {
         readable(&cell, &cell.send(&cell.anonymous().header("origin", ORIGIN)).await);
         readable(&cell, &cell.succeeds("listed", &cell.call().header("origin", ORIGIN)).await);
     }
-    site
+    server
 }
 
 /// Checks that a browser would send the request.
@@ -100,15 +100,15 @@ pub(super) fn readable(cell: &Cell<'_>, answer: &Answer) {
     cell.check("hidden headers", hidden.collect(), Vec::new());
 }
 
-pub(in crate::matrix) async fn caching(seed: u64) -> Site {
+pub(in crate::matrix) async fn caching(seed: u64) -> RuleServer {
     // Everyone may read the streams below `open/` of each cell.
-    let site = Site::start_with(seed, &[], |case, keys| {
+    let server = RuleServer::start_with(seed, &[], |case, keys| {
         case.others.push(keys.add("*:*", |_| {}));
         case.others.push(keys.add("*:*", |entry| entry.tenant = format!("{}/", case.id)));
         Some(format!("--anonymous=read:{}/open/", case.id))
     })
     .await;
-    for mut cell in site.cells_of(Row::is_read).await {
+    for mut cell in server.cells_of(Row::is_read).await {
         let guarded = cell.succeeds("guarded", &cell.call()).await;
         cacheable(&cell, &guarded, "private");
         if cell.row.is_control() || !cell.row.needs_key() {
@@ -126,7 +126,7 @@ pub(in crate::matrix) async fn caching(seed: u64) -> Site {
         let call = cell.anonymous().bearer(cell.others[1].reveal());
         cacheable(&cell, &cell.succeeds("tenant", &call).await, "private");
     }
-    site
+    server
 }
 
 fn cacheable(cell: &Cell<'_>, answer: &Answer, history: &str) {
@@ -142,12 +142,12 @@ fn cacheable(cell: &Cell<'_>, answer: &Answer, history: &str) {
     cell.require(expected, is_right, &seen);
 }
 
-pub(in crate::matrix) async fn metrics(seed: u64) -> Site {
+pub(in crate::matrix) async fn metrics(seed: u64) -> RuleServer {
     const REQUESTS: &str = "streamkeeper_requests_total";
     const FAILURES: &str = "streamkeeper_auth_failures_total";
-    let site = Site::start(seed, &[]).await;
-    let scrape = async || site.metrics(&[REQUESTS, FAILURES]).await;
-    let cells = site.cells().await;
+    let server = RuleServer::start(seed, &[]).await;
+    let scrape = async || server.metrics(&[REQUESTS, FAILURES]).await;
+    let cells = server.cells().await;
     let mut before = scrape().await;
     for cell in cells {
         let mut expected = BTreeMap::new();
@@ -167,6 +167,6 @@ pub(in crate::matrix) async fn metrics(seed: u64) -> Site {
         before = after;
     }
     // Each live read has given its slot back.
-    site.await_readers(0).await;
-    site
+    server.await_readers(0).await;
+    server
 }

@@ -7,13 +7,15 @@ use super::{can_last, is_live};
 use crate::matrix::cell::{LATE, Open, open_all};
 use crate::matrix::client::Call;
 use crate::matrix::requests::Mode;
-use crate::matrix::site::Site;
+use crate::matrix::server::RuleServer;
 
-pub(in crate::matrix) async fn closure(seed: u64) -> Site {
-    let site = Site::start(seed, &[]).await;
-    let cells = site.cells_of(is_live).await;
+pub(in crate::matrix) async fn closure(seed: u64) -> RuleServer {
+    let server = RuleServer::start(seed, &[]).await;
+    let cells = server.cells_of(is_live).await;
     for (cell, open) in cells.iter().zip(open_all(&cells).await) {
-        site.arrange(cell.json("POST", cell.stream(), LATE).header("stream-closed", "true")).await;
+        server
+            .arrange(cell.json("POST", cell.stream(), LATE).header("stream-closed", "true"))
+            .await;
         let mut answer = open.answer().await;
         let is_complete = match cell.row.mode {
             Mode::Short | Mode::LiveAppend => {
@@ -29,14 +31,14 @@ pub(in crate::matrix) async fn closure(seed: u64) -> Site {
         cell.check("the last message", answer.text.matches("belated").count(), 1);
     }
     drop(cells);
-    site
+    server
 }
 
-pub(in crate::matrix) async fn deletion(seed: u64) -> Site {
-    let site = Site::start(seed, &[]).await;
-    let cells = site.cells_of(is_live).await;
+pub(in crate::matrix) async fn deletion(seed: u64) -> RuleServer {
+    let server = RuleServer::start(seed, &[]).await;
+    let cells = server.cells_of(is_live).await;
     for (cell, open) in cells.iter().zip(open_all(&cells).await) {
-        site.arrange(cell.json("DELETE", cell.stream(), "")).await;
+        server.arrange(cell.json("DELETE", cell.stream(), "")).await;
         let mut answer = open.answer().await;
         let is_reported = match cell.row.mode {
             Mode::Short | Mode::LongPoll | Mode::LiveAppend => {
@@ -50,29 +52,29 @@ pub(in crate::matrix) async fn deletion(seed: u64) -> Site {
         cell.require("deleted", is_reported, &answer);
     }
     drop(cells);
-    site
+    server
 }
 
-pub(in crate::matrix) async fn drain(seed: u64) -> Site {
-    let site = Site::start(seed, &["--drain-delay", "10m"]).await;
-    let cells = site.cells().await;
-    site.signal(Signal::TERM);
+pub(in crate::matrix) async fn drain(seed: u64) -> RuleServer {
+    let server = RuleServer::start(seed, &["--drain-delay", "10m"]).await;
+    let cells = server.cells().await;
+    server.signal(Signal::TERM);
     // A draining server ends each connection after one request, also the shared one.
     let is_draining = async || cells[0].send(&Call::new("GET", "/readyz")).await.status == 503;
     eventually("the server drains", is_draining).await;
     for cell in cells {
         cell.succeeds("draining", &cell.call()).await;
     }
-    site
+    server
 }
 
-pub(in crate::matrix) async fn shutdown(seed: u64) -> Site {
-    let site = Site::start(seed, &["--shutdown-timeout", "50s"]).await;
-    let cells = site.cells_of(can_last).await;
+pub(in crate::matrix) async fn shutdown(seed: u64) -> RuleServer {
+    let server = RuleServer::start(seed, &["--shutdown-timeout", "50s"]).await;
+    let cells = server.cells_of(can_last).await;
     let mut opened: Vec<_> = cells.iter().zip(open_all(&cells).await).collect();
     // The end of the live requests shows that the shutdown has begun.
     opened.sort_by_key(|(cell, _)| !is_live(&cell.row));
-    let exit = site.terminate();
+    let exit = server.terminate();
     for (cell, mut open) in opened {
         if let (Open::Waiting(upload), Mode::Short) = (&mut open, cell.row.mode) {
             upload.write(&cell.fill(cell.row.body));
@@ -90,5 +92,5 @@ pub(in crate::matrix) async fn shutdown(seed: u64) -> Site {
     }
     assert!(exit.await.success());
     drop(cells);
-    site
+    server
 }

@@ -3,11 +3,11 @@
 use super::headers::{ORIGIN, readable};
 use crate::matrix::client::{Call, NO_RESPONSE, Version};
 use crate::matrix::requests::{Mode, Row, STORED};
-use crate::matrix::site::Site;
+use crate::matrix::server::RuleServer;
 
-pub(in crate::matrix) async fn sizes(seed: u64) -> Site {
-    let site = Site::start(seed, &["--max-head", "10KiB", "--max-body", "2KiB"]).await;
-    for cell in site.cells().await {
+pub(in crate::matrix) async fn sizes(seed: u64) -> RuleServer {
+    let server = RuleServer::start(seed, &["--max-head", "10KiB", "--max-body", "2KiB"]).await;
+    for cell in server.cells().await {
         let padded = |bytes| cell.call().header("x-padding", "0".repeat(bytes));
         // The server does not read the rest of such a head, so the connection may be reset.
         let answer = cell.send(&padded(10 << 10)).await;
@@ -17,16 +17,17 @@ pub(in crate::matrix) async fn sizes(seed: u64) -> Site {
             let body = call.body.replacen(':', &format!(":{}", " ".repeat(2 << 10)), 1);
             cell.fails("large body", &call.body(body), 413, "body_too_large").await;
             // A live `PUT` has created its stream by then.
-            site.as_root(cell.json("DELETE", "{B}/{N}/new", "")).await;
+            server.as_root(cell.json("DELETE", "{B}/{N}/new", "")).await;
         }
         cell.succeeds("head within the limit", &padded(9 << 10)).await;
     }
-    site
+    server
 }
 
-pub(in crate::matrix) async fn rate(seed: u64) -> Site {
-    let site = Site::start(seed, &["--max-request-rate", "1", "--cors-origin", ORIGIN]).await;
-    for cell in site.bare_cells() {
+pub(in crate::matrix) async fn rate(seed: u64) -> RuleServer {
+    let server =
+        RuleServer::start(seed, &["--max-request-rate", "1", "--cors-origin", ORIGIN]).await;
+    for cell in server.bare_cells() {
         let is_limited =
             cell.row.needs_key() || (cell.row.is_api() && cell.row.method != "OPTIONS");
         let call = cell.call().header("origin", ORIGIN);
@@ -51,12 +52,13 @@ pub(in crate::matrix) async fn rate(seed: u64) -> Site {
             readable(&cell, &answer);
         }
     }
-    site
+    server
 }
 
-pub(in crate::matrix) async fn live_slots(seed: u64) -> Site {
-    let site = Site::start(seed, &["--max-live-readers", "1", "--max-live-appends", "1"]).await;
-    let cells = site.cells().await;
+pub(in crate::matrix) async fn live_slots(seed: u64) -> RuleServer {
+    let server =
+        RuleServer::start(seed, &["--max-live-readers", "1", "--max-live-appends", "1"]).await;
+    let cells = server.cells().await;
     let first = |mode| cells.iter().find(|cell| cell.row.mode == mode).unwrap();
     let reader = first(Mode::Events);
     let writer = first(Mode::LiveAppend);
@@ -72,19 +74,20 @@ pub(in crate::matrix) async fn live_slots(seed: u64) -> Site {
         };
     }
     drop((taken, cells));
-    site
+    server
 }
 
-pub(in crate::matrix) async fn connection_share(seed: u64) -> Site {
-    let site = Site::start(seed, &["--http2-max-streams", "4", "--cors-origin", ORIGIN]).await;
-    for cell in site.cells_of(Row::is_api).await {
+pub(in crate::matrix) async fn connection_share(seed: u64) -> RuleServer {
+    let server =
+        RuleServer::start(seed, &["--http2-max-streams", "4", "--cors-origin", ORIGIN]).await;
+    for cell in server.cells_of(Row::is_api).await {
         if cell.version == Version::Http1 {
             cell.succeeds("no share", &cell.call()).await;
             continue;
         }
-        let mut connection = site.clients.connect(Version::Http2).await;
+        let mut connection = server.clients.connect(Version::Http2).await;
         let follow = Call::new("GET", "/v1/stream/?offset=now&live=sse&stream=idle");
-        let follow = follow.bearer(site.root.reveal());
+        let follow = follow.bearer(server.root.reveal());
         let _half =
             (connection.begin(&follow).answer().await, connection.begin(&follow).answer().await);
         let answer = connection.begin(&cell.call().header("origin", ORIGIN)).answer().await;
@@ -98,13 +101,13 @@ pub(in crate::matrix) async fn connection_share(seed: u64) -> Site {
             cell.check("half is live", answer.status, cell.row.status);
         }
     }
-    site
+    server
 }
 
-pub(in crate::matrix) async fn quotas(seed: u64) -> Site {
+pub(in crate::matrix) async fn quotas(seed: u64) -> RuleServer {
     /// Room for one message of a write, but not for two.
     const ROOM: usize = 100;
-    let site = Site::start_with(seed, &[], |case, _| {
+    let server = RuleServer::start_with(seed, &[], |case, _| {
         // Each message is stored with a comma instead of the brackets.
         let bytes = STORED.len() - 1 + ROOM;
         let id = &case.id;
@@ -113,20 +116,20 @@ pub(in crate::matrix) async fn quotas(seed: u64) -> Site {
         Some(format!("--quota=streams=2,bytes={bytes}{subscriptions}:{id}/{folder}/"))
     })
     .await;
-    for cell in site.cells().await {
-        site.arrange(Call::new("PUT", cell.fill("{B}/{N}/filler")).body("x".repeat(ROOM))).await;
+    for cell in server.cells().await {
+        server.arrange(Call::new("PUT", cell.fill("{B}/{N}/filler")).body("x".repeat(ROOM))).await;
         if cell.row.stores {
             let before = cell.snapshot().await;
             cell.fails("full", &cell.call(), 507, "quota_exceeded").await;
             cell.check("after the refusal", cell.snapshot().await, before);
             let filler =
                 if cell.row.is_control() { "{B}/__ds/subscriptions/{S}" } else { "{B}/{N}/filler" };
-            site.arrange(cell.json("DELETE", filler, "")).await;
+            server.arrange(cell.json("DELETE", filler, "")).await;
         }
         cell.succeeds("fits", &cell.call()).await;
         if let Some(status) = cell.row.repeated {
             cell.check("repeated", cell.send(&cell.call()).await.status, status);
         }
     }
-    site
+    server
 }

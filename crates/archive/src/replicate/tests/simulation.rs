@@ -14,9 +14,9 @@
 //!
 //! The logs are real, so a seed gives the same actions, but not always the same compactions.
 
+mod fleet;
 mod server;
 mod store;
-mod world;
 
 use std::collections::BTreeMap;
 use std::panic::catch_unwind;
@@ -25,7 +25,7 @@ use std::thread;
 use parking_lot::Mutex;
 use streamkeeper_testkit::rig;
 
-use self::world::World;
+use self::fleet::Fleet;
 
 /// Number of actions in a history.
 const ACTIONS: usize = 40;
@@ -34,12 +34,12 @@ const ACTIONS: usize = 40;
 fn run(seed: u64) -> Vec<&'static str> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
-        let mut world = World::new(seed);
+        let mut fleet = Fleet::new(seed);
         for _ in 0..ACTIONS {
-            world.act().await;
-            world.check().await;
+            fleet.act().await;
+            fleet.check().await;
         }
-        world.end().await
+        fleet.end().await
     })
 }
 

@@ -1,9 +1,9 @@
 //! Appends in the naive model.
 
-use super::{Words, World, essence, framed, words};
+use super::{NaiveStreams, Words, essence, framed, words};
 use crate::command::ProducerPosition;
 
-impl World {
+impl NaiveStreams {
     pub(super) fn append(
         &mut self,
         name: usize,

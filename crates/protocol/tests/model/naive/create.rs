@@ -1,9 +1,9 @@
 //! Creations in the naive model. Forks copy the inherited messages.
 
-use super::{Naive, Words, World, essence, framed, words};
+use super::{Naive, NaiveStreams, Words, essence, framed, words};
 use crate::command::{End, From};
 
-impl World {
+impl NaiveStreams {
     pub(super) fn create(
         &mut self,
         name: usize,

@@ -9,7 +9,7 @@ use streamkeeper_protocol::subscription::{
 };
 use uuid::Uuid;
 
-use crate::subscription::model::{World, name};
+use crate::subscription::model::{SubscriptionModel, name};
 
 const WEBHOOK: &str = r#"{"type":"webhook","pattern":"e/*","lease_ttl_ms":1000,
     "webhook":{"url":"https://worker.example/"}}"#;
@@ -21,7 +21,7 @@ fn see(tracker: &mut Tracker, number: usize) {
 
 #[test]
 fn only_pending_streams_fill_a_subscription_and_it_catches_up() {
-    let mut tracker = World::new(WEBHOOK, &[]).tracker;
+    let mut tracker = SubscriptionModel::new(WEBHOOK, &[]).tracker;
     let id = SubscriptionId::new("s").unwrap();
     for number in 0..=MAX_LINKED_STREAMS {
         see(&mut tracker, number);
@@ -46,20 +46,20 @@ fn only_pending_streams_fill_a_subscription_and_it_catches_up() {
 
 #[test]
 fn a_failing_webhook_does_not_remember_every_deleted_stream() {
-    let mut world = World::new(WEBHOOK, &[]);
-    world.append("e/pending", 1);
-    world.append("e/told", 1);
-    let (attempt, received) = world.attempt().unwrap();
-    world.delivered(&attempt, DeliveryOutcome::Failed);
+    let mut model = SubscriptionModel::new(WEBHOOK, &[]);
+    model.append("e/pending", 1);
+    model.append("e/told", 1);
+    let (attempt, received) = model.attempt().unwrap();
+    model.delivered(&attempt, DeliveryOutcome::Failed);
     for number in 0..2 * MAX_WAKE_STREAMS {
-        world.append(&format!("e/{number}"), 1);
-        world.delete(&format!("e/{number}"));
+        model.append(&format!("e/{number}"), 1);
+        model.delete(&format!("e/{number}"));
     }
-    world.delete("e/told");
-    world.append("e/told", 5);
-    assert_eq!(world.tracker.state().ended.len(), MAX_WAKE_STREAMS);
-    assert_eq!(world.ack(&received, 100, true), Ok(true));
-    assert_eq!(world.tracker.state().links[&name("e/told")].acked, 0, "another incarnation");
+    model.delete("e/told");
+    model.append("e/told", 5);
+    assert_eq!(model.tracker.state().ended.len(), MAX_WAKE_STREAMS);
+    assert_eq!(model.ack(&received, 100, true), Ok(true));
+    assert_eq!(model.tracker.state().links[&name("e/told")].acked, 0, "another incarnation");
 }
 
 /// The stored form of a snapshot in parts, after one that a crash has interrupted.
@@ -88,7 +88,7 @@ fn a_snapshot_counts_only_when_its_last_part_is_stored() {
 
 #[test]
 fn a_large_state_is_written_in_parts_and_read_again() {
-    let mut state = World::new(WEBHOOK, &[("e/a", 1)]).tracker.state().clone();
+    let mut state = SubscriptionModel::new(WEBHOOK, &[("e/a", 1)]).tracker.state().clone();
     let link = state.links[&name("e/a")].clone();
     state.links.extend((0..110_000).map(|number| (name(&format!("e/{number}")), link.clone())));
     let tracker = Tracker::load(state);

@@ -24,7 +24,7 @@ pub(crate) struct ReceivedWake {
 }
 
 /// A subscription and the streams around it.
-pub(crate) struct World {
+pub(crate) struct SubscriptionModel {
     pub(crate) tracker: Tracker,
     pub(crate) streams: BTreeMap<StreamName, Tail>,
     pub(crate) now: i64,
@@ -42,9 +42,9 @@ pub(crate) fn name(text: &str) -> StreamName {
     StreamName::new(text).expect("valid in this test")
 }
 
-impl World {
+impl SubscriptionModel {
     pub(crate) fn new(config: &str, existing: &[(&str, u64)]) -> Self {
-        let mut world = Self {
+        let mut model = Self {
             tracker: Tracker::load(state(config)),
             streams: BTreeMap::new(),
             now: 0,
@@ -56,14 +56,14 @@ impl World {
             drawn: 0,
         };
         for (stream, position) in existing {
-            let tail = Tail { life: world.draw_incarnation(), position: *position };
-            world.streams.insert(name(stream), tail);
+            let tail = Tail { life: model.draw_incarnation(), position: *position };
+            model.streams.insert(name(stream), tail);
         }
         let config = SubscriptionConfig::from_json(config.as_bytes()).expect("valid in this test");
-        let seen = world.streams.iter().map(|(stream, tail)| (stream.clone(), *tail));
-        world.tracker = Tracker::create(config, None, seen.collect::<Vec<_>>(), world.at());
-        world.check();
-        world
+        let seen = model.streams.iter().map(|(stream, tail)| (stream.clone(), *tail));
+        model.tracker = Tracker::create(config, None, seen.collect::<Vec<_>>(), model.at());
+        model.check();
+        model
     }
 
     pub(crate) fn at(&self) -> Timestamp {

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use streamkeeper_protocol::subscription::{Attempt, DeliveryOutcome, Phase, SubscriptionEffect};
 
-use crate::subscription::model::{ReceivedWake, World};
+use crate::subscription::model::{ReceivedWake, SubscriptionModel};
 
 const PULL: &str = r#"{"type":"pull-wake","pattern":"e/*","streams":["x"],"wake_stream":"w",
     "lease_ttl_ms":1000}"#;
@@ -54,71 +54,71 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 fn live(config: &str, steps: Vec<Step>) {
-    let mut world = World::new(config, &[("e/1", 100), ("other", 5)]);
-    assert!(!world.has_work(), "the past is not replayed");
+    let mut model = SubscriptionModel::new(config, &[("e/1", 100), ("other", 5)]);
+    assert!(!model.has_work(), "the past is not replayed");
     let mut received: Vec<ReceivedWake> = Vec::new();
     let mut attempts: Vec<Attempt> = Vec::new();
     for step in steps {
         match step {
-            Step::Append(stream, bytes) => world.append(stream, bytes),
-            Step::Delete(stream) => world.delete(stream),
-            Step::Pass(millis) => world.pass(millis),
-            Step::Add(stream) => world.add(stream),
-            Step::Remove(stream) => world.remove(stream),
-            Step::Claim => received.extend(world.claim()),
+            Step::Append(stream, bytes) => model.append(stream, bytes),
+            Step::Delete(stream) => model.delete(stream),
+            Step::Pass(millis) => model.pass(millis),
+            Step::Add(stream) => model.add(stream),
+            Step::Remove(stream) => model.remove(stream),
+            Step::Claim => received.extend(model.claim()),
             Step::Ack(who, part, done) if !received.is_empty() => {
-                let _ = world.ack(&who.get(&received).clone(), part, done);
+                let _ = model.ack(&who.get(&received).clone(), part, done);
             }
             Step::Release(who) if !received.is_empty() => {
-                let _ = world.release(&who.get(&received).clone());
+                let _ = model.release(&who.get(&received).clone());
             }
             // Only call the webhook when the subscription requests it, and only once at a time.
             Step::Attempt
-                if world.tracker.effect(world.at(), None) == SubscriptionEffect::CallWebhook =>
+                if model.tracker.effect(model.at(), None) == SubscriptionEffect::CallWebhook =>
             {
-                if let Some((attempt, worker)) = world.attempt() {
+                if let Some((attempt, worker)) = model.attempt() {
                     attempts.push(attempt);
                     received.push(worker);
                 }
             }
             Step::Answer(who, outcome) if !attempts.is_empty() => {
-                world.delivered(&who.get(&attempts).clone(), outcome);
+                model.delivered(&who.get(&attempts).clone(), outcome);
             }
-            Step::Restart => world.restart(),
-            Step::Compact => world.compact(),
+            Step::Restart => model.restart(),
+            Step::Compact => model.compact(),
             _ => {}
         }
-        world.settle();
-        assert_eq!(world.tracker.has_work(), world.has_work());
-        let state = world.tracker.state();
-        if world.has_work() && state.phase == Phase::Idle {
-            assert!(state.retry_at.is_some_and(|at| at > world.at()), "work without a wake");
-            assert!(world.tracker.deadline(world.at()).is_some(), "no deadline is set");
+        model.settle();
+        assert_eq!(model.tracker.has_work(), model.has_work());
+        let state = model.tracker.state();
+        if model.has_work() && state.phase == Phase::Idle {
+            assert!(state.retry_at.is_some_and(|at| at > model.at()), "work without a wake");
+            assert!(model.tracker.deadline(model.at()).is_some(), "no deadline is set");
         }
     }
-    all_is_processed_in_the_end(&mut world);
+    all_is_processed_in_the_end(&mut model);
 }
 
 /// Checks that a working worker processes all pending work, whatever happened before.
-fn all_is_processed_in_the_end(world: &mut World) {
+fn all_is_processed_in_the_end(model: &mut SubscriptionModel) {
     for _ in 0..100 {
-        if !world.has_work() && world.tracker.state().phase == Phase::Idle {
+        if !model.has_work() && model.tracker.state().phase == Phase::Idle {
             return;
         }
-        match world.tracker.effect(world.at(), None) {
+        match model.tracker.effect(model.at(), None) {
             SubscriptionEffect::CallWebhook => {
-                if let Some((attempt, _)) = world.attempt() {
-                    world.delivered(&attempt, DeliveryOutcome::Done);
+                if let Some((attempt, _)) = model.attempt() {
+                    model.delivered(&attempt, DeliveryOutcome::Done);
                 }
             }
             SubscriptionEffect::WriteWakeEvent { .. } => {
-                if let Ok(received) = world.claim() {
-                    world.ack(&received, 100, true).expect("valid in this test");
+                if let Ok(received) = model.claim() {
+                    model.ack(&received, 100, true).expect("valid in this test");
                 }
             }
             SubscriptionEffect::None => {
-                let deadline = world.tracker.deadline(world.at()).expect("no deadline is set");
-                world.pass(deadline.as_millis() - world.now);
+                let deadline = model.tracker.deadline(model.at()).expect("no deadline is set");
+                model.pass(deadline.as_millis() - model.now);
             }
         }
     }

@@ -7,7 +7,7 @@ use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_storage::{Chunk, Range, StorageError};
 
 use super::model::readable;
-use super::world::{World, describe};
+use super::state::{LogSimulation, describe};
 
 /// The error that a read may return instead of the right bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(super) enum Tolerance {
     Corrupt,
 }
 
-impl World {
+impl LogSimulation {
     /// Compares all states with the model. Commits in flight that are found in the log are added to
     /// the model.
     pub(super) fn check_states(&mut self) {

@@ -9,8 +9,8 @@ use std::thread;
 use parking_lot::Mutex;
 use streamkeeper_testkit::rig;
 
+use super::state::LogSimulation;
 use super::stats::Stats;
-use super::world::World;
 
 /// Number of operations that are printed for a failing run.
 const MAX_OPERATIONS: usize = 40;
@@ -19,7 +19,7 @@ const MAX_FAILURES: usize = 5;
 
 /// Runs a program with the number of seeds given by the environment, or `count` by default. Panics
 /// with the seeds that fail.
-pub(super) fn run(what: &str, count: u64, program: fn(&mut World)) -> Stats {
+pub(super) fn run(what: &str, count: u64, program: fn(&mut LogSimulation)) -> Stats {
     let first = rig::seed();
     let count = rig::setting("STREAMKEEPER_SIM_SEEDS").unwrap_or(count);
     let next = AtomicU64::new(first);
@@ -33,7 +33,7 @@ pub(super) fn run(what: &str, count: u64, program: fn(&mut World)) -> Stats {
                 break;
             }
             match attempt(seed, program, false) {
-                Ok(world) => stats += world,
+                Ok(more) => stats += more,
                 Err(_) => failures.lock().push(seed),
             }
         }
@@ -54,28 +54,28 @@ pub(super) fn run(what: &str, count: u64, program: fn(&mut World)) -> Stats {
     stats
 }
 
-fn attempt(seed: u64, program: fn(&mut World), is_traced: bool) -> Result<Stats, String> {
-    let mut world = World::new(seed);
-    world.trace = is_traced.then(Vec::new);
-    observe(&mut world, &format!("STREAMKEEPER_SEED={seed}"), program)
+fn attempt(seed: u64, program: fn(&mut LogSimulation), is_traced: bool) -> Result<Stats, String> {
+    let mut sim = LogSimulation::new(seed);
+    sim.trace = is_traced.then(Vec::new);
+    observe(&mut sim, &format!("STREAMKEEPER_SEED={seed}"), program)
 }
 
-/// Runs a program in a world. If it fails, returns the latest operations and the state of the disk.
+/// Runs a program. If it fails, returns the latest operations and the state of the disk.
 pub(super) fn observe(
-    world: &mut World,
+    sim: &mut LogSimulation,
     which: &str,
-    program: impl FnOnce(&mut World),
+    program: impl FnOnce(&mut LogSimulation),
 ) -> Result<Stats, String> {
-    let Err(panic) = catch_unwind(AssertUnwindSafe(|| program(world))) else {
-        return Ok(world.stats);
+    let Err(panic) = catch_unwind(AssertUnwindSafe(|| program(sim))) else {
+        return Ok(sim.stats);
     };
     let message = panic.downcast_ref::<String>().cloned();
     let message = message.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
     let mut text = format!("--- {which}: {}\n", message.unwrap_or_default());
-    let trace = world.trace.take().unwrap_or_default();
+    let trace = sim.trace.take().unwrap_or_default();
     for operation in trace.iter().skip(trace.len().saturating_sub(MAX_OPERATIONS)) {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{operation}");
     }
-    Err(text + &world.env.dump())
+    Err(text + &sim.env.dump())
 }

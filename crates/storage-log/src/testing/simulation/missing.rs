@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::rot::commit_to_healthy;
-use super::world::{World, dir};
+use super::state::{LogSimulation, dir};
 use super::{hunt, random};
 use crate::env::Env;
 use crate::files::compacted::Cover;
@@ -24,48 +24,48 @@ fn a_lost_file_is_never_mistaken_for_a_removed_one() {
     assert!(met.iter().all(|count| *count > 0) || stats.runs < 500, "{stats}");
 }
 
-fn run(world: &mut World) {
-    world.recover();
-    for _ in 0..world.chance.between(3, 40) {
-        random::step(world);
-        if !world.is_up() {
-            world.recover();
+fn run(sim: &mut LogSimulation) {
+    sim.recover();
+    for _ in 0..sim.chance.between(3, 40) {
+        random::step(sim);
+        if !sim.is_up() {
+            sim.recover();
         }
     }
-    world.env.crash_at(0);
-    world.space(None);
-    if world.engine.is_none() || world.health().is_err() {
-        world.recover();
+    sim.env.crash_at(0);
+    sim.space(None);
+    if sim.engine.is_none() || sim.health().is_err() {
+        sim.recover();
     }
-    let end = world.draw_end();
-    world.end(end);
-    let Some(lost) = lose(world) else { return };
-    world.rotten = true;
-    for _ in 0..world.chance.between(1, 4) {
-        expect_missed(world, &lost);
-        for _ in 0..world.chance.below(12) {
-            match world.chance.below(4) {
-                0 => world.seal(),
-                1 => drop(world.compact()),
-                2 => drop(world.merge()),
-                _ => commit_to_healthy(world),
+    let end = sim.draw_end();
+    sim.end(end);
+    let Some(lost) = lose(sim) else { return };
+    sim.rotten = true;
+    for _ in 0..sim.chance.between(1, 4) {
+        expect_missed(sim, &lost);
+        for _ in 0..sim.chance.below(12) {
+            match sim.chance.below(4) {
+                0 => sim.seal(),
+                1 => drop(sim.compact()),
+                2 => drop(sim.merge()),
+                _ => commit_to_healthy(sim),
             }
         }
-        let end = world.draw_end();
-        world.end(end);
+        let end = sim.draw_end();
+        sim.end(end);
     }
-    expect_missed(world, &lost);
-    let end = world.draw_end();
-    world.end(end);
+    expect_missed(sim, &lost);
+    let end = sim.draw_end();
+    sim.end(end);
     for how in [Repair::Mark, Repair::Truncate, Repair::Drop] {
-        repair(world, how);
+        repair(sim, how);
     }
 }
 
 /// Repairs a copy of the disk.
-fn repair(world: &World, how: Repair) {
+fn repair(sim: &LogSimulation, how: Repair) {
     let disk = SimEnv::new(1);
-    for (path, bytes) in world.env.files() {
+    for (path, bytes) in sim.env.files() {
         disk.write_file(&path, &bytes).expect("it is written");
     }
     let env: Arc<dyn Env> = Arc::new(disk);
@@ -78,20 +78,20 @@ fn repair(world: &World, how: Repair) {
     assert!(left.is_clean(), "{how:?}: {:#?}", left.findings);
 }
 
-fn expect_missed(world: &mut World, lost: &str) {
-    let report = world.open().expect("the log opens");
+fn expect_missed(sim: &mut LogSimulation, lost: &str) {
+    let report = sim.open().expect("the log opens");
     let missed = report.damage.iter().any(|what| what.contains(lost));
     assert!(missed, "{lost} is not missed: {:?}", report.damage);
 }
 
 /// Removes a listed file that no other file replaces. Returns its path, relative to the directory
 /// of the log.
-fn lose(world: &mut World) -> Option<String> {
-    let listed = match Manifest::read(&world.env, dir()) {
+fn lose(sim: &mut LogSimulation) -> Option<String> {
+    let listed = match Manifest::read(&sim.env, dir()) {
         Ok(StoredManifest::Intact(listed)) => listed,
         other => panic!("there is no manifest: {other:?}"),
     };
-    let there = there(world);
+    let there = there(sim);
     let is_missed = |path: &PathBuf| {
         let mut rest = there.clone();
         let gone = rest.paths().position(|known| known == *path)?;
@@ -103,24 +103,24 @@ fn lose(world: &mut World) -> Option<String> {
     };
     let candidates: Vec<PathBuf> =
         listed.paths().filter(|path| is_missed(path).is_some()).collect();
-    let at = usize::try_from(world.chance.below(candidates.len() as u64)).ok()?;
+    let at = usize::try_from(sim.chance.below(candidates.len() as u64)).ok()?;
     let lost = candidates.get(at)?;
-    world.note(|| format!("lost: {}", lost.display()));
+    sim.note(|| format!("lost: {}", lost.display()));
     if lost.starts_with("journal") {
-        world.stats.missing_journals += 1
+        sim.stats.missing_journals += 1
     } else {
-        world.stats.missing_compacted += 1
+        sim.stats.missing_compacted += 1
     }
     let path = dir().join(lost);
-    world.env.remove(&path).expect("it is removed");
-    world.env.sync_dir(path.parent()?).expect("it is gone for good");
+    sim.env.remove(&path).expect("it is removed");
+    sim.env.sync_dir(path.parent()?).expect("it is gone for good");
     Some(lost.display().to_string())
 }
 
 /// The existing files of the log.
-fn there(world: &World) -> Manifest {
-    let compacted = world.env.list(&dir().join("filed")).expect("a directory");
-    let journals = journal::list(&world.env, &dir().join("journal")).expect("a directory");
+fn there(sim: &LogSimulation) -> Manifest {
+    let compacted = sim.env.list(&dir().join("filed")).expect("a directory");
+    let journals = journal::list(&sim.env, &dir().join("journal")).expect("a directory");
     Manifest {
         journals: journals.into_iter().map(|number| (number, None)).collect(),
         compacted: compacted.iter().filter_map(|name| Cover::parse(name)).collect(),

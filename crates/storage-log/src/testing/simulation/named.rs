@@ -6,7 +6,7 @@ use streamkeeper_storage::{Range, StorageError};
 use super::check::Tolerance;
 use super::draw::{append, name};
 use super::power::End;
-use super::world::{World, dir};
+use super::state::{LogSimulation, dir};
 use crate::engine::LogOptions;
 use crate::files::compacted::Cover;
 use crate::files::journal;
@@ -15,11 +15,11 @@ use crate::testing::sim::Syscall;
 /// Number of disks on which a random scenario is repeated.
 const DISKS: u64 = 60;
 
-fn each_disk(story: impl Fn(&mut World)) {
+fn each_disk(story: impl Fn(&mut LogSimulation)) {
     for seed in 0..DISKS {
-        let mut world = World::new(seed);
-        world.open_and_check();
-        story(&mut world);
+        let mut sim = LogSimulation::new(seed);
+        sim.open_and_check();
+        story(&mut sim);
     }
 }
 
@@ -27,15 +27,15 @@ fn each_disk(story: impl Fn(&mut World)) {
 /// power loss removed that batch from below newer acknowledged data.
 #[test]
 fn replayed_records_are_durable_before_new_ones_follow() {
-    each_disk(|world| {
-        world.batch(|b| b.create("a", 900));
-        world.env.crash_at(2);
-        world.batch(|b| b.append("a", 900));
-        world.end(End::Kill);
-        world.open_and_check();
-        world.append_to_all();
-        world.end(End::PowerLoss);
-        world.open_and_check();
+    each_disk(|sim| {
+        sim.batch(|b| b.create("a", 900));
+        sim.env.crash_at(2);
+        sim.batch(|b| b.append("a", 900));
+        sim.end(End::Kill);
+        sim.open_and_check();
+        sim.append_to_all();
+        sim.end(End::PowerLoss);
+        sim.open_and_check();
     });
 }
 
@@ -43,43 +43,43 @@ fn replayed_records_are_durable_before_new_ones_follow() {
 /// deletions are accepted, until compaction has caught up.
 #[test]
 fn the_journal_has_a_bound() {
-    let mut world = World::new(0);
-    world.options = LogOptions { segment_bytes: 4096, max_journal_bytes: 10_000, ..world.options };
-    world.open_and_check();
-    world.batch(|b| b.create("a", 900).create("b", 900));
-    let engine = world.engine.clone().expect("it is open");
-    let holds_up = |world: &World| {
-        let before = world.env.paused();
+    let mut sim = LogSimulation::new(0);
+    sim.options = LogOptions { segment_bytes: 4096, max_journal_bytes: 10_000, ..sim.options };
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 900).create("b", 900));
+    let engine = sim.engine.clone().expect("it is open");
+    let holds_up = |sim: &LogSimulation| {
+        let before = sim.env.paused();
         engine.throttle(1 << 20);
-        world.env.paused() > before
+        sim.env.paused() > before
     };
-    assert!(!holds_up(&world));
-    while world.health_of_writes().is_ok() {
-        assert!(world.batch(|b| b.append("a", 3000)));
+    assert!(!holds_up(&sim));
+    while sim.health_of_writes().is_ok() {
+        assert!(sim.batch(|b| b.append("a", 3000)));
     }
-    assert!(holds_up(&world));
+    assert!(holds_up(&sim));
     assert!(engine.sealed().len() >= 2);
     let state = engine.load(&name("a")).expect("it loads").expect("it is there");
-    let refused = world.outcome(append(&name("a"), &state, vec![1; 9].into()));
+    let refused = sim.outcome(append(&name("a"), &state, vec![1; 9].into()));
     assert!(matches!(refused, Err(StorageError::NotReady(_))), "{refused:?}");
-    assert!(world.batch(|b| b.delete("b")), "deletions are accepted");
-    assert!(world.compact());
-    assert!(!holds_up(&world));
-    assert_eq!(world.health_of_writes(), Ok(()));
-    assert!(world.batch(|b| b.append("a", 3000)));
-    world.end(End::PowerLoss);
-    world.open_and_check();
+    assert!(sim.batch(|b| b.delete("b")), "deletions are accepted");
+    assert!(sim.compact());
+    assert!(!holds_up(&sim));
+    assert_eq!(sim.health_of_writes(), Ok(()));
+    assert!(sim.batch(|b| b.append("a", 3000)));
+    sim.end(End::PowerLoss);
+    sim.open_and_check();
 }
 
 /// Bug: a reader that had found a stream just before its deletion got an error about damaged data.
 #[test]
 fn a_stream_that_ends_during_a_read_is_not_found() {
-    let mut world = World::new(0);
-    world.open_and_check();
-    world.batch(|b| b.create("a", 900));
-    world.seal();
-    assert!(world.compact());
-    let engine = world.engine.clone().expect("it is open");
+    let mut sim = LogSimulation::new(0);
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 900));
+    sim.seal();
+    assert!(sim.compact());
+    let engine = sim.engine.clone().expect("it is open");
     let state = engine.load(&name("a")).expect("it loads").expect("it is there");
     engine.end_findable(&name("a"));
     let range = Range { name: None, id: state.id, from: 0, until: u64::MAX, max_bytes: u64::MAX };
@@ -92,47 +92,47 @@ fn a_stream_that_ends_during_a_read_is_not_found() {
 /// although reads returned it, and another sync succeeded without writing anything.
 #[test]
 fn a_sync_that_failed_is_not_made_good_by_another() {
-    each_disk(|world| {
-        world.batch(|b| b.create("a", 900));
-        world.with_fault(Syscall::Sync, 1, |world| {
-            world.batch(|b| b.append("a", 900).create("b", 900));
+    each_disk(|sim| {
+        sim.batch(|b| b.create("a", 900));
+        sim.with_fault(Syscall::Sync, 1, |sim| {
+            sim.batch(|b| b.append("a", 900).create("b", 900));
         });
-        world.end(End::Kill);
-        world.open_and_check();
-        world.append_to_all();
-        world.end(End::PowerLoss);
-        world.open_and_check();
+        sim.end(End::Kill);
+        sim.open_and_check();
+        sim.append_to_all();
+        sim.end(End::PowerLoss);
+        sim.open_and_check();
     });
 }
 
 /// Bug: the same for the header of a segment.
 #[test]
 fn a_segment_whose_header_was_not_synced_is_no_damage() {
-    each_disk(|world| {
-        world.batch(|b| b.create("a", 900));
-        world.with_fault(Syscall::Sync, 1, |world| world.seal());
-        world.end(End::Kill);
-        world.open_and_check();
-        world.append_to_all();
-        world.end(End::PowerLoss);
-        world.open_and_check();
-        world.tidy();
+    each_disk(|sim| {
+        sim.batch(|b| b.create("a", 900));
+        sim.with_fault(Syscall::Sync, 1, |sim| sim.seal());
+        sim.end(End::Kill);
+        sim.open_and_check();
+        sim.append_to_all();
+        sim.end(End::PowerLoss);
+        sim.open_and_check();
+        sim.tidy();
     });
 }
 
 /// Bug: compaction removed a journal segment, and then the name of the compacted segment was lost.
 #[test]
 fn the_name_of_a_compacted_segment_is_durable_before_the_journal_goes() {
-    each_disk(|world| {
-        world.batch(|b| b.create("a", 900));
-        world.seal();
-        world.with_fault(Syscall::SyncDir, 1, |world| {
-            world.compact();
+    each_disk(|sim| {
+        sim.batch(|b| b.create("a", 900));
+        sim.seal();
+        sim.with_fault(Syscall::SyncDir, 1, |sim| {
+            sim.compact();
         });
-        world.end(End::Kill);
-        world.open_and_check();
-        world.end(End::PowerLoss);
-        world.open_and_check();
+        sim.end(End::Kill);
+        sim.open_and_check();
+        sim.end(End::PowerLoss);
+        sim.open_and_check();
     });
 }
 
@@ -140,51 +140,51 @@ fn the_name_of_a_compacted_segment_is_durable_before_the_journal_goes() {
 /// it in the journal was skipped.
 #[test]
 fn an_end_that_an_older_segment_knows_of_is_an_end() {
-    let mut world = World::new(1);
-    world.open_and_check();
-    world.batch(|b| b.create("z", 10));
-    world.seal_and_file();
+    let mut sim = LogSimulation::new(1);
+    sim.open_and_check();
+    sim.batch(|b| b.create("z", 10));
+    sim.seal_and_file();
     for size in 1..4 {
-        world.batch(|b| if size == 1 { b.create("a", 1) } else { b.append("a", size) });
-        world.seal_and_file();
+        sim.batch(|b| if size == 1 { b.create("a", 1) } else { b.append("a", size) });
+        sim.seal_and_file();
     }
-    world.batch(|b| b.delete("a"));
-    merge(&world, 1..=2);
-    world.end(End::Kill);
-    world.open_and_check();
+    sim.batch(|b| b.delete("a"));
+    merge(&sim, 1..=2);
+    sim.end(End::Kill);
+    sim.open_and_check();
 }
 
 /// Bug: the oldest segments no longer contained an ended stream, while the journal still had
 /// records of it.
 #[test]
 fn records_of_a_stream_that_has_ended_are_no_damage() {
-    let mut world = World::new(1);
-    world.open_and_check();
-    world.batch(|b| b.create("a", 10));
-    world.seal_and_file();
-    world.batch(|b| b.append("a", 10));
-    world.seal_and_file();
-    world.batch(|b| b.append("a", 10).delete("a"));
-    merge(&world, 0..=1);
-    world.end(End::Kill);
-    world.open_and_check();
+    let mut sim = LogSimulation::new(1);
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 10));
+    sim.seal_and_file();
+    sim.batch(|b| b.append("a", 10));
+    sim.seal_and_file();
+    sim.batch(|b| b.append("a", 10).delete("a"));
+    merge(&sim, 0..=1);
+    sim.end(End::Kill);
+    sim.open_and_check();
 }
 
 /// Bug: a segment that had not fit on the disk reappeared after a crash. The previous segment was
 /// then considered sealed, and its torn batch was reported as damage.
 #[test]
 fn a_segment_that_did_not_fit_stays_away() {
-    each_disk(|world| {
-        world.options.segment_bytes = 300;
-        world.end(End::Kill);
-        world.open_and_check();
-        world.space(Some(440));
-        world.batch(|b| b.create("a", 300));
-        world.space(None);
-        world.env.crash_at(1);
-        world.batch(|b| b.append("a", 2000));
-        world.end(End::PowerLoss);
-        world.open_and_check();
+    each_disk(|sim| {
+        sim.options.segment_bytes = 300;
+        sim.end(End::Kill);
+        sim.open_and_check();
+        sim.space(Some(440));
+        sim.batch(|b| b.create("a", 300));
+        sim.space(None);
+        sim.env.crash_at(1);
+        sim.batch(|b| b.append("a", 2000));
+        sim.end(End::PowerLoss);
+        sim.open_and_check();
     });
 }
 
@@ -193,39 +193,39 @@ fn a_segment_that_did_not_fit_stays_away() {
 #[test]
 fn a_damaged_header_loses_nothing() {
     for (at, sealed) in (0..64).flat_map(|at| [(at, false), (at, true)]) {
-        let mut world = World::new(at);
-        world.open_and_check();
-        world.batch(|b| b.create("a", 100));
+        let mut sim = LogSimulation::new(at);
+        sim.open_and_check();
+        sim.batch(|b| b.create("a", 100));
         if sealed {
-            world.seal();
-            world.append_to_all();
+            sim.seal();
+            sim.append_to_all();
         }
-        world.end(End::Kill);
+        sim.end(End::Kill);
         let segment = journal::path(&dir().join("journal"), 0);
-        world.env.flip_bit(&segment, at).expect("it has a header");
-        world.open_and_check();
-        world.tidy();
-        world.append_to_all();
-        world.end(End::PowerLoss);
-        world.open_and_check();
+        sim.env.flip_bit(&segment, at).expect("it has a header");
+        sim.open_and_check();
+        sim.tidy();
+        sim.append_to_all();
+        sim.end(End::PowerLoss);
+        sim.open_and_check();
     }
 }
 
 /// Bug: a stream created in a damaged segment was served without its last record.
 #[test]
 fn the_last_record_of_a_new_stream_is_missed() {
-    let mut world = World::new(1);
-    world.open_and_check();
-    world.batch(|b| b.create("a", 100).append("a", 200));
-    world.batch(|b| b.create("b", 1));
-    world.end(End::Kill);
+    let mut sim = LogSimulation::new(1);
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 100).append("a", 200));
+    sim.batch(|b| b.create("b", 1));
+    sim.end(End::Kill);
     let segment = journal::path(&dir().join("journal"), 0);
-    let bytes = world.env.read_file(&segment).expect("a segment");
-    world.env.flip_bit(&segment, end_of(&bytes) - 150).expect("it is in the second record");
-    world.rotten = true;
-    let report = world.open().expect("it opens");
+    let bytes = sim.env.read_file(&segment).expect("a segment");
+    sim.env.flip_bit(&segment, end_of(&bytes) - 150).expect("it is in the second record");
+    sim.rotten = true;
+    let report = sim.open().expect("it opens");
     assert_eq!(report.damage.len(), 1);
-    let engine = world.engine.as_ref().expect("it is open");
+    let engine = sim.engine.as_ref().expect("it is open");
     assert!(matches!(engine.load(&name("a")), Err(StorageError::Corrupt(_))));
     assert!(matches!(engine.load(&name("b")), Ok(Some(_))));
 }
@@ -234,17 +234,17 @@ fn the_last_record_of_a_new_stream_is_missed() {
 /// too.
 #[test]
 fn a_torn_batch_behind_damage_is_cut_off() {
-    each_disk(|world| {
-        world.batch(|b| b.create("a", 300));
-        world.batch(|b| b.create("b", 300));
-        world.env.crash_at(1);
-        world.batch(|b| b.append("b", 900).append("b", 900).append("b", 900));
-        world.end(End::PowerLoss);
+    each_disk(|sim| {
+        sim.batch(|b| b.create("a", 300));
+        sim.batch(|b| b.create("b", 300));
+        sim.env.crash_at(1);
+        sim.batch(|b| b.append("b", 900).append("b", 900).append("b", 900));
+        sim.end(End::PowerLoss);
         let segment = journal::path(&dir().join("journal"), 0);
-        world.env.flip_bit(&segment, 300).expect("it is in the first record");
-        world.rotten = true;
-        world.open().expect("it opens");
-        let engine = world.engine.as_ref().expect("it is open");
+        sim.env.flip_bit(&segment, 300).expect("it is in the first record");
+        sim.rotten = true;
+        sim.open().expect("it opens");
+        let engine = sim.engine.as_ref().expect("it is open");
         let other = engine.load(&name("b")).expect("it is served").expect("it is there");
         assert!([300, 1200, 2100, 3000].contains(&other.tail));
     });
@@ -254,56 +254,56 @@ fn a_torn_batch_behind_damage_is_cut_off() {
 /// read across the dropped range had a gap.
 #[test]
 fn truncated_streams_are_read_without_gap_or_panic() {
-    let mut world = World::new(1);
-    world.open_and_check();
-    world.batch(|b| b.create("a", 50));
-    world.seal_and_file();
-    world.batch(|b| b.append("a", 50));
-    world.seal();
-    world.batch(|b| b.append("a", 100).record("a", Record::Truncated { before: 150, messages: 1 }));
-    world.compact();
+    let mut sim = LogSimulation::new(1);
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 50));
+    sim.seal_and_file();
+    sim.batch(|b| b.append("a", 50));
+    sim.seal();
+    sim.batch(|b| b.append("a", 100).record("a", Record::Truncated { before: 150, messages: 1 }));
+    sim.compact();
     for _ in 0..2 {
-        let id = world.model.states.live[&name("a")].id;
-        assert!(world.check_all_bytes(id, Tolerance::None));
+        let id = sim.model.states.live[&name("a")].id;
+        assert!(sim.check_all_bytes(id, Tolerance::None));
         for until in 1..200 {
-            read(&world, id, until).expect("it is read");
+            read(&sim, id, until).expect("it is read");
         }
-        world.end(End::Kill);
-        world.open_and_check();
+        sim.end(End::Kill);
+        sim.open_and_check();
     }
 }
 
 /// A page whose end is before the message that it starts with.
 #[test]
 fn a_read_of_several_messages_ends_before_it_begins() {
-    let mut world = World::new(1);
-    world.open_and_check();
-    world.batch(|b| b.create("a", 50).append("a", 50).append("a", 50));
-    world.seal_and_file();
-    world.batch(|b| b.record("a", Record::Truncated { before: 120, messages: 1 }));
-    let id = world.model.states.live[&name("a")].id;
+    let mut sim = LogSimulation::new(1);
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 50).append("a", 50).append("a", 50));
+    sim.seal_and_file();
+    sim.batch(|b| b.record("a", Record::Truncated { before: 120, messages: 1 }));
+    let id = sim.model.states.live[&name("a")].id;
     for until in 1..200 {
-        read(&world, id, until).expect("it is read");
+        read(&sim, id, until).expect("it is read");
     }
 }
 
 /// Bug: the acknowledged end of a stream was ignored because the stream was marked as damaged.
 #[test]
 fn a_damaged_stream_can_end() {
-    let mut world = World::new(1);
-    world.open_and_check();
-    world.batch(|b| b.create("a", 100).create("b", 1));
-    world.batch(|b| b.append("a", 100));
-    world.seal();
-    world.batch(|b| b.delete("a"));
-    world.append_to_all();
-    world.end(End::Kill);
+    let mut sim = LogSimulation::new(1);
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 100).create("b", 1));
+    sim.batch(|b| b.append("a", 100));
+    sim.seal();
+    sim.batch(|b| b.delete("a"));
+    sim.append_to_all();
+    sim.end(End::Kill);
     let segment = journal::path(&dir().join("journal"), 0);
-    let length = world.env.read_file(&segment).expect("a segment").len() as u64;
-    world.env.flip_bit(&segment, length - 10).expect("it is in the last record");
-    world.rotten = true;
-    world.open().expect("it opens");
-    let engine = world.engine.as_ref().expect("it is open");
+    let length = sim.env.read_file(&segment).expect("a segment").len() as u64;
+    sim.env.flip_bit(&segment, length - 10).expect("it is in the last record");
+    sim.rotten = true;
+    sim.open().expect("it opens");
+    let engine = sim.engine.as_ref().expect("it is open");
     assert_eq!(engine.load(&name("a")), Ok(None));
     assert_eq!(engine.list("", None, 9), [name("b")]);
 }
@@ -313,23 +313,23 @@ fn a_damaged_stream_can_end() {
 #[test]
 fn records_behind_a_damaged_length_are_found() {
     for size in 1..140 {
-        let mut world = World::new(1);
-        world.open_and_check();
-        world.batch(|b| b.create("a", 10).create("b", size).create("c", 10));
-        world.batch(|b| b.append("c", 10));
-        world.end(End::Kill);
+        let mut sim = LogSimulation::new(1);
+        sim.open_and_check();
+        sim.batch(|b| b.create("a", 10).create("b", size).create("c", 10));
+        sim.batch(|b| b.append("c", 10));
+        sim.end(End::Kill);
         let segment = journal::path(&dir().join("journal"), 0);
-        let mut bytes = world.env.read_file(&segment).expect("a segment");
+        let mut bytes = sim.env.read_file(&segment).expect("a segment");
         let mark = 64 + 10;
         bytes[mark] |= 64;
         bytes[mark] ^= 128;
-        world.env.write_file(&segment, &bytes).expect("it is written");
-        world.rotten = true;
-        world.open().expect("it opens");
-        let engine = world.engine.as_ref().expect("it is open");
+        sim.env.write_file(&segment, &bytes).expect("it is written");
+        sim.rotten = true;
+        sim.open().expect("it opens");
+        let engine = sim.engine.as_ref().expect("it is open");
         for innocent in ["b", "c"].map(name) {
             let state = engine.load(&innocent).expect("it is served");
-            assert_eq!(state.as_ref(), world.model.states.live.get(&innocent), "size {size}");
+            assert_eq!(state.as_ref(), sim.model.states.live.get(&innocent), "size {size}");
         }
     }
 }
@@ -338,100 +338,100 @@ fn records_behind_a_damaged_length_are_found() {
 /// full, and continues once there is space.
 #[test]
 fn a_full_disk_is_opened_and_read() {
-    let mut world = World::new(1);
+    let mut sim = LogSimulation::new(1);
     // Otherwise the prepared space would be enough.
-    world.options.prepared_bytes = 0;
-    world.open_and_check();
-    world.batch(|b| b.create("a", 300).create("b", 300));
-    world.seal();
-    world.batch(|b| b.append("a", 300));
-    world.end(End::Kill);
-    world.space(Some(20));
+    sim.options.prepared_bytes = 0;
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 300).create("b", 300));
+    sim.seal();
+    sim.batch(|b| b.append("a", 300));
+    sim.end(End::Kill);
+    sim.space(Some(20));
     for _ in 0..2 {
-        world.open_and_check();
-        assert!(!world.batch(|b| b.append("a", 10)), "there is no space");
-        world.compact();
-        world.check_bytes();
-        world.end(End::PowerLoss);
+        sim.open_and_check();
+        assert!(!sim.batch(|b| b.append("a", 10)), "there is no space");
+        sim.compact();
+        sim.check_bytes();
+        sim.end(End::PowerLoss);
     }
-    world.open_and_check();
-    world.space(None);
-    assert!(world.batch(|b| b.append("a", 10)));
-    world.tidy();
-    world.open_again();
-    assert!(world.batch(|b| b.append("b", 10)));
-    world.open_again();
+    sim.open_and_check();
+    sim.space(None);
+    assert!(sim.batch(|b| b.append("a", 10)));
+    sim.tidy();
+    sim.open_again();
+    assert!(sim.batch(|b| b.append("b", 10)));
+    sim.open_again();
 }
 
 /// Bug: after a failed merge, a segment whose name might be durable was left behind (seed 89190 of
 /// `rot`). One of its inputs was then merged with another segment, so that two segments overlapped.
 #[test]
 fn no_merge_follows_one_that_is_adrift() {
-    let mut world = World::new(1);
-    world.open_and_check();
-    world.batch(|b| b.create("a", 300).create("b", 300));
+    let mut sim = LogSimulation::new(1);
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 300).create("b", 300));
     for _ in 0..4 {
-        world.append_to_all();
-        world.seal_and_file();
+        sim.append_to_all();
+        sim.seal_and_file();
     }
-    world.with_fault(Syscall::SyncDir, 1, |world| {
-        assert!(!world.merge(), "the directory is not synced");
+    sim.with_fault(Syscall::SyncDir, 1, |sim| {
+        assert!(!sim.merge(), "the directory is not synced");
     });
-    let engine = world.engine.as_ref().expect("it is open");
+    let engine = sim.engine.as_ref().expect("it is open");
     assert_eq!(engine.merge_candidates(), None);
-    world.append_to_all();
-    world.seal_and_file();
-    world.end(End::Kill);
-    world.open_and_check();
-    assert!(world.merge(), "the log is opened again");
-    world.open_again();
+    sim.append_to_all();
+    sim.seal_and_file();
+    sim.end(End::Kill);
+    sim.open_and_check();
+    assert!(sim.merge(), "the log is opened again");
+    sim.open_again();
 }
 
 /// Bug: a merged segment contained a truncation that the following one lacked. After a restart, its
 /// garbage was counted twice.
 #[test]
 fn garbage_counts_once_whichever_segments_tell_of_it() {
-    let mut world = World::new(1);
-    world.options.merge_width = 2;
-    world.open_and_check();
-    world.batch(|b| b.create("a", 1000));
-    world.seal_and_file();
+    let mut sim = LogSimulation::new(1);
+    sim.options.merge_width = 2;
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 1000));
+    sim.seal_and_file();
     for _ in 0..2 {
-        world.append_to_all();
-        world.seal_and_file();
+        sim.append_to_all();
+        sim.seal_and_file();
     }
     // Within a message, which is kept as a whole.
-    world.batch(|b| b.record("a", Record::Truncated { before: 500, messages: 0 }));
-    assert!(world.merge());
-    world.end(End::Kill);
-    world.open_and_check();
+    sim.batch(|b| b.record("a", Record::Truncated { before: 500, messages: 0 }));
+    assert!(sim.merge());
+    sim.end(End::Kill);
+    sim.open_and_check();
 }
 
 /// Bug: one damaged block stopped all merging. Now only its segment is excluded.
 #[test]
 fn segments_are_merged_without_a_rotten_one() {
-    let mut world = World::new(1);
-    world.options.merge_width = 2;
-    world.open_and_check();
-    world.batch(|b| b.create("a", 300).create("b", 300));
-    world.seal_and_file();
+    let mut sim = LogSimulation::new(1);
+    sim.options.merge_width = 2;
+    sim.open_and_check();
+    sim.batch(|b| b.create("a", 300).create("b", 300));
+    sim.seal_and_file();
     for _ in 0..4 {
-        world.append_to_all();
-        world.seal_and_file();
+        sim.append_to_all();
+        sim.seal_and_file();
     }
     let rotten = Cover { first: 1, last: 1, generation: 0 }.path(&dir().join("filed"));
-    world.env.flip_bit(&rotten, 64 + 12).expect("it is in the first block");
-    world.rotten = true;
-    while let Some(covers) = world.engine.as_ref().expect("it is open").merge_candidates() {
-        let merged = world.engine.as_ref().expect("it is open").merge(&covers);
+    sim.env.flip_bit(&rotten, 64 + 12).expect("it is in the first block");
+    sim.rotten = true;
+    while let Some(covers) = sim.engine.as_ref().expect("it is open").merge_candidates() {
+        let merged = sim.engine.as_ref().expect("it is open").merge(&covers);
         let expected = covers.iter().all(|cover| cover.first > 1);
         assert_eq!(merged.is_ok(), expected, "{covers:?}");
     }
-    let left = world.env.paths();
+    let left = sim.env.paths();
     assert!(left.contains(&rotten), "the evidence is kept: {left:?}");
     let compacted = left.iter().filter(|path| path.extension().is_some_and(|e| e == "filed"));
     assert!(compacted.count() < 5, "others are merged: {left:?}");
-    let engine = world.engine.as_ref().expect("it is open");
+    let engine = sim.engine.as_ref().expect("it is open");
     assert!(engine.load(&name("b")).is_ok_and(|state| state.is_some()), "b is served");
 }
 
@@ -440,34 +440,34 @@ fn end_of(bytes: &[u8]) -> u64 {
     bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1)
 }
 
-fn read(world: &World, id: StreamId, until: u64) -> Result<(), StorageError> {
-    let engine = world.engine.as_ref().expect("it is open");
+fn read(sim: &LogSimulation, id: StreamId, until: u64) -> Result<(), StorageError> {
+    let engine = sim.engine.as_ref().expect("it is open");
     engine.read(&Range { name: None, id, from: 0, until, max_bytes: u64::MAX }).map(|_| ())
 }
 
-fn merge(world: &World, numbers: std::ops::RangeInclusive<u64>) {
+fn merge(sim: &LogSimulation, numbers: std::ops::RangeInclusive<u64>) {
     let covers: Vec<Cover> =
         numbers.map(|number| Cover { first: number, last: number, generation: 0 }).collect();
-    world.engine.as_ref().expect("it is open").merge(&covers).expect("it is merged");
+    sim.engine.as_ref().expect("it is open").merge(&covers).expect("it is merged");
 }
 
 /// Bug: each small segment was made durable separately, with two writes of the manifest, so that
 /// compaction never caught up.
 #[test]
 fn waiting_segments_are_compacted_together() {
-    let mut world = World::new(1);
-    world.open_and_check();
-    assert!(world.batch(|b| b.create("a", 100).create("b", 100)));
+    let mut sim = LogSimulation::new(1);
+    sim.open_and_check();
+    assert!(sim.batch(|b| b.create("a", 100).create("b", 100)));
     for _ in 0..30 {
-        world.batch(|b| b.append("a", 100).append("b", 100));
-        world.seal();
+        sim.batch(|b| b.append("a", 100).append("b", 100));
+        sim.seal();
     }
-    let calls = world.env.syscalls();
-    world.compact();
-    let calls = world.env.syscalls() - calls;
-    let waiting = world.engine.as_ref().map(|engine| engine.sealed().len());
+    let calls = sim.env.syscalls();
+    sim.compact();
+    let calls = sim.env.syscalls() - calls;
+    let waiting = sim.engine.as_ref().map(|engine| engine.sealed().len());
     assert_eq!(waiting, Some(0));
     // One removal per segment, and a few calls for the file and the manifest.
     assert!(calls < 30 + 20, "{calls} calls that change something");
-    world.check_bytes();
+    sim.check_bytes();
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::busy::BusyEnv;
-use super::world::{World, dir};
+use super::state::{LogSimulation, dir};
 use crate::engine::{Engine, OpenReport};
 use crate::testing::sim::Syscall;
 
@@ -31,7 +31,7 @@ const CALLS: [Syscall; 10] = [
     Syscall::SetLen,
 ];
 
-impl World {
+impl LogSimulation {
     /// Ends the process.
     pub(super) fn end(&mut self, end: End) {
         self.note(|| format!("{end:?}"));
@@ -131,8 +131,8 @@ impl World {
         if self.chance.one_in(3) {
             let call = self.chance.pick(&CALLS);
             let nth = nth.min(4);
-            self.with_fault(call, nth, |world| {
-                world.open();
+            self.with_fault(call, nth, |sim| {
+                sim.open();
             });
         } else {
             self.note(|| format!("power loss at {nth}"));

@@ -2,7 +2,7 @@
 
 use super::draw;
 use super::hunt;
-use super::world::World;
+use super::state::LogSimulation;
 use crate::testing::sim::Syscall;
 
 /// The calls that operations make and that may fail.
@@ -34,97 +34,97 @@ fn nothing_is_lost_whatever_happens() {
 #[test]
 fn a_seed_is_one_run() {
     let trace = || {
-        let mut world = World::new(7);
-        world.trace = Some(Vec::new());
-        run(&mut world);
-        world.trace
+        let mut sim = LogSimulation::new(7);
+        sim.trace = Some(Vec::new());
+        run(&mut sim);
+        sim.trace
     };
     assert_eq!(trace(), trace());
 }
 
 /// Runs one random history.
-pub(super) fn run(world: &mut World) {
-    world.short_writes = world.chance.pick(&[0, 0, 2, 5]);
-    world.env.set_short_writes(world.short_writes);
-    world.options.has_reserve = world.chance.one_in(2);
-    world.recover();
-    let steps = world.chance.between(1, STEPS);
+pub(super) fn run(sim: &mut LogSimulation) {
+    sim.short_writes = sim.chance.pick(&[0, 0, 2, 5]);
+    sim.env.set_short_writes(sim.short_writes);
+    sim.options.has_reserve = sim.chance.one_in(2);
+    sim.recover();
+    let steps = sim.chance.between(1, STEPS);
     for _ in 0..steps {
-        step(world);
-        if !world.is_up() || world.chance.one_in(40) {
-            world.recover();
+        step(sim);
+        if !sim.is_up() || sim.chance.one_in(40) {
+            sim.recover();
         }
     }
-    world.env.crash_at(0);
-    world.space(None);
-    world.recover();
-    world.tidy();
-    world.check_bytes();
-    world.recover();
-    world.check_files();
-    world.delete_all();
+    sim.env.crash_at(0);
+    sim.space(None);
+    sim.recover();
+    sim.tidy();
+    sim.check_bytes();
+    sim.recover();
+    sim.check_files();
+    sim.delete_all();
 }
 
 /// Runs one operation, possibly with a fault.
-pub(super) fn step(world: &mut World) {
-    match world.chance.below(40) {
+pub(super) fn step(sim: &mut LogSimulation) {
+    match sim.chance.below(40) {
         0 | 1 => {
-            let nth = world.chance.between(1, 20);
-            world.note(|| format!("power loss at {nth}"));
-            world.env.crash_at(nth);
+            let nth = sim.chance.between(1, 20);
+            sim.note(|| format!("power loss at {nth}"));
+            sim.env.crash_at(nth);
         }
         2 | 3 => {
-            let call = world.chance.pick(&CALLS);
-            let nth = world.chance.between(1, 3);
-            world.with_fault(call, nth, operate);
-            if world.health().is_err() {
+            let call = sim.chance.pick(&CALLS);
+            let nth = sim.chance.between(1, 3);
+            sim.with_fault(call, nth, operate);
+            if sim.health().is_err() {
                 // The log is poisoned, so nothing may be acknowledged.
-                operate(world);
-                if world.chance.one_in(2) {
-                    world.recover();
+                operate(sim);
+                if sim.chance.one_in(2) {
+                    sim.recover();
                 }
             }
         }
-        4 if world.tight => world.space(None),
+        4 if sim.tight => sim.space(None),
         4 => {
-            let bytes = world.chance.below(6000);
-            world.space(Some(bytes));
+            let bytes = sim.chance.below(6000);
+            sim.space(Some(bytes));
         }
-        _ => operate(world),
+        _ => operate(sim),
     }
 }
 
-fn operate(world: &mut World) {
-    match world.chance.below(22) {
-        20 | 21 => operate_meanwhile(world),
-        0 => world.seal(),
+fn operate(sim: &mut LogSimulation) {
+    match sim.chance.below(22) {
+        20 | 21 => operate_meanwhile(sim),
+        0 => sim.seal(),
         1 | 2 => {
-            world.compact();
+            sim.compact();
         }
         3 => {
-            world.merge();
+            sim.merge();
         }
         4 => {
-            world.tidy();
+            sim.tidy();
         }
-        5..=8 => world.check_random_read(),
-        9 => world.check_list(),
-        10 if world.unacked.is_empty() => world.check_states(),
+        5..=8 => sim.check_random_read(),
+        9 => sim.check_list(),
+        10 if sim.unacked.is_empty() => sim.check_states(),
         _ => {
-            let entries = draw::batch(&mut world.chance, &world.model.states);
-            world.commit(entries);
+            let entries = draw::batch(&mut sim.chance, &sim.model.states);
+            sim.commit(entries);
         }
     }
 }
 
 /// Compacts or merges, with concurrent reads and commits.
-fn operate_meanwhile(world: &mut World) {
-    let ranges = (0..world.chance.below(3)).filter_map(|_| world.draw_range()).collect();
-    let entries = draw::batch(&mut world.chance, &world.model.states);
-    let merge = world.chance.one_in(2);
-    world.commit_meanwhile(ranges, entries, |world| {
-        if !merge || !world.merge() {
-            world.compact();
+fn operate_meanwhile(sim: &mut LogSimulation) {
+    let ranges = (0..sim.chance.below(3)).filter_map(|_| sim.draw_range()).collect();
+    let entries = draw::batch(&mut sim.chance, &sim.model.states);
+    let merge = sim.chance.one_in(2);
+    sim.commit_meanwhile(ranges, entries, |sim| {
+        if !merge || !sim.merge() {
+            sim.compact();
         }
     });
 }

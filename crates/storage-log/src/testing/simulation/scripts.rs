@@ -5,8 +5,8 @@ use uuid::Uuid;
 
 use super::hunt::observe;
 use super::power::End;
+use super::state::LogSimulation;
 use super::stats::Stats;
-use super::world::World;
 use crate::testing::stride;
 
 /// Number of disks, each with different losses, for every power loss.
@@ -14,34 +14,34 @@ const DISKS: u64 = 2;
 
 #[test]
 fn creating_and_appending() {
-    exhaust("creating and appending", |world| {
-        if world.batch(|b| b.create("a", 10).create("b", 600)) {
-            world.batch(|b| b.append("a", 2000).append("b", 1).append("a", 5));
-            world.batch(|b| b.append("b", 700));
+    exhaust("creating and appending", |sim| {
+        if sim.batch(|b| b.create("a", 10).create("b", 600)) {
+            sim.batch(|b| b.append("a", 2000).append("b", 1).append("a", 5));
+            sim.batch(|b| b.append("b", 700));
         }
     });
 }
 
 #[test]
 fn compaction() {
-    exhaust("compaction", |world| {
-        if world.batch(|b| b.create("a", 10).create("b", 600).create("c", 1)) {
-            world.batch(|b| b.append("a", 1000));
-            world.seal_and_file();
-            world.batch(|b| b.append("c", 30));
+    exhaust("compaction", |sim| {
+        if sim.batch(|b| b.create("a", 10).create("b", 600).create("c", 1)) {
+            sim.batch(|b| b.append("a", 1000));
+            sim.seal_and_file();
+            sim.batch(|b| b.append("c", 30));
         }
     });
 }
 
 #[test]
 fn writing_over_a_compacted_segment() {
-    exhaust("writing over a compacted segment", |world| {
+    exhaust("writing over a compacted segment", |sim| {
         // Each append fills a segment.
-        if world.batch(|b| b.create("a", 5000)) {
-            world.compact();
-            if world.batch(|b| b.append("a", 4500)) {
-                world.batch(|b| b.append("a", 700).create("b", 10));
-                world.batch(|b| b.append("a", 100));
+        if sim.batch(|b| b.create("a", 5000)) {
+            sim.compact();
+            if sim.batch(|b| b.append("a", 4500)) {
+                sim.batch(|b| b.append("a", 700).create("b", 10));
+                sim.batch(|b| b.append("a", 100));
             }
         }
     });
@@ -49,13 +49,13 @@ fn writing_over_a_compacted_segment() {
 
 #[test]
 fn merging() {
-    exhaust("merging", |world| {
-        if world.batch(|b| b.create("a", 10).create("b", 600)) {
-            world.seal_and_file();
-            if world.batch(|b| b.append("a", 100).delete("b")) {
-                world.seal_and_file();
-                world.merge();
-                world.batch(|b| b.append("a", 30));
+    exhaust("merging", |sim| {
+        if sim.batch(|b| b.create("a", 10).create("b", 600)) {
+            sim.seal_and_file();
+            if sim.batch(|b| b.append("a", 100).delete("b")) {
+                sim.seal_and_file();
+                sim.merge();
+                sim.batch(|b| b.append("a", 30));
             }
         }
     });
@@ -63,13 +63,13 @@ fn merging() {
 
 #[test]
 fn deleting_and_creating_again() {
-    exhaust("deleting and creating again", |world| {
-        if world.batch(|b| b.create("a", 10)) {
-            world.seal_and_file();
-            if world.batch(|b| b.delete("a").create("a", 700).append("a", 3)) {
-                world.seal_and_file();
-                world.batch(|b| b.delete("a"));
-                world.merge();
+    exhaust("deleting and creating again", |sim| {
+        if sim.batch(|b| b.create("a", 10)) {
+            sim.seal_and_file();
+            if sim.batch(|b| b.delete("a").create("a", 700).append("a", 3)) {
+                sim.seal_and_file();
+                sim.batch(|b| b.delete("a"));
+                sim.merge();
             }
         }
     });
@@ -77,55 +77,55 @@ fn deleting_and_creating_again() {
 
 #[test]
 fn running_full() {
-    exhaust("running full", |world| {
-        if world.batch(|b| b.create("a", 10)) {
-            world.space(Some(900));
-            world.batch(|b| b.append("a", 3000));
-            world.batch(|b| b.append("a", 100));
-            world.space(None);
-            world.batch(|b| b.append("a", 800));
+    exhaust("running full", |sim| {
+        if sim.batch(|b| b.create("a", 10)) {
+            sim.space(Some(900));
+            sim.batch(|b| b.append("a", 3000));
+            sim.batch(|b| b.append("a", 100));
+            sim.space(None);
+            sim.batch(|b| b.append("a", 800));
         }
     });
 }
 
 #[test]
 fn running_full_in_a_rotation() {
-    exhaust("running full in a rotation", |world| {
-        world.options.segment_bytes = 300;
-        if world.batch(|b| b.create("a", 10)) {
-            world.space(Some(400));
-            world.batch(|b| b.append("a", 330));
-            world.space(None);
+    exhaust("running full in a rotation", |sim| {
+        sim.options.segment_bytes = 300;
+        if sim.batch(|b| b.create("a", 10)) {
+            sim.space(Some(400));
+            sim.batch(|b| b.append("a", 330));
+            sim.space(None);
             // This is written to the old segment, so the next rotation comes after it.
-            world.batch(|b| b.append("a", 1500).append("a", 900));
+            sim.batch(|b| b.append("a", 1500).append("a", 900));
         }
     });
 }
 
 #[test]
 fn rotating() {
-    exhaust("rotating", |world| {
-        world.options.segment_bytes = 300;
-        if world.batch(|b| b.create("a", 400)) {
-            world.batch(|b| b.append("a", 400));
-            world.batch(|b| b.append("a", 400));
+    exhaust("rotating", |sim| {
+        sim.options.segment_bytes = 300;
+        if sim.batch(|b| b.create("a", 400)) {
+            sim.batch(|b| b.append("a", 400));
+            sim.batch(|b| b.append("a", 400));
         }
     });
 }
 
 #[test]
 fn soft_deleting() {
-    exhaust("soft deleting", |world| {
+    exhaust("soft deleting", |sim| {
         let fork = |n| StreamId::new(Uuid::from_u128(n));
         let one = fork(1 << 80);
         let two = fork(2 << 80);
         let added = |fork| Record::ForkAdded { fork, keeps: 0 };
-        if world.batch(|b| b.create("a", 10).record("a", added(one)).record("a", added(two))) {
-            world.seal_and_file();
+        if sim.batch(|b| b.create("a", 10).record("a", added(one)).record("a", added(two))) {
+            sim.seal_and_file();
             let released = |fork| Record::ForkReleased { fork };
-            if world.batch(|b| b.record("a", Record::SoftDeleted).record("a", released(one))) {
-                world.batch(|b| b.record("a", released(two)).create("a", 5));
-                world.seal_and_file();
+            if sim.batch(|b| b.record("a", Record::SoftDeleted).record("a", released(one))) {
+                sim.batch(|b| b.record("a", released(two)).create("a", 5));
+                sim.seal_and_file();
             }
         }
     });
@@ -133,24 +133,24 @@ fn soft_deleting() {
 
 #[test]
 fn truncating() {
-    exhaust("truncating", |world| {
-        if world.batch(|b| b.create("a", 100).append("a", 100)) {
-            world.seal_and_file();
-            if world.batch(|b| {
+    exhaust("truncating", |sim| {
+        if sim.batch(|b| b.create("a", 100).append("a", 100)) {
+            sim.seal_and_file();
+            if sim.batch(|b| {
                 b.append("a", 100).record("a", Record::Truncated { before: 250, messages: 2 })
             }) {
-                world.seal_and_file();
-                world.merge();
-                world.batch(|b| b.append("a", 30));
+                sim.seal_and_file();
+                sim.merge();
+                sim.batch(|b| b.append("a", 30));
             }
         }
     });
 }
 
 /// Runs a script with a power loss at its calls, and at each call of the recoveries.
-fn exhaust(what: &str, script: fn(&mut World)) {
+fn exhaust(what: &str, script: fn(&mut LogSimulation)) {
     let mut stats = Stats::default();
-    let mut whole = World::new(0);
+    let mut whole = LogSimulation::new(0);
     whole.open_and_check();
     script(&mut whole);
     let calls = whole.env.syscalls();
@@ -190,16 +190,16 @@ struct Cut {
 
 impl Cut {
     /// Runs the script. Also returns whether the recovery had fewer calls than `again`.
-    fn run(self, what: &str, script: fn(&mut World)) -> (Stats, bool) {
+    fn run(self, what: &str, script: fn(&mut LogSimulation)) -> (Stats, bool) {
         let mut survived = false;
-        let mut world = World::new(self.disk << 32 | self.at << 16 | self.again);
-        let first = observe(&mut world, "", |world| survived = self.attempt(world, script));
+        let mut sim = LogSimulation::new(self.disk << 32 | self.at << 16 | self.again);
+        let first = observe(&mut sim, "", |sim| survived = self.attempt(sim, script));
         let outcome = first.map_err(|_| {
-            let mut world = World::new(self.disk << 32 | self.at << 16 | self.again);
-            world.trace = Some(Vec::new());
+            let mut sim = LogSimulation::new(self.disk << 32 | self.at << 16 | self.again);
+            sim.trace = Some(Vec::new());
             let which = format!("{what}, {self:?}");
-            observe(&mut world, &which, |world| {
-                self.attempt(world, script);
+            observe(&mut sim, &which, |sim| {
+                self.attempt(sim, script);
             })
         });
         match outcome {
@@ -208,42 +208,42 @@ impl Cut {
         }
     }
 
-    fn attempt(self, world: &mut World, script: fn(&mut World)) -> bool {
-        world.env.crash_at(self.at);
-        if world.open().is_some() {
-            script(world);
+    fn attempt(self, sim: &mut LogSimulation, script: fn(&mut LogSimulation)) -> bool {
+        sim.env.crash_at(self.at);
+        if sim.open().is_some() {
+            script(sim);
         }
-        world.env.crash_at(0);
-        world.end(self.end);
-        world.space(None);
+        sim.env.crash_at(0);
+        sim.end(self.end);
+        sim.space(None);
         let mut survived = false;
         if self.again > 0 {
-            world.env.crash_at(self.again);
-            world.open();
-            world.env.crash_at(0);
-            survived = world.engine.is_some();
+            sim.env.crash_at(self.again);
+            sim.open();
+            sim.env.crash_at(0);
+            survived = sim.engine.is_some();
             if survived {
-                world.check_states();
+                sim.check_states();
             }
-            let end = world.draw_end();
-            world.end(end);
+            let end = sim.draw_end();
+            sim.end(end);
             // A third power loss at a random call.
-            let third = world.chance.between(1, 10);
-            world.env.crash_at(third);
-            world.open();
-            world.env.crash_at(0);
-            if world.engine.is_some() {
-                world.check_states();
+            let third = sim.chance.between(1, 10);
+            sim.env.crash_at(third);
+            sim.open();
+            sim.env.crash_at(0);
+            if sim.engine.is_some() {
+                sim.check_states();
             }
-            world.end(End::PowerLoss);
+            sim.end(End::PowerLoss);
         }
-        world.open_and_check();
-        world.append_to_all();
-        world.end(End::PowerLoss);
-        world.open_and_check();
-        world.tidy();
-        world.check_bytes();
-        world.open_again();
+        sim.open_and_check();
+        sim.append_to_all();
+        sim.end(End::PowerLoss);
+        sim.open_and_check();
+        sim.tidy();
+        sim.check_bytes();
+        sim.open_again();
         survived
     }
 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::draw::{append, created, forked, name};
 use super::model::States;
-use super::world::World;
+use super::state::LogSimulation;
 
 /// The commits of one batch.
 pub(super) struct Commits {
@@ -65,7 +65,7 @@ impl Commits {
     }
 }
 
-impl World {
+impl LogSimulation {
     /// Commits a batch, unless the power is off. Returns whether it was acknowledged.
     pub(super) fn batch(&mut self, script: impl FnOnce(Commits) -> Commits) -> bool {
         if !self.is_up() {

@@ -17,7 +17,7 @@ use streamkeeper::{AckError, Offset, ReadFrom, Streamkeeper};
 use streamkeeper_testkit::{rig, spawn};
 use tokio::time::Instant;
 
-use crate::subscriptions::kit::{World, acks, name, subscription};
+use crate::subscriptions::kit::{SubscriptionSystem, acks, name, subscription};
 
 const SUBSCRIPTIONS: usize = 1000;
 const STREAMS: usize = 1000;
@@ -54,35 +54,35 @@ fn rounds() -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn every_append_is_processed_and_no_fenced_worker_moves_a_cursor() {
-    let mut world = World::new().await;
+    let mut system = SubscriptionSystem::new().await;
     let mut chance = StdRng::seed_from_u64(7);
     for number in 0..STREAMS / 2 {
-        world.create(&stream(number), "1").await;
+        system.create(&stream(number), "1").await;
     }
     for number in 0..SUBSCRIPTIONS {
         let config = format!(
             r#"{{"type":"pull-wake","pattern":"t{}/*","wake_stream":"wakes","lease_ttl_ms":1000}}"#,
             number % TOPICS
         );
-        world.subscribe_as(&format!("s{number}"), &config).await;
+        system.subscribe_as(&format!("s{number}"), &config).await;
     }
-    let fleet = Arc::new(Fleet::new(world.keeper.clone()));
+    let fleet = Arc::new(Fleet::new(system.keeper.clone()));
     let workers: Vec<_> = (0..WORKERS).map(|seed| spawn(fleet.clone().work(seed))).collect();
     // The other half of the streams is created during the test.
     for number in STREAMS / 2..STREAMS {
-        world.create(&stream(number), "1").await;
+        system.create(&stream(number), "1").await;
     }
     for _ in 0..rounds() {
         for _ in 0..APPENDS_A_ROUND {
-            world.append(&stream(chance.random_range(0..STREAMS))).await;
+            system.append(&stream(chance.random_range(0..STREAMS))).await;
             if chance.random_bool(0.1) {
                 tokio::time::sleep(Duration::from_millis(chance.random_range(0..500))).await;
             }
         }
-        world.kill().await;
-        *fleet.keeper.lock() = world.keeper.clone();
+        system.kill().await;
+        *fleet.keeper.lock() = system.keeper.clone();
     }
-    fleet.wait_until_all_is_processed(&world).await;
+    fleet.wait_until_all_is_processed(&system).await;
     fleet.over.store(true, Ordering::SeqCst);
     for worker in workers {
         worker.await.expect("a worker");
@@ -203,24 +203,24 @@ impl Fleet {
         }
     }
 
-    async fn wait_until_all_is_processed(&self, world: &World) {
+    async fn wait_until_all_is_processed(&self, system: &SubscriptionSystem) {
         for number in 0..SUBSCRIPTIONS {
             let id = format!("s{number}");
             let streams = (0..STREAMS).filter(|stream| stream % TOPICS == number % TOPICS);
             let mut tails = Vec::new();
             for number in streams {
                 let metadata =
-                    world.keeper.metadata(&name(&stream(number))).await.expect("it is there");
+                    system.keeper.metadata(&name(&stream(number))).await.expect("it is there");
                 tails.push((stream(number), metadata.next_offset.position()));
             }
             tails.sort();
             let done = async {
-                while world.cursors(&id).await != tails {
+                while system.cursors(&id).await != tails {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             };
             if tokio::time::timeout(Duration::from_secs(3600), done).await.is_err() {
-                panic!("{id} is stuck: {:?}, and not {tails:?}", world.cursors(&id).await);
+                panic!("{id} is stuck: {:?}, and not {tails:?}", system.cursors(&id).await);
             }
             self.check_cursors(&id, tails.into_iter());
         }

@@ -137,7 +137,7 @@ impl Receiver {
 }
 
 /// A system with its storage and its webhooks.
-pub(crate) struct World {
+pub(crate) struct SubscriptionSystem {
     storage: Arc<MemoryStorage>,
     clock: TestClock,
     limits: SystemConfig,
@@ -146,12 +146,12 @@ pub(crate) struct World {
     pub(crate) keeper: Streamkeeper,
 }
 
-impl World {
+impl SubscriptionSystem {
     /// Creates a system without webhooks, with a wake stream `wakes`.
     pub(crate) async fn new() -> Self {
-        let world = Self::begin(None, SystemConfig::default()).await;
-        world.create("wakes", "").await;
-        world
+        let system = Self::begin(None, SystemConfig::default()).await;
+        system.create("wakes", "").await;
+        system
     }
 
     pub(crate) async fn with_webhooks(limits: SystemConfig) -> Self {

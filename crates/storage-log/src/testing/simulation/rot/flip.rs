@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use streamkeeper_protocol::stream::{Record, StreamId};
 
-use super::super::world::{World, dir};
+use super::super::state::{LogSimulation, dir};
 use crate::env::Env;
 use crate::files::compacted::{CompactedReader, Cover};
 use crate::files::crc32c;
@@ -44,22 +44,22 @@ pub(super) struct FlippedBit {
 }
 
 impl FlippedBit {
-    pub(super) fn flip(&self, world: &World) {
-        world.env.flip_bit(&self.path, self.offset).expect("there is such a byte");
+    pub(super) fn flip(&self, sim: &LogSimulation) {
+        sim.env.flip_bit(&self.path, self.offset).expect("there is such a byte");
     }
 
     /// Restores the byte if the file still exists. A compacted segment may have been replaced by
     /// another one with the same name: if the power failed before its name was durable, it was
     /// compacted again.
-    pub(super) fn restore(&self, world: &World) {
-        if let Ok(mut bytes) = world.env.read_file(&self.path) {
+    pub(super) fn restore(&self, sim: &LogSimulation) {
+        if let Ok(mut bytes) = sim.env.read_file(&self.path) {
             let Some(byte) = bytes.get_mut(self.offset as usize) else { return };
             *byte = self.right;
             let is_compacted = self.path.extension().is_some_and(|extension| extension == "filed");
             if is_compacted && crc32c::of(&bytes) != self.whole {
                 return;
             }
-            world.env.write_file(&self.path, &bytes).expect("it is written");
+            sim.env.write_file(&self.path, &bytes).expect("it is written");
         }
     }
 
@@ -92,14 +92,14 @@ impl FlippedBit {
 }
 
 /// Draws a bit in a file of the log; `None` if no bit may be flipped.
-pub(super) fn draw(world: &mut World) -> Option<FlippedBit> {
+pub(super) fn draw(sim: &mut LogSimulation) -> Option<FlippedBit> {
     let of_log = |path: &PathBuf| path.extension().is_some_and(|e| e == "journal" || e == "filed");
-    let paths: Vec<PathBuf> = world.env.paths().into_iter().filter(of_log).collect();
+    let paths: Vec<PathBuf> = sim.env.paths().into_iter().filter(of_log).collect();
     let written =
         paths.iter().filter(|path| path.extension().is_some_and(|e| e == "journal")).max();
     for _ in 0..4 {
-        let path = paths.get(world.chance.below(paths.len() as u64) as usize)?;
-        let bytes = world.env.read_file(path).ok()?;
+        let path = paths.get(sim.chance.below(paths.len() as u64) as usize)?;
+        let bytes = sim.env.read_file(path).ok()?;
         let is_compacted = path.extension().is_some_and(|e| e == "filed");
         let least = if is_compacted { 0 } else { SEGMENT_HEADER_BYTES };
         // Zeros at the end of the journal were written ahead of the data.
@@ -109,11 +109,11 @@ pub(super) fn draw(world: &mut World) -> Option<FlippedBit> {
             bytes.iter().rposition(|byte| *byte != 0)
         };
         let Some(last) = last.filter(|last| *last as u64 >= least) else { continue };
-        let offset = world.chance.between(least, last as u64);
+        let offset = sim.chance.between(least, last as u64);
         let part = if is_compacted {
-            part_of_compacted(world, path, &bytes, offset)
+            part_of_compacted(sim, path, &bytes, offset)
         } else {
-            part_of_journal(world, path, &bytes, offset, Some(path) == written)
+            part_of_journal(sim, path, &bytes, offset, Some(path) == written)
         };
         if let Some(part) = part {
             return Some(FlippedBit {
@@ -129,14 +129,14 @@ pub(super) fn draw(world: &mut World) -> Option<FlippedBit> {
 }
 
 fn part_of_journal(
-    world: &World,
+    sim: &LogSimulation,
     path: &Path,
     bytes: &[u8],
     offset: u64,
     is_last: bool,
 ) -> Option<DamagedPart> {
     let number = u64::from_str_radix(path.file_stem()?.to_str()?, 16).ok()?;
-    let opened = journal::open(&world.env, &dir().join("journal"), number).ok()?;
+    let opened = journal::open(&sim.env, &dir().join("journal"), number).ok()?;
     let Opened::Segment(segment) = opened else { return None };
     let mut at = SEGMENT_HEADER_BYTES as usize;
     let mut part = None;
@@ -174,9 +174,14 @@ fn part_of_frame(frame: Frame, offset: usize) -> DamagedPart {
     }
 }
 
-fn part_of_compacted(world: &World, path: &Path, bytes: &[u8], offset: u64) -> Option<DamagedPart> {
+fn part_of_compacted(
+    sim: &LogSimulation,
+    path: &Path,
+    bytes: &[u8],
+    offset: u64,
+) -> Option<DamagedPart> {
     let cover = Cover::parse(path.file_name()?.to_str()?)?;
-    let reader = CompactedReader { cover, file: world.env.open(path).ok()? };
+    let reader = CompactedReader { cover, file: sim.env.open(path).ok()? };
     let footer = reader.footer().ok()?;
     let trailer = bytes.len() - 16;
     let footer_at = u64::from_le_bytes(bytes[trailer..trailer + 8].try_into().ok()?);

@@ -18,7 +18,7 @@ use crate::testing::sim::Syscall;
 pub(super) const DIR: &str = "/data";
 
 /// The state of a run.
-pub(super) struct World {
+pub(super) struct LogSimulation {
     pub(super) env: SimEnv,
     pub(super) engine: Option<Arc<Engine>>,
     /// Concurrent work while the log compacts or merges.
@@ -42,7 +42,7 @@ pub(super) struct World {
     pub(super) trace: Option<Vec<String>>,
 }
 
-impl World {
+impl LogSimulation {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             env: SimEnv::new(seed),

@@ -16,7 +16,7 @@ use crate::crash::server::CheckedServer;
 /// Maximum time for something that takes milliseconds.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) struct Site {
+pub(super) struct RestartedServer {
     dir: PathBuf,
     pub(super) address: SocketAddr,
     server: RefCell<Option<CheckedServer>>,
@@ -30,7 +30,7 @@ pub(super) struct Site {
     pub(super) is_over: Cell<bool>,
 }
 
-impl Site {
+impl RestartedServer {
     pub(super) async fn start(dir: &Path) -> Self {
         // A reserved port, which no client takes while the server is being restarted.
         let server = start(rig::address(), dir, 0).await;
@@ -69,7 +69,7 @@ impl Site {
     }
 
     /// Waits until the server runs.
-    pub(super) async fn server(&self) {
+    pub(super) async fn until_up(&self) {
         let mut is_up = self.is_up.subscribe();
         let is_up = timeout(TIMEOUT, is_up.wait_for(|is_up| *is_up)).await;
         drop(is_up.expect("the server is started again").expect("the sender exists"));

@@ -27,7 +27,7 @@ pub(super) const PAST: Timestamp = Timestamp::from_millis(1_500_000_000_000);
 /// Flags with which only an event ends a live request.
 const LONG_TIMEOUTS: [&str; 4] = ["--long-poll-timeout", "10m", "--sse-lifetime", "10m"];
 
-pub(super) struct Site {
+pub(super) struct RuleServer {
     seed: u64,
     cases: Vec<Case>,
     /// A key with all grants.
@@ -58,7 +58,7 @@ impl Keys {
     }
 }
 
-impl Site {
+impl RuleServer {
     pub(super) async fn start(seed: u64, flags: &[&str]) -> Self {
         Self::start_with(seed, flags, |_, _| None).await
     }

@@ -44,7 +44,7 @@ export async function terminate(program) {
   await program.exit
 }
 
-export class World {
+export class ChatApp {
   #models = new Map()
 
   async start(...flags) {
@@ -101,25 +101,25 @@ export class World {
 class TestChat {
   model = new Model()
 
-  constructor(world, user, id) {
+  constructor(app, user, id) {
     Object.assign(this, {
-      world,
+      app,
       id,
       name: ["users", user, id],
       path: `${user}/${encodeURIComponent(id)}`,
     })
-    this.stream = `${world.streams}/users/${this.path}`
+    this.stream = `${app.streams}/users/${this.path}`
   }
 
   url = ({ worker = 0, profile = "chat" } = {}) =>
-    `${this.world.front.url}/${profile}/${this.path}?worker=${worker}`
-  call = (verb, ...args) => this.world.call(verb, [this.name, ...args])
+    `${this.app.front.url}/${profile}/${this.path}?worker=${worker}`
+  call = (verb, ...args) => this.app.call(verb, [this.name, ...args])
   load = () => this.call("load")
   last = async () => (await (await fetch(`${this.stream}/history?offset=now-1`)).json())[0]
   /** The names of the chat's streams, below its own name. */
   async streams() {
     const prefix = `${this.name.join("/")}/`
-    const listing = await fetch(`${this.world.streams}/?${new URLSearchParams({ prefix })}`)
+    const listing = await fetch(`${this.app.streams}/?${new URLSearchParams({ prefix })}`)
     return (await listing.json()).streams.map(({ name }) => name.slice(prefix.length))
   }
 
@@ -130,7 +130,7 @@ class TestChat {
   }
 
   connections = () =>
-    [...this.world.front.open].filter(
+    [...this.app.front.open].filter(
       ({ method, url }) => method === "GET" && url.includes(this.path),
     )
 

@@ -43,7 +43,7 @@ struct Machine {
     taking_over: Option<Messages>,
 }
 
-pub(super) struct World {
+pub(super) struct Fleet {
     seed: u64,
     random: SmallRng,
     root: TempDir,
@@ -63,7 +63,7 @@ pub(super) struct World {
     outcomes: Vec<&'static str>,
 }
 
-impl Drop for World {
+impl Drop for Fleet {
     fn drop(&mut self) {
         if thread::panicking() {
             eprintln!("STREAMKEEPER_SEED={}\n{}", self.seed, self.trace.join("\n"));
@@ -71,7 +71,7 @@ impl Drop for World {
     }
 }
 
-impl World {
+impl Fleet {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             seed,

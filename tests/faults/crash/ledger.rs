@@ -18,7 +18,7 @@ pub(crate) const SEQUENCED: usize = 8;
 const LINES: usize = 80;
 
 /// The expected state of all streams, shared by all clients.
-pub(crate) struct World {
+pub(crate) struct Ledger {
     pub(crate) shared: Vec<Mutex<Shared>>,
     /// Streams with one owner each, by name.
     pub(crate) solos: Mutex<BTreeMap<String, StreamModel>>,
@@ -117,7 +117,7 @@ impl Lines {
     }
 }
 
-impl World {
+impl Ledger {
     pub(crate) fn new() -> Self {
         Self {
             shared: (0..SHARED).map(|index| Mutex::new(Shared::new(index))).collect(),

@@ -84,7 +84,7 @@ pub(super) enum Restart {
     Backup,
 }
 
-pub(super) struct Site {
+pub(super) struct ModelledServer {
     pub(super) backend: Backend,
     seed: u64,
     flags: Vec<String>,
@@ -102,7 +102,7 @@ pub(super) struct Site {
     reads: Vec<String>,
 }
 
-impl Site {
+impl ModelledServer {
     pub(super) async fn start(backend: Backend, seed: u64, random: &mut SmallRng) -> Self {
         let (storage, more) = match &backend {
             Backend::Memory => ("memory".to_owned(), &[][..]),
@@ -116,7 +116,7 @@ impl Site {
         for (flag, values) in FLAGS.iter().chain(more) {
             flags = format!("{flags} {flag} {}", values.choose(random).unwrap());
         }
-        let mut site = Self {
+        let mut server = Self {
             backend,
             seed,
             flags: flags.split(' ').map(Into::into).collect(),
@@ -129,8 +129,8 @@ impl Site {
             steps: Vec::new(),
             reads: Vec::new(),
         };
-        site.spawn().await;
-        site
+        server.spawn().await;
+        server
     }
 
     /// The value of `--page-size`.
@@ -274,7 +274,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for ModelledServer {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let reads = &self.reads[self.reads.len().saturating_sub(4)..];

@@ -31,7 +31,7 @@ const STOP_TIME: Duration = Duration::from_secs(15);
 const UNUSED_TTL: Duration = Duration::from_secs(8);
 const UNUSED_AGE: Duration = Duration::from_secs(1);
 
-/// The source of a world's messages.
+/// The source of an environment's messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Feed {
     /// Each stream has messages at the start, receives more, and is then closed.
@@ -42,7 +42,7 @@ pub(super) enum Feed {
     BySubject,
 }
 
-pub(super) struct World {
+pub(super) struct Environment {
     pub(super) keeper: Streamkeeper,
     pub(super) faults: Arc<Faults>,
     streams: Vec<(&'static str, Ledger)>,
@@ -50,11 +50,11 @@ pub(super) struct World {
     system: Supervisor,
     kill: Notify,
     is_fed: AtomicBool,
-    /// Whether the world itself uses the storage, so that reads are no steps of the subject.
+    /// Whether the environment itself uses the storage, so that reads are no steps of the subject.
     is_acting: AtomicBool,
 }
 
-impl World {
+impl Environment {
     pub(super) async fn start(
         case: &Case,
         faults: Arc<Faults>,
@@ -65,7 +65,7 @@ impl World {
         let clock = TestClock::following_tokio(1_800_000_000_000);
         let builder = Streamkeeper::builder().shared_storage(storage.clone()).clock(clock);
         let (child, keeper) = builder.seed(case.seed).child_spec("system");
-        let world = Arc::new(Self {
+        let env = Arc::new(Self {
             keeper,
             streams: names.iter().map(|name| (*name, Ledger::new(faults.clone()))).collect(),
             faults,
@@ -76,13 +76,13 @@ impl World {
             is_acting: AtomicBool::new(false),
         });
         if feed != Feed::Late {
-            world.create().await;
+            env.create().await;
         }
         if feed == Feed::Existing {
-            world.append(false).await;
+            env.append(false).await;
         }
-        spawn(world.clone().act(feed));
-        world
+        spawn(env.clone().act(feed));
+        env
     }
 
     pub(super) fn ledger(&self, name: &str) -> &Ledger {
@@ -104,11 +104,11 @@ impl World {
             return;
         }
         self.keeper.create(name, CreateRequest::json().ttl(UNUSED_TTL)).await.unwrap();
-        let world = self.clone();
+        let env = self.clone();
         spawn(async move {
             sleep(UNUSED_TTL + UNUSED_AGE / 2).await;
-            if world.keeper.exists(name).await.unwrap() {
-                world.faults.report("background work is not a use", format!("{name} remains"));
+            if env.keeper.exists(name).await.unwrap() {
+                env.faults.report("background work is not a use", format!("{name} remains"));
             }
         });
         sleep(UNUSED_AGE).await;
@@ -117,10 +117,10 @@ impl World {
     /// Makes each read of the storage a request of the subject, which has no other.
     pub(super) fn count_reads_as_requests(self: &Arc<Self>) {
         self.keeper.set_tail_cache_bytes(0);
-        let world = Arc::downgrade(self);
+        let env = Arc::downgrade(self);
         self.storage.script_reads(move |_| {
-            let world = world.upgrade().filter(|world| !world.is_acting.load(Ordering::SeqCst));
-            match world.map_or(Ok(()), |world| world.faults.begin(Step::Request)) {
+            let env = env.upgrade().filter(|env| !env.is_acting.load(Ordering::SeqCst));
+            match env.map_or(Ok(()), |env| env.faults.begin(Step::Request)) {
                 Ok(()) => ReadFault::None,
                 Err(Injected::Halted) => ReadFault::Wait(Arc::new(Semaphore::new(0))),
                 Err(_) => ReadFault::Fail(StorageError::Unavailable("injected".into())),
@@ -140,11 +140,11 @@ impl World {
         child.policy = Arc::new(policy);
         let id = child.id.clone();
         let supervisor = supervisor(child).await;
-        let world = self.clone();
+        let env = self.clone();
         let killer = supervisor.clone();
         spawn(async move {
             loop {
-                world.until_kill().await;
+                env.until_kill().await;
                 killer.kill_child(&id).await;
             }
         });

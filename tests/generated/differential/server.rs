@@ -41,7 +41,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
 /// A connection. Dropping it resets it.
 pub(super) type Link = BufReader<Box<dyn Socket>>;
 
-pub(super) struct Site {
+pub(super) struct ComparedServer {
     server: Server,
     tls: Option<ClientConfig>,
     _dir: TempDir,
@@ -55,7 +55,7 @@ pub(super) struct Reply {
     pub(super) body: Vec<u8>,
 }
 
-impl Site {
+impl ComparedServer {
     pub(super) fn start(has_tls: bool, flags: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let [data, cert, key] =

@@ -76,7 +76,7 @@ impl Trouble {
 }
 
 /// The state of a run.
-pub(super) struct World {
+pub(super) struct Simulation {
     pub(super) plan: Plan,
     pub(super) disk: SimEnv,
     pub(super) receivers: Arc<Receivers>,
@@ -105,7 +105,7 @@ pub(super) struct World {
     transcript: RefCell<Vec<String>>,
 }
 
-impl World {
+impl Simulation {
     pub(super) fn new(plan: Plan) -> Rc<Self> {
         let disk = SimEnv::new(plan.seed);
         disk.set_size(plan.disk_bytes);

@@ -24,7 +24,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// A limit of restarts in a minute that no run reaches.
 const RESTARTS: u32 = 100_000;
 
-pub(super) struct World {
+pub(super) struct ServedSystem {
     pub(super) keeper: Streamkeeper,
     pub(super) address: SocketAddr,
     server: JoinHandle<()>,
@@ -51,7 +51,7 @@ impl RestartPolicy for AnyVerdict {
     }
 }
 
-impl World {
+impl ServedSystem {
     pub(super) async fn start(storage: Arc<dyn Storage>, seed: u64) -> Arc<Self> {
         let config = SystemConfig::default()
             .dormant_after(Duration::from_millis(10))

@@ -25,7 +25,7 @@ const STREAMS: [(Fate, usize); 7] = [
 ];
 
 /// State shared by all clients.
-pub(super) struct World {
+pub(super) struct Storm {
     pub(super) keeper: Streamkeeper,
     pub(super) faults: Arc<FaultInjector>,
     pub(super) book: Book,
@@ -36,7 +36,7 @@ pub(super) struct World {
     pub(super) kills: AtomicU64,
 }
 
-impl World {
+impl Storm {
     pub(super) fn new(
         keeper: Streamkeeper,
         faults: Arc<FaultInjector>,
