@@ -1,5 +1,6 @@
-//! A storage that fulfils the contract, with faults injected by tests.
+//! A wrapper of any storage, with faults injected by tests.
 
+mod calls;
 mod fault;
 mod fault_settings;
 mod pending_commits;
@@ -9,43 +10,59 @@ mod tests;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use streamkeeper::MemoryStorage;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamState;
-use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
+use streamkeeper_storage::{Commit, Entry, Range, Storage, StorageError};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-pub use self::fault::{Fault, Named, ReadFault, kind, when};
-use self::fault::{ReadScript, Script};
+pub use self::fault::{CallFault, Fault, Method, Named, kind, when};
 use self::fault_settings::FaultSettings;
 pub use self::fault_settings::{PANIC, PANIC_AFTER, PANIC_ONCE, Pace};
-use self::pending_commits::PendingCommits;
+use self::pending_commits::{PendingCommit, PendingCommits};
 use crate::history::Durable;
 
 /// The prefix of every injected panic, which distinguishes it from a real one.
 pub const INJECTED: &str = "injected";
 
-/// A [`MemoryStorage`] with fault injection: first by commands ([`pace`](Self::pace),
-/// [`refuse_next`](Self::refuse_next), ...), then by a [`script`](Self::script) for each commit.
+type CommitScript<T> = Mutex<Box<dyn FnMut(&Entry) -> T + Send>>;
+type CallScript = Mutex<Box<dyn FnMut(Method<'_>) -> CallFault + Send>>;
+
+/// A backend with fault injection: first by commands ([`pace`](Self::pace),
+/// [`refuse_next`](Self::refuse_next), ...), then by scripts for [commits](Self::script), their
+/// [delays](Self::script_delays) and [all other calls](Self::script_calls).
 pub struct FaultyStorage {
     myself: Weak<Self>,
-    inner: Arc<MemoryStorage>,
+    inner: Arc<dyn Storage>,
     pending: Mutex<PendingCommits>,
     settings: Mutex<FaultSettings>,
-    script: Mutex<Script>,
-    reads: Mutex<ReadScript>,
+    script: CommitScript<Fault>,
+    delays: CommitScript<Option<Duration>>,
+    calls: CallScript,
     loads: Mutex<HashMap<StreamName, Loads>>,
     load_gate: tokio::sync::RwLock<()>,
-    journal: Mutex<Vec<Durable>>,
-    ticks: AtomicU64,
+    journal: Arc<Journal>,
     held: watch::Sender<()>,
+}
+
+/// The durable records of selected streams, and the logical clock that orders them.
+#[derive(Default)]
+struct Journal {
+    is_selected: OnceLock<fn(&StreamName) -> bool>,
+    records: Mutex<Vec<Durable>>,
+    ticks: AtomicU64,
+}
+
+impl Journal {
+    fn tick(&self) -> u64 {
+        self.ticks.fetch_add(1, Ordering::SeqCst) + 1
+    }
 }
 
 /// The number of loads of a stream, and of those that are still to fail.
@@ -71,24 +88,24 @@ impl fmt::Debug for FaultyStorage {
 }
 
 impl FaultyStorage {
-    /// Creates an empty storage without faults.
+    /// Creates an empty storage in memory, without faults.
     pub fn new() -> Arc<Self> {
-        Self::over(Arc::default())
+        Self::over(Arc::new(MemoryStorage::new()))
     }
 
     /// Wraps a storage, which others may use as well. Without faults.
-    pub fn over(inner: Arc<MemoryStorage>) -> Arc<Self> {
+    pub fn over(inner: Arc<dyn Storage>) -> Arc<Self> {
         Arc::new_cyclic(|myself| Self {
             myself: myself.clone(),
             inner,
             pending: Mutex::default(),
             settings: Mutex::default(),
             script: Mutex::new(Box::new(|_| Fault::None)),
-            reads: Mutex::new(Box::new(|_| ReadFault::None)),
+            delays: Mutex::new(Box::new(|_| None)),
+            calls: Mutex::new(Box::new(|_| CallFault::None)),
             loads: Mutex::default(),
             load_gate: tokio::sync::RwLock::default(),
-            journal: Mutex::default(),
-            ticks: AtomicU64::new(1),
+            journal: Arc::default(),
             held: watch::Sender::default(),
         })
     }
@@ -108,9 +125,23 @@ impl FaultyStorage {
         self.script(|_| Fault::None);
     }
 
-    /// Sets the script that selects a fault for every read.
-    pub fn script_reads(&self, script: impl FnMut(&Range) -> ReadFault + Send + 'static) {
-        *self.reads.lock() = Box::new(script);
+    /// Sets the script that delays commits on their way to the backend. Unlike [`Fault::After`],
+    /// it also delays those with a fault.
+    pub fn script_delays(&self, script: impl FnMut(&Entry) -> Option<Duration> + Send + 'static) {
+        *self.delays.lock() = Box::new(script);
+    }
+
+    /// Sets the script that selects a fault for every call other than a commit.
+    pub fn script_calls(&self, script: impl FnMut(Method<'_>) -> CallFault + Send + 'static) {
+        *self.calls.lock() = Box::new(script);
+    }
+
+    /// Like [`script_calls`](Self::script_calls), but only reads have faults.
+    pub fn script_reads(&self, mut script: impl FnMut(&Range) -> CallFault + Send + 'static) {
+        self.script_calls(move |method| match method {
+            Method::Read(range) => script(range),
+            _ => CallFault::None,
+        });
     }
 
     /// Sets when commits become durable. Releases the held ones, unless `pace` is
@@ -179,14 +210,26 @@ impl FaultyStorage {
         self.loads.lock().get(&name.stream_name()).map_or(0, |loads| loads.count)
     }
 
-    /// Returns all records written through this storage, in the order in which they became durable.
+    /// Frees the counters of [`loads`](Self::loads), for tests that measure memory.
+    pub fn forget_loads(&self) {
+        self.loads.lock().clear();
+    }
+
+    /// Starts to record the commits of selected streams in the [`journal`](Self::journal).
+    pub fn keep_journal(&self, is_selected: fn(&StreamName) -> bool) {
+        self.journal.is_selected.set(is_selected).expect("there is one journal");
+    }
+
+    /// Returns the records that became durable, in the order in which they reached the backend.
     pub fn journal(&self) -> Vec<Durable> {
-        self.journal.lock().clone()
+        let mut records = self.journal.records.lock().clone();
+        records.sort_by_key(|durable| durable.from);
+        records
     }
 
     /// Returns the next tick of the logical clock that orders the journal and the calls of clients.
     pub fn tick(&self) -> u64 {
-        self.ticks.fetch_add(1, Ordering::SeqCst)
+        self.journal.tick()
     }
 
     /// Returns the number of held commits of a stream.
@@ -221,7 +264,7 @@ impl FaultyStorage {
             && let Some(held) = pending.take(&name)
         {
             // Under the lock, so that outcomes are reported in order.
-            held.completer.complete(self.write(held.entry));
+            self.finish(held);
             released += 1;
         }
         released
@@ -245,22 +288,37 @@ impl FaultyStorage {
         }
     }
 
-    /// Returns the durable state of a stream.
+    /// Returns the durable state of a stream. The backend must be in memory.
     pub fn state(&self, name: &(impl Named + ?Sized)) -> Option<StreamState> {
         let loaded = self.inner.load(&name.stream_name()).now_or_never();
         loaded.expect("memory is ready").expect("memory loads")
     }
 
-    fn write(&self, entry: Entry) -> Result<(), StorageError> {
-        let from = self.tick();
-        self.inner.commit(entry.clone()).now_or_never().expect("memory is ready")?;
-        self.journal.lock().push(Durable { from, until: self.tick(), entry });
-        Ok(())
+    /// Passes a held commit on to the backend, unless its fault is to be lost.
+    fn finish(&self, held: PendingCommit) {
+        let PendingCommit { entry, fault, completer, .. } = held;
+        let reported = match fault {
+            Fault::Lose(error) => return completer.complete(Err(error)),
+            Fault::LoseAck(error) => Err(error),
+            _ => Ok(()),
+        };
+        self.write(entry).on_outcome(|written| completer.complete(written.and(reported)));
     }
 
-    fn hold(&self, pending: &mut PendingCommits, entry: Entry) -> Commit {
-        let name = entry.name.clone();
-        pending.hold(entry, || self.state(&name))
+    fn write(&self, entry: Entry) -> Commit {
+        if !self.journal.is_selected.get().is_some_and(|is_selected| is_selected(&entry.name)) {
+            return self.inner.commit(entry);
+        }
+        let journal = self.journal.clone();
+        let (completer, commit) = Commit::pending();
+        let from = journal.tick();
+        self.inner.commit(entry.clone()).on_outcome(move |written| {
+            if written.is_ok() {
+                journal.records.lock().push(Durable { from, until: journal.tick(), entry });
+            }
+            completer.complete(written);
+        });
+        commit
     }
 
     /// Runs `act` after a delay.
@@ -273,140 +331,11 @@ impl FaultyStorage {
     }
 
     fn fault(&self, entry: &Entry) -> Fault {
+        if self.pending.lock().is_hanging(&entry.name) {
+            return Fault::Hang;
+        }
         let configured = self.settings.lock().fault(entry);
         // Only one of them, because a script counts the commits that reach it.
         if configured == Fault::None { (self.script.lock())(entry) } else { configured }
-    }
-}
-
-#[async_trait]
-impl Storage for FaultyStorage {
-    async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
-        if self.load_gate.try_read().is_err() {
-            drop(self.load_gate.read().await);
-        }
-        let error = {
-            let settings = self.settings.lock();
-            settings.cut.clone().or_else(|| settings.load_error.clone())
-        };
-        if let Some(error) = error {
-            return Err(error);
-        }
-        {
-            let mut loads = self.loads.lock();
-            let loads = loads.entry(name.clone()).or_default();
-            loads.count += 1;
-            if loads.failing > 0 {
-                loads.failing -= 1;
-                match loads.fault {
-                    LoadFault::Unavailable => {
-                        return Err(StorageError::Unavailable(INJECTED.into()));
-                    }
-                    LoadFault::Corrupt => return Err(StorageError::Corrupt(INJECTED.into())),
-                    LoadFault::Panic => panic!("{INJECTED}: in a load"),
-                }
-            }
-        }
-        // The storage contract: a load waits for the commits accepted before it.
-        let barrier = self.pending.lock().barrier(name);
-        if let Some(barrier) = barrier {
-            // The sender is dropped with the commit that the load waits for.
-            let _ = barrier.await;
-        }
-        self.inner.load(name).await
-    }
-
-    async fn load_without_producers(
-        &self,
-        name: &StreamName,
-    ) -> Result<Option<StreamState>, StorageError> {
-        self.load(name).await
-    }
-
-    fn commit(&self, entry: Entry) -> Commit {
-        let fault = self.fault(&entry);
-        if fault == Fault::Panic {
-            panic!("{INJECTED}: before the commit");
-        }
-        if let Fault::Refuse(error) = fault {
-            return Commit::ready(Err(error));
-        }
-        let name = entry.name.clone();
-        let mut pending = self.pending.lock();
-        if let Err(error) = pending.check(&entry, || self.state(&name)) {
-            return Commit::ready(Err(error));
-        }
-        if let Fault::LoseAck(error) = fault {
-            assert!(!pending.has(&name), "only without commits in flight");
-            self.write(entry).expect("it was checked");
-            let (completer, commit) = Commit::pending();
-            self.after_delay(Duration::ZERO, |_| completer.complete(Err(error)));
-            return commit;
-        }
-        if fault == Fault::None && !pending.has(&name) {
-            return Commit::ready(self.write(entry));
-        }
-        let commit = self.hold(&mut pending, entry);
-        drop(pending);
-        match fault {
-            Fault::Hold => {}
-            Fault::PanicAfter => {
-                self.release(&name, usize::MAX);
-                panic!("{INJECTED}: after the commit");
-            }
-            Fault::Fail(error) => {
-                self.after_delay(Duration::ZERO, move |me| me.fail_held(&name, error))
-            }
-            Fault::After(time) => self.after_delay(time, move |me| me.release(&name, 1)),
-            // Earlier commits are held, so this one must wait for them.
-            _ => self.after_delay(Duration::from_micros(200), move |me| me.release(&name, 1)),
-        }
-        self.held.send_replace(());
-        commit
-    }
-
-    async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {
-        let error = {
-            let settings = self.settings.lock();
-            settings.cut.clone().or_else(|| settings.read_error.clone())
-        };
-        if let Some(error) = error {
-            return Err(error);
-        }
-        let fault = (self.reads.lock())(&range);
-        match fault {
-            ReadFault::None => {}
-            ReadFault::Wait(gate) => drop(gate.acquire().await.expect("gates are never closed")),
-            ReadFault::Fail(error) => return Err(error),
-            ReadFault::Panic => panic!("{INJECTED}: in a read"),
-        }
-        self.inner.read(range).await
-    }
-
-    async fn list(
-        &self,
-        prefix: &str,
-        after: Option<&StreamName>,
-        limit: usize,
-    ) -> Result<Vec<StreamName>, StorageError> {
-        if let Some(error) = self.settings.lock().cut.clone() {
-            return Err(error);
-        }
-        self.inner.list(prefix, after, limit).await
-    }
-
-    /// Returns only the scheduled streams, like the log.
-    async fn scheduled(
-        &self,
-        after: Option<&StreamName>,
-        limit: usize,
-    ) -> Result<Vec<StreamName>, StorageError> {
-        let names = self.inner.list("", after, usize::MAX).await?;
-        let scheduled = |name: &StreamName| self.state(name).is_some_and(|s| s.is_scheduled());
-        Ok(names.into_iter().filter(scheduled).take(limit).collect())
-    }
-
-    fn wrapped(&self) -> Option<&dyn Storage> {
-        Some(&*self.inner)
     }
 }

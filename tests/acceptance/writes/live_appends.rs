@@ -384,12 +384,13 @@ async fn many_chunks(server: &InProcess) -> (Stream, Writer, String) {
 #[tokio::test]
 async fn chunks_that_arrive_during_a_commit_share_the_next_one() {
     let server = Setup::default().start().await;
+    server.storage.keep_journal(|_| true);
     let (stream, writer, events) = many_chunks(&server).await;
     writer.finish().await.expect(204);
     assert_eq!(stream.text().await, events);
     assert_eq!(stream.head().await.header("stream-message-count"), Some("500"));
     let commits = server.storage.journal().len();
-    assert!(commits < 100, "{commits} commits");
+    assert!((1..100).contains(&commits), "{commits} commits");
 }
 
 #[tokio::test]

@@ -6,7 +6,6 @@
 use std::rc::Rc;
 
 use streamkeeper::CreateRequest;
-use streamkeeper::storage::Storage;
 
 use super::state::Simulation;
 
@@ -67,5 +66,5 @@ pub(super) async fn churn(sim: &Rc<Simulation>) {
         keeper.delete(&*name).await.expect("it is deleted");
     };
     futures::future::join_all((0..DAILY_STREAMS).map(come_and_go)).await;
-    server.injector.forget(|name| !server.log.has_stream(name));
+    server.storage.forget_loads();
 }

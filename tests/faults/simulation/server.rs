@@ -2,12 +2,12 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::Router;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
 use rand::Rng;
 use streamkeeper::storage::Storage;
 use streamkeeper::{Builder, SteadyClock, StoredNotes, StreamName, Streamkeeper};
@@ -15,11 +15,12 @@ use streamkeeper_http::HttpConfig;
 use streamkeeper_server::protection::RuleGuard;
 use streamkeeper_storage_log::LogStorage;
 use streamkeeper_testkit::{Connection, spawn};
+use streamkeeper_testkit_embedded::FaultyStorage;
 use tokio::io::{DuplexStream, duplex};
 
 use super::crashes;
 use super::state::{Simulation, Trouble};
-use crate::storm::kit::{Fate, FaultConfig, FaultInjector};
+use crate::storm::kit::{Fate, FaultConfig, FaultScript};
 
 /// The directory of the log on the simulated disk.
 pub(super) const DATA: &str = "/data";
@@ -32,8 +33,10 @@ pub(super) struct Server {
     pub(super) keeper: Streamkeeper,
     pub(super) guard: RuleGuard,
     pub(super) log: Arc<LogStorage>,
+    /// The log, as the system sees it.
+    pub(super) storage: Arc<FaultyStorage>,
     /// Delays commits. It injects faults only into the streams of the storm.
-    pub(super) injector: Arc<FaultInjector>,
+    pub(super) faults: Arc<Mutex<FaultScript>>,
     app: Router,
 }
 
@@ -44,15 +47,14 @@ impl Server {
         let seed = sim.rng().random();
         let opened = LogStorage::simulate(sim.disk.process(), Path::new(DATA), sim.plan.log);
         let log = Arc::new(opened.expect("the log opens"));
-        let ticks = sim.ticks.clone();
-        let tick = Arc::new(move || ticks.fetch_add(1, Ordering::SeqCst));
+        let storage = FaultyStorage::over(log.clone());
         let config = FaultConfig { odds: 25, grace: 8, slowest: 30, journaled: is_in_storm };
-        let injector = FaultInjector::over(log.clone(), seed, config, sim.journal.clone(), tick);
+        let faults = FaultScript::install(&storage, config, seed);
         let (rules, origin) = sim.operator.borrow().configuration();
         let notes = Arc::new(StoredNotes(log.clone()));
         let guard = RuleGuard::open(Some(notes), &rules, &origin).await;
         let mut builder = Streamkeeper::builder()
-            .shared_storage(injector.clone())
+            .shared_storage(storage.clone())
             .webhooks(sim.receivers.clone())
             .config(sim.plan.system)
             .clock(SteadyClock::new(clock))
@@ -66,7 +68,7 @@ impl Server {
             HttpConfig::default().long_poll_timeout(LIVE_TIME).sse_lifetime(LIVE_TIME).batch(true);
         let routes = streamkeeper_http::router(keeper.clone(), options);
         sim.note("the server starts");
-        Self { keeper, guard, log, injector, app: Router::new().nest("/v1/stream", routes) }
+        Self { keeper, guard, log, storage, faults, app: Router::new().nest("/v1/stream", routes) }
     }
 
     /// Opens a connection in memory.

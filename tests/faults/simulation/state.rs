@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
@@ -20,7 +19,7 @@ use super::model::{Change, StreamModel};
 use super::plan::Plan;
 use super::rules::{Operator, Rules};
 use super::server::Server;
-use crate::storm::kit::{Book, Journal};
+use crate::storm::kit::Book;
 
 /// A point in time or a duration, in milliseconds.
 pub(super) type Millis = i64;
@@ -80,10 +79,9 @@ pub(super) struct Simulation {
     pub(super) plan: Plan,
     pub(super) disk: SimEnv,
     pub(super) receivers: Arc<Receivers>,
-    /// The durable records, the incidents and the logical clock of the storm.
-    pub(super) journal: Journal,
+    /// The incidents of the storm.
     pub(super) book: Book,
-    pub(super) ticks: Arc<AtomicU64>,
+    ticks: Cell<u64>,
     rng: RefCell<SmallRng>,
     pub(super) operator: RefCell<Operator>,
     /// The stream of [`Trouble::Crashes`].
@@ -112,9 +110,8 @@ impl Simulation {
         Rc::new(Self {
             disk,
             receivers: Arc::default(),
-            journal: Journal::default(),
             book: Book::new(STORM_PERIOD),
-            ticks: Arc::new(AtomicU64::new(1)),
+            ticks: Cell::new(1),
             rng: RefCell::new(SmallRng::seed_from_u64(plan.seed.rotate_left(32))),
             clock: RefCell::new(TestClock::at(BEGINNING)),
             machine: RefCell::default(),
@@ -139,7 +136,7 @@ impl Simulation {
 
     /// Returns the next value of a counter, which orders events and makes names unique.
     pub(super) fn tick(&self) -> u64 {
-        self.ticks.fetch_add(1, Ordering::SeqCst)
+        self.ticks.replace(self.ticks.get() + 1)
     }
 
     pub(super) fn now(&self) -> Millis {

@@ -11,7 +11,7 @@ use streamkeeper::supervisor::{
 };
 use streamkeeper::{AppendRequest, CreateRequest, EraseRequest, ReadFrom, Streamkeeper};
 use streamkeeper_testkit::spawn;
-use streamkeeper_testkit_embedded::faulty::ReadFault;
+use streamkeeper_testkit_embedded::faulty::CallFault;
 use streamkeeper_testkit_embedded::{FaultyStorage, TestClock};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -121,9 +121,9 @@ impl Environment {
         self.storage.script_reads(move |_| {
             let env = env.upgrade().filter(|env| !env.is_acting.load(Ordering::SeqCst));
             match env.map_or(Ok(()), |env| env.faults.begin(Step::Request)) {
-                Ok(()) => ReadFault::None,
-                Err(Injected::Halted) => ReadFault::Wait(Arc::new(Semaphore::new(0))),
-                Err(_) => ReadFault::Fail(StorageError::Unavailable("injected".into())),
+                Ok(()) => CallFault::None,
+                Err(Injected::Halted) => CallFault::Wait(Arc::new(Semaphore::new(0))),
+                Err(_) => CallFault::Fail(StorageError::Unavailable("injected".into())),
             }
         });
     }

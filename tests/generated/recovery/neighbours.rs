@@ -18,7 +18,7 @@ use streamkeeper_client::{Client, DataBatch, SubscriptionSpec};
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::{rig, spawn};
 use streamkeeper_testkit_embedded::FaultyStorage;
-use streamkeeper_testkit_embedded::faulty::ReadFault;
+use streamkeeper_testkit_embedded::faulty::CallFault;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -146,8 +146,8 @@ async fn create_failing_streams(
     }
     if neighbours == Neighbours::FailingReads {
         keeper.set_tail_cache_bytes(0);
-        let hang = || ReadFault::Wait(Arc::new(Semaphore::new(0)));
-        storage.script_reads(move |it| if ids.contains(&it.id) { hang() } else { ReadFault::None });
+        let hang = || CallFault::Wait(Arc::new(Semaphore::new(0)));
+        storage.script_reads(move |it| if ids.contains(&it.id) { hang() } else { CallFault::None });
     }
     names
 }

@@ -27,7 +27,7 @@ async fn a_report_describes_the_panic_but_not_the_message() {
 
     let report = keeper.crash_reports_of(&s).remove(0);
     assert!(matches!(&report.cause, ExitReason::Panicked(text) if text.contains("injected")));
-    assert!(report.location.as_ref().unwrap().contains("faulty.rs:"), "{report}");
+    assert!(report.location.as_ref().unwrap().contains("calls.rs:"), "{report}");
     assert_eq!(report.request, Some(RequestKind::Append));
     assert_eq!((report.queue_length, report.commits_in_flight, report.restarts), (3, 1, 1));
     assert_eq!(report.uptime.as_secs(), 7);

@@ -173,7 +173,7 @@ async fn a_json_sub_offset_reads_only_the_messages_around_it() {
         let read = read.clone();
         move |range| {
             read.fetch_add(range.max_bytes.min(range.until - range.from), Ordering::Relaxed);
-            ReadFault::None
+            CallFault::None
         }
     });
     for (position, sub_offset) in [(0, 9_000), (0, 9_999), (600, 8_765), (0, 10_000), (0, 1)] {

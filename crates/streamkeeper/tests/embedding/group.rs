@@ -60,10 +60,10 @@ async fn a_failing_read_is_retried_with_a_backoff_and_delays_no_other_stream() {
     let counter = attempts.clone();
     storage.script_reads(move |range| {
         if range.id != failing {
-            return ReadFault::None;
+            return CallFault::None;
         }
         counter.fetch_add(1, Ordering::SeqCst);
-        ReadFault::Fail(lost())
+        CallFault::Fail(lost())
     });
     let mut group = keeper.group();
     group.add([name("s/1"), name("s/2")], |_| ReadFrom::Start).await;
@@ -71,7 +71,7 @@ async fn a_failing_read_is_retried_with_a_backoff_and_delays_no_other_stream() {
     assert!(!group.is_up_to_date());
     assert!((10..40).contains(&attempts.load(Ordering::SeqCst)), "{attempts:?}");
 
-    storage.script_reads(|_| ReadFault::None);
+    storage.script_reads(|_| CallFault::None);
     assert_eq!(follow(&mut group).await, ["ended", "s/1: x"]);
     assert!(group.is_complete());
 }

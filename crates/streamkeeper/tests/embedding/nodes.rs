@@ -94,7 +94,7 @@ async fn the_next_check_repeats_the_work_of_a_killed_compaction_worker() {
     append_all(&keeper, &log, ["a;".into(), "b;".into()]).await;
     let gate = Arc::new(Semaphore::new(0));
     let closed = gate.clone();
-    storage.script_reads(move |_| ReadFault::Wait(closed.clone()));
+    storage.script_reads(move |_| CallFault::Wait(closed.clone()));
     let retention = keeper.retention();
     let check = spawn(async move { retention.check_now().await });
     settle().await;

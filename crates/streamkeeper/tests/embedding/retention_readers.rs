@@ -42,7 +42,7 @@ async fn held_up<T: Send + 'static>(
 ) -> (Arc<Semaphore>, JoinHandle<T>) {
     let gate = Arc::new(Semaphore::new(0));
     let mut first = Some(gate.clone());
-    storage.script_reads(move |_| first.take().map_or(ReadFault::None, ReadFault::Wait));
+    storage.script_reads(move |_| first.take().map_or(CallFault::None, CallFault::Wait));
     let read = spawn(read);
     settle().await;
     assert!(!read.is_finished());

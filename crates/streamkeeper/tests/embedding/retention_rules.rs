@@ -214,7 +214,7 @@ async fn a_trim_that_a_withdrawn_rule_has_planned_is_not_made() {
     abc(&keeper, "s", stream()).await;
     let gate = Arc::new(Semaphore::new(0));
     let waiting = gate.clone();
-    storage.script_reads(move |_| ReadFault::Wait(waiting.clone()));
+    storage.script_reads(move |_| CallFault::Wait(waiting.clone()));
     let retention = keeper.retention();
     let check = spawn(async move { retention.check_now().await });
     settle().await;

@@ -31,7 +31,7 @@ async fn the_number_of_concurrent_workers_is_limited() {
         let gate = Arc::new(Semaphore::new(0));
         storage.script_reads({
             let gate = gate.clone();
-            move |_| ReadFault::Wait(gate.clone())
+            move |_| CallFault::Wait(gate.clone())
         });
         let retention = keeper.retention();
         let check = spawn(async move { retention.check_now().await });
@@ -62,14 +62,14 @@ async fn the_number_of_concurrent_workers_is_limited() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_worker_affects_no_other_and_is_retried() {
     let unavailable = StorageError::Unavailable("injected".into());
-    for fault in [ReadFault::Panic, ReadFault::Fail(unavailable)] {
+    for fault in [CallFault::Panic, CallFault::Fail(unavailable)] {
         let storage = Scripted::new();
         let keeper = keeper(&storage).await;
         let names = due(&keeper, 8).await;
         let bad = names[3].clone();
         let id = storage.state(&bad).unwrap().id;
         storage.script_reads(
-            move |range| if range.id == id { fault.clone() } else { ReadFault::None },
+            move |range| if range.id == id { fault.clone() } else { CallFault::None },
         );
         let loads = storage.loads(&bad);
         let status = compacted(&keeper).await;
@@ -81,7 +81,7 @@ async fn a_failed_worker_affects_no_other_and_is_retried() {
         append_all(&keeper, &bad, ["d;".into()]).await;
         assert_eq!(storage.loads(&bad), loads, "its stream has not crashed");
 
-        storage.script_reads(|_| ReadFault::None);
+        storage.script_reads(|_| CallFault::None);
         let status = compacted(&keeper).await;
         assert_eq!((status.compactions, status.failures), (8, 2));
         assert_eq!(contents(&keeper, &bad).await, "d;");
@@ -151,7 +151,7 @@ async fn a_shutdown_does_not_wait_for_a_worker() {
     let storage = Scripted::new();
     let keeper = keeper(&storage).await;
     due(&keeper, 3).await;
-    storage.script_reads(|_| ReadFault::Wait(Arc::new(Semaphore::new(0))));
+    storage.script_reads(|_| CallFault::Wait(Arc::new(Semaphore::new(0))));
     let check = spawn({
         let retention = keeper.retention();
         async move { retention.check_now().await }

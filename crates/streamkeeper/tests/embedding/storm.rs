@@ -120,6 +120,7 @@ impl Client {
 
 async fn storm(seed: u64, policy: StandardPolicy, slow: f64, crash: f64) {
     let storage = Scripted::new();
+    storage.keep_journal(|_| true);
     let mut rng = StdRng::seed_from_u64(seed);
     storage.script(move |_| {
         if rng.random_bool(crash) {

@@ -47,7 +47,7 @@ async fn a_stream_that_is_being_read_is_not_passivated() {
     keeper.append(&s, message("b")).await.unwrap();
     let gate = Arc::new(Semaphore::new(0));
     let closed = gate.clone();
-    storage.script_reads(move |_| ReadFault::Wait(closed.clone()));
+    storage.script_reads(move |_| CallFault::Wait(closed.clone()));
     let reading = {
         let keeper = keeper.clone();
         let s = s.clone();
@@ -125,7 +125,7 @@ async fn a_fork_stops_reading_with_its_client() {
     let count = reads.clone();
     storage.script_reads(move |_| {
         count.fetch_add(1, Ordering::Relaxed);
-        ReadFault::Wait(closed.clone())
+        CallFault::Wait(closed.clone())
     });
     let forking = spawn(create(&keeper, &name("fork"), fork_at(&source, 0, 7)));
     settle().await;

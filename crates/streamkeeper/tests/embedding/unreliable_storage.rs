@@ -3,8 +3,6 @@
 //! The seed selects the runtime, the verdict of the policy and the owner of the system.
 //! `STREAMKEEPER_EMBEDDING_SEEDS` sets the number of seeds; 36 cover all combinations.
 
-mod backend;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,10 +20,11 @@ use streamkeeper::{
 };
 use streamkeeper_testkit::rig::seeds;
 use streamkeeper_testkit::spawn;
+use streamkeeper_testkit_embedded::faulty::Method;
 use tokio::runtime;
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use self::backend::Unreliable;
 use crate::kit::*;
 use crate::owners::supervise;
 
@@ -81,7 +80,7 @@ async fn run(seed: u64, is_paused: bool) -> usize {
     }
     plain.shutdown(FOR_EVER).await;
 
-    let keeper = start(seed, Unreliable::new(inner, seed, is_paused)).await;
+    let keeper = start(seed, unreliable(inner, seed, is_paused)).await;
     let calls = if is_paused { 400 } else { 40 };
     let clients = (0..4).map(|client| spawn(call_at_random(keeper.clone(), seed, client, calls)));
     let clients = join_all(clients).await.into_iter();
@@ -107,7 +106,53 @@ async fn run(seed: u64, is_paused: bool) -> usize {
     written.iter().filter(|append| append.result.is_ok()).count()
 }
 
-async fn start(seed: u64, storage: Unreliable) -> Streamkeeper {
+/// Wraps a storage so that about one call in ten has a fault. A `close` that hangs takes 30 s.
+fn unreliable(inner: Arc<dyn Storage>, seed: u64, may_hang_at_close: bool) -> Arc<Scripted> {
+    let storage = Scripted::over(inner);
+    let mut rng = StdRng::seed_from_u64(seed);
+    storage.script(move |entry| match random_fault(&mut rng) {
+        CallFault::None => Fault::None,
+        CallFault::Wait(_) => Fault::Hang,
+        CallFault::Fail(error) => Fault::Refuse(error),
+        CallFault::Panic if entry.follows.is_multiple_of(2) => Fault::PanicAfter,
+        CallFault::Panic => Fault::Panic,
+    });
+    let mut rng = StdRng::seed_from_u64(!seed);
+    storage.script_calls(move |method| match method {
+        Method::Sync if rng.random_bool(0.1) => CallFault::Panic,
+        Method::Sync => CallFault::None,
+        Method::Close => match rng.random_range(0..3) {
+            0 if may_hang_at_close => hang(),
+            1 => CallFault::Panic,
+            _ => CallFault::None,
+        },
+        _ => random_fault(&mut rng),
+    });
+    storage
+}
+
+fn random_fault(rng: &mut StdRng) -> CallFault {
+    let reason = || "on purpose".to_owned();
+    CallFault::Fail(match rng.random_range(0..120) {
+        0 | 1 => return hang(),
+        2 | 3 => return CallFault::Panic,
+        4 => StorageError::NotFound,
+        5 => StorageError::Conflict,
+        6 => StorageError::Fenced,
+        7 => StorageError::Full,
+        8 => StorageError::TooLarge { size: 2, limit: 1 },
+        9 => StorageError::Corrupt(reason()),
+        10 => StorageError::NotReady(reason()),
+        11 => StorageError::Unavailable(reason()),
+        _ => return CallFault::None,
+    })
+}
+
+fn hang() -> CallFault {
+    CallFault::Wait(Arc::new(Semaphore::new(0)))
+}
+
+async fn start(seed: u64, storage: Arc<Scripted>) -> Streamkeeper {
     let restart = Verdict::Restart { after: Duration::from_millis(1) };
     let verdicts = [restart, Verdict::Quarantine, Verdict::Stop, Verdict::Escalate];
     let config = SystemConfig::default()
@@ -117,7 +162,8 @@ async fn start(seed: u64, storage: Unreliable) -> Streamkeeper {
         .dormant_after(TIMEOUT)
         .retention_interval(TIMEOUT)
         .recent_bytes_per_stream(0);
-    let builder: Builder = Streamkeeper::builder().storage(storage).config(config).seed(seed);
+    let builder: Builder =
+        Streamkeeper::builder().shared_storage(storage).config(config).seed(seed);
     let builder = builder.policy(Always(verdicts[seed as usize % 4]));
     match (seed + seed / 12) % 9 / 3 {
         0 => builder.start().await.unwrap(),

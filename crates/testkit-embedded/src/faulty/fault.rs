@@ -1,4 +1,4 @@
-//! Faults of commits and reads, and selectors for them.
+//! Faults of commits and of other calls, and selectors for them.
 
 use std::sync::Arc;
 
@@ -21,11 +21,15 @@ pub enum Fault {
     Refuse(StorageError),
     /// Accepted, then failed, together with all held commits of its stream.
     Fail(StorageError),
+    /// Accepted, then failed in its turn. The backend refuses the commits that depend on it.
+    Lose(StorageError),
     /// Written, but the outcome is an error: a lost acknowledgement.
     LoseAck(StorageError),
+    /// Never written. It and all later commits of its stream hang, until a load fails them.
+    Hang,
     /// Panics before anything is written.
     Panic,
-    /// Panics after everything was written.
+    /// Panics after it was accepted. It is written all the same.
     PanicAfter,
 }
 
@@ -34,12 +38,24 @@ impl Fault {
     pub const SLOW: Self = Self::After(Duration::from_micros(200));
 }
 
-/// Selects a fault for each commit.
-pub(super) type Script = Box<dyn FnMut(&Entry) -> Fault + Send>;
+/// A call of the storage, other than a commit.
+#[derive(Debug, Clone, Copy)]
+pub enum Method<'a> {
+    /// A load of a stream, with or without its producers.
+    Load(&'a StreamName),
+    /// A read.
+    Read(&'a Range),
+    /// `close`, which cannot return an error.
+    Close,
+    /// Another asynchronous method, such as `list` or `erase`.
+    Async,
+    /// A synchronous method, such as `health`. Its only possible fault is a panic.
+    Sync,
+}
 
-/// A fault in a read.
+/// A fault in a call of a [`Method`].
 #[derive(Debug, Clone)]
-pub enum ReadFault {
+pub enum CallFault {
     /// No fault: completed at once.
     None,
     /// Completed once the gate has a permit.
@@ -49,9 +65,6 @@ pub enum ReadFault {
     /// Panics.
     Panic,
 }
-
-/// Selects a fault for each read.
-pub(super) type ReadScript = Box<dyn FnMut(&Range) -> ReadFault + Send>;
 
 /// Returns the kind of a record as one word.
 pub fn kind(record: &Record) -> &'static str {

@@ -47,7 +47,7 @@ impl ShortLivedClient {
                 return;
             }
             let text = format!("{}.{i};", self.id);
-            let begin = self.sim.tick();
+            let begin = self.sim.server().storage.tick();
             let at = self.sim.now();
             let result = match self.client.rng.random_range(0..100) {
                 0..20 => self.create(text).await,
@@ -55,7 +55,7 @@ impl ShortLivedClient {
                 60..68 => self.delete().await,
                 _ => self.read().await,
             };
-            let end = self.sim.tick();
+            let end = self.sim.server().storage.tick();
             let until = self.sim.now();
             self.calls.push(Call { begin, end, at, until, result });
             sleep(self.pause()).await;

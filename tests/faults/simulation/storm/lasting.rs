@@ -41,10 +41,10 @@ impl Producer {
                 break;
             }
             let text = format!("{}.{seq};", self.id);
-            let begin = self.sim.tick();
+            let begin = self.sim.server().storage.tick();
             let at = self.sim.now();
             self.append(seq, &text).await;
-            let end = self.sim.tick();
+            let end = self.sim.server().storage.tick();
             let until = self.sim.now();
             let result = CallResult::Wrote(text, None);
             self.calls.push(Call { begin, end, at, until, result });
@@ -133,7 +133,7 @@ impl Reader {
 
     /// Reads once. Returns whether the stream has ended.
     async fn read(&mut self) -> bool {
-        let begin = self.sim.tick();
+        let begin = self.sim.server().storage.tick();
         let at = self.sim.now();
         let offset = format!("{:016}_{:016}", 0, self.content.len());
         let path = format!("{}?offset={offset}&live=long-poll", self.name);
@@ -157,7 +157,7 @@ impl Reader {
         assert_eq!(answer.position(), Some(self.content.len() as u64), "{answer:?}");
         if answer.up_to_date() {
             let seen = Seen::Content(self.content.clone(), answer.closed());
-            let end = self.sim.tick();
+            let end = self.sim.server().storage.tick();
             let until = self.sim.now();
             self.calls.push(Call { begin, end, at, until, result: CallResult::Saw(seen) });
         }

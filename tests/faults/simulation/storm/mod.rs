@@ -47,7 +47,7 @@ pub(super) async fn run(sim: &Rc<Simulation>) {
         () = operate(sim, end) => {}
         () = sleep(TIMEOUT) => panic!("the clients of the storm do not finish"),
     }
-    sim.server().injector.calm();
+    sim.server().faults.lock().calm();
     // Streams with a TTL expire by themselves, even if they are dormant.
     sleep(3 * TTL + Duration::from_secs(10)).await;
     let left = sim.server().log.list("brief/ttl/", None, 100).await.expect("the log lists");
@@ -72,7 +72,7 @@ async fn operate(sim: &Simulation, end: Millis) {
         sim.note(format!("kill {victim} : {was_running}"));
         sleep(Duration::from_millis(rng.random_range(50..600))).await;
     }
-    server.injector.calm();
+    server.faults.lock().calm();
     loop {
         for name in lasting::NAMES.map(name) {
             let lifted = server.keeper.lift_quarantine(&name).await;

@@ -15,7 +15,7 @@ pub(super) fn check_all(
     readers: &[Reader],
     briefs: &[ShortLivedClient],
 ) {
-    let journal = sim.journal.lock().clone();
+    let journal = sim.server().storage.journal();
     let of = |wanted: &str| -> Vec<&Durable> {
         let wanted = name(wanted);
         journal.iter().filter(|durable| durable.entry.name == wanted).collect()

@@ -1,23 +1,19 @@
-//! Shared by the storms and the simulation: a storage with fault injection, a restart policy with
+//! Shared by the storms and the simulation: a script of storage faults, a restart policy with
 //! a log, and the checkers.
 
 mod book;
 mod fates;
-mod fault_injector;
-mod lane;
+mod fault_script;
 
 pub(crate) use book::{Book, DOOMED_RESTARTS};
 pub(crate) use fates::Fate;
-pub(crate) use fault_injector::{FaultConfig, FaultInjector};
-pub(crate) use lane::Journal;
+pub(crate) use fault_script::{FaultConfig, FaultScript};
+pub(crate) use streamkeeper_testkit_embedded::faulty::INJECTED;
 pub(crate) use streamkeeper_testkit_embedded::history::{Call, CallResult, Durable, Seen, check};
 
 use std::sync::Once;
 
 use streamkeeper::StreamName;
-
-/// The prefix of every injected panic, which distinguishes it from a real one.
-pub(crate) const INJECTED: &str = "injected";
 
 /// Parses a name that is known to be valid.
 pub(crate) fn name(text: &str) -> StreamName {

@@ -64,7 +64,7 @@ impl Client {
                 break;
             }
             let text = format!("{}.{i};", self.id);
-            let begin = self.storm.tick();
+            let begin = self.storm.storage.tick();
             let at = self.storm.keeper.now().as_millis();
             let result = match self.rng.random_range(0..100) {
                 0..20 => self.create(text).await,
@@ -72,7 +72,7 @@ impl Client {
                 60..68 => self.delete().await,
                 _ => self.read().await,
             };
-            let end = self.storm.tick();
+            let end = self.storm.storage.tick();
             let until = self.storm.keeper.now().as_millis();
             self.calls.push(Call { begin, end, at, until, result });
             sleep(self.pause()).await;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crc32c::crc32c;
 use futures::future::join_all;
+use streamkeeper::storage::Storage;
 use streamkeeper::supervisor::ChildState;
 use streamkeeper::{
     AppendError, AppendRequest, Metadata, Offset, ReadError, ReadFrom, StreamName, Streamkeeper,
@@ -46,7 +47,7 @@ impl Finale {
                 doom(storm, name).await;
             }
         }
-        storm.faults.calm();
+        storm.faults.lock().calm();
         for (fate, name) in &storm.streams {
             recover(storm, *fate, name).await;
         }
@@ -103,12 +104,11 @@ impl Finale {
     /// Checks the results of calls to short-lived streams, and that those with a TTL expire.
     async fn check_brief(&self, storm: &Storm) {
         eventually("streams end when their TTL has expired", async || {
-            let storage = &storm.faults;
-            let left = streamkeeper::storage::Storage::list(&**storage, "brief/ttl/", None, 100);
-            left.await.expect("names can be listed").is_empty()
+            let left = storm.storage.list("brief/ttl/", None, 100).await;
+            left.expect("names can be listed").is_empty()
         })
         .await;
-        let journal = storm.faults.journal();
+        let journal = storm.storage.journal();
         for (name, ttl) in brief::names() {
             let entries: Vec<&Durable> =
                 journal.iter().filter(|durable| durable.entry.name == name).collect();
@@ -132,12 +132,12 @@ impl Finale {
         assert_eq!(storm.keeper.health(), Ok(()));
         let report = storm.keeper.shutdown(Duration::from_secs(60)).await;
         assert!(report.is_clean(), "{report:?}");
-        let faults = Arc::downgrade(&storm.faults);
+        let storage = Arc::downgrade(&storm.storage);
         self.writers.clear();
         self.readers.clear();
         self.clients.clear();
         drop(storm);
-        eventually("the storage is released", async || faults.strong_count() == 0).await;
+        eventually("the storage is released", async || storage.strong_count() == 0).await;
     }
 }
 

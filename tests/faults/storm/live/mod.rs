@@ -14,7 +14,6 @@ mod writers;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -23,13 +22,14 @@ use streamkeeper::storage::Storage;
 use streamkeeper::{CreateRequest, Streamkeeper, SystemConfig};
 use streamkeeper_storage_log::{LogOptions, LogStorage, OpenReport};
 use streamkeeper_testkit::{eventually, rig, spawn};
+use streamkeeper_testkit_embedded::FaultyStorage;
 use tokio::time::sleep;
 
 use self::finale::Finale;
 use self::readers::Reader;
 use self::state::{Storm, text};
 use self::writers::Writer;
-use crate::storm::kit::{Book, FaultConfig, FaultInjector, prepare};
+use crate::storm::kit::{Book, Fate, FaultConfig, FaultScript, prepare};
 
 const WRITERS: usize = 200;
 const READERS: usize = 200;
@@ -42,6 +42,13 @@ const DORMANT_AFTER: Duration = Duration::from_millis(40);
 const ACTIVE_STREAMS: usize = 64;
 /// The length of a quarantine; short, so that some end during the storm.
 const QUARANTINE: Duration = Duration::from_secs(1);
+
+const FAULTS: FaultConfig = FaultConfig {
+    odds: 150,
+    grace: 20,
+    slowest: 3,
+    journaled: |name| Fate::of(name) == Fate::Brief,
+};
 
 /// Returns the duration of the storm: `STREAMKEEPER_STORM_SECONDS`, or 8 seconds.
 fn duration() -> Duration {
@@ -104,27 +111,23 @@ async fn run(backend: &str, storage: Arc<dyn Storage>) -> Finale {
     finale
 }
 
-async fn begin(storage: Arc<dyn Storage>, seed: u64) -> Arc<Storm> {
-    let ticks = Arc::new(AtomicU64::new(1));
-    let tick = {
-        let ticks = ticks.clone();
-        Arc::new(move || ticks.fetch_add(1, Ordering::SeqCst))
-    };
-    let faults = FaultInjector::over(storage, seed, FaultConfig::default(), Arc::default(), tick);
+async fn begin(backend: Arc<dyn Storage>, seed: u64) -> Arc<Storm> {
+    let storage = FaultyStorage::over(backend);
+    let faults = FaultScript::install(&storage, FAULTS, seed);
     let book = Book::new(PERIOD);
     let limits = SystemConfig::default()
         .dormant_after(DORMANT_AFTER)
         .awake_streams(ACTIVE_STREAMS)
         .quarantine_time(QUARANTINE)
         .restart_patience(Duration::from_secs(20));
-    let builder = Streamkeeper::builder().shared_storage(faults.clone()).policy(book.clone());
+    let builder = Streamkeeper::builder().shared_storage(storage.clone()).policy(book.clone());
     let keeper = builder.config(limits).seed(seed).start().await.expect("it starts");
-    let storm = Storm::new(keeper, faults, book, ticks);
+    let storm = Storm::new(keeper, storage, faults, book);
     for (fate, name) in &storm.streams {
         let request = CreateRequest { content_type: text(), ..Default::default() };
         // Faults may already occur here, so retry.
         while let Err(error) = storm.keeper.create(name, request.clone()).await {
-            assert_ne!(*fate, crate::storm::kit::Fate::Calm, "{name}: {error:?}");
+            assert_ne!(*fate, Fate::Calm, "{name}: {error:?}");
             sleep(Duration::from_millis(2)).await;
         }
     }

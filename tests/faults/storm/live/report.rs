@@ -20,8 +20,7 @@ impl Finale {
         let pages: usize = self.readers.iter().map(|reader| reader.seen.len()).sum();
         let errors: u64 = self.readers.iter().map(|reader| reader.errors).sum();
         let brief: usize = self.clients.iter().map(|client| client.calls.len()).sum();
-        let counts = &storm.faults.counts;
-        let of = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
+        let counts = storm.faults.lock().counts;
         let quarantined = self.streams.iter().filter(|(fate, _)| fate.is_quarantined()).count();
         let calm = self.streams.iter().filter(|(fate, _)| *fate == Fate::Calm).count();
         let mut waits: Vec<_> = self.writers.iter().flat_map(|writer| &writer.waits).collect();
@@ -37,10 +36,10 @@ impl Finale {
             self.writers.len(),
             self.readers.len(),
             self.streams.len(),
-            of(&counts.panics),
-            of(&storm.kills),
-            of(&counts.failures),
-            of(&counts.loads),
+            counts.panics,
+            storm.kills.load(Ordering::Relaxed),
+            counts.failures,
+            counts.loads,
             storm.book.exits(),
             storm.book.restarts(),
             percentile(50),

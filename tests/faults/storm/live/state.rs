@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use streamkeeper::{ContentType, StreamName, Streamkeeper};
+use streamkeeper_testkit_embedded::FaultyStorage;
 use tokio::time::sleep;
 
 use super::brief;
-use crate::storm::kit::{Book, Fate, FaultInjector, name};
+use crate::storm::kit::{Book, Fate, FaultScript, name};
 
 /// The number of long-lived streams for each fate.
 const STREAMS: [(Fate, usize); 7] = [
@@ -27,11 +28,11 @@ const STREAMS: [(Fate, usize); 7] = [
 /// State shared by all clients.
 pub(super) struct Storm {
     pub(super) keeper: Streamkeeper,
-    pub(super) faults: Arc<FaultInjector>,
+    pub(super) storage: Arc<FaultyStorage>,
+    pub(super) faults: Arc<Mutex<FaultScript>>,
     pub(super) book: Book,
     /// The streams that exist from the beginning to the end of the storm.
     pub(super) streams: Vec<(Fate, StreamName)>,
-    ticks: Arc<AtomicU64>,
     stopped: AtomicBool,
     pub(super) kills: AtomicU64,
 }
@@ -39,9 +40,9 @@ pub(super) struct Storm {
 impl Storm {
     pub(super) fn new(
         keeper: Streamkeeper,
-        faults: Arc<FaultInjector>,
+        storage: Arc<FaultyStorage>,
+        faults: Arc<Mutex<FaultScript>>,
         book: Book,
-        ticks: Arc<AtomicU64>,
     ) -> Arc<Self> {
         let of = |(fate, count): (Fate, usize)| {
             (0..count).map(move |i| (fate, name(&format!("{}/{i}", fate.prefix()))))
@@ -49,7 +50,7 @@ impl Storm {
         let streams = STREAMS.into_iter().flat_map(of).collect();
         let stopped = AtomicBool::new(false);
         let kills = AtomicU64::new(0);
-        Arc::new(Self { keeper, faults, book, streams, ticks, stopped, kills })
+        Arc::new(Self { keeper, storage, faults, book, streams, stopped, kills })
     }
 
     /// Kills actors of selected streams until the storm ends.
@@ -66,11 +67,6 @@ impl Storm {
             self.kills.fetch_add(u64::from(self.keeper.kill(victim)), Ordering::Relaxed);
             sleep(Duration::from_millis(rng.random_range(5..60))).await;
         }
-    }
-
-    /// Returns the next tick of the logical clock.
-    pub(super) fn tick(&self) -> u64 {
-        self.ticks.fetch_add(1, Ordering::SeqCst)
     }
 
     /// Asks all clients to finish.

@@ -114,7 +114,7 @@ impl Writer {
         let text = format!("{}.{}.{pad};", self.id, self.count);
         self.count += 1;
         let stream = self.lanes[lane].stream;
-        let begin = self.storm.tick();
+        let begin = self.storm.storage.tick();
         let outcome = WriteOutcome::Unknown;
         self.sent.push(Sent { stream, text, begin, end: u64::MAX, outcome });
         let index = self.sent.len() - 1;
@@ -179,7 +179,7 @@ impl Writer {
         if let WriteOutcome::Written(Some(tail)) = outcome {
             self.lanes[lane].tail = tail;
         }
-        let end = self.storm.tick();
+        let end = self.storm.storage.tick();
         let sent = &mut self.sent[index];
         (sent.outcome, sent.end) = (outcome, end);
     }

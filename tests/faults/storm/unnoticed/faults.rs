@@ -4,19 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use streamkeeper::protocol::stream::StreamState;
-use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use streamkeeper::{NodeKind, StreamName};
 use streamkeeper_testkit_embedded::FaultyStorage;
 use streamkeeper_testkit_embedded::faulty::Fault;
 use tokio::time::sleep;
 
 use super::system::ServedSystem;
-use crate::storm::kit::{INJECTED, name};
+use crate::storm::kit::name;
 
 const POISON: &str = "poison\n";
 
@@ -40,12 +37,21 @@ pub(super) async fn kill(system: &ServedSystem, count: usize, seed: u64) {
 /// Sends `count` requests that panic. Each must fail, and reach the storage exactly once.
 pub(super) async fn poison(
     system: &ServedSystem,
-    storage: &Poisoned,
+    storage: &FaultyStorage,
     names: &[StreamName],
     count: usize,
     seed: u64,
 ) {
     let mut rng = SmallRng::seed_from_u64(seed);
+    let panics = Arc::new(AtomicUsize::new(0));
+    let counter = panics.clone();
+    storage.script(move |entry| {
+        if entry.record.batch().is_none_or(|batch| batch.payload() != POISON.as_bytes()) {
+            return Fault::None;
+        }
+        counter.fetch_add(1, Ordering::SeqCst);
+        Fault::Panic
+    });
     let never_created = system.stream(&name("never-created"));
     for sent in 1..=count {
         sleep(Duration::from_millis(rng.random_range(0..6))).await;
@@ -56,7 +62,7 @@ pub(super) async fn poison(
         };
         let response = response.expect_problem(503, "outcome_unknown");
         assert_eq!(response.header("retry-after"), Some("0"));
-        assert_eq!(storage.panics.load(Ordering::SeqCst), sent, "a request was run again");
+        assert_eq!(panics.load(Ordering::SeqCst), sent, "a request was run again");
     }
     never_created.head().await.expect(404);
 }
@@ -65,50 +71,6 @@ pub(super) async fn poison(
 pub(super) fn slow_memory(seed: u64) -> Arc<FaultyStorage> {
     let mut rng = SmallRng::seed_from_u64(seed);
     let storage = FaultyStorage::new();
-    storage.script(move |_| Fault::After(Duration::from_millis(rng.random_range(0..8))));
+    storage.script_delays(move |_| Some(Duration::from_millis(rng.random_range(0..8))));
     storage
-}
-
-/// A storage that panics on the messages with [`POISON`].
-pub(super) struct Poisoned {
-    inner: Arc<dyn Storage>,
-    panics: AtomicUsize,
-}
-
-impl Poisoned {
-    pub(super) fn over(inner: Arc<dyn Storage>) -> Arc<Self> {
-        Arc::new(Self { inner, panics: AtomicUsize::new(0) })
-    }
-}
-
-#[async_trait]
-impl Storage for Poisoned {
-    fn wrapped(&self) -> Option<&dyn Storage> {
-        Some(&*self.inner)
-    }
-
-    async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
-        self.inner.load(name).await
-    }
-
-    fn commit(&self, entry: Entry) -> Commit {
-        if entry.record.batch().is_some_and(|batch| batch.payload() == POISON.as_bytes()) {
-            self.panics.fetch_add(1, Ordering::SeqCst);
-            panic!("{INJECTED}: a poisoned message");
-        }
-        self.inner.commit(entry)
-    }
-
-    async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {
-        self.inner.read(range).await
-    }
-
-    async fn list(
-        &self,
-        prefix: &str,
-        after: Option<&StreamName>,
-        limit: usize,
-    ) -> Result<Vec<StreamName>, StorageError> {
-        self.inner.list(prefix, after, limit).await
-    }
 }

@@ -13,15 +13,14 @@ mod writers;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
-use streamkeeper::MemoryStorage;
-use streamkeeper::storage::Storage;
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions};
 use streamkeeper_storage_log::{LogOptions, LogStorage};
 use streamkeeper_testkit::NatsServers;
 use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::{Subscription, spawn, within};
+use streamkeeper_testkit_embedded::FaultyStorage;
 
-use self::faults::{Poisoned, slow_memory};
+use self::faults::slow_memory;
 use self::system::ServedSystem;
 use crate::storm::kit::prepare;
 
@@ -47,12 +46,12 @@ async fn on_each_backend(fault: Fault, total: usize) {
     let seed = rig::seed();
     eprintln!("STREAMKEEPER_SEED={seed}");
     let count = total.div_ceil(4);
-    run("memory", Arc::new(MemoryStorage::new()), fault, count, seed).await;
+    run("memory", FaultyStorage::new(), fault, count, seed).await;
     run("slow commits", slow_memory(seed), fault, count, seed).await;
 
     let dir = tempfile::tempdir().unwrap();
     let (log, _) = LogStorage::open(dir.path(), LogOptions::default()).unwrap();
-    run("log", Arc::new(log), fault, count, seed).await;
+    run("log", FaultyStorage::over(Arc::new(log)), fault, count, seed).await;
 
     if rig::require(Tool::Nats) {
         let servers = NatsServers::start(1).unwrap();
@@ -62,12 +61,11 @@ async fn on_each_backend(fault: Fault, total: usize) {
         for shard in 0..storage.shard_count() {
             storage.acquire(shard, "only").await.unwrap();
         }
-        run("JetStream", Arc::new(storage), fault, count, seed).await;
+        run("JetStream", FaultyStorage::over(Arc::new(storage)), fault, count, seed).await;
     }
 }
 
-async fn run(backend: &str, storage: Arc<dyn Storage>, fault: Fault, count: usize, seed: u64) {
-    let storage = Poisoned::over(storage);
+async fn run(backend: &str, storage: Arc<FaultyStorage>, fault: Fault, count: usize, seed: u64) {
     let system = ServedSystem::start(storage.clone(), seed).await;
     let subscription = Subscription::pull_wake(system.address, 600_000).await;
     let names = system.create_streams(&subscription.prefix, writers::KINDS.len()).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 pub(crate) use streamkeeper_testkit::eventually;
 pub(crate) use streamkeeper_testkit_embedded::TestClock;
 pub(crate) use streamkeeper_testkit_embedded::faulty::{
-    Fault, FaultyStorage as Scripted, ReadFault, kind, when,
+    CallFault, Fault, FaultyStorage as Scripted, kind, when,
 };
 pub(crate) use words::*;
 
