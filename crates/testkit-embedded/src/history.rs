@@ -10,6 +10,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
+use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::Entry;
 
@@ -177,6 +178,11 @@ struct Sweep {
     claimed: HashSet<usize>,
     /// The last calls with their places, to explain a failure.
     recent: VecDeque<(Call, usize)>,
+}
+
+/// Returns the part of a journal that belongs to one name.
+pub fn records_of<'a>(name: &StreamName, journal: &'a [Durable]) -> Vec<&'a Durable> {
+    journal.iter().filter(|durable| durable.entry.name == *name).collect()
 }
 
 /// Checks the calls of one name against its part of the journal.

@@ -3,6 +3,8 @@
 //!
 //! [`live`] is a storm in real time on each backend. [`unnoticed`] has only faults that no client
 //! may see. The [simulation](crate::simulation) contains a storm in simulated time.
+//! It shares with [`live`] the [`kit`], and the clients and the checker of short-lived streams,
+//! which are in [`streamkeeper_testkit_embedded::racing`].
 //!
 //! | variable | |
 //! |---|---|

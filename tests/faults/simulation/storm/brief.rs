@@ -4,82 +4,57 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rand::Rng;
+use streamkeeper::StreamName;
 use streamkeeper_testkit::Response;
+use streamkeeper_testkit_embedded::history::{CallResult, Seen};
+use streamkeeper_testkit_embedded::racing::{Racer, Target, Transport};
 use tokio::time::sleep;
 
 use crate::simulation::client::Client;
 use crate::simulation::state::{Millis, Simulation};
-use crate::storm::kit::{Call, CallResult, Seen};
+use crate::storm::kit::name;
 
 /// The TTL of expiring streams.
 pub(super) const TTL: Duration = Duration::from_secs(1);
 
-/// The names of the short-lived streams, with the TTL of their incarnations.
-pub(super) const NAMES: [(&str, Option<Duration>); 6] = [
-    ("brief/0", None),
-    ("brief/1", None),
-    ("brief/ttl/0", Some(TTL)),
-    ("brief/ttl/1", Some(TTL)),
-    ("brief/ttl/2", Some(TTL)),
-    ("brief/ttl/3", Some(TTL)),
-];
+/// The names of the short-lived streams.
+pub(super) const NAMES: [&str; 6] =
+    ["brief/0", "brief/1", "brief/ttl/0", "brief/ttl/1", "brief/ttl/2", "brief/ttl/3"];
 
-/// A client of one name.
-pub(super) struct ShortLivedClient {
-    sim: Rc<Simulation>,
-    id: usize,
-    pub(super) name: &'static str,
-    ttl: Option<Duration>,
-    client: Client,
-    pub(super) calls: Vec<Call>,
+pub(super) fn target(text: &str) -> Target {
+    Target { name: name(text), ttl: text.starts_with("brief/ttl/").then_some(TTL) }
 }
 
-impl ShortLivedClient {
-    pub(super) fn new(sim: &Rc<Simulation>, id: usize) -> Self {
-        let (name, ttl) = NAMES[id % NAMES.len()];
-        Self { sim: sim.clone(), id, name, ttl, client: Client::new(sim), calls: Vec::new() }
-    }
-
-    /// Performs random operations until the storm ends.
-    pub(super) async fn run(&mut self, storm_end: Millis) {
-        for i in 0.. {
-            if self.sim.now() > storm_end {
-                return;
-            }
-            let text = format!("{}.{i};", self.id);
-            let begin = self.sim.server().storage.tick();
-            let at = self.sim.now();
-            let result = match self.client.rng.random_range(0..100) {
-                0..20 => self.create(text).await,
-                20..60 => self.append(text).await,
-                60..68 => self.delete().await,
-                _ => self.read().await,
-            };
-            let end = self.sim.server().storage.tick();
-            let until = self.sim.now();
-            self.calls.push(Call { begin, end, at, until, result });
-            sleep(self.pause()).await;
-        }
-    }
-
-    fn pause(&mut self) -> Duration {
-        let millis = match self.client.rng.random_range(0..100) {
+/// Runs a client of one name until the storm ends.
+pub(super) async fn race(sim: &Rc<Simulation>, id: usize, storm_end: Millis) -> Racer<Client> {
+    let target = target(NAMES[id % NAMES.len()]);
+    let mut racer = Racer::new(Client::new(sim), id, sim.plan.seed);
+    while sim.now() <= storm_end {
+        racer.call(&target, &sim.server().storage).await;
+        let millis = match racer.rng.random_range(0..100) {
             0..20 => 100..300,
-            20..40 if self.ttl.is_some() => 850..1_400,
+            20..40 if target.ttl.is_some() => 850..1_400,
             _ => 0..40,
         };
-        Duration::from_millis(self.client.rng.random_range(millis))
+        sleep(Duration::from_millis(racer.rng.random_range(millis))).await;
+    }
+    racer
+}
+
+impl Transport for Client {
+    fn now(&self) -> Millis {
+        self.sim.now()
     }
 
-    async fn create(&mut self, text: String) -> CallResult {
+    async fn create(&mut self, target: &Target, text: String, closed: bool) -> CallResult {
         let mut headers = vec![("content-type", "text/plain".to_owned())];
-        if let Some(ttl) = self.ttl {
+        if let Some(ttl) = target.ttl {
             headers.push(("stream-ttl", ttl.as_secs().to_string()));
         }
-        if self.client.rng.random_ratio(1, 20) {
+        if closed {
             headers.push(("stream-closed", "true".to_owned()));
         }
-        let answer = self.client.ask("PUT", self.name, &headers, &text).await;
+        let answer = self.ask("PUT", target.name.as_str(), &headers, &text).await;
         let Some(answer) = answer else { return CallResult::Unknown(Some(text)) };
         match (answer.status, answer.code().as_str()) {
             (201, _) => CallResult::Wrote(text, answer.position()),
@@ -89,12 +64,12 @@ impl ShortLivedClient {
         }
     }
 
-    async fn append(&mut self, text: String) -> CallResult {
+    async fn append(&mut self, name: &StreamName, text: String, close: bool) -> CallResult {
         let mut headers = vec![("content-type", "text/plain".to_owned())];
-        if self.client.rng.random_ratio(1, 30) {
+        if close {
             headers.push(("stream-closed", "true".to_owned()));
         }
-        let answer = self.client.ask("POST", self.name, &headers, &text).await;
+        let answer = self.ask("POST", name.as_str(), &headers, &text).await;
         let Some(answer) = answer else { return CallResult::Unknown(Some(text)) };
         match (answer.status, answer.code().as_str()) {
             (204, _) => CallResult::Wrote(text, answer.position()),
@@ -104,8 +79,8 @@ impl ShortLivedClient {
         }
     }
 
-    async fn delete(&mut self) -> CallResult {
-        let answer = self.client.ask("DELETE", self.name, &[], "").await;
+    async fn delete(&mut self, name: &StreamName) -> CallResult {
+        let answer = self.ask("DELETE", name.as_str(), &[], "").await;
         let Some(answer) = answer else { return CallResult::Unknown(None) };
         match (answer.status, answer.code().as_str()) {
             (204, _) => CallResult::Deleted,
@@ -114,9 +89,9 @@ impl ShortLivedClient {
         }
     }
 
-    async fn read(&mut self) -> CallResult {
-        let path = format!("{}?offset=-1", self.name);
-        let answer = self.client.ask("GET", &path, &[], "").await;
+    async fn read(&mut self, name: &StreamName) -> CallResult {
+        let path = format!("{name}?offset=-1");
+        let answer = self.ask("GET", &path, &[], "").await;
         let Some(answer) = answer else { return CallResult::Unknown(None) };
         match (answer.status, answer.code().as_str()) {
             (200, _) => {
@@ -131,7 +106,7 @@ impl ShortLivedClient {
 }
 
 /// Maps an error response that does not depend on the stream's state.
-pub(super) fn failed(answer: &Response, text: Option<String>) -> CallResult {
+fn failed(answer: &Response, text: Option<String>) -> CallResult {
     match answer.code().as_str() {
         "restarting" | "quarantined" | "overloaded" | "storage_full" | "storage_not_ready"
         | "shutting_down" => CallResult::Refrained(text),

@@ -5,12 +5,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use rand::Rng;
+use streamkeeper_protocol::stream::Record;
 use streamkeeper_testkit::Response;
+use streamkeeper_testkit_embedded::history::{self, Call, CallResult, Durable, Seen};
 use tokio::time::sleep;
 
 use crate::simulation::client::Client;
 use crate::simulation::state::{Millis, Simulation};
-use crate::storm::kit::{Call, CallResult, Seen};
+use crate::storm::kit::name;
 
 /// The names of the long-lived streams. They include the fates.
 pub(super) const NAMES: [&str; 12] = [
@@ -23,9 +25,9 @@ pub(super) const NAMES: [&str; 12] = [
 pub(super) struct Producer {
     sim: Rc<Simulation>,
     id: usize,
-    pub(super) name: &'static str,
+    name: &'static str,
     client: Client,
-    pub(super) calls: Vec<Call>,
+    calls: Vec<Call>,
 }
 
 impl Producer {
@@ -107,11 +109,11 @@ impl Producer {
 /// Reads one stream by long-poll, from its beginning to its end.
 pub(super) struct Reader {
     sim: Rc<Simulation>,
-    pub(super) name: &'static str,
+    name: &'static str,
     client: Client,
     /// The content read so far.
-    pub(super) content: String,
-    pub(super) calls: Vec<Call>,
+    content: String,
+    calls: Vec<Call>,
 }
 
 impl Reader {
@@ -163,6 +165,33 @@ impl Reader {
         }
         answer.closed()
     }
+}
+
+/// Checks the results of the clients against the durable records, and the policy's verdicts.
+pub(super) fn check(sim: &Simulation, producers: &[Producer], readers: &[Reader]) {
+    let journal = sim.server().storage.journal();
+    for stream in NAMES {
+        let records = history::records_of(&name(stream), &journal);
+        let content = content(&records);
+        let producers = producers.iter().filter(|producer| producer.name == stream);
+        let mut calls: Vec<Call> = producers.flat_map(|producer| producer.calls.clone()).collect();
+        let sent = calls.len();
+        for reader in readers.iter().filter(|reader| reader.name == stream) {
+            assert_eq!(reader.content, content, "{stream}: a reader has missed something");
+            calls.extend_from_slice(&reader.calls);
+        }
+        history::check(None, &records, &calls);
+        assert_eq!(content.matches(';').count(), sent, "{stream}: more than was sent");
+        sim.book.check(stream);
+    }
+}
+
+fn content(records: &[&Durable]) -> String {
+    let batches = records.iter().filter_map(|durable| durable.entry.record.batch());
+    let bytes = batches.flat_map(|batch| batch.payload().to_vec()).collect();
+    let deleted = records.iter().any(|durable| matches!(durable.entry.record, Record::Deleted));
+    assert!(!deleted, "these are never deleted");
+    String::from_utf8(bytes).expect("texts are written")
 }
 
 /// Checks an error response: temporary errors are allowed, except for streams without faults.

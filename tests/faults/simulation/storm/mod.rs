@@ -3,8 +3,8 @@
 
 mod brief;
 mod lasting;
-mod verdict;
 
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -12,9 +12,10 @@ use futures::future::join_all;
 use rand::Rng;
 use streamkeeper::storage::Storage;
 use streamkeeper_testkit::{Request, Response};
+use streamkeeper_testkit_embedded::racing;
 use tokio::time::sleep;
 
-use self::brief::{ShortLivedClient, TTL};
+use self::brief::TTL;
 use self::lasting::{Producer, Reader};
 use super::client::Client;
 use super::plan::pick;
@@ -34,38 +35,38 @@ pub(super) async fn run(sim: &Rc<Simulation>) {
     let end = sim.now() + LENGTH;
     let mut producers: Vec<_> = (0..PRODUCERS).map(|id| Producer::new(sim, id)).collect();
     let mut readers: Vec<_> = (0..READERS).map(|id| Reader::new(sim, id)).collect();
-    let mut briefs: Vec<_> = (0..BRIEF).map(|id| ShortLivedClient::new(sim, id)).collect();
     let write = async {
         join_all(producers.iter_mut().map(|producer| producer.run(end))).await;
         join_all(producers.iter_mut().map(Producer::close)).await;
     };
     let read = join_all(readers.iter_mut().map(Reader::run));
-    let come_and_go = join_all(briefs.iter_mut().map(|client| client.run(end)));
-    tokio::select! {
+    let come_and_go = join_all((0..BRIEF).map(|id| brief::race(sim, id, end)));
+    let racers = tokio::select! {
         biased;
-        _ = async { tokio::join!(biased; write, read, come_and_go) } => {}
-        () = operate(sim, end) => {}
+        (_, _, racers) = async { tokio::join!(biased; write, read, come_and_go) } => racers,
+        never = operate(sim, end) => match never {},
         () = sleep(TIMEOUT) => panic!("the clients of the storm do not finish"),
-    }
+    };
     sim.server().faults.lock().calm();
     // Streams with a TTL expire by themselves, even if they are dormant.
     sleep(3 * TTL + Duration::from_secs(10)).await;
     let left = sim.server().log.list("brief/ttl/", None, 100).await.expect("the log lists");
     assert!(left.is_empty(), "outlived their TTL: {left:?}");
-    verdict::check_all(sim, &producers, &readers, &briefs);
+    lasting::check(sim, &producers, &readers);
+    racing::check(&brief::NAMES.map(brief::target), &racers, &sim.server().storage.journal());
     let mut client = Client::reliable(sim);
-    for name in lasting::NAMES.into_iter().chain(brief::NAMES.map(|(name, _)| name)) {
+    for name in lasting::NAMES.into_iter().chain(brief::NAMES) {
         let response = client.ask("DELETE", name, &[], "").await.expect("nothing is lost");
         assert!(matches!(response.status, 204 | 404), "{name}: {response:?}");
     }
 }
 
 /// Kills actors during the storm. Then ends the faults, and keeps lifting quarantines.
-async fn operate(sim: &Simulation, end: Millis) {
+async fn operate(sim: &Simulation, end: Millis) -> Infallible {
     let mut rng = sim.rng();
     let server = sim.server();
     let killed = lasting::NAMES.iter().filter(|name| name.starts_with(Fate::Killed.prefix()));
-    let victims: Vec<_> = killed.copied().chain(brief::NAMES.map(|(name, _)| name)).collect();
+    let victims: Vec<_> = killed.copied().chain(brief::NAMES).collect();
     while sim.now() < end {
         let victim = pick(&mut rng, &victims);
         let was_running = server.keeper.kill(victim);

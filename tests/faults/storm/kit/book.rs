@@ -12,7 +12,7 @@ use streamkeeper::supervisor::{
 use super::{Fate, INJECTED};
 
 /// The number of restarts allowed for a doomed stream before its quarantine.
-pub(crate) const DOOMED_RESTARTS: u32 = 3;
+const DOOMED_RESTARTS: u32 = 3;
 
 /// A restart policy that logs each incident, by the name of the stream: the kind of the exit, and
 /// the verdict.
@@ -24,11 +24,21 @@ pub(crate) struct Book {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Line {
-    pub(crate) exit: &'static str,
+    exit: &'static str,
     /// The number of earlier restarts that the supervisor counted.
-    pub(crate) restarts: u32,
+    restarts: u32,
     /// `None` if the policy panicked.
-    pub(crate) verdict: Option<Verdict>,
+    verdict: Option<Verdict>,
+}
+
+impl Line {
+    fn is_restart(&self) -> bool {
+        matches!(self.verdict, Some(Verdict::Restart { .. }))
+    }
+
+    fn is_quarantine(&self) -> bool {
+        self.verdict == Some(Verdict::Quarantine)
+    }
 }
 
 impl RestartPolicy for Book {
@@ -79,46 +89,40 @@ impl Book {
 
     /// Returns the total number of restarts.
     pub(crate) fn restarts(&self) -> usize {
-        let restarted = |line: &&Line| matches!(line.verdict, Some(Verdict::Restart { .. }));
-        self.lines.lock().values().flatten().filter(restarted).count()
+        self.lines.lock().values().flatten().filter(|line| line.is_restart()).count()
     }
 
-    /// Checks the incidents of a stream against its fate. Must not be called after its quarantine
-    /// was lifted.
+    /// Checks that each verdict about a stream matches its fate.
     ///
     /// # Panics
     ///
-    /// If they do not match: a sibling was disturbed, or a quarantine is not as configured.
+    /// If one does not: a sibling was disturbed, or a quarantine is not as configured.
     pub(crate) fn check(&self, name: &str) {
         let lines = self.lines(name);
-        let verdicts: Vec<_> = lines.iter().map(|line| line.verdict).collect();
-        let restart = |verdict: &Option<Verdict>| matches!(verdict, Some(Verdict::Restart { .. }));
-        let as_configured = match Fate::of_text(name) {
-            Fate::Calm => lines.is_empty(),
-            Fate::Stops => verdicts.iter().all(|verdict| *verdict == Some(Verdict::Stop)),
-            Fate::Cursed => !verdicts.is_empty() && verdicts.iter().all(Option::is_none),
-            // A quarantine ends by itself after a while, and the stream may then crash again.
-            Fate::Doomed => {
-                let ends = |line: &Line| line.verdict == Some(Verdict::Quarantine);
-                let mut rounds = lines.split_inclusive(ends);
-                lines.iter().any(ends) && rounds.all(|round| is_as_doomed(round, ends))
-            }
-            Fate::Panics | Fate::Fails | Fate::Killed | Fate::Brief => verdicts.iter().all(restart),
+        let is_as_configured = |line: &Line| match Fate::of_text(name) {
+            Fate::Calm => false,
+            Fate::Stops => line.verdict == Some(Verdict::Stop),
+            Fate::Cursed => line.verdict.is_none(),
+            Fate::Doomed if line.is_quarantine() => line.restarts == DOOMED_RESTARTS,
+            Fate::Doomed => line.is_restart() && line.restarts < DOOMED_RESTARTS,
+            Fate::Panics | Fate::Fails | Fate::Killed | Fate::Brief => line.is_restart(),
         };
-        assert!(as_configured, "{name}: {lines:?}");
+        assert!(lines.iter().all(is_as_configured), "{name}: {lines:?}");
     }
-}
 
-/// Whether a doomed stream got all its restarts before it was quarantined, if it was.
-fn is_as_doomed(round: &[Line], is_quarantine: impl Fn(&Line) -> bool) -> bool {
-    let (quarantines, restarts): (Vec<&Line>, Vec<&Line>) =
-        round.iter().partition(|line| is_quarantine(line));
-    let is_granted = |line: &&Line| {
-        line.restarts < DOOMED_RESTARTS && matches!(line.verdict, Some(Verdict::Restart { .. }))
-    };
-    // There may be earlier restarts that no longer counted.
-    let is_exhausted = |line: &&Line| {
-        line.restarts == DOOMED_RESTARTS && restarts.len() >= DOOMED_RESTARTS as usize
-    };
-    restarts.iter().all(is_granted) && quarantines.iter().all(is_exhausted)
+    /// Like [`check`](Self::check), for a stream that has reached a quarantine which was not
+    /// lifted. A doomed stream must have received all its restarts before each quarantine.
+    pub(crate) fn check_quarantined(&self, name: &str) {
+        self.check(name);
+        let lines = self.lines(name);
+        assert!(!lines.is_empty(), "{name} has not crashed");
+        if Fate::of_text(name) == Fate::Doomed {
+            // A quarantine ends by itself after a while, and the stream may then crash again.
+            let rounds: Vec<_> = lines.split(Line::is_quarantine).collect();
+            let ended = &rounds[..rounds.len() - 1];
+            // There may be earlier restarts that no longer counted.
+            let is_complete = |restarts: &&[Line]| restarts.len() >= DOOMED_RESTARTS as usize;
+            assert!(!ended.is_empty() && ended.iter().all(is_complete), "{name}: {lines:?}");
+        }
+    }
 }

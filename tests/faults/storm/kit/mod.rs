@@ -1,15 +1,14 @@
-//! Shared by the storms and the simulation: a script of storage faults, a restart policy with
-//! a log, and the checkers.
+//! Shared by the storms and the simulation: a script of storage faults, and a restart policy with
+//! a log.
 
 mod book;
 mod fates;
 mod fault_script;
 
-pub(crate) use book::{Book, DOOMED_RESTARTS};
+pub(crate) use book::Book;
 pub(crate) use fates::Fate;
 pub(crate) use fault_script::{FaultConfig, FaultScript};
 pub(crate) use streamkeeper_testkit_embedded::faulty::INJECTED;
-pub(crate) use streamkeeper_testkit_embedded::history::{Call, CallResult, Durable, Seen, check};
 
 use std::sync::Once;
 

@@ -13,14 +13,15 @@ use streamkeeper::{
     Unavailable,
 };
 use streamkeeper_testkit::eventually;
+use streamkeeper_testkit_embedded::racing::{self, Embedded, Racer};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::brief::{self, Client};
+use super::brief;
 use super::readers::Reader;
 use super::state::{Storm, text};
 use super::writers::{Sent, WriteOutcome, Writer};
-use crate::storm::kit::{Call, Durable, Fate, INJECTED, check};
+use crate::storm::kit::{Fate, INJECTED};
 
 /// The deadline for the end. Only a bug should reach it.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -32,7 +33,7 @@ pub(super) struct Finale {
     contents: Vec<Vec<u8>>,
     pub(super) writers: Vec<Writer>,
     pub(super) readers: Vec<Reader>,
-    pub(super) clients: Vec<Client>,
+    pub(super) clients: Vec<Racer<Embedded>>,
 }
 
 impl Finale {
@@ -40,7 +41,7 @@ impl Finale {
         storm: &Arc<Storm>,
         writers: Vec<Writer>,
         readers: Vec<JoinHandle<Reader>>,
-        clients: Vec<Client>,
+        clients: Vec<Racer<Embedded>>,
     ) -> Self {
         for (fate, name) in &storm.streams {
             if fate.is_quarantined() {
@@ -108,14 +109,10 @@ impl Finale {
             left.expect("names can be listed").is_empty()
         })
         .await;
-        let journal = storm.storage.journal();
-        for (name, ttl) in brief::names() {
-            let entries: Vec<&Durable> =
-                journal.iter().filter(|durable| durable.entry.name == name).collect();
-            let clients = self.clients.iter().filter(|client| client.name == name);
-            let calls: Vec<Call> = clients.flat_map(|client| client.calls.clone()).collect();
-            check(ttl, &entries, &calls);
-            storm.book.check(name.as_str());
+        let targets = brief::targets();
+        racing::check(&targets, &self.clients, &storm.storage.journal());
+        for target in targets {
+            storm.book.check(target.name.as_str());
         }
     }
 
@@ -185,7 +182,7 @@ async fn recover(storm: &Storm, fate: Fate, name: &StreamName) {
             Ok(_) => {}
             other => panic!("{name} is not in quarantine: {other:?}, {:?}", book(storm, name)),
         }
-        storm.book.check(name.as_str());
+        storm.book.check_quarantined(name.as_str());
         assert!(!content(&storm.keeper, name).await.is_empty(), "{name} can still be read");
         assert!(storm.keeper.lift_quarantine(name).await.is_ok(), "{name}");
     }

@@ -96,7 +96,7 @@ async fn run(backend: &str, storage: Arc<dyn Storage>) -> Finale {
     let readers: Vec<_> =
         (0..READERS).map(|id| spawn(Reader::new(&storm, id, seed).run())).collect();
     let clients: Vec<_> =
-        (0..brief::CLIENTS).map(|id| spawn(brief::Client::new(&storm, id, seed).run())).collect();
+        (0..brief::CLIENTS).map(|id| spawn(brief::race(storm.clone(), id, seed))).collect();
     let killer = spawn(storm.clone().kill(seed));
     sleep(duration()).await;
     storm.stop();

@@ -60,7 +60,7 @@ impl Storm {
         let victims: Vec<StreamName> = lasting
             .map(|(_, name)| name.clone())
             // The other short-lived streams have time to become dormant.
-            .chain(brief::names().into_iter().step_by(2).map(|(name, _)| name))
+            .chain(brief::targets().into_iter().step_by(2).map(|target| target.name))
             .collect();
         while !self.is_stopped() {
             let victim = &victims[rng.random_range(0..victims.len())];
