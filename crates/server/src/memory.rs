@@ -71,7 +71,7 @@ fn fit(config: &ServerConfig, memory: u64) -> ServerConfig {
     config
 }
 
-/// Number of active streams up to which busy ones keep their actors. Only the default of
+/// Maximum number of busy streams that keep their actors. Only the default of
 /// `--max-awake-streams` gives way to them: an operator who sets the flag may rely on it.
 pub(crate) fn max_busy_streams(config: &ServerConfig) -> usize {
     let limits = &config.limits;

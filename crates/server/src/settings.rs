@@ -113,7 +113,10 @@ mod tests {
     #[test]
     fn the_flags_have_the_defaults_of_the_libraries() {
         let config = ServerConfig::default();
-        assert_eq!(system_config(&config), SystemConfig::default());
+        // Only a server knows the memory that its streams may take.
+        let mut system = SystemConfig::default();
+        system.busy_streams = memory::max_busy_streams(&config);
+        assert_eq!(system_config(&config), system);
         // Only a server knows the names and origins under which it is reached.
         let http = http_options(&config, false);
         let http = http.allowed_hosts(AllowedHosts::Any).allowed_origins(AllowedOrigins::Any);

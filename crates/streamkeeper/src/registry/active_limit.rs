@@ -25,7 +25,8 @@ const VISITS_PER_START: usize = 32;
 pub(crate) struct ActiveLimit {
     actors: AtomicUsize,
     limit: usize,
-    /// Number of actors beyond which no further stream becomes busy.
+    /// Number of busy streams, and their maximum.
+    busy: AtomicUsize,
     busy_limit: usize,
     /// Number of starts since the last sweep that evicted actors.
     starts: AtomicUsize,
@@ -52,6 +53,7 @@ impl ActiveLimit {
         Self {
             actors: AtomicUsize::new(0),
             limit,
+            busy: AtomicUsize::new(0),
             busy_limit: busy_limit.max(limit),
             starts: AtomicUsize::new(0),
             evictions: Mutex::default(),
@@ -117,10 +119,17 @@ impl ActiveLimit {
         }
     }
 
-    /// Whether the stream with this hash is busy when its actor starts.
-    pub(crate) fn starts_busy(&self, hash: usize) -> bool {
+    /// Counts the stream with this hash as busy, if it was evicted recently and there is room.
+    /// Returns whether it has.
+    pub(crate) fn begin_busy(&self, hash: usize) -> bool {
         let Evictions { newer, older, .. } = &mut *self.evictions.lock();
         let was_evicted = newer.remove(&hash) || older.remove(&hash);
-        was_evicted && self.actors.load(Ordering::Relaxed) <= self.busy_limit
+        let is_busy = was_evicted && self.busy.load(Ordering::Relaxed) < self.busy_limit;
+        self.busy.fetch_add(usize::from(is_busy), Ordering::Relaxed);
+        is_busy
+    }
+
+    pub(crate) fn end_busy(&self) {
+        self.busy.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -120,7 +120,7 @@ impl Slots {
             generation: self.generations.fetch_add(1, Ordering::Relaxed),
             state: SlotState::Starting,
             has_run: false,
-            is_busy: self.active.starts_busy(self.slots.hash_usize(name)),
+            is_busy: self.active.begin_busy(self.slots.hash_usize(name)),
             claim: Weak::new(),
             queue: Some(queue),
             changed: None,
@@ -218,6 +218,9 @@ impl Slots {
         if slot.generation != key.generation {
             return None;
         }
+        if slot.is_busy {
+            self.active.end_busy();
+        }
         if !requests.is_empty() {
             slot.queue().prepend(requests);
         }
@@ -255,7 +258,10 @@ impl Slots {
     /// Removes all slots at the end of the system. Waiting requests fail.
     pub(crate) fn clear(&self) {
         // Counted one by one, because callers add and remove slots meanwhile.
-        self.slots.retain(|_, _| {
+        self.slots.retain(|_, slot| {
+            if slot.is_busy {
+                self.active.end_busy();
+            }
             self.active.decrement();
             false
         });

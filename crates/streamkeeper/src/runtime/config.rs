@@ -104,7 +104,7 @@ settings! {
         pub webhook_calls_per_host: usize = 64,
     }
     without_setters {
-        /// Number of active streams up to which busy ones may exceed `awake_streams`.
+        /// Maximum number of busy streams that keep their actors; at least `awake_streams`.
         #[doc(hidden)]
         pub busy_streams: usize = 0,
     }
