@@ -6,6 +6,7 @@ mod attack;
 mod create;
 mod entries;
 mod fan_out;
+mod full;
 mod get;
 mod history;
 mod idle_memory;

@@ -7,8 +7,8 @@ use super::append::{self, Body};
 use super::attack::{self, Attack};
 use super::settings::Settings;
 use super::{
-    answers, create, entries, fan_out, get, history, idle_memory, memory, mixed, reload, replay,
-    retention, round_trip, seek, subscriptions, table, tokens,
+    answers, create, entries, fan_out, full, get, history, idle_memory, memory, mixed, reload,
+    replay, retention, round_trip, seek, subscriptions, table, tokens,
 };
 use crate::load::Sample;
 use crate::target::{Running, Serves};
@@ -67,6 +67,8 @@ pub(super) enum Kind {
     IdleMemory,
     History,
     Subscriptions,
+    FullSubscription,
+    FullQuota,
     Retention,
     Attack(Attack),
 }
@@ -115,6 +117,8 @@ impl Scenario {
             Kind::IdleMemory => idle_memory::run(server, settings).await,
             Kind::History => history::run(server, settings).await,
             Kind::Subscriptions => subscriptions::run(server, settings).await,
+            Kind::FullSubscription => full::subscription(server, settings).await,
+            Kind::FullQuota => full::quota(server, settings).await,
             Kind::Retention => retention::run(server, settings).await,
             Kind::Attack(attack) => attack::run(server, settings, attack).await,
         }?;

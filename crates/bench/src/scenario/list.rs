@@ -183,6 +183,18 @@ pub(crate) const ALL: &[Scenario] = &[
         kind: Kind::Subscriptions,
     },
     Scenario {
+        name: "full-subscription",
+        about: "a new stream, a claim and an ack, while 100,000 streams are pending",
+        unit: Unit::Processor,
+        kind: Kind::FullSubscription,
+    },
+    Scenario {
+        name: "full-quota",
+        about: "a refused append to a stream with all 20,000 producers of its quota",
+        unit: Unit::Processor,
+        kind: Kind::FullQuota,
+    },
+    Scenario {
         name: "retention",
         about: "p99 of 64 writers while a large stream falls to retention, beside without",
         unit: Unit::Factor,

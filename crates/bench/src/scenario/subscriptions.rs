@@ -35,7 +35,11 @@ pub(super) async fn run(server: &Running, settings: &Settings) -> io::Result<Sam
 }
 
 /// Creates a pull-wake subscription, and checks that the server treats it as one.
-async fn make(connection: &mut Connection, number: usize, pattern: &str) -> io::Result<()> {
+pub(super) async fn make(
+    connection: &mut Connection,
+    number: usize,
+    pattern: &str,
+) -> io::Result<()> {
     let path = format!("/v1/stream/__ds/subscriptions/bench-{number}");
     let body = format!(
         r#"{{"type":"pull-wake","pattern":"{pattern}","wake_stream":"wake/{number}","lease_ttl_ms":30000}}"#

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper::storage::StorageError;
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{
     AppendError, AppendRequest, CreateRequest, ReadError, ReadFrom, StreamName, Streamkeeper,
@@ -316,8 +317,8 @@ async fn busy_streams_keep_their_actors_beyond_the_limit() {
                 keeper.create(format!("once/{number}/{once}"), stream()).await.unwrap();
             }
             let loads = round(&keeper, &storage, &names).await;
-            let beyond = (busy + most / 4).saturating_sub(most);
-            assert!(number < 20 || loads <= beyond + 1, "{case}: {loads} loads in round {number}");
+            let beyond = busy.saturating_sub(most);
+            assert!(number < 20 || loads <= beyond + 3, "{case}: {loads} loads in round {number}");
             let allowed = (busy.clamp(LIMIT, most) + 10) * 5 / 4;
             assert!(number == 0 || active() <= allowed, "{case}: {} active", active());
             sleep(SECOND).await;
@@ -325,4 +326,31 @@ async fn busy_streams_keep_their_actors_beyond_the_limit() {
         sleep(25 * SECOND).await;
         assert!(active() <= LIMIT, "{case}: {} active afterwards", active());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_durable_producer_is_found_without_a_load_for_each_question() {
+    let storage = Scripted::new();
+    let keeper = drowsy(&storage).await;
+    let s = name("s");
+    let id = produced("", "p", 0, 0).producer.unwrap().id;
+    let last_seq = async || keeper.find_producer(&s, &id).await.map(|known| known.last_seq);
+    assert_eq!(last_seq().await, None);
+    keeper.create(&s, stream()).await.unwrap();
+    keeper.append(&s, produced("a", "p", 0, 0)).await.unwrap();
+    sleep(20 * SECOND).await;
+    let loads = storage.loads(&s);
+    for _ in 0..3 {
+        assert_eq!(last_seq().await, Some(0));
+    }
+    assert_eq!(storage.loads(&s), loads + 1);
+
+    storage.script(|_| Fault::Hold);
+    let _pending = spawn(append(&keeper, &s, produced("b", "p", 0, 1)));
+    storage.until_held(&s, 1).await;
+    let failure = async {
+        sleep(SECOND).await;
+        storage.fail_held(&s, StorageError::Full);
+    };
+    assert_eq!(tokio::join!(last_seq(), failure).0, Some(0), "the second append is not stored");
 }

@@ -184,8 +184,10 @@ async fn a_full_subscription_links_waiting_streams_when_others_are_finished() {
     let stored = system.stored("s").await.unwrap();
     assert_eq!(stored.message_count(), Some(13), "12 parts with links, and the rest of the state");
     let claimed = system.claim("s", "w").await.unwrap();
+    let loads = system.lifeline.loads("e/0");
     system.ack("s", &claimed, true).await.unwrap();
     let after = backlog().await;
+    assert_eq!(system.lifeline.loads("e/0"), loads, "only the waiting stream is looked up");
     assert!(!after.is_full);
     assert_eq!(after.streams, MAX_LINKED_STREAMS + 1 - claimed.streams.len());
 }
