@@ -2,9 +2,8 @@
 //!
 //! ```text
 //! entries   the entries of one stream. A cluster routes them to the stream's owner
-//! convert   turns an entry into an append, and the answer of its stream into an outcome
-//! run       submits all appends, and then collects their outcomes
-//! outcome   the outcome of an entry, and its form in the response
+//! convert   turns an entry into an append, and the answer of its stream into a result
+//! run       submits all appends, and then collects their results
 //! heads     builds the request head of an entry, for callbacks of the application
 //! ```
 //!
@@ -13,7 +12,6 @@
 mod convert;
 mod entries;
 mod heads;
-mod outcome;
 mod run;
 
 use std::collections::HashMap;
@@ -26,11 +24,12 @@ use futures::future::BoxFuture;
 use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
-use streamkeeper_protocol::batch_request::{BatchEntry, BatchRequest, InvalidBatch, escape_path};
+use streamkeeper_protocol::batch_request::{
+    BatchEntry, BatchRequest, BatchResponse, InvalidBatch, escape_path,
+};
 
 use self::entries::BatchContext;
 pub use self::entries::{EntryResults, StreamEntries};
-use self::outcome::{Outcomes, converted};
 use crate::fairness::budget::{SMALL_BYTES, attach_permit};
 use crate::request::body::{ArrivingBatch, EarlierBatches, ReadBody};
 use crate::request::strict_headers;
@@ -91,16 +90,16 @@ async fn answer(
     let (streams, misnamed) = group(&context, entries);
     let run = async {
         match router {
-            Some(router) => converted(router.run(&context.batch.request, streams).await).collect(),
-            None => run::all(streams).await,
+            Some(router) => router.run(&context.batch.request, streams).await,
+            None => StreamEntries::run_all(streams).await,
         }
     };
-    let mut outcomes: Outcomes = match earlier {
+    let mut results = match earlier {
         Some((earlier, producers)) => Box::pin(earlier.expect(api, producers, run)).await,
         None => run.await,
     };
-    outcomes.extend(converted(misnamed));
-    Ok(respond(api, outcomes))
+    results.extend(misnamed);
+    Ok(respond(api, results))
 }
 
 /// Groups the entries by stream. Also returns the results of the entries with an invalid name.
@@ -156,22 +155,29 @@ fn refusal(error: InvalidBatch) -> Problem {
     Problem::new(status, code, format!("{error}; nothing was done"))
 }
 
-fn respond(api: &Api, mut outcomes: Outcomes) -> Response {
+fn respond(api: &Api, mut results: EntryResults) -> Response {
     for (class, label) in [(2, "2xx"), (4, "4xx"), (5, "5xx")] {
-        let count = outcomes.iter().filter(|(_, outcome)| outcome.status() / 100 == class).count();
+        let count = results.iter().filter(|(_, result)| result.status / 100 == class).count();
         metrics::counter!("streamkeeper_batch_entries_total", "status" => label)
             .increment(count as u64);
     }
-    outcomes.sort_by_cached_key(|(index, _)| *index);
-    let mut body = Bytes::from(outcome::encode(&outcomes));
+    results.sort_by_cached_key(|(index, _)| *index);
+    let mut answer =
+        BatchResponse { results: results.into_iter().map(|(_, result)| result).collect() };
+    let mut body = encode(&answer);
     if body.len() as u64 > SMALL_BYTES {
         // The entries are stored, so the response can neither fail nor wait for memory.
         if let Some(permit) = api.budget.try_reserve(body.len() as u64) {
             body = attach_permit(body, permit.share());
         } else {
-            outcomes.iter_mut().for_each(|(_, outcome)| outcome.remove_detail());
-            body = outcome::encode(&outcomes).into();
+            answer.results.iter_mut().for_each(|result| result.detail = None);
+            body = encode(&answer);
         }
     }
     response::json(StatusCode::OK, Vec::new()).map(|_| body.into())
+}
+
+fn encode(answer: &BatchResponse) -> Bytes {
+    // Texts and numbers can always be written.
+    serde_json::to_vec(answer).unwrap_or_default().into()
 }

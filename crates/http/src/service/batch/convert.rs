@@ -1,4 +1,4 @@
-//! Converts an entry of a batch to an append, and the answer of its stream to an outcome.
+//! Converts an entry of a batch to an append, and the answer of its stream to a result.
 
 use http::StatusCode;
 use streamkeeper::{AppendRequest, ContentType, Metadata, Permit, Producer, StreamId};
@@ -6,7 +6,6 @@ use streamkeeper_protocol::batch_request::{BatchEntry, EntryProducer, EntryResul
 use streamkeeper_protocol::header::{InvalidProducer, MAX_PRODUCER_NUMBER};
 use streamkeeper_protocol::{ProducerId, header_name};
 
-use super::outcome::Outcome;
 use crate::write::append::{AcceptedAppend, ParsedAppend, status};
 use crate::write::binding::{self, Binding};
 use crate::write::post;
@@ -91,22 +90,20 @@ pub(super) fn header_value<'a>(header: &str, text: &'a str) -> Result<&'a [u8], 
     Ok(text.as_bytes().trim_ascii())
 }
 
-pub(super) fn append_outcome(accepted: &AcceptedAppend) -> Outcome {
+pub(super) fn append_result(accepted: &AcceptedAppend) -> EntryResult {
     let appended = &accepted.appended;
     let status = status(appended);
-    let incarnation = accepted.unknown_incarnation();
-    let plain = Outcome::Plain { status, offset: appended.next_offset, incarnation };
     // With 200, the numbers would only repeat the entry.
     let producer = appended.producer.filter(|_| status != StatusCode::OK);
-    if producer.is_none() && !appended.closed {
-        return plain;
-    }
-    Outcome::from(EntryResult {
+    EntryResult {
+        status: status.as_u16(),
+        offset: Some(appended.next_offset.to_string()),
         closed: appended.closed,
+        incarnation: accepted.unknown_incarnation().map(|id| id.to_string()),
         producer_epoch: producer.map(|producer| producer.epoch),
         producer_seq: producer.map(|producer| producer.last_seq),
-        ..plain.into()
-    })
+        ..EntryResult::default()
+    }
 }
 
 /// The result of an entry with `head`, which may expect an incarnation.

@@ -7,11 +7,11 @@ use futures::StreamExt;
 use futures::future::{Either, join, join_all, select};
 use futures::stream::FuturesUnordered;
 use streamkeeper::{Metadata, ReadError, StreamName, Unavailable};
+use streamkeeper_protocol::batch_request::EntryResult;
 use tokio::task::unconstrained;
 use tokio::time::timeout;
 
 use super::entries::{BatchContext, Entry, EntryResults, StreamEntries};
-use super::outcome::{Outcome, Outcomes, converted};
 use super::{convert, heads};
 use crate::request::target::Target;
 use crate::service::authorize;
@@ -21,23 +21,19 @@ use crate::{Problem, Resource};
 /// Size in bytes above which framing a body yields to other tasks.
 const LARGE_BYTES: usize = 64 << 10;
 
-/// Runs the entries of many streams.
-pub(super) async fn all(mut streams: Vec<StreamEntries>) -> Outcomes {
-    // A stream that may have to wait gets a future of its own, so that it delays no other.
-    let waiting = streams.extract_if(.., |stream| stream.may_wait()).map(StreamEntries::run_alone);
-    let waiting: FuturesUnordered<_> = waiting.collect();
-    // Otherwise tokio would make this task yield, and poll all waiting streams again, after every
-    // 128 outcomes (see `streamkeeper_scheduling`).
-    let (mut outcomes, others) =
-        unconstrained(join(run(streams, Actors::Running), waiting.concat())).await;
-    outcomes.extend(others);
-    outcomes
-}
-
 impl StreamEntries {
     /// Runs the entries of many streams on this server.
-    pub async fn run_all(streams: Vec<Self>) -> EntryResults {
-        converted(all(streams).await).collect()
+    pub async fn run_all(mut streams: Vec<Self>) -> EntryResults {
+        // A stream that may have to wait gets a future of its own, so that it delays no other.
+        let waiting =
+            streams.extract_if(.., |stream| stream.may_wait()).map(StreamEntries::run_alone);
+        let waiting: FuturesUnordered<_> = waiting.collect();
+        // Otherwise tokio would make this task yield, and poll all waiting streams again, after every
+        // 128 outcomes (see `streamkeeper_scheduling`).
+        let (mut outcomes, others) =
+            unconstrained(join(run(streams, Actors::Running), waiting.concat())).await;
+        outcomes.extend(others);
+        outcomes
     }
 
     /// Whether submitting the entries may have to wait: for a callback of the application, a quota,
@@ -51,7 +47,7 @@ impl StreamEntries {
             || !api.keeper.has_task(&self.name)
     }
 
-    fn run_alone(mut self) -> impl Future<Output = Outcomes> {
+    fn run_alone(mut self) -> impl Future<Output = EntryResults> {
         for Entry { given, permit, .. } in &mut self.entries {
             // Later appends of the producer wait for this one.
             permit
@@ -68,11 +64,11 @@ enum Actors {
     Unknown,
 }
 
-async fn run(mut streams: Vec<StreamEntries>, actors: Actors) -> Outcomes {
+async fn run(mut streams: Vec<StreamEntries>, actors: Actors) -> EntryResults {
     let count = streams.iter().map(|stream| stream.entries.len()).sum();
     let mut run = Run { submitted: Vec::with_capacity(count), outcomes: Vec::with_capacity(count) };
     for StreamEntries { context, name, entries, refused } in &mut streams {
-        run.outcomes.extend(converted(refused.drain(..)));
+        run.outcomes.append(refused);
         run.submit(Stream { context, name, actors }, std::mem::take(entries)).await;
     }
     run.collect().await;
@@ -82,7 +78,7 @@ async fn run(mut streams: Vec<StreamEntries>, actors: Actors) -> Outcomes {
 /// The progress of some entries.
 struct Run<'a> {
     submitted: Vec<(usize, Stream<'a>, SubmittedAppend<'a>)>,
-    outcomes: Outcomes,
+    outcomes: EntryResults,
 }
 
 /// The stream of some entries.
@@ -96,7 +92,7 @@ struct Stream<'a> {
 /// An entry after its first step.
 enum Begun<'a> {
     Submitted(SubmittedAppend<'a>),
-    Answered(Outcome),
+    Answered(EntryResult),
 }
 
 impl<'a> Run<'a> {
@@ -146,7 +142,7 @@ impl<'a> Run<'a> {
     }
 
     /// Waits for the outcomes of the submitted entries. Returns the first that is retryable.
-    async fn collect(&mut self) -> Option<Outcome> {
+    async fn collect(&mut self) -> Option<EntryResult> {
         let first = self.outcomes.len();
         // The last append is usually answered last. Waiting for it first wakes this task once,
         // instead of once for each stream.
@@ -178,7 +174,7 @@ impl<'a> Stream<'a> {
             if entry.given.head {
                 authorization.check_valid(api)?;
                 let expected = convert::incarnation(&entry.given)?;
-                return Ok(Begun::Answered(convert::head_result(&state?, expected)?.into()));
+                return Ok(Begun::Answered(convert::head_result(&state?, expected)?));
             }
         }
         authorization.check_valid(api)?;
@@ -192,14 +188,14 @@ impl<'a> Stream<'a> {
         state.await.map_err(|_| Unavailable::Restarting)
     }
 
-    async fn outcome_of(self, append: SubmittedAppend<'a>) -> Outcome {
+    async fn outcome_of(self, append: SubmittedAppend<'a>) -> EntryResult {
         match append.outcome(&self.context.api, self.name).await {
-            Ok(accepted) => convert::append_outcome(&accepted),
+            Ok(accepted) => convert::append_result(&accepted),
             Err(problem) => self.failure(problem),
         }
     }
 
-    fn failure(self, problem: Problem) -> Outcome {
-        problem.into_result(&self.context.api.keeper, self.name.as_str()).into()
+    fn failure(self, problem: Problem) -> EntryResult {
+        problem.into_result(&self.context.api.keeper, self.name.as_str())
     }
 }
