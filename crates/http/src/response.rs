@@ -10,7 +10,6 @@ use http::StatusCode;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderMap, HeaderValue,
 };
-use http::request::Parts;
 use streamkeeper::{ContentType, Expiry, Metadata, Offset, Page, ReadFrom, StreamName};
 use streamkeeper_protocol::ETag;
 
@@ -77,7 +76,7 @@ impl Caching {
 
 /// A response with a JSON body, which caches do not store.
 pub(crate) fn json(status: StatusCode, body: Vec<u8>) -> Response {
-    let mut response = ReusedHeaders::default().response(status, body.into());
+    let mut response = with_body(status, body.into());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response.headers_mut().insert(CACHE_CONTROL, Caching::NoStore.header());
     response
@@ -88,31 +87,16 @@ pub(crate) fn removed(messages: u64, bytes: u64) -> Response {
     json(StatusCode::OK, format!("{{\"messages\":{messages},\"bytes\":{bytes}}}").into())
 }
 
-/// The request's `HeaderMap`, cleared and reused for the response. The connection reuses it for its
-/// next request, so headers need no allocation.
-#[derive(Default)]
-pub(crate) struct ReusedHeaders(HeaderMap);
-
-impl ReusedHeaders {
-    /// Takes the header map of a request that has been parsed. The rest of its head is dropped.
-    pub(crate) fn of(request: Parts) -> Self {
-        let mut headers = request.headers;
-        headers.clear();
-        Self(headers)
-    }
-
-    /// Creates a response without headers.
-    pub(crate) fn response(self, status: StatusCode, body: Body) -> Response {
-        let mut response = Response::new(body);
-        *response.status_mut() = status;
-        *response.headers_mut() = self.0;
-        response
-    }
+/// A response without headers.
+fn with_body(status: StatusCode, body: Body) -> Response {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response
 }
 
 /// An empty response.
 pub(crate) fn empty(status: StatusCode) -> Response {
-    ReusedHeaders::default().response(status, Body::empty())
+    with_body(status, Body::empty())
 }
 
 /// 204 for a read that has no messages now.
@@ -126,7 +110,7 @@ pub(crate) fn no_content() -> Response {
 /// response.
 pub(crate) fn head(status: StatusCode) -> Response {
     let unknown = Body::from_stream(stream::empty::<Result<Bytes, Infallible>>());
-    ReusedHeaders::default().response(status, unknown)
+    with_body(status, unknown)
 }
 
 /// Keeps browsers from running data of this type with the rights of the server's own pages.

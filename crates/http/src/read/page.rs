@@ -8,7 +8,6 @@ mod selected;
 
 use std::sync::Arc;
 
-use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
@@ -29,7 +28,7 @@ use crate::request::condition::Conditions;
 use crate::request::lease::Lease;
 use crate::request::query::Query;
 use crate::request::target::Target;
-use crate::response::{self, Caching, ReusedHeaders};
+use crate::response::{self, Caching};
 use crate::{Api, Operation, Problem, header};
 
 /// The limit of a page with `page-size=all`. No stream reaches it, and adding it to a position
@@ -94,7 +93,6 @@ pub(super) struct PageRead {
     is_live: bool,
     accepts_gzip: bool,
     conditions: Conditions,
-    headers: ReusedHeaders,
 }
 
 /// A rendered page whose beginning and end are known.
@@ -121,11 +119,6 @@ impl PageRead {
             is_live,
             accepts_gzip: !is_live && gzip::is_accepted(target.headers()),
             conditions: Conditions::of(target.headers(), is_live),
-            headers: if is_live {
-                ReusedHeaders::default()
-            } else {
-                ReusedHeaders::of(target.request)
-            },
             authorization: target.authorization,
             renderer,
         }
@@ -218,7 +211,7 @@ impl PageRead {
             let etag = etag.revised(self.renderer.revision.get());
             if gzip.is_some() { etag.encoded(GZIP) } else { etag }
         });
-        let mut response = self.headers.response(StatusCode::OK, Body::empty());
+        let mut response = response::empty(StatusCode::OK);
         if self.conditions.check(etag.as_ref())? {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
         } else {
