@@ -74,10 +74,6 @@ pub(crate) fn send_file(_: &TcpStream, _: &FilePart) -> io::Result<usize> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-pub(crate) fn send_files(_: &TcpStream, _: &[FilePart]) -> io::Result<usize> {
-    Err(io::ErrorKind::Unsupported.into())
-}
-
 pub(crate) fn is_cached(_: &[FilePart]) -> bool {
     false
 }

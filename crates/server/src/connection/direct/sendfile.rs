@@ -1,20 +1,21 @@
-//! Sends file parts from the page cache to the socket, without copying.
+//! Sends file parts from the page cache to the socket with `sendfile`, without copying.
 
 use std::io;
 use std::os::unix::fs::FileExt;
 
 use streamkeeper_storage::FilePart;
 use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 
 use crate::connection::socket::WatchedSocket;
-use crate::platform::{is_cached, send_files};
+use crate::platform::{is_cached, send_file};
 
 /// Number of bytes per read if the page cache does not contain the data. Not counted in the memory
 /// budget, like small responses: the number of connections limits it.
 const READ_BYTES: u64 = 64 << 10;
 
-/// Number of bytes from which queued parts are sent. Larger writes are no faster, and would delay
-/// other requests.
+/// Number of bytes from which queued parts are sent. Adjacent parts then share their probes of the
+/// page cache. More bytes would delay other requests.
 const WRITE_BYTES: u64 = 224 << 10;
 
 /// File parts that wait to be sent together.
@@ -70,10 +71,27 @@ fn read(part: &FilePart) -> io::Result<Vec<u8>> {
 
 /// Sends as much as the socket accepts. Returns 0 if the data is not cached.
 async fn send_cached(socket: &WatchedSocket, parts: &[FilePart]) -> io::Result<usize> {
-    let send = |stream: &tokio::net::TcpStream| {
-        if is_cached(parts) { send_files(stream, parts) } else { Ok(0) }
+    let send = |stream: &TcpStream| {
+        if is_cached(parts) { send_parts(stream, parts) } else { Ok(0) }
     };
     std::future::poll_fn(|context| socket.poll_send(context, send)).await
+}
+
+/// Sends parts up to the first one that the socket does not accept completely.
+fn send_parts(stream: &TcpStream, parts: &[FilePart]) -> io::Result<usize> {
+    let mut total = 0;
+    for part in parts {
+        let sent = match send_file(stream, part) {
+            // The next call reports the error.
+            Err(_) if total > 0 => break,
+            sent => sent?,
+        };
+        total += sent;
+        if (sent as u64) < part.length {
+            break;
+        }
+    }
+    Ok(total)
 }
 
 #[cfg(test)]
@@ -82,11 +100,11 @@ mod tests {
     use std::ops::Range;
     use std::sync::Arc;
 
-    use futures::future::{join, join_all};
+    use futures::future::join;
     use proptest::prelude::*;
     use socket2::SockRef;
     use tokio::io::AsyncReadExt;
-    use tokio::net::{TcpListener, TcpStream};
+    use tokio::net::TcpListener;
 
     use super::*;
     use crate::connection::activity::Activity;
@@ -136,24 +154,18 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(16))]
 
-        /// The clients share a thread, and so its pipe. Their sockets are often full.
         #[test]
-        fn each_client_receives_exactly_its_own_parts(
-            clients in prop::collection::vec(
-                (prop::collection::vec((0..300_000_usize, 0..150_000_usize), 0..20), 70_000..400_000_usize),
-                1..4,
-            ),
+        fn a_client_receives_exactly_the_parts_however_full_its_socket_is(
+            parts in prop::collection::vec((0..300_000_usize, 0..150_000_usize), 0..20),
+            buffer in 70_000..400_000_usize,
         ) {
-            let content = &content();
-            let transfers = clients.into_iter().map(|(parts, buffer)| async move {
-                let ranges: Vec<_> = parts.iter().map(|(at, length)| *at..at + length).collect();
-                let (sent, received) = transfer(&ranges, buffer).await;
-                sent.unwrap();
-                let expected: Vec<_> = ranges.into_iter().map(|range| &content[range]).collect();
-                assert!(received == expected.concat());
-            });
+            let ranges: Vec<_> = parts.iter().map(|(at, length)| *at..at + length).collect();
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.unwrap().block_on(join_all(transfers));
+            let (sent, received) = runtime.unwrap().block_on(transfer(&ranges, buffer));
+            sent.unwrap();
+            let content = content();
+            let expected: Vec<_> = ranges.into_iter().map(|range| &content[range]).collect();
+            prop_assert!(received == expected.concat());
         }
     }
 }
