@@ -115,7 +115,7 @@ pub struct LimitConfig {
     )]
     pub max_outgoing: usize,
 
-    /// Size of the cache of the newest messages of all streams, for live readers
+    /// Size of the cache of the newest messages of all streams
     #[arg(
         long,
         default_value = "64MiB",
