@@ -299,7 +299,7 @@ async fn round(keeper: &Streamkeeper, storage: &Scripted, names: &[StreamName]) 
 #[tokio::test(start_paused = true)]
 async fn busy_streams_keep_their_actors_beyond_the_limit() {
     const LIMIT: usize = 64;
-    let cases = [0, 4 * LIMIT].into_iter().flat_map(|most| [32, 72, 128, 320].map(|n| (most, n)));
+    let cases = [0, 4 * LIMIT].into_iter().flat_map(|most| [32_usize, 72, 128, 320].map(|n| (most, n)));
     for (busy_limit, busy) in cases {
         let case = format!("{busy} busy streams, limit {busy_limit}");
         let most = busy_limit.max(LIMIT);
