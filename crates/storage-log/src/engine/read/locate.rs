@@ -17,6 +17,10 @@ use crate::files::journal::Segment;
 /// costs time and memory in addition to its bytes.
 const MAX_LOCATIONS: usize = 4096;
 
+/// If a range ends within this many records of a group, the rest of the group is not read. The
+/// caller may have it in memory.
+const FIRST_RECORDS: usize = 32;
+
 /// The requested range of positions, and the maximum number of bytes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Span {
@@ -88,7 +92,9 @@ impl Engine {
             }
             let segment = segments.get(&record.segment).ok_or_else(missing)?.clone();
             let location = match seeking {
-                Seeking::Messages => self.locate_in_journal(segment, &slot.journal, next),
+                Seeking::Messages => {
+                    self.locate_in_journal(segment, &slot.journal, next, range.until)
+                }
                 Seeking::Files => Location::Journal(segment, vec![*record], false),
             };
             let end = location.end();
@@ -102,14 +108,24 @@ impl Engine {
     }
 
     /// The location of a record and of the others that are read and cached together with it.
-    fn locate_in_journal(&self, segment: Segment, journal: &[JournalRef], at: usize) -> Location {
-        let group = group_of(journal, at);
+    fn locate_in_journal(
+        &self,
+        segment: Segment,
+        journal: &[JournalRef],
+        at: usize,
+        until: u64,
+    ) -> Location {
+        let mut group = group_of(journal, at);
+        let is_growing = group.end == journal.len();
+        let wanted = journal[group.clone()].partition_point(|record| record.first < until);
+        if wanted <= FIRST_RECORDS {
+            group.end = group.start + wanted;
+        }
         let first = &journal[group.start];
         let last = &journal[group.end - 1];
         let cached = self.cache.get(Source::Journal(first.segment), first.offset);
         // The cached chunk may lack newer records. The group is read again once it has doubled in
         // size, or is complete.
-        let is_growing = group.end == journal.len();
         let cached = cached.filter(|cached| {
             cached.end() >= last.end()
                 || (is_growing && 2 * (cached.end() - first.first) > last.end() - first.first)

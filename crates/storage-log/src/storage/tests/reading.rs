@@ -100,6 +100,19 @@ async fn a_record_that_is_not_cached_is_read_in_parts() {
     assert!(matches!(page(2_400_000).await, Err(StorageError::Corrupt(_))));
 }
 
+/// The tail cache has the later tokens of an answer. Each record that is read is also cached.
+#[tokio::test]
+async fn the_first_records_of_a_stream_are_read_without_the_later_ones() {
+    let (log, id) = written(1).await;
+    for records in [1, 3, 2] {
+        let until = (records * MESSAGE_BYTES) as u64;
+        let range = Range { name: None, id, from: 0, until, max_bytes: u64::MAX };
+        assert_eq!(log.read(range).await.unwrap().last().unwrap().end(), until);
+        let cached = log.log.stats().unwrap().cache.bytes as usize / MESSAGE_BYTES;
+        assert_eq!(cached, if records == 1 { 1 } else { 3 });
+    }
+}
+
 /// Changes the last message in the journal.
 fn damage_last_message(log: &Temporary) {
     let journal = log.dir.path().join("journal");
