@@ -104,6 +104,16 @@ impl ActiveLimit {
         }
     }
 
+    /// Notes that a sweep has evicted too few actors, and has spared this many only because they
+    /// were just used. If they are many, the next start causes another sweep: after a longer
+    /// pause, they would all be used again.
+    pub(crate) fn fell_short(&self, just_used: usize) {
+        let actors = self.actors.load(Ordering::Relaxed);
+        if just_used > 2 * (actors / VISITS_PER_START) {
+            self.starts.fetch_add(actors, Ordering::Relaxed);
+        }
+    }
+
     /// Whether a sweep has work even if no further actor starts.
     pub(crate) fn needs_sweep(&self) -> bool {
         let evictions = self.evictions.lock();

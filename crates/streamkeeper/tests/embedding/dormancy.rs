@@ -299,7 +299,8 @@ async fn round(keeper: &Streamkeeper, storage: &Scripted, names: &[StreamName]) 
 #[tokio::test(start_paused = true)]
 async fn busy_streams_keep_their_actors_beyond_the_limit() {
     const LIMIT: usize = 64;
-    let cases = [0, 4 * LIMIT].into_iter().flat_map(|most| [32_usize, 72, 128, 320].map(|n| (most, n)));
+    let cases =
+        [0, 4 * LIMIT].into_iter().flat_map(|most| [32_usize, 72, 128, 320].map(|n| (most, n)));
     for (busy_limit, busy) in cases {
         let case = format!("{busy} busy streams, limit {busy_limit}");
         let most = busy_limit.max(LIMIT);
@@ -312,17 +313,18 @@ async fn busy_streams_keep_their_actors_beyond_the_limit() {
         for s in &names {
             keeper.create(s, stream()).await.unwrap();
         }
+        let mut loads = 0;
         for number in 0..30 {
             for once in 0..10 {
                 keeper.create(format!("once/{number}/{once}"), stream()).await.unwrap();
             }
-            let loads = round(&keeper, &storage, &names).await;
-            let beyond = busy.saturating_sub(most);
-            assert!(number < 20 || loads <= beyond + 3, "{case}: {loads} loads in round {number}");
+            loads += round(&keeper, &storage, &names).await;
             let allowed = (busy.clamp(LIMIT, most) + 10) * 5 / 4;
             assert!(number == 0 || active() <= allowed, "{case}: {} active", active());
             sleep(SECOND).await;
         }
+        // A stream is evicted once before it counts as busy.
+        assert!(loads <= busy + 30 * busy.saturating_sub(most), "{case}: {loads} loads");
         sleep(25 * SECOND).await;
         assert!(active() <= LIMIT, "{case}: {} active afterwards", active());
     }

@@ -39,19 +39,25 @@ impl Slots {
         let before = self.active.now();
         self.active.tick();
         let mut left = self.active.excess();
+        let mut just_used = 0;
         for slot in &self.slots {
             if left == 0 {
                 return;
             }
             let SlotState::Running(handle) = &slot.state else { continue };
-            let least_idle = if slot.is_busy { BUSY_MILLIS } else { 1 };
-            let is_idle = before.saturating_sub(handle.used()) >= least_idle;
-            if is_idle && !has_readers(handle) {
-                self.active.note_eviction(self.slots.hash_usize(slot.key()));
-                each(handle);
-                left -= 1;
+            let idle = before.saturating_sub(handle.used());
+            if has_readers(handle) || (slot.is_busy && idle < BUSY_MILLIS) {
+                continue;
             }
+            if idle == 0 {
+                just_used += 1;
+                continue;
+            }
+            self.active.note_eviction(self.slots.hash_usize(slot.key()));
+            each(handle);
+            left -= 1;
         }
+        self.active.fell_short(just_used);
     }
 
     /// Calls `each` for every running actor.
