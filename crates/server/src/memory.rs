@@ -72,7 +72,7 @@ fn fit(config: &ServerConfig, memory: u64) -> ServerConfig {
 }
 
 /// Maximum number of busy streams that keep their actors. Only the default of
-/// `--max-awake-streams` gives way to them: an operator who sets the flag may rely on it.
+/// `--max-awake-streams` gives way to them: an operator who sets another value may rely on it.
 pub(crate) fn max_busy_streams(config: &ServerConfig) -> usize {
     let limits = &config.limits;
     if limits.max_awake_streams == SystemConfig::default().awake_streams {

@@ -29,8 +29,8 @@ pub struct ArchiveConfig {
     /// Location of the log's copy in object storage, such as `s3://BUCKET/PREFIX`. Other schemes
     /// are `gs://`, `az://` and `file://`. Needs `--storage log`.
     ///
-    /// The other forms are `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX` and `file:///DIR`. Appends
-    /// do not wait for the archive.
+    /// With `az://`, the URL names a container, and with `file://` a directory. Appends do not wait
+    /// for the archive.
     #[arg(long, value_name = "URL", value_parser = url)]
     pub archive: Option<String>,
 
@@ -90,7 +90,7 @@ pub struct ArchiveConfig {
     /// Maximum total size of compacted files on the disk; at least 1 MiB. Older files remain only
     /// in the archive. Needs --archive.
     ///
-    /// They are then read from the archive. Default: no limit.
+    /// Reads of older files go to the archive. Default: no limit.
     ///
     /// Example: `50GB`
     #[arg(long, value_name = "SIZE", value_parser = value::bytes(MIN_BYTES, value::LARGEST))]

@@ -153,7 +153,9 @@ pub struct LimitConfig {
     )]
     pub dormant_after: Duration,
 
-    /// If more streams than this are active, idle ones become dormant before --dormant-after
+    /// If more streams than this are active, idle ones become dormant before --dormant-after.
+    ///
+    /// With the default, streams that are used every few seconds may exceed it, within --memory.
     #[arg(
         long,
         default_value = "10000",
