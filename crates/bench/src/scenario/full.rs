@@ -12,8 +12,8 @@ use crate::http::{Connection, request};
 use crate::load::{Meter, Sample};
 use crate::target::Running;
 
-/// A few more than the streams that a subscription may have pending.
-const PENDING_STREAMS: usize = 100_100;
+/// The number of streams that a subscription may have pending.
+const PENDING_STREAMS: usize = 100_000;
 
 /// The number of producers that the server's quota must allow.
 const PRODUCERS: usize = 20_000;
@@ -24,7 +24,7 @@ const REFUSED_WRITERS: usize = 64;
 pub(super) async fn subscription(server: &Running, settings: &Settings) -> io::Result<Sample> {
     let create = |stream| request("PUT", &setup::path(stream), &[setup::TEXT], b"x");
     let mut connection = Connection::open(server.address()).await?;
-    subscriptions::make(&mut connection, 0, "bench-*").await?;
+    subscriptions::make(&mut connection, 0, "*").await?;
     setup::each_stream(server.address(), PENDING_STREAMS, create).await?;
     let meter = Meter::start(settings.window)?;
     let counter = meter.clone();
