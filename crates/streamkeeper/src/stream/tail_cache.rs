@@ -69,7 +69,7 @@ enum Usage {
     /// It has received this number of appends, and no read.
     Written(u8),
     /// It has received many appends, and no read. The latest messages follow the queue.
-    Unread(Unread),
+    Unread(Box<Unread>),
     /// All its messages are in the queue, now and in future.
     Queued,
 }
@@ -250,7 +250,8 @@ impl CachedChunks {
                 *appends += 1;
                 return false;
             }
-            self.usage = Usage::Unread(Unread::new(chunk.position, budget.empty_charge()));
+            let unread = Unread::new(chunk.position, budget.empty_charge());
+            self.usage = Usage::Unread(Box::new(unread));
         }
         let bytes = self.bytes + chunk.batch.size();
         let Usage::Unread(unread) = &mut self.usage else { return false };
