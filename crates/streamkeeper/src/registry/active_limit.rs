@@ -25,8 +25,9 @@ const VISITS_PER_START: usize = 32;
 pub(crate) struct ActiveLimit {
     actors: AtomicUsize,
     limit: usize,
-    /// Number of busy streams, and their maximum.
+    /// Number of busy streams.
     busy: AtomicUsize,
+    /// Maximum number of busy streams.
     busy_limit: usize,
     /// Number of starts since the last sweep that evicted actors.
     starts: AtomicUsize,

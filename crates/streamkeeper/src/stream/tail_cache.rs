@@ -28,8 +28,8 @@ const NEWEST_CHUNKS: usize = 2;
 /// Number of appends for which a cache keeps older chunks after a reader has needed some.
 const HISTORY_APPENDS: u16 = 256;
 
-/// Number of appends without a read after which a cache keeps all further messages. So few records
-/// are cheap to read from storage.
+/// Number of appends without a read after which a cache keeps all further messages. The first
+/// reader takes the earlier ones from storage, which is cheap because they are few.
 const UNREAD_APPENDS: u8 = 16;
 
 /// Chunks below this size in bytes are joined.
@@ -243,7 +243,7 @@ impl Evict for TailCache {
 }
 
 impl CachedChunks {
-    /// Adds a chunk to the unread messages; `false` if it belongs into the queue.
+    /// Adds a chunk to the unread messages; `false` if it belongs in the queue.
     fn keep_unread(&mut self, chunk: &Chunk, budget: &Arc<CacheBudget>, max_bytes: u64) -> bool {
         if let Usage::Written(appends) = &mut self.usage {
             if *appends < UNREAD_APPENDS {
