@@ -3,7 +3,7 @@
 //! | subject | Linux | other systems |
 //! |---|---|---|
 //! | progress of a client | the [`Queues`] of its socket | the written bytes, with a small buffer |
-//! | large responses | `sendfile`, and shared packets | ordinary writes |
+//! | large responses | `sendfile`, shared packets, and no pacing for local clients | ordinary writes |
 //! | memory | measured, also that of a cgroup | unknown |
 //! | a step of the clock between two runs | noticed until a reboot | counts as downtime |
 

@@ -1,7 +1,7 @@
 //! The forms for any Unix system. Those for Linux document what each function is for.
 
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use socket2::SockRef;
 use streamkeeper_storage::FilePart;
@@ -63,6 +63,8 @@ pub(crate) fn limit_unsent(stream: &TcpStream, _max_bytes: Option<u32>, _has_que
     // macOS refuses options once the client has reset the connection.
     _ = SockRef::from(stream).set_send_buffer_size(SMALL_BUFFER_BYTES as usize);
 }
+
+pub(crate) fn unpace_loopback(_: &TcpStream, _peer: IpAddr) {}
 
 pub(crate) fn set_cork(_: &TcpStream, _is_corked: bool) {}
 

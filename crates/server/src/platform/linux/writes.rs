@@ -1,6 +1,7 @@
-//! Writes from files and in shared packets, and the limit of a socket's unsent data.
+//! Writes from files and in shared packets, and the options of a socket that sends.
 
 use std::io::{self, IoSlice, IoSliceMut};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use rustix::io::{ReadWriteFlags, preadv2};
@@ -21,6 +22,15 @@ pub(crate) fn limit_unsent(stream: &TcpStream, max_bytes: Option<u32>, has_queue
     if let Some(bytes) = max_bytes.into_iter().chain(without_queues).min() {
         // Unix sockets lack the option, and have small buffers.
         _ = SockRef::from(stream).set_tcp_notsent_lowat(bytes);
+    }
+}
+
+/// Stops the pacing of packets to a loopback address, such as that of a proxy. No link can be
+/// congested there, and the timers of BBR would make large responses several times slower.
+pub(crate) fn unpace_loopback(stream: &TcpStream, peer: IpAddr) {
+    if peer.to_canonical().is_loopback() {
+        // Reno does not pace, and every Linux has it. After a refusal, the default remains.
+        _ = SockRef::from(stream).set_tcp_congestion(b"reno");
     }
 }
 
@@ -61,4 +71,29 @@ fn has_byte(part: &FilePart, offset: u64) -> bool {
     let mut byte = [0];
     let buffers = &mut [IoSliceMut::new(&mut byte)];
     preadv2(&part.file, buffers, offset, ReadWriteFlags::NOWAIT).is_ok_and(|read| read == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    fn congestion_control(stream: &TcpStream) -> String {
+        sockopt::tcp_congestion(stream).unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_loopback_peers_get_another_congestion_control() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let local = ["127.0.0.1", "127.0.0.6", "::1", "::ffff:127.0.0.1"];
+        let distant = ["192.0.2.1", "10.0.0.1", "2001:db8::1", "::ffff:192.0.2.1"];
+        for peer in local.into_iter().chain(distant) {
+            let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let default = congestion_control(&stream);
+            unpace_loopback(&stream, peer.parse().unwrap());
+            let expected = if local.contains(&peer) { "reno" } else { &default };
+            assert_eq!(congestion_control(&stream), expected, "{peer}");
+        }
+    }
 }
