@@ -1,5 +1,7 @@
 //! The newest state of an archive.
 
+use streamkeeper_storage::boxed_future;
+
 use crate::ArchiveError;
 use crate::bucket::Bucket;
 use crate::format::{ArchiveId, LogObject, Manifest, Name, Step};
@@ -23,6 +25,7 @@ impl Head {
     /// # Errors
     ///
     /// Also if a newer version of the program has written the archive.
+    #[boxed_future]
     pub async fn read(bucket: &Bucket) -> Result<Option<Self>, ArchiveError> {
         let Survey { id, manifest, step, mut damage, .. } = Survey::take(bucket).await?;
         damage.pop().map_or(Ok(id.map(|id| Self { id, cut: manifest, step })), Err)

@@ -30,6 +30,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_log::{JournalFollower, LogStorage};
 use streamkeeper_supervisor::{LONGEST_WAIT, restart_after_panic};
 use tokio::sync::{Mutex, watch};
@@ -127,6 +128,7 @@ impl Archiver {
     ///
     /// The server may not write to the archive, or the store refuses the first request of a log
     /// that has no archive yet.
+    #[boxed_future]
     pub async fn start(
         log: FollowedLog,
         bucket: Bucket,

@@ -12,6 +12,7 @@ use std::time::SystemTime;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::Timestamp;
+use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_log::History;
 use streamkeeper_storage_log::env::RealEnv;
 
@@ -71,6 +72,7 @@ impl Restore {
     /// # Errors
     ///
     /// There is no archive, or none that old, or a newer version of the program has written it.
+    #[boxed_future]
     pub async fn find(bucket: &Bucket, at: Option<Timestamp>) -> Result<Self, ArchiveError> {
         // A server may delete a state while it is read. Only damage that is found twice is real.
         let mut last = None;
@@ -219,6 +221,7 @@ impl Restore {
     /// # Errors
     ///
     /// See [`ArchiveError`]. After an error, another attempt continues in the same directory.
+    #[boxed_future]
     pub async fn write(
         &self,
         bucket: &Bucket,

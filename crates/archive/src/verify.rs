@@ -5,6 +5,7 @@ use std::ops::{Range, RangeInclusive};
 
 use futures::{StreamExt, stream};
 use streamkeeper_protocol::Timestamp;
+use streamkeeper_storage::boxed_future;
 
 use crate::ArchiveError;
 use crate::bucket::Bucket;
@@ -29,6 +30,7 @@ pub struct Verified {
 /// # Errors
 ///
 /// There is no complete state, or the store fails. Damage is not an error.
+#[boxed_future]
 pub async fn verify(bucket: &Bucket) -> Result<Verified, ArchiveError> {
     let numbers = bucket.numbers(Name::Cut(0)).await?;
     let survey = Survey::take(bucket).await?;

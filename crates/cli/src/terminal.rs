@@ -5,6 +5,7 @@ pub(crate) mod exit;
 pub(crate) mod notes;
 pub(crate) mod output;
 
+use futures::FutureExt;
 use tokio::signal::unix::{SignalKind, signal};
 
 use exit::Failure;
@@ -13,7 +14,8 @@ use exit::Failure;
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(Failure::general)?;
-    let done = runtime.block_on(work);
+    // Boxed, so that tokio's code is not compiled for each command.
+    let done = runtime.block_on(work.boxed_local());
     // A read of standard input cannot be cancelled; the process does not wait for it.
     runtime.shutdown_background();
     done

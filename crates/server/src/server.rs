@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use streamkeeper::Streamkeeper;
+use streamkeeper_storage::boxed_future;
 use tokio::sync::oneshot;
 
 use self::background::Background;
@@ -70,94 +70,81 @@ impl Server {
         Self::open(config, &RuleOrigin::default()).await
     }
 
-    /// Boxed, so that callers do not compile it again.
-    fn open<'a>(
-        config: &'a ServerConfig,
-        origin: &'a RuleOrigin,
-    ) -> BoxFuture<'a, Result<Self, ServerStartError>> {
-        Box::pin(async move {
-            config.check()?;
-            let config = &memory::fitted(config).with_capped_durations();
-            // Before the storage opens files, because it raises the limit of open files.
-            let limits = ConnectionLimits::of(config, longest_live(config));
-            let gatekeeper = Gatekeeper::open(config)?;
-            let tls = ServerTls::open(config)?;
+    #[boxed_future]
+    async fn open(config: &ServerConfig, origin: &RuleOrigin) -> Result<Self, ServerStartError> {
+        config.check()?;
+        let config = &memory::fitted(config).with_capped_durations();
+        // Before the storage opens files, because it raises the limit of open files.
+        let limits = ConnectionLimits::of(config, longest_live(config));
+        let gatekeeper = Gatekeeper::open(config)?;
+        let tls = ServerTls::open(config)?;
 
-            // A start that cannot listen must not fence the server that has the archive. Without
-            // one, clients are refused until the storage is open, so that they try another server.
-            let sockets = match config.archive.archive {
-                Some(_) => Some(Sockets::open(config).await?),
+        // A start that cannot listen must not fence the server that has the archive. Without
+        // one, clients are refused until the storage is open, so that they try another server.
+        let sockets = match config.archive.archive {
+            Some(_) => Some(Sockets::open(config).await?),
+            None => None,
+        };
+
+        let mut opened = storage::open(config).await?;
+        let (webhooks, shared_keys) = webhooks::open(config, opened.shared.clone()).await?;
+        let rules = retention_rule::all(&config.routes.retention_rule).collect();
+        let notes = opened.notes(&config.storage);
+        // Before any stream writes: another server may have the archive.
+        let archive = match opened.archived.take() {
+            Some(log) => Some(Arc::new(Archive::start(config, log).await?)),
+            None => None,
+        };
+        let guard = RuleGuard::open(notes, &rules, origin).await;
+        let streams = system_builder(config, &guard.in_effect());
+        let clock = config.storage.directory().and_then(ClockStart::of).unwrap_or_default();
+        let streams = opened.configure(streams, clock);
+        let keeper = streams.webhooks(webhooks).start().await;
+        let keeper =
+            keeper.map_err(|error| ServerStartError::System { reason: error.to_string() })?;
+        gatekeeper.count_in(&opened.storage, &keeper);
+
+        let joined = async {
+            let sockets = match sockets {
+                Some(sockets) => sockets,
+                None => Sockets::open(config).await?,
+            };
+            let node = match &opened.shared {
+                Some(shared) => shared.join(config, &keeper, &sockets.addresses()).await?,
                 None => None,
             };
+            Ok::<_, ServerStartError>((sockets, node))
+        };
+        let joined = joined.await;
+        if joined.is_err() {
+            // The caller may try again at once, with the same directory.
+            keeper.shutdown(config.operation.shutdown_timeout).await;
+            opened.storage.close().await;
+        }
+        let (sockets, node) = joined?;
+        let addresses = sockets.addresses();
+        node.iter().for_each(|node| node.announce_quotas(&config.limits.quota));
+        let protections = Arc::new(Protections::new(guard, keeper.clone()));
+        let backend =
+            Backend { keeper, storage: opened.storage, protections, clock, archive, node };
+        let mut background = Background::new(config, clock, shared_keys);
+        background.remember_start(&backend).await;
+        let data_dir = config.storage.directory().map(Into::into);
+        let health = Health { backend, readiness: Arc::default(), data_dir, hides_names: false };
 
-            let mut opened = storage::open(config).await?;
-            let (webhooks, shared_keys) = webhooks::open(config, opened.shared.clone()).await?;
-            let rules = retention_rule::all(&config.routes.retention_rule).collect();
-            let notes = opened.notes(&config.storage);
-            // Before any stream writes: another server may have the archive.
-            let archive = match opened.archived.take() {
-                Some(log) => Some(Arc::new(Archive::start(config, log).await?)),
-                None => None,
-            };
-            let guard = RuleGuard::open(notes, &rules, origin).await;
-            let streams = system_builder(config, &guard.in_effect());
-            let clock = config.storage.directory().and_then(ClockStart::of).unwrap_or_default();
-            let streams = opened.configure(streams, clock);
-            let keeper = streams.webhooks(webhooks).start().await;
-            let keeper =
-                keeper.map_err(|error| ServerStartError::System { reason: error.to_string() })?;
-            gatekeeper.count_in(&opened.storage, &keeper);
-
-            let joined = async {
-                let sockets = match sockets {
-                    Some(sockets) => sockets,
-                    None => Sockets::open(config).await?,
-                };
-                let node = match &opened.shared {
-                    Some(shared) => shared.join(config, &keeper, &sockets.addresses()).await?,
-                    None => None,
-                };
-                Ok::<_, ServerStartError>((sockets, node))
-            };
-            let joined = joined.await;
-            if joined.is_err() {
-                // The caller may try again at once, with the same directory.
-                keeper.shutdown(config.operation.shutdown_timeout).await;
-                opened.storage.close().await;
-            }
-            let (sockets, node) = joined?;
-            let addresses = sockets.addresses();
-            node.iter().for_each(|node| node.announce_quotas(&config.limits.quota));
-            let protections = Arc::new(Protections::new(guard, keeper.clone()));
-            let backend =
-                Backend { keeper, storage: opened.storage, protections, clock, archive, node };
-            let mut background = Background::new(config, clock, shared_keys);
-            background.remember_start(&backend).await;
-            let data_dir = config.storage.directory().map(Into::into);
-            let health =
-                Health { backend, readiness: Arc::default(), data_dir, hides_names: false };
-
-            let http = http_options(config, sockets.is_public());
-            let traffic = Arc::<Traffic>::default();
-            let server = Self {
-                operators: Operators::new(
-                    config,
-                    &gatekeeper,
-                    &http,
-                    &health,
-                    &traffic,
-                    &addresses,
-                ),
-                routes: ClientRoutes::new(config, http, gatekeeper, &health.backend),
-                listeners: ClientListeners::new(config, sockets, tls, limits, traffic),
-                background,
-                shutdown: Shutdown::new(config),
-                health,
-                addresses,
-            };
-            server.log_start(config);
-            Ok(server)
-        })
+        let http = http_options(config, sockets.is_public());
+        let traffic = Arc::<Traffic>::default();
+        let server = Self {
+            operators: Operators::new(config, &gatekeeper, &http, &health, &traffic, &addresses),
+            routes: ClientRoutes::new(config, http, gatekeeper, &health.backend),
+            listeners: ClientListeners::new(config, sockets, tls, limits, traffic),
+            background,
+            shutdown: Shutdown::new(config),
+            health,
+            addresses,
+        };
+        server.log_start(config);
+        Ok(server)
     }
 
     /// The addresses that it listens on: several if the host of `--listen` has several.
@@ -234,56 +221,53 @@ impl Server {
     }
 
     /// Serves until the sender of `stopped` is dropped.
-    fn serve(self, stopped: oneshot::Receiver<()>) -> BoxFuture<'static, Result<(), RunError>> {
-        Box::pin(async move {
-            let Self { health, mut listeners, routes, operators, mut background, shutdown, .. } =
-                self;
-            let Backend { keeper, node, .. } = &health.backend;
-            let streams = routes.streams(keeper);
-            let tls = listeners.tls.clone();
-            let limits = listeners.limits.clone();
-            let reloader = Reloader::new(
-                RunningParts {
-                    connections: listeners.caps.clone(),
-                    streams: streams.clone(),
-                    health: health.clone(),
-                },
-                routes.gatekeeper.clone(),
-                Certificates { server: tls.clone(), node: node.clone() },
-                background.settings.take(),
-            );
-            let observer = operators.observer.clone();
-            let each_second = background.each_second(health.clone(), observer, streams.clone());
-            let needs_peers = routes.needs_peers(&health.backend);
+    #[boxed_future]
+    async fn serve(self, stopped: oneshot::Receiver<()>) -> Result<(), RunError> {
+        let Self { health, mut listeners, routes, operators, mut background, shutdown, .. } = self;
+        let Backend { keeper, node, .. } = &health.backend;
+        let streams = routes.streams(keeper);
+        let tls = listeners.tls.clone();
+        let limits = listeners.limits.clone();
+        let reloader = Reloader::new(
+            RunningParts {
+                connections: listeners.caps.clone(),
+                streams: streams.clone(),
+                health: health.clone(),
+            },
+            routes.gatekeeper.clone(),
+            Certificates { server: tls.clone(), node: node.clone() },
+            background.settings.take(),
+        );
+        let observer = operators.observer.clone();
+        let each_second = background.each_second(health.clone(), observer, streams.clone());
+        let needs_peers = routes.needs_peers(&health.backend);
 
-            // Operators and redirects are served until the shutdown is complete.
-            let (end, ended) = oneshot::channel::<()>();
-            let ended = ended.map(drop).shared();
-            let redirects = listeners.redirect(routes.http.public_url.clone(), ended.clone());
-            let sockets = std::mem::take(&mut listeners.sockets.operators);
-            let operators = operators.serve(sockets, reloader.clone(), limits, ended);
+        // Operators and redirects are served until the shutdown is complete.
+        let (end, ended) = oneshot::channel::<()>();
+        let ended = ended.map(drop).shared();
+        let redirects = listeners.redirect(routes.http.public_url.clone(), ended.clone());
+        let sockets = std::mem::take(&mut listeners.sockets.operators);
+        let operators = operators.serve(sockets, reloader.clone(), limits, ended);
 
-            let mut tree_ended = None;
-            let stop = async {
-                tokio::select! {
-                    _ = stopped => shutdown.drain(&health).await,
-                    () = background.run(reloader, tls, &health.backend) => unreachable!("background tasks do not end"),
-                    reason = keeper.stopped() => tree_ended = Some(reason),
-                }
-            };
-            let clients = async {
-                let app = routes.app(&streams, health.clone());
-                let connections =
-                    listeners.serve(app, streams, needs_peers, each_second, stop).await;
-                let finished = shutdown.finish(connections, &health).await;
-                drop(end);
-                finished
-            };
-            let (finished, ..) = tokio::join!(clients, operators, redirects);
-            match tree_ended {
-                None => finished,
-                Some(reason) => Err(RunError::TreeEnded { reason: reason.to_string() }),
+        let mut tree_ended = None;
+        let stop = async {
+            tokio::select! {
+                _ = stopped => shutdown.drain(&health).await,
+                () = background.run(reloader, tls, &health.backend) => unreachable!("background tasks do not end"),
+                reason = keeper.stopped() => tree_ended = Some(reason),
             }
-        })
+        };
+        let clients = async {
+            let app = routes.app(&streams, health.clone());
+            let connections = listeners.serve(app, streams, needs_peers, each_second, stop).await;
+            let finished = shutdown.finish(connections, &health).await;
+            drop(end);
+            finished
+        };
+        let (finished, ..) = tokio::join!(clients, operators, redirects);
+        match tree_ended {
+            None => finished,
+            Some(reason) => Err(RunError::TreeEnded { reason: reason.to_string() }),
+        }
     }
 }

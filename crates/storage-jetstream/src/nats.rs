@@ -21,6 +21,7 @@ use std::time::Duration;
 use async_nats::ConnectErrorKind::TimedOut;
 use async_nats::{Client, ConnectOptions, ReconnectToServer, Server, ServerAddr, ServerInfo};
 use parking_lot::Mutex;
+use streamkeeper_storage::boxed_future;
 use tokio::time::Instant;
 
 use crate::nats::credentials::{Credentials, UrlCredentials};
@@ -77,6 +78,7 @@ impl NatsOptions {
     /// # Errors
     ///
     /// No server can be reached, none accepts the credentials, or a file cannot be used.
+    #[boxed_future]
     pub async fn connect(&self, name: &str) -> Result<Client, ConnectError> {
         let credentials = Credentials {
             url: self.servers.iter().find_map(|url| UrlCredentials::of(url)),

@@ -8,6 +8,7 @@ use async_nats::Client;
 use async_nats::jetstream::context::ContextBuilder;
 use async_nats::jetstream::stream::{Info, PeerInfo};
 use futures::{StreamExt, TryFutureExt, stream};
+use streamkeeper_storage::boxed_future;
 
 use crate::format::names::ClusterNames;
 use crate::format::{SHARDS, shard_count};
@@ -35,6 +36,7 @@ pub struct ShardReplicas {
 
 /// Queries all shards of the cluster `prefix`, in order. `None` if there is no such cluster, or
 /// JetStream does not respond.
+#[boxed_future]
 pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas>> {
     let jetstream = ContextBuilder::new().timeout(TIMEOUT).build(client.clone());
     let names = ClusterNames::new(prefix)?;
@@ -54,6 +56,7 @@ pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas
 ///
 /// The reason why a server cannot be asked.
 #[doc(hidden)]
+#[boxed_future]
 pub async fn replica_differences(
     client: &Client,
     prefix: &str,

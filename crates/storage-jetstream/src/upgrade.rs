@@ -10,6 +10,7 @@ use async_nats::jetstream::context::{ContextBuilder, PublishError, PublishErrorK
 use async_nats::jetstream::message::PublishMessage;
 use bytes::Bytes;
 use serde_json::{Value, json};
+use streamkeeper_storage::boxed_future;
 use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
@@ -45,6 +46,7 @@ impl StoredFormat {
     /// # Errors
     ///
     /// JetStream does not answer.
+    #[boxed_future]
     pub async fn has_journal(&self) -> Result<bool, Failure> {
         Ok(self.value(FORMAT_KEY).await?.is_some_and(|format| format == WITH_JOURNAL))
     }
@@ -55,6 +57,7 @@ impl StoredFormat {
     /// # Errors
     ///
     /// JetStream does not answer.
+    #[boxed_future]
     pub async fn older_owner(&self) -> Result<Option<(u32, String)>, Failure> {
         for shard in 0..self.shard_count().await? {
             let stream = self.jetstream.get_stream_no_info(self.names.stream(shard)).await?;
@@ -71,6 +74,7 @@ impl StoredFormat {
     /// # Errors
     ///
     /// JetStream does not answer.
+    #[boxed_future]
     pub async fn prepare_upgrade(&self) -> Result<u64, Failure> {
         let value = shards_value(self.shard_count().await?, WITH_JOURNAL);
         Ok(self.jetstream.publish(self.names.key(SHARDS), value.into()).await?.await?.sequence)
@@ -83,6 +87,7 @@ impl StoredFormat {
     /// # Errors
     ///
     /// JetStream does not answer, or is full.
+    #[boxed_future]
     pub async fn upgrade_after(&self, revision: u64) -> Result<bool, PublishError> {
         let message =
             PublishMessage::build().payload(WITH_JOURNAL.into()).expected_last_sequence(revision);
@@ -99,6 +104,7 @@ impl StoredFormat {
     /// # Errors
     ///
     /// JetStream refuses, or does not answer.
+    #[boxed_future]
     pub async fn republish_only_owners(&self) -> Result<(), Failure> {
         for shard in 0..self.shard_count().await? {
             let stream = self.names.stream(shard);

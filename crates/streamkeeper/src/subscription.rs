@@ -34,7 +34,7 @@ use parking_lot::{Mutex, RwLock};
 use ractor::{Actor, ActorCell};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::{SubscriptionId, SubscriptionState};
-use streamkeeper_storage::StorageError;
+use streamkeeper_storage::{StorageError, boxed_future};
 use streamkeeper_supervisor::{
     Backoff, ChildSpec, ChildStartError, DynamicSupervisor, Observer, ShutdownReport,
     StandardPolicy,
@@ -138,6 +138,7 @@ impl SubscriptionSystem {
     }
 
     /// Lists at most `limit` subscription ids that start with `prefix`, after `after`, in order.
+    #[boxed_future]
     pub(crate) async fn list(
         &self,
         prefix: &str,
@@ -270,9 +271,10 @@ async fn load(system: &Arc<SubscriptionSystem>, id: SubscriptionId) -> Result<()
 
 impl SubscriptionSystem {
     /// Returns the actor of a subscription. Starts one if there is none.
-    pub(crate) async fn find(
-        self: &Arc<Self>,
-        id: &SubscriptionId,
+    #[boxed_future]
+    pub(crate) async fn find<'a>(
+        self: &'a Arc<Self>,
+        id: &'a SubscriptionId,
         may_be_absent: bool,
     ) -> Result<Arc<Handle>, FindError> {
         if let Some(actor) = self.actor_table.get(id) {

@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
 
+use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_log::env::{Env, RealEnv};
 use streamkeeper_storage_log::{Repair, check, check_format};
 use tokio::time::sleep;
@@ -37,6 +38,7 @@ const UNUSED_BYTES: u64 = 1 << 20;
 /// # Errors
 ///
 /// A restore is needed, and [`ArchiveOptions::restores`] is not set or the restore fails.
+#[boxed_future]
 pub async fn prepare(
     bucket: &Bucket,
     dir: &Path,

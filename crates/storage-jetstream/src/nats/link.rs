@@ -8,7 +8,7 @@ use async_nats::connection::State;
 use async_nats::jetstream::kv;
 use async_nats::{Client, Message};
 use bytes::Bytes;
-use streamkeeper_storage::StorageError;
+use streamkeeper_storage::{StorageError, boxed_future};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -55,6 +55,7 @@ impl NatsLink {
     /// # Errors
     ///
     /// As for [`NatsOptions::connect`], or the server's version cannot be used.
+    #[boxed_future]
     pub async fn connect(nats: &NatsOptions, name: &str) -> Result<Self, ConnectError> {
         let client = nats.connect(name).await?;
         let version = client.server_info().version;
@@ -80,6 +81,7 @@ impl NatsLink {
     }
 
     /// Records whether JetStream has confirmed a write that was sent at `sent`.
+    #[boxed_future]
     pub async fn sent(&self, sent: Instant, is_confirmed: bool) {
         if is_confirmed { self.confirmed(None) } else { self.unconfirmed(None, sent).await }
     }
@@ -90,6 +92,7 @@ impl NatsLink {
     /// # Errors
     ///
     /// No server answers within 2 s, or it takes longer than 10 s.
+    #[boxed_future]
     pub async fn read_all(&self, stream: &str, filter: &str) -> Result<Vec<Message>, StorageError> {
         direct::read_all(self, stream, filter).await
     }
@@ -112,6 +115,7 @@ impl NatsLink {
     ///
     /// No server answers within 2 s.
     #[doc(hidden)]
+    #[boxed_future]
     pub async fn value(
         &self,
         bucket: &kv::Store,

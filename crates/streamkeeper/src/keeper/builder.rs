@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use ractor::ActorCell;
 use streamkeeper_protocol::stream::{RetentionRule, RetentionRules};
-use streamkeeper_storage::Storage;
+use streamkeeper_storage::{Storage, boxed_future};
 use streamkeeper_storage_memory::MemoryStorage;
 use streamkeeper_supervisor::{ChildSpec, Intensity, LONGEST_WAIT, RestartPolicy};
 
@@ -379,23 +378,21 @@ impl Builder {
         (starter.into_child_spec(id.into()), keeper)
     }
 
-    /// Boxed, so that callers do not compile it again.
-    fn start_boxed(mut self) -> BoxFuture<'static, Result<Streamkeeper, StartError>> {
-        Box::pin(async move {
-            let parent = self.parent.take();
-            let owner = if parent.is_some() { Owner::Parent } else { Owner::Handles };
-            let (keeper, starter) = self.build(owner);
-            let run = starter.start().await?;
-            let Some(parent) = parent else {
-                return Ok(Streamkeeper { _run: Some(Arc::new(run)), ..keeper });
-            };
-            if let Err(error) = run.link(parent).await {
-                // The caller may open the storage again at once.
-                keeper.stopped().await;
-                return Err(error.into());
-            }
-            Ok(keeper)
-        })
+    #[boxed_future]
+    async fn start_boxed(mut self) -> Result<Streamkeeper, StartError> {
+        let parent = self.parent.take();
+        let owner = if parent.is_some() { Owner::Parent } else { Owner::Handles };
+        let (keeper, starter) = self.build(owner);
+        let run = starter.start().await?;
+        let Some(parent) = parent else {
+            return Ok(Streamkeeper { _run: Some(Arc::new(run)), ..keeper });
+        };
+        if let Err(error) = run.link(parent).await {
+            // The caller may open the storage again at once.
+            keeper.stopped().await;
+            return Err(error.into());
+        }
+        Ok(keeper)
     }
 
     /// Creates a system that has not started yet.

@@ -1,8 +1,8 @@
 //! Collects the nodes of the supervision tree from its supervisors, and kills a node by its path.
 
-use futures::future::BoxFuture;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::SubscriptionId;
+use streamkeeper_storage::boxed_future;
 use streamkeeper_supervisor::{
     ChildCounts, ChildInfo, ChildState, DynamicSupervisor, Intensity, Key, RestartPolicy, Strategy,
 };
@@ -75,22 +75,20 @@ impl Streamkeeper {
         }
     }
 
-    /// Boxed, so that callers do not compile it again.
-    fn collect_nodes(&self) -> BoxFuture<'_, TreeNode> {
-        Box::pin(async move {
-            let children = self.top_children().await;
-            let mut top = TreeNode::top(self, !children.is_empty());
-            top.adopt_list(children, tree::STRATEGY, self.system.intensity);
-            for child in &mut top.children {
-                match child.id.as_str() {
-                    STREAM_SUPERVISOR => self.add_streams(child).await,
-                    SUBSCRIPTION_SUPERVISOR => self.add_subscriptions(child).await,
-                    RETENTION_SUPERVISOR => self.add_retention(child).await,
-                    _ => {}
-                }
+    #[boxed_future]
+    async fn collect_nodes(&self) -> TreeNode {
+        let children = self.top_children().await;
+        let mut top = TreeNode::top(self, !children.is_empty());
+        top.adopt_list(children, tree::STRATEGY, self.system.intensity);
+        for child in &mut top.children {
+            match child.id.as_str() {
+                STREAM_SUPERVISOR => self.add_streams(child).await,
+                SUBSCRIPTION_SUPERVISOR => self.add_subscriptions(child).await,
+                RETENTION_SUPERVISOR => self.add_retention(child).await,
+                _ => {}
             }
-            top
-        })
+        }
+        top
     }
 
     async fn top_children(&self) -> Vec<ChildInfo<String>> {
