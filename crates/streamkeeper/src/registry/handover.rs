@@ -43,7 +43,11 @@ impl Registry {
     }
 
     /// Finds the `wanted` streams that can expire or have a retention policy.
-    pub(crate) async fn take_over(self: &Arc<Self>, wanted: &(dyn Fn(&StreamName) -> bool + Sync)) {
+    #[boxed_future]
+    pub(crate) async fn take_over<'a>(
+        self: &'a Arc<Self>,
+        wanted: &'a (dyn Fn(&StreamName) -> bool + Sync),
+    ) {
         self.note_outage_of_unknown_streams();
         self.scan(wanted).await;
     }

@@ -37,7 +37,11 @@ impl SubscriptionSystem {
     }
 
     /// Starts the subscriptions whose streams are `wanted`. Retries while storage fails.
-    pub(crate) async fn take_over(self: &Arc<Self>, wanted: &(dyn Fn(&StreamName) -> bool + Sync)) {
+    #[boxed_future]
+    pub(crate) async fn take_over<'a>(
+        self: &'a Arc<Self>,
+        wanted: &'a (dyn Fn(&StreamName) -> bool + Sync),
+    ) {
         load_all(self, wanted).await;
     }
 
