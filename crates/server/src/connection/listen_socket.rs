@@ -35,10 +35,7 @@ impl ListenSocket {
         context: &mut Context<'_>,
     ) -> Poll<io::Result<(TcpStream, IpAddr)>> {
         match self {
-            Self::Tcp(tcp) => tcp.poll_accept(context).map_ok(|(stream, peer)| {
-                platform::unpace_loopback(&stream, peer.ip());
-                (stream, peer.ip())
-            }),
+            Self::Tcp(tcp) => tcp.poll_accept(context).map_ok(|(stream, peer)| (stream, peer.ip())),
             Self::Unix(listener) => listener.poll_accept(context).map(|accepted| {
                 let stream = as_tcp(accepted?.0)?;
                 Ok((stream, IpAddr::V4(Ipv4Addr::LOCALHOST)))

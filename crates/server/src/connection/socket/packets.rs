@@ -8,10 +8,14 @@ use tokio::net::TcpStream;
 
 use super::{JOINED_BYTES, WatchedSocket};
 use crate::connection::state::ConnectionState;
-use crate::platform::{send_file, send_more, set_cork};
+use crate::platform::{send_file, send_more, set_cork, unpace_loopback};
 
 /// Size of a full HTTP/2 frame for most clients. Each frame is a write of its own.
 const FRAME_BYTES: usize = 16 << 10;
+
+/// Size from which a page is sent to a local client without pacing. Pages of 100 KB are faster with
+/// it.
+const UNPACED_BYTES: u64 = 1 << 20;
 
 /// The time for which the system holds data back, in order to fill its packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +90,15 @@ impl WatchedSocket {
             self.poll_send(context, |stream| send_more(stream, &pieces[..1]))
         };
         (!matches!(sent, Poll::Ready(Err(_)))).then_some(sent)
+    }
+
+    /// Prepares the socket for a page of `length` bytes.
+    pub(in crate::connection) fn expect_page(&self, length: u64) {
+        if length >= UNPACED_BYTES
+            && let Ok(peer) = self.stream.peer_addr()
+        {
+            unpace_loopback(&self.stream, peer.ip());
+        }
     }
 
     /// Sends data that is held back in this way. The next read or write reports a broken socket.

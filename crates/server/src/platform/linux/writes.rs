@@ -26,7 +26,7 @@ pub(crate) fn limit_unsent(stream: &TcpStream, max_bytes: Option<u32>, has_queue
 }
 
 /// Stops the pacing of packets to a loopback address, such as that of a proxy. No link can be
-/// congested there, and the timers of BBR would make large responses several times slower.
+/// congested there, and the timers of BBR would halve the speed of large responses.
 pub(crate) fn unpace_loopback(stream: &TcpStream, peer: IpAddr) {
     if peer.to_canonical().is_loopback() {
         // Reno does not pace, and every Linux has it. After a refusal, the default remains.
