@@ -25,7 +25,6 @@ impl Head {
     /// # Errors
     ///
     /// Also if a newer version of the program has written the archive.
-    #[boxed_future]
     pub async fn read(bucket: &Bucket) -> Result<Option<Self>, ArchiveError> {
         let Survey { id, manifest, step, mut damage, .. } = Survey::take(bucket).await?;
         damage.pop().map_or(Ok(id.map(|id| Self { id, cut: manifest, step })), Err)
@@ -49,12 +48,14 @@ impl Head {
 }
 
 /// Reads the id of an archive that exists.
+#[boxed_future]
 pub(crate) async fn read_id(bucket: &Bucket) -> Result<ArchiveId, ArchiveError> {
     let log = LogObject::decode(&bucket.expect(Name::Log).await?);
     Ok(log.map_err(ArchiveError::object(bucket, Name::Log))?.id)
 }
 
 /// Reads a manifest that exists.
+#[boxed_future]
 pub(crate) async fn read_manifest(bucket: &Bucket, number: u64) -> Result<Manifest, ArchiveError> {
     let name = Name::Cut(number);
     Manifest::decode(&bucket.expect(name).await?).map_err(ArchiveError::object(bucket, name))

@@ -128,7 +128,6 @@ impl Archiver {
     ///
     /// The server may not write to the archive, or the store refuses the first request of a log
     /// that has no archive yet.
-    #[boxed_future]
     pub async fn start(
         log: FollowedLog,
         bucket: Bucket,
@@ -234,6 +233,7 @@ impl Drop for Archiver {
 }
 
 /// Runs both loops, and restarts them after a panic.
+#[boxed_future]
 async fn supervise(writer: Arc<Writer>, stopping: watch::Receiver<bool>) {
     let writer = &writer;
     let stopping = &stopping;

@@ -72,7 +72,6 @@ impl Restore {
     /// # Errors
     ///
     /// There is no archive, or none that old, or a newer version of the program has written it.
-    #[boxed_future]
     pub async fn find(bucket: &Bucket, at: Option<Timestamp>) -> Result<Self, ArchiveError> {
         // A server may delete a state while it is read. Only damage that is found twice is real.
         let mut last = None;
@@ -86,6 +85,7 @@ impl Restore {
         }
     }
 
+    #[boxed_future]
     async fn search(bucket: &Bucket, at: Option<Timestamp>) -> Result<Self, ArchiveError> {
         // No state needs the id, but the version of the format is beside it.
         let has_id = ArchiveError::or_damage(read_id(bucket).await)?.is_ok();
@@ -221,7 +221,6 @@ impl Restore {
     /// # Errors
     ///
     /// See [`ArchiveError`]. After an error, another attempt continues in the same directory.
-    #[boxed_future]
     pub async fn write(
         &self,
         bucket: &Bucket,
@@ -255,6 +254,7 @@ impl Restore {
     }
 
     /// Writes the journal from the steps.
+    #[boxed_future]
     async fn write_journal(
         &self,
         bucket: &Bucket,

@@ -30,7 +30,6 @@ pub struct Verified {
 /// # Errors
 ///
 /// There is no complete state, or the store fails. Damage is not an error.
-#[boxed_future]
 pub async fn verify(bucket: &Bucket) -> Result<Verified, ArchiveError> {
     let numbers = bucket.numbers(Name::Cut(0)).await?;
     let survey = Survey::take(bucket).await?;
@@ -102,6 +101,7 @@ impl<'a> Checker<'a> {
 
     /// Checks a manifest with some of its compacted segments, and the steps before `end`. Returns
     /// the last time that can be restored from it, if any, and whether all steps are intact.
+    #[boxed_future]
     pub(crate) async fn state(
         &mut self,
         manifest: &Manifest,

@@ -5,7 +5,6 @@ use http::StatusCode;
 use serde_json::Value;
 use streamkeeper::StreamName;
 use streamkeeper_http::Problem;
-use streamkeeper_storage::boxed_future;
 
 use crate::Cluster;
 use crate::membership::roster::{Owner, RUNS_COMMANDS};
@@ -22,7 +21,6 @@ impl Cluster {
     /// Sends a command to the owner of a stream, and returns its answer. `None` if this node holds
     /// the stream: the caller then runs the command, which needs no answer from JetStream.
     #[doc(hidden)]
-    #[boxed_future]
     pub async fn send_command(
         &self,
         name: &StreamName,

@@ -3,7 +3,6 @@
 use axum::response::Response;
 use streamkeeper::storage::StorageError;
 use streamkeeper::{DiskUsage, StreamName, Unavailable, UsagePage};
-use streamkeeper_storage::boxed_future;
 
 use crate::Cluster;
 use crate::internal::{OWNER_TIMEOUT, repeat};
@@ -17,7 +16,6 @@ impl Cluster {
     /// # Errors
     ///
     /// For 15 s, a shard has no owner or its owner does not answer.
-    #[boxed_future]
     pub async fn disk_usage(&self, prefix: &str, limit: usize) -> Result<DiskUsage, Unavailable> {
         let mut usage = DiskUsage::new(prefix);
         let mut after = None;

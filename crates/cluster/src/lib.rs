@@ -88,7 +88,6 @@ use node::Node;
 use peers::arrival::ClusterKey;
 use peers::relay::Relay;
 use peers::wire::Question;
-use streamkeeper_storage::boxed_future;
 
 /// Time until the other nodes have learned that a shard has moved.
 const PROPAGATION_DELAY: Duration = Duration::from_millis(500);
@@ -204,7 +203,6 @@ impl Cluster {
     /// # Errors
     ///
     /// The name is malformed or taken, a file cannot be used, or JetStream does not answer.
-    #[boxed_future]
     pub async fn join(
         options: ClusterOptions,
         storage: ClusterStorage,
@@ -243,7 +241,6 @@ impl Cluster {
 
     /// Hands all shards over to the other nodes. Returns when that is done or `timeout` has
     /// passed. Requests are still served, during and after the handover, through the other nodes.
-    #[boxed_future]
     pub async fn leave(&self, timeout: Duration) {
         self.node.leave(Instant::now() + timeout.min(LONGEST_WAIT)).await;
         self.node.leaving.cancel();
@@ -253,7 +250,6 @@ impl Cluster {
     }
 
     /// Stops the processes of the node, and notifies the other nodes that it has left.
-    #[boxed_future]
     pub async fn stop(&self, timeout: Duration) {
         self.tree.shutdown(timeout).await;
         self.node.tasks.close(timeout).await;
@@ -279,7 +275,6 @@ impl Cluster {
 
     /// Asks the other nodes about the usage of quotas; `None` unless all of them answer.
     #[doc(hidden)]
-    #[boxed_future]
     pub async fn usage_of_others(&self, question: Value) -> Option<Vec<Value>> {
         self.node.usage_of_others(question).await.ok()
     }

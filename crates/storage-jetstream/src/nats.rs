@@ -78,7 +78,6 @@ impl NatsOptions {
     /// # Errors
     ///
     /// No server can be reached, none accepts the credentials, or a file cannot be used.
-    #[boxed_future]
     pub async fn connect(&self, name: &str) -> Result<Client, ConnectError> {
         let credentials = Credentials {
             url: self.servers.iter().find_map(|url| UrlCredentials::of(url)),
@@ -116,6 +115,12 @@ impl NatsOptions {
                 return Err(ConnectError::Option(text.to_owned()));
             }
         };
+        self.open(connect).await
+    }
+
+    /// Connects with these options, and tries again after a timeout.
+    #[boxed_future]
+    async fn open(&self, connect: ConnectOptions) -> Result<Client, ConnectError> {
         let places = self.places();
         let deadline = Instant::now() + TIMEOUT;
         loop {

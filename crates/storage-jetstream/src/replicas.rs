@@ -36,7 +36,6 @@ pub struct ShardReplicas {
 
 /// Queries all shards of the cluster `prefix`, in order. `None` if there is no such cluster, or
 /// JetStream does not respond.
-#[boxed_future]
 pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas>> {
     let jetstream = ContextBuilder::new().timeout(TIMEOUT).build(client.clone());
     let names = ClusterNames::new(prefix)?;

@@ -18,7 +18,7 @@ use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::codec::decode_state;
 use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
-    StreamSize, boxed_future,
+    StreamSize,
 };
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
@@ -131,7 +131,6 @@ impl JetStreamStorage {
     ///
     /// JetStream does not answer within 20 s, another node takes the shard over meanwhile, or there
     /// is no such shard.
-    #[boxed_future]
     pub async fn acquire(&self, shard: u32, node: &str) -> Result<Term, AcquireError> {
         let count = self.shard_count();
         let slot = self.node.shards.get(shard as usize);
@@ -217,7 +216,6 @@ impl JetStreamStorage {
 
     /// Releases a shard: writes the accepted commits, and removes its streams from memory. Another
     /// node may acquire it at any time.
-    #[boxed_future]
     pub async fn release(&self, shard: u32) {
         let Some(slot) = self.node.shards.get(shard as usize) else { return };
         let _turn = slot.turn.lock().await;
@@ -238,7 +236,6 @@ impl JetStreamStorage {
     /// # Errors
     ///
     /// Another node owns it, or JetStream does not answer within 10 s.
-    #[boxed_future]
     pub async fn prove(&self, shard: u32) -> Result<(), StorageError> {
         let owned = self.node.owned(shard).ok_or(StorageError::Fenced)?;
         owned.queue.ask(Request::Proof).await
@@ -246,7 +243,6 @@ impl JetStreamStorage {
 
     /// The current term of each shard, regardless of its owner; `None` if JetStream does not
     /// answer.
-    #[boxed_future]
     pub async fn latest_terms(&self) -> Option<Vec<u64>> {
         let source = &self.node.streams.source;
         let shards = 0..self.shard_count();

@@ -38,7 +38,6 @@ const UNUSED_BYTES: u64 = 1 << 20;
 /// # Errors
 ///
 /// A restore is needed, and [`ArchiveOptions::restores`] is not set or the restore fails.
-#[boxed_future]
 pub async fn prepare(
     bucket: &Bucket,
     dir: &Path,
@@ -146,6 +145,7 @@ pub async fn restore(
 
 /// Writes the newest state to a directory, and only then fences its writer, so that a failure
 /// changes nothing. Returns the claim; `None` if the state is no longer the newest one.
+#[boxed_future]
 async fn attempt(
     bucket: &Bucket,
     stage: &Path,

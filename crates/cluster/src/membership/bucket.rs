@@ -21,7 +21,6 @@ use async_nats::{Message, Subscriber};
 use bytes::Bytes;
 use futures::future::join_all;
 use serde_json::{Value, json};
-use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_jetstream::{
     ConnectError, FORMAT_KEY, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, ShardStreams,
     check_format, patiently, replica_differences, replicas, version_warning,
@@ -125,7 +124,6 @@ impl ClusterBucket {
     /// # Errors
     ///
     /// JetStream has no such bucket, or does not answer.
-    #[boxed_future]
     pub async fn of(storage: &JetStreamStorage) -> Result<Self, BucketError> {
         Self::open(storage.connect_apart("streamkeeper heartbeats").await, storage.prefix()).await
     }
@@ -157,7 +155,6 @@ impl ClusterBucket {
     /// # Errors
     ///
     /// NATS cannot be reached, or there is no such cluster.
-    #[boxed_future]
     pub async fn connect(nats: &NatsOptions, prefix: String) -> Result<Self, BucketError> {
         Self::open(NatsLink::connect(nats, "streamkeeper cluster").await, prefix).await
     }
@@ -172,7 +169,6 @@ impl ClusterBucket {
     /// # Errors
     ///
     /// JetStream does not answer within 15 s.
-    #[boxed_future]
     pub async fn sightings(
         &self,
         time: Duration,
@@ -213,14 +209,12 @@ impl ClusterBucket {
 
     /// The reason why no node of this release serves the data, such as an incomplete import.
     #[doc(hidden)]
-    #[boxed_future]
     pub async fn unreadable(&self) -> Result<Option<String>, BucketError> {
         Ok(patiently(TIMEOUT, || self.read(0), |_| true).await?.unreadable)
     }
 
     /// A warning if these nodes have different retention rules.
     #[doc(hidden)]
-    #[boxed_future]
     pub async fn rule_difference(&self, nodes: &[&str]) -> Result<Option<String>, BucketError> {
         let digests = patiently(TIMEOUT, || self.read(0), |_| true).await?.rules;
         Ok(rules::difference(&digests, nodes.iter().copied()))
@@ -231,7 +225,6 @@ impl ClusterBucket {
     /// # Errors
     ///
     /// JetStream does not answer within 15 s.
-    #[boxed_future]
     pub async fn forget(&self, node: &str) -> Result<(), BucketError> {
         let key = format!("{NODE}{node}");
         let deleted = patiently(TIMEOUT, || self.store.delete(&key), |_| true).await;
@@ -285,7 +278,6 @@ impl ClusterBucket {
     /// # Errors
     ///
     /// JetStream does not answer within 15 s.
-    #[boxed_future]
     pub async fn drain(&self, node: &str, drained: bool) -> Result<(), BucketError> {
         let key = format!("{DRAIN}{node}");
         if drained {
@@ -304,7 +296,6 @@ impl ClusterBucket {
     /// # Errors
     ///
     /// JetStream does not answer within 15 s.
-    #[boxed_future]
     pub async fn is_drained(&self, node: &str) -> Result<bool, BucketError> {
         let key = format!("{DRAIN}{node}");
         let found = patiently(TIMEOUT, || self.store.get(&key), |_| true).await;
@@ -374,7 +365,6 @@ impl ClusterBucket {
     /// # Errors
     ///
     /// Another node was first, or JetStream does not answer.
-    #[boxed_future]
     pub async fn replace(
         &self,
         key: &str,

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_jetstream::StoredFormat;
 use tokio::time::{Instant, sleep};
 
@@ -55,7 +54,6 @@ impl ClusterBucket {
     /// # Errors
     ///
     /// See [`UpgradeError`].
-    #[boxed_future]
     pub async fn upgrade_format(&self) -> Result<(), UpgradeError> {
         let deadline = Instant::now() + TIMEOUT;
         loop {

@@ -7,7 +7,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use http::{HeaderMap, Request, StatusCode};
 use streamkeeper_http::StreamService;
-use streamkeeper_storage::boxed_future;
 
 use crate::Cluster;
 use crate::peers::arrival::RELAYED;
@@ -58,7 +57,6 @@ impl Cluster {
     }
 
     /// Answers a request of another node.
-    #[boxed_future]
     pub async fn answer(&self, request: Request<Body>) -> Response {
         let (parts, body) = request.into_parts();
         let Ok(body) = to_bytes(body, MAX_BYTES).await else {

@@ -16,7 +16,6 @@ use http_body_util::BodyExt;
 use streamkeeper::StreamName;
 use streamkeeper::protocol::header_name::STREAM_INCARNATION;
 use streamkeeper_http::{Located, Operation, Problem, StreamService};
-use streamkeeper_storage::boxed_future;
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::{Instant, sleep};
 
@@ -42,7 +41,6 @@ impl Cluster {
 
     /// Answers a request for the streams, either with `streams` on this node or through the owner
     /// of the stream.
-    #[boxed_future]
     pub async fn serve(
         &self,
         streams: &StreamService,
@@ -112,7 +110,6 @@ impl Cluster {
     /// Gets the response to a read from the owner of a stream. Returns `None` if that is this node,
     /// or cannot be reached. For routes of the server that need the stream's owner.
     #[doc(hidden)]
-    #[boxed_future]
     pub async fn forward(
         &self,
         name: &StreamName,

@@ -55,7 +55,6 @@ impl NatsLink {
     /// # Errors
     ///
     /// As for [`NatsOptions::connect`], or the server's version cannot be used.
-    #[boxed_future]
     pub async fn connect(nats: &NatsOptions, name: &str) -> Result<Self, ConnectError> {
         let client = nats.connect(name).await?;
         let version = client.server_info().version;
@@ -81,7 +80,6 @@ impl NatsLink {
     }
 
     /// Records whether JetStream has confirmed a write that was sent at `sent`.
-    #[boxed_future]
     pub async fn sent(&self, sent: Instant, is_confirmed: bool) {
         if is_confirmed { self.confirmed(None) } else { self.unconfirmed(None, sent).await }
     }
@@ -92,7 +90,6 @@ impl NatsLink {
     /// # Errors
     ///
     /// No server answers within 2 s, or it takes longer than 10 s.
-    #[boxed_future]
     pub async fn read_all(&self, stream: &str, filter: &str) -> Result<Vec<Message>, StorageError> {
         direct::read_all(self, stream, filter).await
     }
@@ -115,7 +112,6 @@ impl NatsLink {
     ///
     /// No server answers within 2 s.
     #[doc(hidden)]
-    #[boxed_future]
     pub async fn value(
         &self,
         bucket: &kv::Store,
@@ -132,6 +128,7 @@ impl NatsLink {
 
     /// Records that a write sent at `sent` was not confirmed. Switches to another server if this
     /// continues.
+    #[boxed_future]
     pub(crate) async fn unconfirmed(&self, target: Target, sent: Instant) {
         // Without a connection, the client looks for a server by itself.
         let is_connected = self.client.connection_state() == State::Connected;
