@@ -54,7 +54,7 @@ test("a repeated import undoes neither a later title nor a later time", async ()
   const chat = app.chat("repeater")
   const repeat = () => chat.call("add", [question("q", "one")], { title: "Imported", at: 1 })
   const refusal = { status: 403, code: "forbidden" }
-  void app.back.once(({ body }) => body.includes('"Imported"'), refusal)
+  void app.back.once("/repeater/", ({ body }) => body.includes('"Imported"'), refusal)
   await assert.rejects(repeat(), { code: "forbidden" })
   assert.equal(await repeat(), 0)
   assert.deepEqual(await list("repeater"), [{ id: chat.id, title: "Imported", at: 1 }])

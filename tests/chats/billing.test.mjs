@@ -3,6 +3,7 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { isPost } from "./kit/proxy.mjs"
 import { IS_LONG, checkCases } from "./kit/random.mjs"
 import { app } from "./kit/shared.mjs"
 import { ask, becomes, callOf, eventually, say } from "./kit/app.mjs"
@@ -26,12 +27,11 @@ function closeRun(chat, run, body) {
   return fetch(`${chat.stream}/runs/${run}`, { method: "POST", headers, body })
 }
 
-/** Delays a worker's next matching request to the server. */
-function hold(t, matches) {
-  let release
-  const delay = new Promise((resolve) => (release = resolve))
-  t.after(() => release())
-  return { arrival: app.back.once(matches, delay), release }
+/** Delays the next append to a chat that contains a text, at most until the test ends. */
+function hold(t, chat, text) {
+  const held = app.back.hold(chat.path, isPost(text))
+  t.after(() => held.release())
+  return held
 }
 
 /** The events after the usage, and the user's action if the model then waits. */
@@ -100,12 +100,12 @@ test("usage that a stop has overtaken is billed by the writer", async (t) => {
   }
   const { run } = await chat.post(ask("q", "one"))
   await isStored(chat, run, "half")
-  const usageAppend = hold(t, ({ body }) => body.includes("totalTokens"))
+  const usageAppend = hold(t, chat, "totalTokens")
   await chat.release()
   await usageAppend.arrival
 
   // The run is stopped, and the other worker stores its end before the writer can.
-  const endAppend = hold(t, ({ body }) => body.includes(`"end":"${run}"`))
+  const endAppend = hold(t, chat, `"end":"${run}"`)
   await closeRun(chat, run, ": streamkeeper stopped\n\n")
   usageAppend.release()
   await endAppend.arrival

@@ -11,8 +11,6 @@ import { app } from "./kit/shared.mjs"
 import { becomes, callOf, lines, question, say } from "./kit/app.mjs"
 
 const sizeOf = (messages) => JSON.stringify(messages).length
-const bytesOf = (relay, chat) =>
-  relay.seen.filter(({ url }) => url.includes(chat.path)).reduce((sum, it) => sum + it.bytes, 0)
 
 async function assertCompact(chat) {
   const limit = 3 * sizeOf(await chat.load()) + 64_000
@@ -73,7 +71,8 @@ test("40 steps of a browser's tool keep the log and the tab's traffic in proport
   const messages = await chat.load()
   assert.deepEqual(client.getState().messages, messages)
   await assertCompact(chat)
-  assert.ok(bytesOf(app.front, chat) < 5 * sizeOf(messages), `${bytesOf(app.front, chat)} bytes`)
+  const traffic = app.front.bytesOf(chat.path)
+  assert.ok(traffic < 5 * sizeOf(messages), `${traffic} bytes`)
 })
 
 test("removals and an edit that drops large messages shorten the log", async () => {
@@ -93,7 +92,7 @@ test("a question at 1,000 turns reads only the new records, and never a removed 
   await chat.turn("first", "one", { body })
   app.back.seen.length = 0
   await chat.turn("second", "two", { body })
-  assert.ok(bytesOf(app.back, chat) < 50_000)
+  assert.ok(app.back.bytesOf(chat.path) < 50_000)
   // The other worker removes it.
   await chat.call("remove", "q7")
   await chat.turn("third", "three", { body })
@@ -118,7 +117,7 @@ test("a tab opens a long chat with its newest messages, and loads earlier ones",
   await becomes(async () => (await chat.last()).how, "done")
   await showsLast(42)
   assert.equal(chat.model.calls[0].messages.length, 1001)
-  assert.ok(bytesOf(app.front, chat) < 100_000)
+  assert.ok(app.front.bytesOf(chat.path) < 100_000)
   // Another tab edits a question that this tab has not loaded.
   await chat.turn("q5", "edited", { kind: "edit", seen: (await chat.last()).end })
   await showsLast(2)
@@ -162,7 +161,7 @@ test("an open tab with `newest` receives little of a removal or an import", asyn
   tab.ask("one")
   await becomes(async () => (await chat.last()).how, "done")
   await showsLast(42)
-  assert.ok(bytesOf(app.front, chat) < 100_000, `${bytesOf(app.front, chat)} bytes`)
+  assert.ok(app.front.bytesOf(chat.path) < 100_000, `${app.front.bytesOf(chat.path)} bytes`)
 })
 
 test("a chat that is larger than --max-body takes turns, and loses a recent message", async () => {

@@ -2,23 +2,21 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { isPost } from "./kit/proxy.mjs"
 import { app } from "./kit/shared.mjs"
 import { openTab } from "./kit/tabs.mjs"
 import { ask, becomes, eventually, has, lines, sees, terminate } from "./kit/app.mjs"
 
 const written = (chat, line) => becomes(async () => lines(await chat.load()).at(-1), line)
-const isAppend =
-  (chat, text) =>
-  ({ method, url, body }) =>
-    method === "POST" && (url + body).includes(chat.path) && body.includes(text)
+const isEnd = isPost('"how"')
 
 test("a killed writer leaves its text: interrupted midway, and done if the run was closed", async (t) => {
   const [midway, closed] = [app.chat(), app.chat()]
   await midway.post(ask("q", "one #wait two"))
   await written(midway, "one")
-  const held = app.back.once(isAppend(closed, '"how"'), new Promise(() => {}))
+  const held = app.back.hold(closed.path, isEnd)
   await closed.post(ask("q", "whole"))
-  await held
+  await held.arrival
   await app.workers[0].kill()
   await app.workers[0].start()
   assert.deepEqual(
@@ -141,13 +139,10 @@ test("lost responses to the POST, the claim, the first append and the end lose n
   const chat = app.chat()
   const tab = await openTab(t, chat)
   const faults = [
-    app.front.once(isAppend(chat, '"ask"'), "lose"),
-    app.back.once(
-      ({ method, url }) => method === "PUT" && url.includes(`${chat.path}/runs/`),
-      "lose",
-    ),
+    app.front.once(chat.path, isPost('"ask"'), "lose"),
+    app.back.once(`${chat.path}/runs/`, ({ method }) => method === "PUT", "lose"),
     ...['"place"', ": streamkeeper", '"how"'].map((text) =>
-      app.back.once(isAppend(chat, text), "lose"),
+      app.back.once(chat.path, isPost(text), "lose"),
     ),
   ]
   tab.ask("#locate | found")
@@ -175,17 +170,13 @@ test("an answer survives a restart of the server", async (t) => {
 
 test("the late end of a deleted chat does not reach its successor", async (t) => {
   const chat = app.chat()
-  let pass
-  const held = app.back.once(isAppend(chat, '"how"'), new Promise((resolve) => (pass = resolve)))
+  const held = app.back.hold(chat.path, isEnd)
   await chat.post(ask("q", "old #quick"))
-  await held
+  await held.arrival
   await chat.call("delete")
   await chat.post(ask("q", "new2 #wait"))
-  pass()
-  await eventually(
-    "the late end is answered",
-    () => ![...app.back.open].some(isAppend(chat, '"how"')),
-  )
+  held.release()
+  await eventually("the late end is answered", () => !app.back.openFor(chat.path).some(isEnd))
   await chat.release()
   await chat.shows([await openTab(t, chat)], ["new2 #wait", "new2"])
 })
@@ -199,9 +190,9 @@ test("a worker of each language settles the runs of the other", async () => {
     [2, 0],
   ]) {
     const chat = app.chat()
-    const held = app.back.once(isAppend(chat, '"how"'), new Promise(() => {}))
+    const held = app.back.hold(chat.path, isEnd)
     await chat.post({ ...ask("q", "one"), body: { events } }, { worker })
-    await held
+    await held.arrival
     const messages = await app.call("load", [chat.name], app.workers[settler])
     ends.push([...messages[1].parts, ...(await chat.last()).unknown])
   }

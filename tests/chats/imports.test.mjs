@@ -4,6 +4,7 @@
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { test } from "node:test"
+import { isPost } from "./kit/proxy.mjs"
 import { IS_LONG, checkCases } from "./kit/random.mjs"
 import { app } from "./kit/shared.mjs"
 import { ask, becomes, lines, put, question, say } from "./kit/app.mjs"
@@ -94,7 +95,7 @@ test("a repetition sets the title that a failed addition to a listed chat has no
   const chat = app.chat("appender")
   await chat.turn("q", "one")
   const add = () => chat.call("add", [answer("job", "Done")], { title: "Appended" })
-  void app.back.once(({ body }) => body.includes('"Appended"'), { status: 403, code: "x" })
+  void app.back.once("/appender/", isPost('"Appended"'), { status: 403, code: "x" })
   await assert.rejects(add(), { code: "forbidden" })
   await add()
   const { title, messages } = await exportOf(chat)

@@ -154,7 +154,7 @@ test("a log of many pages opens whole, and neither a reconnection nor a stop rea
   await sees(tab, "one two")
   assert.equal(await tab.stop(), true)
   await has(tab, "ending", "stopped")
-  assert.ok(app.back.seen.reduce((sum, { bytes }) => sum + bytes, 0) < 50_000)
+  assert.ok(app.back.bytesOf(chat.path) < 50_000)
   assert.deepEqual([tab.state().messages.length, chat.model.calls[0].messages.length], [102, 101])
 })
 

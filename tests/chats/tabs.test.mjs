@@ -22,22 +22,22 @@ async function twoTabs(t, options) {
   ]
 }
 
-/** Holds the next POST of a kind. `arrived` resolves when it is held. */
-function hold(kind, worker) {
-  let pass
+/** Delays the next POST of a kind to a worker. */
+function hold(chat, kind, worker) {
   const matches = ({ body, url }) =>
     body.includes(`"kind":"${kind}"`) && url.includes(`worker=${worker}`)
-  return { arrived: app.front.once(matches, new Promise((resolve) => (pass = resolve))), pass }
+  return app.front.hold(chat.path, matches)
 }
 
 /** Lets both tabs act on the same state. The request of the first one wins. */
 async function race(chat, kind, first, second) {
-  const [calls, held] = [chat.model.calls.length, hold(kind, 1)]
+  const calls = chat.model.calls.length
+  const held = hold(chat, kind, 1)
   await second()
-  await held.arrived
+  await held.arrival
   await first()
   await eventually("the first is accepted", () => chat.model.calls.length > calls)
-  held.pass()
+  held.release()
 }
 
 test("an idle tab shows a question and its answer once, also when its worker is killed", async (t) => {
@@ -157,12 +157,12 @@ test("nothing restarts after a stop around a tool, and the chat continues", asyn
     ["#quick | #wait", "[output-available]", "[output-available]"],
     ["#locate | never", "[input-available]", "[output-error]"],
   ]) {
-    const gap = script.startsWith("#locate") && hold("continue", 0)
+    const gap = script.startsWith("#locate") && hold(chat, "continue", 0)
     await a.ask(script)
-    await (gap ? gap.arrived : eventually("the model waits", () => chat.model.waiting.pop()))
+    await (gap ? gap.arrival : eventually("the model waits", () => chat.model.waiting.pop()))
     await sees(b, before)
     assert.equal(await b.stop(), true)
-    if (gap) gap.pass()
+    if (gap) gap.release()
     history.push(script, stopped)
     await chat.shows([a, b], history)
     await Promise.all([
@@ -185,12 +185,12 @@ test("a stop before the first token, or before the question arrives, keeps the q
   await eventually("the model waits", () => chat.model.waiting.length)
   assert.equal(await a.stop(), true)
   await chat.shows([a], ["#wait one"])
-  const held = hold("ask", 0)
+  const held = hold(chat, "ask", 0)
   await a.ask("#wait two")
-  await held.arrived
+  await held.arrival
   const stopped = a.stop()
   await a.state()
-  held.pass()
+  held.release()
   assert.equal(await stopped, true)
   await chat.shows([a], ["#wait one", "#wait two"])
   await eventually("each call is aborted", () => chat.model.aborted === chat.model.calls.length)

@@ -129,10 +129,7 @@ class TestChat {
     return Number(headers.get("stream-bytes"))
   }
 
-  connections = () =>
-    [...this.app.front.open].filter(
-      ({ method, url }) => method === "GET" && url.includes(this.path),
-    )
+  connections = () => this.app.front.openFor(this.path).filter(({ method }) => method === "GET")
 
   async post(json, where) {
     const init = {

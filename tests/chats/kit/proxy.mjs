@@ -9,6 +9,15 @@ export async function listen(handler) {
   return `http://127.0.0.1:${server.address().port}`
 }
 
+/** Matches a POST that contains a text. */
+export const isPost =
+  (text) =>
+  ({ method, body }) =>
+    method === "POST" && body.includes(text)
+
+/** A batch names its streams in its body. */
+const isFor = (path, { url, body }) => (url + body).includes(path)
+
 export class Relay {
   /** Each request: `{method, url, body, bytes}`, with the bytes of its response. */
   seen = []
@@ -30,13 +39,35 @@ export class Relay {
     return this
   }
 
-  /** Applies a fault to the next request that matches. Resolves when that request arrives. */
-  once(matches, fault) {
+  /**
+   * Applies a fault to the next matching request for a path. Resolves when that request arrives.
+   * The path is required, because workers still send requests for the chats of earlier tests.
+   */
+  once(path, matches, fault) {
     return new Promise((resolve) => {
-      const rule = (request) => matches(request) && (this.rules.delete(rule), resolve(), fault)
+      const rule = (request) => {
+        if (!isFor(path, request) || !matches(request)) return undefined
+        this.rules.delete(rule)
+        resolve()
+        return fault
+      }
       this.rules.add(rule)
     })
   }
+
+  /** Delays the next matching request for a path until `release`. `arrival` resolves before that. */
+  hold(path, matches) {
+    let release
+    const delay = new Promise((resolve) => (release = resolve))
+    return { arrival: this.once(path, matches, delay), release }
+  }
+
+  /** The open requests for a path. */
+  openFor = (path) => [...this.open].filter((request) => isFor(path, request))
+
+  /** The bytes of the recorded responses for a path. */
+  bytesOf = (path) =>
+    this.seen.filter(({ url }) => url.includes(path)).reduce((sum, { bytes }) => sum + bytes, 0)
 
   async #pass(targetOf, request, response) {
     const { method, url, headers } = request
