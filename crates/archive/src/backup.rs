@@ -12,7 +12,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::Timestamp;
-use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_log::{HeldFiled, HeldJournal, HeldLog, History};
 
 use crate::bucket::{Bucket, Creation, PART_BYTES, SENDING, UploadSource, checksum_of, read_part};
@@ -66,7 +65,6 @@ pub async fn back_up(
 /// # Errors
 ///
 /// See [`back_up`].
-#[boxed_future]
 pub async fn back_up_as(
     lineage: Lineage,
     log: HeldLog,

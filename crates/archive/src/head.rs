@@ -1,7 +1,5 @@
 //! The newest state of an archive.
 
-use streamkeeper_storage::boxed_future;
-
 use crate::ArchiveError;
 use crate::bucket::Bucket;
 use crate::format::{ArchiveId, LogObject, Manifest, Name, Step};
@@ -48,14 +46,12 @@ impl Head {
 }
 
 /// Reads the id of an archive that exists.
-#[boxed_future]
 pub(crate) async fn read_id(bucket: &Bucket) -> Result<ArchiveId, ArchiveError> {
     let log = LogObject::decode(&bucket.expect(Name::Log).await?);
     Ok(log.map_err(ArchiveError::object(bucket, Name::Log))?.id)
 }
 
 /// Reads a manifest that exists.
-#[boxed_future]
 pub(crate) async fn read_manifest(bucket: &Bucket, number: u64) -> Result<Manifest, ArchiveError> {
     let name = Name::Cut(number);
     Manifest::decode(&bucket.expect(name).await?).map_err(ArchiveError::object(bucket, name))

@@ -30,7 +30,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_log::{JournalFollower, LogStorage};
 use streamkeeper_supervisor::{LONGEST_WAIT, restart_after_panic};
 use tokio::sync::{Mutex, watch};
@@ -233,7 +232,6 @@ impl Drop for Archiver {
 }
 
 /// Runs both loops, and restarts them after a panic.
-#[boxed_future]
 async fn supervise(writer: Arc<Writer>, stopping: watch::Receiver<bool>) {
     let writer = &writer;
     let stopping = &stopping;

@@ -12,7 +12,6 @@ use std::time::SystemTime;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::Timestamp;
-use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_log::History;
 use streamkeeper_storage_log::env::RealEnv;
 
@@ -85,7 +84,6 @@ impl Restore {
         }
     }
 
-    #[boxed_future]
     async fn search(bucket: &Bucket, at: Option<Timestamp>) -> Result<Self, ArchiveError> {
         // No state needs the id, but the version of the format is beside it.
         let has_id = ArchiveError::or_damage(read_id(bucket).await)?.is_ok();
@@ -254,7 +252,6 @@ impl Restore {
     }
 
     /// Writes the journal from the steps.
-    #[boxed_future]
     async fn write_journal(
         &self,
         bucket: &Bucket,

@@ -1,7 +1,6 @@
 //! The end of an archive, as a writer must know it, also if objects are missing or damaged.
 
 use streamkeeper_protocol::Timestamp;
-use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_log::{History, JournalPosition};
 
 use crate::ArchiveError;
@@ -27,7 +26,6 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    #[boxed_future]
     pub(crate) async fn take(bucket: &Bucket) -> Result<Self, ArchiveError> {
         let id = ArchiveError::or_damage(read_id(bucket).await)?;
         let mut found = Self::default();

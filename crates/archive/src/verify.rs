@@ -5,7 +5,6 @@ use std::ops::{Range, RangeInclusive};
 
 use futures::{StreamExt, stream};
 use streamkeeper_protocol::Timestamp;
-use streamkeeper_storage::boxed_future;
 
 use crate::ArchiveError;
 use crate::bucket::Bucket;
@@ -101,7 +100,6 @@ impl<'a> Checker<'a> {
 
     /// Checks a manifest with some of its compacted segments, and the steps before `end`. Returns
     /// the last time that can be restored from it, if any, and whether all steps are intact.
-    #[boxed_future]
     pub(crate) async fn state(
         &mut self,
         manifest: &Manifest,

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use axum::Router;
 use futures::FutureExt;
 use streamkeeper::Streamkeeper;
-use streamkeeper_storage::boxed_future;
 use tokio::sync::oneshot;
 
 use self::background::Background;
@@ -70,7 +69,6 @@ impl Server {
         Self::open(config, &RuleOrigin::default()).await
     }
 
-    #[boxed_future]
     async fn open(config: &ServerConfig, origin: &RuleOrigin) -> Result<Self, ServerStartError> {
         config.check()?;
         let config = &memory::fitted(config).with_capped_durations();
@@ -212,7 +210,7 @@ impl Server {
     /// The supervision tree ended by itself, or the archive lacks data after the shutdown.
     pub async fn run(self, stop: impl Future<Output = ()>) -> Result<(), RunError> {
         let (stopping, stopped) = oneshot::channel();
-        let mut serving = self.serve(stopped);
+        let mut serving = Box::pin(self.serve(stopped));
         tokio::select! {
             ended = &mut serving => return ended,
             () = stop => drop(stopping),
@@ -221,7 +219,6 @@ impl Server {
     }
 
     /// Serves until the sender of `stopped` is dropped.
-    #[boxed_future]
     async fn serve(self, stopped: oneshot::Receiver<()>) -> Result<(), RunError> {
         let Self { health, mut listeners, routes, operators, mut background, shutdown, .. } = self;
         let Backend { keeper, node, .. } = &health.backend;

@@ -10,7 +10,6 @@ use async_nats::jetstream::context::{
 use async_nats::jetstream::{self, Context, kv};
 use bytes::Bytes;
 use streamkeeper_protocol::stream::RestoreId;
-use streamkeeper_storage::boxed_future;
 use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
@@ -52,7 +51,6 @@ pub(crate) struct Connected {
 }
 
 /// Opens a connection. Refuses data of an unknown format, and a cluster that has lost a shard.
-#[boxed_future]
 pub(crate) async fn open(
     options: &JetStreamOptions,
     purpose: Purpose,

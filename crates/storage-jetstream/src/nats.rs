@@ -21,7 +21,6 @@ use std::time::Duration;
 use async_nats::ConnectErrorKind::TimedOut;
 use async_nats::{Client, ConnectOptions, ReconnectToServer, Server, ServerAddr, ServerInfo};
 use parking_lot::Mutex;
-use streamkeeper_storage::boxed_future;
 use tokio::time::Instant;
 
 use crate::nats::credentials::{Credentials, UrlCredentials};
@@ -119,7 +118,6 @@ impl NatsOptions {
     }
 
     /// Connects with these options, and tries again after a timeout.
-    #[boxed_future]
     async fn open(&self, connect: ConnectOptions) -> Result<Client, ConnectError> {
         let places = self.places();
         let deadline = Instant::now() + TIMEOUT;

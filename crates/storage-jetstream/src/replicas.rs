@@ -8,7 +8,6 @@ use async_nats::Client;
 use async_nats::jetstream::context::ContextBuilder;
 use async_nats::jetstream::stream::{Info, PeerInfo};
 use futures::{StreamExt, TryFutureExt, stream};
-use streamkeeper_storage::boxed_future;
 
 use crate::format::names::ClusterNames;
 use crate::format::{SHARDS, shard_count};
@@ -55,7 +54,6 @@ pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas
 ///
 /// The reason why a server cannot be asked.
 #[doc(hidden)]
-#[boxed_future]
 pub async fn replica_differences(
     client: &Client,
     prefix: &str,

@@ -6,7 +6,6 @@ use async_nats::Client;
 use async_nats::jetstream::context::{GetStreamError, GetStreamErrorKind};
 use async_nats::jetstream::{self, Context, ErrorCode, stream};
 use futures::{StreamExt, TryStreamExt};
-use streamkeeper_storage::boxed_future;
 use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
@@ -76,7 +75,6 @@ impl ShardStreams {
     }
 
     /// The shards that JetStream reports as absent, each with its error.
-    #[boxed_future]
     pub async fn lost(&self) -> Vec<(u32, ConnectError)> {
         let look = |shard| async move {
             let error = self.jetstream.get_stream(self.names.stream(shard)).await.err();
@@ -104,7 +102,6 @@ impl ShardStreams {
     /// # Errors
     ///
     /// JetStream refuses, or does not answer within 30 s.
-    #[boxed_future]
     pub async fn create(&self, shard: u32, replicas: u32) -> Result<stream::Info, ConnectError> {
         let Self { jetstream, names, .. } = self;
         let name = names.stream(shard);

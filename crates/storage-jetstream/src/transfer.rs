@@ -13,7 +13,7 @@ use futures::{TryFutureExt, TryStreamExt};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::subscription::SubscriptionId;
-use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError, boxed_future};
+use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 
 use crate::connect::{self, Connected, Purpose};
 use crate::format::label::{Kind, Label};
@@ -60,7 +60,6 @@ impl JetStreamSnapshot {
     /// # Errors
     ///
     /// JetStream does not answer, or the data has an unknown format.
-    #[boxed_future]
     pub async fn take(options: JetStreamOptions) -> Result<Self, Failure> {
         let Connected { source, bucket, shards, id, .. } =
             connect::open(&options, Purpose::Read).await?;
@@ -97,7 +96,6 @@ impl JetStreamSnapshot {
     ///
     /// JetStream does not answer, or the file cannot be written. The snapshot works without it.
     #[doc(hidden)]
-    #[boxed_future]
     pub async fn prefetch(&mut self, file: File) -> Result<(), Failure> {
         let Streams { source, index, .. } = &self.streams;
         let mut spool = Spool::new(file);
@@ -144,7 +142,6 @@ impl JetStreamSnapshot {
     /// # Errors
     ///
     /// JetStream does not answer.
-    #[boxed_future]
     pub async fn value(&self, key: &str) -> Result<Option<Bytes>, Failure> {
         let value = || self.streams.source.link.value(&self.bucket, key);
         Ok(patiently(TIMEOUT, value, |_| true).await?.map(|(value, _)| value))
@@ -192,7 +189,6 @@ impl JetStreamStorage {
     ///
     /// JetStream does not answer within 20 s.
     #[doc(hidden)]
-    #[boxed_future]
     pub async fn acquire_all(&self, node: &str) -> Result<(), AcquireError> {
         let shards = futures::stream::iter((0..self.shard_count()).map(Ok));
         shards
@@ -233,7 +229,6 @@ impl JetStreamImport {
     /// # Errors
     ///
     /// The cluster has streams, or JetStream does not answer.
-    #[boxed_future]
     pub async fn begin(&mut self) -> Result<(), Failure> {
         const OCCUPIED: &str =
             "it has streams already, and nothing was imported: choose another --cluster-name";
@@ -270,7 +265,6 @@ impl JetStreamImport {
     /// # Errors
     ///
     /// JetStream does not answer.
-    #[boxed_future]
     pub async fn set_value(&self, key: &str, value: Vec<u8>) -> Result<(), Failure> {
         Ok(self.bucket.put(key, value.into()).await.map(drop)?)
     }
@@ -280,7 +274,6 @@ impl JetStreamImport {
     /// # Errors
     ///
     /// JetStream does not answer.
-    #[boxed_future]
     pub async fn set_restore(&self, restore: Option<RestoreId>) -> Result<(), Failure> {
         match restore {
             Some(it) => self.set_value(RESTORE_KEY, it.number().to_string().into()).await,
@@ -294,7 +287,6 @@ impl JetStreamImport {
     /// # Errors
     ///
     /// Another import has begun, or JetStream does not answer.
-    #[boxed_future]
     pub async fn finish(mut self, has_restore_points: bool) -> Result<(), Failure> {
         let older = if has_restore_points { "2" } else { "1" };
         self.set_format(if self.is_older { older } else { WITH_JOURNAL }).await

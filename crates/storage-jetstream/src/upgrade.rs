@@ -10,7 +10,6 @@ use async_nats::jetstream::context::{ContextBuilder, PublishError, PublishErrorK
 use async_nats::jetstream::message::PublishMessage;
 use bytes::Bytes;
 use serde_json::{Value, json};
-use streamkeeper_storage::boxed_future;
 use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
@@ -46,7 +45,6 @@ impl StoredFormat {
     /// # Errors
     ///
     /// JetStream does not answer.
-    #[boxed_future]
     pub async fn has_journal(&self) -> Result<bool, Failure> {
         Ok(self.value(FORMAT_KEY).await?.is_some_and(|format| format == WITH_JOURNAL))
     }
@@ -57,7 +55,6 @@ impl StoredFormat {
     /// # Errors
     ///
     /// JetStream does not answer.
-    #[boxed_future]
     pub async fn older_owner(&self) -> Result<Option<(u32, String)>, Failure> {
         for shard in 0..self.shard_count().await? {
             let stream = self.jetstream.get_stream_no_info(self.names.stream(shard)).await?;
@@ -74,7 +71,6 @@ impl StoredFormat {
     /// # Errors
     ///
     /// JetStream does not answer.
-    #[boxed_future]
     pub async fn prepare_upgrade(&self) -> Result<u64, Failure> {
         let value = shards_value(self.shard_count().await?, WITH_JOURNAL);
         Ok(self.jetstream.publish(self.names.key(SHARDS), value.into()).await?.await?.sequence)
@@ -87,7 +83,6 @@ impl StoredFormat {
     /// # Errors
     ///
     /// JetStream does not answer, or is full.
-    #[boxed_future]
     pub async fn upgrade_after(&self, revision: u64) -> Result<bool, PublishError> {
         let message =
             PublishMessage::build().payload(WITH_JOURNAL.into()).expected_last_sequence(revision);
@@ -104,7 +99,6 @@ impl StoredFormat {
     /// # Errors
     ///
     /// JetStream refuses, or does not answer.
-    #[boxed_future]
     pub async fn republish_only_owners(&self) -> Result<(), Failure> {
         for shard in 0..self.shard_count().await? {
             let stream = self.names.stream(shard);

@@ -37,13 +37,6 @@ mod size;
 mod stats;
 mod storage;
 
-/// An attribute that makes an `async fn` return a boxed future. Such a function is compiled once,
-/// in its own crate and at that crate's optimization level. Otherwise it is compiled in each crate
-/// that awaits it, with all functions that it awaits in turn.
-///
-/// Not for functions that users call: their lifetimes would change.
-#[doc(hidden)]
-pub use async_recursion::async_recursion as boxed_future;
 /// The attribute that an implementation of [`Storage`] needs.
 pub use async_trait::async_trait;
 pub use chunk::Chunk;

@@ -34,7 +34,7 @@ use parking_lot::{Mutex, RwLock};
 use ractor::{Actor, ActorCell};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::{SubscriptionId, SubscriptionState};
-use streamkeeper_storage::{StorageError, boxed_future};
+use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::{
     Backoff, ChildSpec, ChildStartError, DynamicSupervisor, Observer, ShutdownReport,
     StandardPolicy,
@@ -138,7 +138,6 @@ impl SubscriptionSystem {
     }
 
     /// Lists at most `limit` subscription ids that start with `prefix`, after `after`, in order.
-    #[boxed_future]
     pub(crate) async fn list(
         &self,
         prefix: &str,
@@ -271,7 +270,6 @@ async fn load(system: &Arc<SubscriptionSystem>, id: SubscriptionId) -> Result<()
 
 impl SubscriptionSystem {
     /// Returns the actor of a subscription. Starts one if there is none.
-    #[boxed_future]
     pub(crate) async fn find<'a>(
         self: &'a Arc<Self>,
         id: &'a SubscriptionId,

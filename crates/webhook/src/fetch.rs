@@ -4,7 +4,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use async_recursion::async_recursion as boxed_future;
 use tokio::time::timeout;
 
 use crate::delivery::{Content, Delivery, DeliveryResponse};
@@ -56,7 +55,6 @@ impl Fetcher {
         }
     }
 
-    #[boxed_future]
     async fn attempt(&self, url: &str, max_bytes: usize) -> Result<DeliveryResponse, String> {
         let url = self.policy.judge(url).map_err(|error| error.to_string())?;
         let addresses = guard::target(&url, &*self.resolver).await;

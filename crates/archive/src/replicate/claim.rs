@@ -3,7 +3,6 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_log::{JournalPosition, JournalRange};
 
 use super::directory::Owner;
@@ -19,7 +18,6 @@ use crate::{ArchiveError, Restore};
 
 impl Writer {
     /// Finds out whether this server may write, and where it continues.
-    #[boxed_future]
     pub(super) async fn claim(&self) -> Result<Event, ArchiverError> {
         let survey = Survey::take(&self.bucket).await?;
         let dir = self.dir.clone();
@@ -179,7 +177,6 @@ impl Writer {
     }
 
     /// Makes the offsets of data that this log lacks stale.
-    #[boxed_future]
     pub(super) async fn note_restore(&self) -> Result<(), ArchiverError> {
         let storage = self.storage.clone();
         let now = (self.clock)().as_millis().unsigned_abs();

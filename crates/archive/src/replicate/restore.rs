@@ -8,7 +8,6 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
 
-use streamkeeper_storage::boxed_future;
 use streamkeeper_storage_log::env::{Env, RealEnv};
 use streamkeeper_storage_log::{Repair, check, check_format};
 use tokio::time::sleep;
@@ -145,7 +144,6 @@ pub async fn restore(
 
 /// Writes the newest state to a directory, and only then fences its writer, so that a failure
 /// changes nothing. Returns the claim; `None` if the state is no longer the newest one.
-#[boxed_future]
 async fn attempt(
     bucket: &Bucket,
     stage: &Path,

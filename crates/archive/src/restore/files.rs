@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 use crc_fast::{CrcAlgorithm, Digest};
 use futures::{StreamExt, TryStreamExt, stream};
-use streamkeeper_storage::boxed_future;
 use streamkeeper_storage::durable::{self, PRIVATE, SHARED};
 
 use crate::ArchiveError;
@@ -48,7 +47,6 @@ impl Files {
     }
 
     /// Reads a compacted segment, several parts at a time, unless it is there.
-    #[boxed_future]
     pub(super) async fn restore_compacted(
         &self,
         bucket: &Bucket,

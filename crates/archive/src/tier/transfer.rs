@@ -7,7 +7,6 @@ use std::pin::pin;
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use streamkeeper_storage::boxed_future;
 use tokio::fs::OpenOptions;
 use tokio::io::AsyncWriteExt;
 
@@ -69,7 +68,6 @@ pub(crate) async fn is_intact(
 }
 
 /// Writes the stub of a segment to a path, and syncs it.
-#[boxed_future]
 pub(crate) async fn write_stub(
     bucket: &Bucket,
     object: FiledObject,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use serde_json::{Value, json};
-use streamkeeper_storage::{StorageError, boxed_future};
+use streamkeeper_storage::StorageError;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -111,7 +111,6 @@ pub(crate) async fn newest(
 
 /// The value of the key with a subject in a bucket's stream, and its revision. One replica that has
 /// lost the key does not make it look absent.
-#[boxed_future]
 pub(crate) async fn value(
     client: &Client,
     stream: &str,
@@ -145,7 +144,6 @@ async fn read_within(
 }
 
 /// See [`NatsLink::read_all`].
-#[boxed_future]
 pub(crate) async fn read_all(
     link: &NatsLink,
     stream: &str,

@@ -8,7 +8,7 @@ use async_nats::connection::State;
 use async_nats::jetstream::kv;
 use async_nats::{Client, Message};
 use bytes::Bytes;
-use streamkeeper_storage::{StorageError, boxed_future};
+use streamkeeper_storage::StorageError;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -128,7 +128,6 @@ impl NatsLink {
 
     /// Records that a write sent at `sent` was not confirmed. Switches to another server if this
     /// continues.
-    #[boxed_future]
     pub(crate) async fn unconfirmed(&self, target: Target, sent: Instant) {
         // Without a connection, the client looks for a server by itself.
         let is_connected = self.client.connection_state() == State::Connected;

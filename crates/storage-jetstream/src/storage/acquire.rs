@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::TryFutureExt;
-use streamkeeper_storage::boxed_future;
 use tokio::time::{Instant, sleep};
 
 use crate::streams::fetch::Source;
@@ -17,7 +16,6 @@ pub(super) const PAUSE: Duration = Duration::from_millis(50);
 
 /// Announces an owner once. Returns the sequence number of the announcement, or the reason of the
 /// failure.
-#[boxed_future]
 pub(super) async fn announce(
     source: &Source,
     shard: u32,
@@ -38,7 +36,6 @@ pub(super) async fn announce(
 
 /// Lists the streams of a shard. This may take long if there are many. Failures are retried only
 /// until `deadline`. Also learns of the erasures that the node has missed without shards.
-#[boxed_future]
 pub(super) async fn scan(
     streams: &Streams,
     shard: u32,

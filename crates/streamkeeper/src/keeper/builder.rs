@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ractor::ActorCell;
 use streamkeeper_protocol::stream::{RetentionRule, RetentionRules};
-use streamkeeper_storage::{Storage, boxed_future};
+use streamkeeper_storage::Storage;
 use streamkeeper_storage_memory::MemoryStorage;
 use streamkeeper_supervisor::{ChildSpec, Intensity, LONGEST_WAIT, RestartPolicy};
 
@@ -337,8 +337,20 @@ impl Builder {
 
     /// Starts the system on the current tokio runtime. If the call is dropped, the system ends in
     /// the background.
-    pub async fn start(self) -> Result<Streamkeeper, StartError> {
-        self.start_boxed().await
+    pub async fn start(mut self) -> Result<Streamkeeper, StartError> {
+        let parent = self.parent.take();
+        let owner = if parent.is_some() { Owner::Parent } else { Owner::Handles };
+        let (keeper, starter) = self.build(owner);
+        let run = starter.start().await?;
+        let Some(parent) = parent else {
+            return Ok(Streamkeeper { _run: Some(Arc::new(run)), ..keeper });
+        };
+        if let Err(error) = run.link(parent).await {
+            // The caller may open the storage again at once.
+            keeper.stopped().await;
+            return Err(error.into());
+        }
+        Ok(keeper)
     }
 
     /// Returns a child for a supervisor of your own, and the handle of the system that it runs.
@@ -376,23 +388,6 @@ impl Builder {
     pub fn child_spec(self, id: impl Into<String>) -> (ChildSpec, Streamkeeper) {
         let (keeper, starter) = self.build(Owner::Supervisor);
         (starter.into_child_spec(id.into()), keeper)
-    }
-
-    #[boxed_future]
-    async fn start_boxed(mut self) -> Result<Streamkeeper, StartError> {
-        let parent = self.parent.take();
-        let owner = if parent.is_some() { Owner::Parent } else { Owner::Handles };
-        let (keeper, starter) = self.build(owner);
-        let run = starter.start().await?;
-        let Some(parent) = parent else {
-            return Ok(Streamkeeper { _run: Some(Arc::new(run)), ..keeper });
-        };
-        if let Err(error) = run.link(parent).await {
-            // The caller may open the storage again at once.
-            keeper.stopped().await;
-            return Err(error.into());
-        }
-        Ok(keeper)
     }
 
     /// Creates a system that has not started yet.

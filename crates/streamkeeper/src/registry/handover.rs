@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_storage::boxed_future;
 
 use super::Registry;
 use crate::stream::StreamKey;
@@ -16,7 +15,6 @@ impl Registry {
     /// Stops the actors of the streams that are `wanted`, after they have answered their pending
     /// requests, and removes the streams' deadlines. Returns the number of streams that had an
     /// actor.
-    #[boxed_future]
     pub(crate) async fn hand_over(&self, wanted: &(dyn Fn(&StreamName) -> bool + Sync)) -> usize {
         self.abandon_waiting_forks(wanted);
         let keys = self.slots.keys(wanted);
@@ -43,7 +41,6 @@ impl Registry {
     }
 
     /// Finds the `wanted` streams that can expire or have a retention policy.
-    #[boxed_future]
     pub(crate) async fn take_over<'a>(
         self: &'a Arc<Self>,
         wanted: &'a (dyn Fn(&StreamName) -> bool + Sync),

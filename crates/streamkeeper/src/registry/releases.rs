@@ -10,7 +10,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
-use streamkeeper_storage::boxed_future;
 use streamkeeper_supervisor::Backoff;
 use tokio::time::sleep;
 
@@ -96,7 +95,6 @@ impl Registry {
 
     /// Checks the deleted sources that are kept for forks. Another system has crashed and may have
     /// ended forks without releasing them.
-    #[boxed_future]
     pub(crate) async fn check_deleted_sources(&self) {
         for source in self.deleted_sources() {
             if self.search(&source).await.is_err() {

@@ -5,7 +5,6 @@
 
 use streamkeeper_protocol::stream::{Compaction, Cut, RetentionPlan, StreamId};
 use streamkeeper_protocol::{StreamName, Timestamp};
-use streamkeeper_storage::boxed_future;
 
 use super::cut::find_cut;
 use super::scheduler::Message as SchedulerMessage;
@@ -32,7 +31,6 @@ pub(crate) async fn compact(
     outcome
 }
 
-#[boxed_future]
 pub(super) async fn apply_limits(
     retention: &RetentionSystem,
     name: &StreamName,
@@ -111,7 +109,6 @@ async fn prepare(
 
 /// Finds the cut of a requested trim, and truncates the stream there. `None` if the messages or the
 /// stream have been dropped meanwhile.
-#[boxed_future]
 pub(crate) async fn truncate(
     registry: &Registry,
     name: &StreamName,

@@ -9,8 +9,8 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{
     Compaction, Expiry, Limits, RetentionPlan, RetentionRules, StreamState,
 };
+use streamkeeper_storage::StorageError;
 use streamkeeper_storage::forks::{self, ForkFacts};
-use streamkeeper_storage::{StorageError, boxed_future};
 
 use super::cut::find_cut;
 use crate::runtime::Runtime;
@@ -66,7 +66,6 @@ pub enum RuleEffect {
 
 /// Examines at most `limit` of the streams whose names follow `after`, under new rules. Only
 /// streams that are `wanted` are reported. All of those must have the `prefix`.
-#[boxed_future]
 pub(crate) async fn preview(
     runtime: &Runtime,
     rules: &RetentionRules,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::Seen;
-use streamkeeper_storage::{StorageError, boxed_future};
+use streamkeeper_storage::StorageError;
 
 use super::tail_lookup::tail_page;
 use super::{Handle, SubscriptionSystem, TailFeed, TailPage, WantedStreams, load_all};
@@ -18,7 +18,6 @@ const STOPS_AT_ONCE: usize = 64;
 impl SubscriptionSystem {
     /// Stops the subscriptions whose streams are `wanted`, after they have answered their pending
     /// requests. Storage must refuse to load them from now on.
-    #[boxed_future]
     pub(crate) async fn hand_over(&self, wanted: &(dyn Fn(&StreamName) -> bool + Sync)) {
         // Wait for running starts, so that every subscription that was loaded earlier has an actor.
         for start in &self.starts {
@@ -37,7 +36,6 @@ impl SubscriptionSystem {
     }
 
     /// Starts the subscriptions whose streams are `wanted`. Retries while storage fails.
-    #[boxed_future]
     pub(crate) async fn take_over<'a>(
         self: &'a Arc<Self>,
         wanted: &'a (dyn Fn(&StreamName) -> bool + Sync),
@@ -65,7 +63,6 @@ impl SubscriptionSystem {
         TailFeed::new(self.patterns.clone(), feed)
     }
 
-    #[boxed_future]
     pub(crate) async fn tail_page(
         &self,
         wanted: &WantedStreams,

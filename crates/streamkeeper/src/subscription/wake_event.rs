@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use streamkeeper_protocol::stream::{Append, StreamId};
 use streamkeeper_protocol::subscription::SubscriptionId;
 use streamkeeper_protocol::{Batch, Producer, ProducerId, StreamName, Timestamp, json};
-use streamkeeper_storage::boxed_future;
 
 use super::SubscriptionSystem;
 use crate::error::{AppendError, Unavailable};
@@ -77,7 +76,6 @@ pub(super) async fn write(system: &SubscriptionSystem, event: &WakeEvent) -> Res
 }
 
 /// Writes the event into a stream of this system.
-#[boxed_future]
 pub(crate) async fn write_here(
     system: &SubscriptionSystem,
     event: &WakeEvent,

@@ -11,7 +11,7 @@ use std::ops::AddAssign;
 
 use serde::{Deserialize, Serialize};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_storage::{boxed_future, is_note};
+use streamkeeper_storage::is_note;
 
 pub use self::page::UsagePage;
 use crate::{Streamkeeper, Unavailable};
@@ -128,7 +128,6 @@ impl Streamkeeper {
 
     /// Sums up the next streams with `prefix` after the name `after`.
     #[doc(hidden)]
-    #[boxed_future]
     pub async fn usage_page(
         &self,
         prefix: &str,

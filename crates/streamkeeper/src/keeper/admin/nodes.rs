@@ -2,7 +2,6 @@
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::SubscriptionId;
-use streamkeeper_storage::boxed_future;
 use streamkeeper_supervisor::{
     ChildCounts, ChildInfo, ChildState, DynamicSupervisor, Intensity, Key, RestartPolicy, Strategy,
 };
@@ -75,7 +74,6 @@ impl Streamkeeper {
         }
     }
 
-    #[boxed_future]
     async fn collect_nodes(&self) -> TreeNode {
         let children = self.top_children().await;
         let mut top = TreeNode::top(self, !children.is_empty());

@@ -2,14 +2,12 @@
 
 use streamkeeper_protocol::stream::Incarnation;
 use streamkeeper_protocol::subscription::Description;
-use streamkeeper_storage::boxed_future;
 
 use super::Subscriptions;
 
 impl Subscriptions {
     /// Gives cursors in restored data the offsets that they had before the restore. The tracker
     /// knows only the epoch of the restore, which is valid, too, so it stays if a stream fails.
-    #[boxed_future]
     pub(super) async fn with_own_epochs(&self, mut description: Description) -> Description {
         let storage = &self.system.runtime.storage;
         let Some(restore) = storage.last_restore() else { return description };
