@@ -43,7 +43,7 @@ const NEVER_SAYS: &[(&str, &[&str], &[&str])] = &[
             "crates/streamkeeper/src/lib.rs",
             "crates/streamkeeper/src/keeper/builder.rs",
             "crates/testkit-embedded/src/faulty.rs",
-            "crates/server/src/storage.rs",
+            "crates/server/src/backend/storage.rs",
         ],
     ),
     // Tasks outside of a scope lose their panics. Clippy would forbid them in tests, too.

@@ -1,14 +1,18 @@
 //! The backend of the server: the stream system, its storage, and its place in a cluster.
 
+pub(crate) mod archive;
+pub(crate) mod storage;
+pub(crate) mod webhooks;
+
 use std::sync::Arc;
 
 use streamkeeper::Streamkeeper;
 use streamkeeper_storage::Storage;
 
-use crate::archive::Archive;
-use crate::clock::ClockStart;
+use self::archive::Archive;
 use crate::cluster::ClusterNode;
-use crate::protection::Protections;
+use crate::retention::clock::ClockStart;
+use crate::retention::protection::Protections;
 
 /// The stream system with everything below it. Cheap to clone.
 #[derive(Clone)]

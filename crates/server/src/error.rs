@@ -5,9 +5,10 @@ use std::path::PathBuf;
 
 use streamkeeper_auth::KeyFileError;
 use streamkeeper_storage_log::OpenError;
+use streamkeeper_tls::PemError;
+use tokio_rustls::rustls;
 
 use crate::config::ContradictoryConfig;
-use crate::tls::TlsError;
 
 /// Reason why a server cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -90,6 +91,41 @@ pub enum RunError {
         /// The delay of the archive, and its cause.
         reason: String,
     },
+}
+
+/// Why TLS cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TlsError {
+    /// A file cannot be read, or does not hold what it should.
+    #[error("{} ({flag}): {reason}", path.display())]
+    File {
+        /// The flag that names it.
+        flag: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// The problem with it.
+        reason: String,
+    },
+    /// Certificate and key do not fit, or cannot be used.
+    #[error("certificate and key cannot be used: {0}")]
+    Unusable(#[from] rustls::Error),
+    /// No certificate can be made.
+    #[error("no certificate can be made: {0}")]
+    SelfSigned(#[from] rcgen::Error),
+    /// The certificates of the authority cannot be used.
+    #[error("--tls-client-ca: {0}")]
+    ClientCa(#[from] rustls::server::VerifierBuilderError),
+    /// The system has no randomness.
+    #[error("the system has no randomness")]
+    NoRandomness,
+}
+
+impl TlsError {
+    /// Adds the flag that names the file.
+    pub(crate) fn in_file(flag: &'static str) -> impl FnOnce(PemError) -> Self {
+        move |PemError { path, reason }| Self::File { flag, path, reason }
+    }
 }
 
 /// Reason why authentication cannot be set up.

@@ -24,45 +24,43 @@
 //! [`run`] does everything that the binary does after parsing its flags. [`connection::serve`]
 //! serves any axum router with the same connection limits.
 
-mod app;
-mod archive;
-mod auth;
+// The crate has five jobs:
+//
+//   connections     `connection`
+//   configuration   `config`
+//   access          `access`
+//   operation       `operators`, `telemetry`
+//   retention       `retention`
+//
+// `server` assembles them around a `backend`, which may be part of a `cluster`.
+mod access;
 mod backend;
-mod clock;
 pub mod cluster;
 pub mod config;
 pub mod connection;
-pub mod descriptors;
 mod error;
-mod ineffective;
-pub mod listen;
-mod memory;
-mod operators;
 #[cfg(any(feature = "acme", feature = "otlp"))]
-mod outgoing;
+mod http_client;
+mod operators;
 mod peer;
 mod platform;
-#[doc(hidden)]
-pub mod protection;
-mod reload;
-mod reload_report;
 mod retention;
 mod server;
-mod settings;
-pub mod shutdown;
-mod storage;
 mod telemetry;
-mod tls;
-mod watched;
-mod webhooks;
 
+pub use access::tls::ServerTls;
+pub use backend::webhooks::{check_keys, set_keys_aside};
 pub use config::ServerConfig;
-pub use error::{AuthError, RunError, ServerStartError};
+pub use error::{AuthError, RunError, ServerStartError, TlsError};
+pub use operators::reload::Reload;
+pub use operators::shutdown;
 pub use peer::{ClientCertificate, Peer};
 #[doc(hidden)]
 pub use platform::available_memory;
-pub use reload::Reload;
-pub use server::{Server, run};
+pub use platform::descriptors;
+#[doc(hidden)]
+pub use retention::protection;
+pub use server::{Server, listen, run};
 pub use streamkeeper::{Clock, SystemClock, Timestamp};
 #[doc(hidden)]
 pub use streamkeeper::{RuleEffect, RulePreview, StreamPreview};
@@ -70,5 +68,3 @@ pub use streamkeeper_webhook::KeyringError;
 #[doc(hidden)]
 pub use telemetry::descriptions as metric_descriptions;
 pub use telemetry::logging;
-pub use tls::{ServerTls, TlsError};
-pub use webhooks::{check_keys, set_keys_aside};

@@ -1,9 +1,12 @@
-//! The listener of `--admin-listen`: the observer, the API, metrics and health, for operators.
+//! The operation of a running server: reloads, shutdown, and the listener of `--admin-listen`, which
+//! serves the observer, the API, metrics and health.
 
 mod admin;
 mod api;
 mod observed;
 mod pages;
+pub(crate) mod reload;
+pub mod shutdown;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -18,10 +21,10 @@ use tokio::net::TcpListener;
 
 use self::admin::Names;
 use self::api::{AdminApi, Backups};
-use crate::auth::Gatekeeper;
+use self::reload::Reloader;
+use crate::access::auth::Gatekeeper;
 use crate::config::ServerConfig;
 use crate::connection::ConnectionLimits;
-use crate::reload::Reloader;
 use crate::telemetry::health::Health;
 use crate::telemetry::traffic::Traffic;
 

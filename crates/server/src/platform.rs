@@ -7,6 +7,7 @@
 //! | memory | measured, also that of a cgroup | unknown |
 //! | a step of the clock between two runs | noticed until a reboot | counts as downtime |
 
+pub mod descriptors;
 #[cfg(all(target_os = "linux", not(streamkeeper_portable)))]
 mod linux;
 #[cfg(any(not(target_os = "linux"), streamkeeper_portable))]

@@ -2,6 +2,7 @@
 
 mod announce;
 mod background;
+pub mod listen;
 mod listeners;
 mod redirect;
 mod routes;
@@ -21,22 +22,21 @@ use self::background::Background;
 use self::listeners::ClientListeners;
 use self::routes::ClientRoutes;
 use self::sockets::Sockets;
-use crate::archive::Archive;
-use crate::auth::Gatekeeper;
-use crate::backend::Backend;
-use crate::clock::ClockStart;
-use crate::config::{ServerConfig, Settings, retention_rule};
+use crate::access::auth::Gatekeeper;
+use crate::access::tls::ServerTls;
+use crate::backend::archive::Archive;
+use crate::backend::{Backend, storage, webhooks};
+use crate::config::derived::{http_options, longest_live, system_builder};
+use crate::config::{ServerConfig, Settings, memory, retention_rule};
 use crate::connection::ConnectionLimits;
 use crate::error::{RunError, ServerStartError};
 use crate::operators::Operators;
-use crate::protection::{Protections, RuleGuard, RuleOrigin};
-use crate::reload::{Certificates, Reload, Reloader, RunningParts};
-use crate::settings::{http_options, longest_live, system_builder};
-use crate::shutdown::Shutdown;
+use crate::operators::reload::{Certificates, Reload, Reloader, RunningParts};
+use crate::operators::shutdown::Shutdown;
+use crate::retention::clock::ClockStart;
+use crate::retention::protection::{Protections, RuleGuard, RuleOrigin};
 use crate::telemetry::health::Health;
 use crate::telemetry::traffic::Traffic;
-use crate::tls::ServerTls;
-use crate::{memory, storage, webhooks};
 
 pub use self::run::run;
 

@@ -30,10 +30,10 @@ use super::{
     Answerer, ClusterNode, ClusterReport, NodeReport, SharedStorage, SharedValue, WEBHOOK_KEYS,
 };
 use crate::ServerStartError;
+use crate::config::file_changes::WatchedFiles;
 use crate::config::{NatsConfig, ServerConfig, StreamQuota};
+use crate::error::TlsError;
 use crate::peer::{ClientCertificate, Peer};
-use crate::tls::TlsError;
-use crate::watched::WatchedFiles;
 
 /// Time to read the list of nodes.
 const LIST_TIME: Duration = Duration::from_millis(200);

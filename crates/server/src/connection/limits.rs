@@ -6,8 +6,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::config::ServerConfig;
-use crate::descriptors;
-use crate::memory::MemoryGuard;
+use crate::config::memory::MemoryGuard;
+use crate::platform::descriptors;
 
 /// Minimum size of hyper's read buffer for a request head.
 pub(super) const LEAST_HEAD: usize = 8 << 10;

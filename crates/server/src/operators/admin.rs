@@ -19,8 +19,8 @@ use streamkeeper_observer::{Gate, Wish};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
-use crate::app::App;
-use crate::auth::{self, Gatekeeper};
+use crate::access::auth::{self, Gatekeeper};
+use crate::connection::app::App;
 use crate::connection::{self, ConnectionLimits, Listeners};
 
 /// Maximum connections of operators: few, to leave the descriptors to clients and storage.

@@ -30,8 +30,8 @@ pub(crate) use self::backup::Backups;
 pub(crate) use self::command::accept_commands;
 use self::refusal::Refusal;
 use crate::cluster::ClusterNode;
-use crate::protection::Protections;
-use crate::reload::Reloader;
+use crate::operators::reload::Reloader;
+use crate::retention::protection::Protections;
 
 /// The path prefix of the routes.
 const BASE: &str = "/v1/admin";

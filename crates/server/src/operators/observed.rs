@@ -13,11 +13,11 @@ use streamkeeper_observer::{
 use super::OperatorGate;
 use crate::cluster::{ClusterReport, NodeReport};
 use crate::config::{LogFilter, ServerConfig};
+use crate::platform::{self, descriptors};
 use crate::telemetry::disk::DiskSpace;
 use crate::telemetry::health::{Health, QUARANTINED, Reason};
 use crate::telemetry::logging;
 use crate::telemetry::traffic::Traffic;
-use crate::{descriptors, platform};
 
 /// Creates the observer pages. `gate` decides who may see them.
 /// `addresses` are those of `--listen`.

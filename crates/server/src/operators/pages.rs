@@ -7,7 +7,7 @@ use streamkeeper_auth::signed_url::SignedUrl;
 use streamkeeper_http::{Action, HttpConfig, Resource, StreamService};
 use streamkeeper_observer::{Gate, Wish};
 
-use crate::auth;
+use crate::access::auth;
 
 /// Applies the access checks of the stream routes to the pages.
 pub(crate) struct StreamGate {

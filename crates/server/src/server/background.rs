@@ -6,15 +6,15 @@ use streamkeeper::SETTING_EVENT;
 use streamkeeper_http::StreamService;
 use streamkeeper_observer::ObserverPages;
 
+use crate::access::tls::{ServerTls, keep_valid};
 use crate::backend::Backend;
-use crate::clock::{self, AnchorFile, ClockStart};
+use crate::backend::webhooks::{SharedKeys, keep_shared};
+use crate::config::memory::Caches;
 use crate::config::{ServerConfig, Settings};
-use crate::ineffective::PrefixSettings;
-use crate::memory::Caches;
-use crate::reload::{Reload, Reloader, SettingsSource, keep_fresh};
+use crate::operators::reload::{Reload, Reloader, SettingsSource, keep_fresh};
+use crate::retention::clock::{self, AnchorFile, ClockStart};
+use crate::retention::setting_checks::PrefixSettings;
 use crate::telemetry::health::Health;
-use crate::tls::{ServerTls, keep_valid};
-use crate::webhooks::{SharedKeys, keep_shared};
 
 /// Time after its start at which a node expects all shards to have an owner.
 const JOIN_TIME: Duration = Duration::from_secs(10);
@@ -87,8 +87,11 @@ async fn warn_after_start(prefixes: PrefixSettings, backend: &Backend) {
     if backend.node.is_some() {
         tokio::time::sleep(JOIN_TIME).await;
     }
-    for warning in
-        backend.clock.warnings(&backend.keeper).into_iter().chain(prefixes.warnings(backend).await)
+    for warning in backend
+        .clock
+        .warnings(&backend.keeper)
+        .into_iter()
+        .chain(prefixes.warnings(&backend.keeper, backend.node.as_deref()).await)
     {
         tracing::warn!(name: SETTING_EVENT, "{warning}");
     }

@@ -9,14 +9,14 @@ use streamkeeper_http::StreamService;
 
 use super::redirect;
 use super::sockets::Sockets;
+use crate::access::tls::ServerTls;
 use crate::config::ServerConfig;
 use crate::connection::{self, Answer, ConnectionCaps, ConnectionLimits, Connections, Listeners};
 use crate::operators::serve_beside;
-use crate::shutdown::Shutdown;
+use crate::operators::shutdown::Shutdown;
 use crate::telemetry::otlp::Traces;
 use crate::telemetry::requests::RequestMetrics;
 use crate::telemetry::traffic::Traffic;
-use crate::tls::ServerTls;
 
 /// The sockets for clients, with everything that their connections need.
 pub(super) struct ClientListeners {

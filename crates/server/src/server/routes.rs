@@ -10,15 +10,15 @@ use streamkeeper::Streamkeeper;
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_observer::Pages;
 
-use crate::app::{App, BasePath, SharedRoutes};
-use crate::auth::Gatekeeper;
+use crate::access::auth::Gatekeeper;
 use crate::backend::Backend;
 use crate::cluster::{ClusterNode, page_of_owner};
 use crate::config::ServerConfig;
+use crate::config::memory::MemoryGuard;
 use crate::config::routes::DEFAULT_BASE_PATHS;
-use crate::memory::MemoryGuard;
+use crate::connection::app::{App, BasePath, SharedRoutes};
 use crate::operators::{StreamGate, method_not_allowed, not_found_for_clients};
-use crate::retention::RuleQuestion;
+use crate::retention::queries::RuleQuestion;
 use crate::telemetry::health::{self, Health};
 
 /// The base path that the scripts of the pages use.

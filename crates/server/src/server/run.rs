@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::Server;
 use crate::config::Settings;
 use crate::error::{RunError, ServerStartError};
-use crate::shutdown::{INTERRUPTED, Signals};
+use crate::operators::shutdown::{INTERRUPTED, Signals};
 use crate::telemetry::metrics::Exposition;
 use crate::telemetry::otlp::Otlp;
 

@@ -9,9 +9,10 @@ use std::path::Path;
 use listenfd::ListenFd;
 use tokio::net::{TcpListener, UnixListener};
 
+use super::listen;
+use crate::ServerStartError;
 use crate::config::{ListenAddress, ServerConfig};
 use crate::connection::ListenSocket;
-use crate::{ServerStartError, listen};
 
 /// The listening sockets of a server.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use super::refusal::Refusal;
 use super::request::{Parameters, stream};
 use super::{ApiResult, Shared, json};
 use crate::operators::admin::Operator;
-use crate::retention::{self, RuleChange};
+use crate::retention::queries::{self, RuleChange};
 
 pub(super) async fn list(State(api): Shared) -> Response {
     let rules = api.keeper.retention().rules();
@@ -39,7 +39,7 @@ pub(super) async fn release(
 }
 
 pub(super) async fn limits(State(api): Shared, Path(name): Path<String>) -> ApiResult {
-    let limits = retention::limits(&api.keeper, api.node.as_deref(), &stream(&name)?).await;
+    let limits = queries::limits(&api.keeper, api.node.as_deref(), &stream(&name)?).await;
     Ok(json(StatusCode::OK, &limits.map_err(|error| Refusal::Other(error.into()))?))
 }
 
@@ -52,6 +52,6 @@ pub(super) async fn preview(State(api): Shared, RawQuery(query): RawQuery) -> Ap
     if let Some(Err(error)) = after.map(StreamName::stored) {
         return Err(Refusal::Invalid(format!("`after`: {error}")));
     }
-    let page = retention::preview(&api.keeper, api.node.as_deref(), &rule, after).await;
+    let page = queries::preview(&api.keeper, api.node.as_deref(), &rule, after).await;
     Ok(json(StatusCode::OK, &page.map_err(|error| Refusal::Other(error.into()))?))
 }

@@ -18,7 +18,7 @@ use opentelemetry_sdk::trace::SdkTracerProvider;
 use self::collector::Collector;
 use self::recorder::OtlpRecorder;
 pub(crate) use self::traces::{RequestSpan, Traces};
-use crate::outgoing::NoClient;
+use crate::http_client::NoClient;
 
 /// Default service name; `OTEL_SERVICE_NAME` overrides it.
 const NAME: &str = "streamkeeper";

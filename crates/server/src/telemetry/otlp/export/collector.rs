@@ -9,7 +9,7 @@ use http::{Request, Response};
 use opentelemetry_http::{HttpClient, HttpError};
 use tokio::runtime::Handle;
 
-use crate::outgoing::{self, NoClient};
+use crate::http_client::{self, NoClient};
 
 /// Time limit for one export request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,7 +25,7 @@ pub(super) struct Collector {
 
 impl Collector {
     pub(super) fn new(what: &'static str) -> Result<Self, NoClient> {
-        let client = outgoing::client(TIMEOUT)?;
+        let client = http_client::client(TIMEOUT)?;
         Ok(Self { what, client, runtime: Handle::current(), is_down: AtomicBool::new(false) })
     }
 
@@ -63,7 +63,7 @@ impl HttpClient for Collector {
             Ok(answer) if answer.status().is_success() => None,
             // The SDK retries according to the status and `Retry-After`.
             Ok(answer) => Some(format!("it answers {}", answer.status())),
-            Err(error) => Some(outgoing::chain(&**error)),
+            Err(error) => Some(http_client::chain(&**error)),
         });
         answer
     }

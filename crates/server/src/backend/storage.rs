@@ -8,11 +8,11 @@ use streamkeeper_storage::Storage;
 use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError, OpenReport};
 
 use crate::ServerStartError;
-use crate::archive::{self, ArchivedLog};
-use crate::clock::ClockStart;
+use crate::backend::archive::{self, ArchivedLog};
 use crate::cluster::{self, SharedNotes, SharedStorage};
 use crate::config::{ServerConfig, StorageConfig, StorageKind};
-use crate::descriptors;
+use crate::platform::descriptors;
+use crate::retention::clock::ClockStart;
 
 /// An open storage.
 pub(crate) struct Opened {

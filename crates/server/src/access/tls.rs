@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use parking_lot::RwLock;
-use streamkeeper_tls::{PemError, certificates, private_key, roots_in};
+use streamkeeper_tls::{certificates, private_key, roots_in};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls;
 use tokio_rustls::rustls::crypto::ring::{Ticketer, default_provider};
@@ -19,8 +19,9 @@ use tokio_rustls::rustls::server::WebPkiClientVerifier;
 #[cfg(feature = "acme")]
 use self::acme::Acme;
 use crate::config::ServerConfig;
+use crate::config::file_changes::WatchedFiles;
+use crate::error::TlsError;
 use crate::peer::ClientCertificate;
-use crate::watched::WatchedFiles;
 
 /// ALPN id of HTTP/2. With TLS, clients negotiate HTTP/2 only by ALPN (RFC 9113, section 3.2).
 pub(crate) const HTTP2: &[u8] = b"h2";
@@ -62,41 +63,6 @@ enum CertificateSource {
     },
     #[cfg(feature = "acme")]
     Acme(Acme),
-}
-
-/// Why TLS cannot be used.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum TlsError {
-    /// A file cannot be read, or does not hold what it should.
-    #[error("{} ({flag}): {reason}", path.display())]
-    File {
-        /// The flag that names it.
-        flag: &'static str,
-        /// The file.
-        path: PathBuf,
-        /// The problem with it.
-        reason: String,
-    },
-    /// Certificate and key do not fit, or cannot be used.
-    #[error("certificate and key cannot be used: {0}")]
-    Unusable(#[from] rustls::Error),
-    /// No certificate can be made.
-    #[error("no certificate can be made: {0}")]
-    SelfSigned(#[from] rcgen::Error),
-    /// The certificates of the authority cannot be used.
-    #[error("--tls-client-ca: {0}")]
-    ClientCa(#[from] rustls::server::VerifierBuilderError),
-    /// The system has no randomness.
-    #[error("the system has no randomness")]
-    NoRandomness,
-}
-
-impl TlsError {
-    /// Adds the flag that names the file.
-    pub(crate) fn in_file(flag: &'static str) -> impl FnOnce(PemError) -> Self {
-        move |PemError { path, reason }| Self::File { flag, path, reason }
-    }
 }
 
 impl ServerTls {

@@ -15,7 +15,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::CertifiedKey;
 
 use super::dates::validity_period;
-use crate::tls;
+use crate::access::tls;
 
 /// The folder within the data directory.
 const FOLDER: &str = "acme";

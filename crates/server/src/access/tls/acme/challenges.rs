@@ -11,7 +11,8 @@ use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::rustls::server::{ClientHello, ResolvesServerCert};
 use tokio_rustls::rustls::sign::CertifiedKey;
 
-use crate::tls::{ACME_PROTOCOL, TlsError};
+use crate::access::tls::ACME_PROTOCOL;
+use crate::error::TlsError;
 
 /// The pending challenges by host name. Clones share them.
 #[derive(Debug, Clone, Default)]

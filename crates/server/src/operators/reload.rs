@@ -10,18 +10,18 @@ use streamkeeper_http::StreamService;
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 
-use crate::auth::Gatekeeper;
+use crate::access::auth::Gatekeeper;
+use crate::access::tls::ServerTls;
 use crate::backend::Backend;
 use crate::cluster::ClusterNode;
+use crate::config::derived::set_restart_policies;
+use crate::config::reload_report::ReloadReport;
 use crate::config::settings::Settings;
 use crate::config::{ServerConfig, retention_rule};
 use crate::connection::{ConnectionCaps, ConnectionLimits};
-use crate::ineffective::PrefixSettings;
-use crate::reload_report::ReloadReport;
-use crate::settings::set_restart_policies;
+use crate::retention::setting_checks::PrefixSettings;
 use crate::telemetry::health::Health;
 use crate::telemetry::logging;
-use crate::tls::ServerTls;
 
 /// Interval between checks for changed files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -176,7 +176,8 @@ impl Reloader {
         let backend = &self.inner.parts.health.backend;
         backend.protections.check().await;
         report.warnings = new.warnings().to_vec();
-        report.warnings.extend(PrefixSettings::of(&new.config).warnings(backend).await);
+        let prefixes = PrefixSettings::of(&new.config);
+        report.warnings.extend(prefixes.warnings(&backend.keeper, backend.node.as_deref()).await);
         report.warnings.iter().for_each(|warning| tracing::warn!(name: SETTING_EVENT, "{warning}"));
         // Protections write to the log themselves.
         report.warnings.extend(backend.protections.list().into_iter().map(|lost| lost.detail));

@@ -32,10 +32,10 @@ pub(crate) use self::rate::network;
 use self::sender::{Proof, Sender};
 use self::token_cache::TokenCache;
 use self::tokens::{NoPrincipal, Tokens};
+use crate::config::reload_report::ReloadReport;
 use crate::config::{LimitConfig, ServerConfig};
 use crate::error::AuthError;
 use crate::peer::{ClientCertificate, Peer};
-use crate::reload_report::ReloadReport;
 
 /// Prefix of API keys.
 const KEY_MARK: &str = "sk_";

@@ -211,7 +211,7 @@ mod tests {
 
     use super::*;
     use crate::config::retention_rule::all;
-    use crate::protection::RuleSource;
+    use crate::retention::protection::RuleSource;
 
     const HOUR: Duration = Duration::from_secs(3600);
     const HOLD: &str = "own-limits=replace:cases/";

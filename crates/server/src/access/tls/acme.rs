@@ -27,8 +27,8 @@ use self::challenges::{Challenges, Resolver};
 use self::files::Files;
 use self::schedule::RETRIES;
 use crate::config::AcmeConfig;
-use crate::outgoing::{self, NoClient};
-use crate::tls::TlsError;
+use crate::error::TlsError;
+use crate::http_client::{self, NoClient};
 
 /// Time limit for one response of the authority.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -160,7 +160,7 @@ impl Acme {
     async fn account(&self) -> Result<Account, AcmeError> {
         let AcmeConfig { acme_contact, acme_directory, .. } = &self.config;
         let builder =
-            Account::builder_with_http(Box::new(Client(outgoing::client(RESPONSE_TIMEOUT)?)));
+            Account::builder_with_http(Box::new(Client(http_client::client(RESPONSE_TIMEOUT)?)));
         if let Some(known) = self.files.account()? {
             return Ok(builder.from_credentials(known).await?);
         }
@@ -222,8 +222,9 @@ impl HttpClient for Client {
         Box::pin(async move {
             let (parts, body) = request.into_parts();
             let body = body.collect().await.unwrap_or_else(|error| match error {}).to_bytes();
-            let failed =
-                |error: reqwest::Error| instant_acme::Error::Other(outgoing::chain(&error).into());
+            let failed = |error: reqwest::Error| {
+                instant_acme::Error::Other(http_client::chain(&error).into())
+            };
             let request = Request::from_parts(parts, body).try_into().map_err(failed)?;
             let answer = client.execute(request).await.map_err(failed)?;
             let answer = http::Response::<reqwest::Body>::from(answer);

@@ -17,8 +17,8 @@ use tower::{Service, ServiceExt};
 
 use self::request_body::RequestBody;
 use crate::cluster::ClusterNode;
+use crate::config::memory::MemoryGuard;
 use crate::connection::Reconnect;
-use crate::memory::MemoryGuard;
 use crate::telemetry::health::Readiness;
 
 /// The service of every listener. With a single type, hyper is compiled only once.

@@ -8,9 +8,9 @@ use streamkeeper::Streamkeeper;
 use streamkeeper::protocol::subscription::Delivery;
 use tokio::time::timeout;
 
-use crate::backend::Backend;
+use super::queries::{RuleQuestion, without_streams};
+use crate::cluster::ClusterNode;
 use crate::config::{ServerConfig, retention_rule};
-use crate::retention::{RuleQuestion, without_streams};
 
 /// Time limit for the search. A reload must not wait for a storage that hangs.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
@@ -37,20 +37,28 @@ impl PrefixSettings {
 
     /// Returns a warning for each setting that matches no stream, and for each wake stream that a
     /// rule would delete.
-    pub(crate) async fn warnings(&self, backend: &Backend) -> Vec<String> {
+    pub(crate) async fn warnings(
+        &self,
+        keeper: &Streamkeeper,
+        node: Option<&dyn ClusterNode>,
+    ) -> Vec<String> {
         let search = async {
-            let mut warnings = self.unmatched(backend).await.unwrap_or_default();
-            warnings.extend(endangered_wake_streams(&backend.keeper).await);
+            let mut warnings = self.unmatched(keeper, node).await.unwrap_or_default();
+            warnings.extend(endangered_wake_streams(keeper).await);
             warnings
         };
         timeout(TIME_LIMIT, search).await.unwrap_or_default()
     }
 
     /// `None` if that cannot be known now.
-    async fn unmatched(&self, backend: &Backend) -> Option<Vec<String>> {
+    async fn unmatched(
+        &self,
+        keeper: &Streamkeeper,
+        node: Option<&dyn ClusterNode>,
+    ) -> Option<Vec<String>> {
         let prefixes = self.0.iter().map(|(_, prefix)| prefix.clone()).collect();
-        let mut empty = without_streams(&backend.keeper, prefixes).await?;
-        if let Some(node) = backend.node.as_ref().filter(|_| !empty.is_empty()) {
+        let mut empty = without_streams(keeper, prefixes).await?;
+        if let Some(node) = node.filter(|_| !empty.is_empty()) {
             if !node.status().without_owner.is_empty() {
                 return None;
             }

@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 use streamkeeper_auth::{KeyFile, KeyFileError, KeyTable};
 
 use super::token_cache::TokenCache;
-use crate::watched::WatchedFiles;
+use crate::config::file_changes::WatchedFiles;
 
 /// The API keys of a file.
 pub(super) struct Keys {

@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::token_cache::TokenCache;
 use crate::config::auth::JwtConfig;
+use crate::config::file_changes::WatchedFiles;
 use crate::error::AuthError;
-use crate::watched::WatchedFiles;
 
 /// Minimum time between two fetches, even if tokens have unknown keys.
 const FETCH_INTERVAL: Duration = Duration::from_secs(30);

@@ -7,9 +7,9 @@ use streamkeeper::protocol::stream::RetentionRules;
 use streamkeeper::{Builder, Streamkeeper, SystemConfig};
 use streamkeeper_http::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
 
+use crate::config::memory;
 use crate::config::restart_rule::{self, PrefixPolicy};
 use crate::config::{AuthConfig, Cache, ServerConfig};
-use crate::memory;
 
 /// The longest that a live read takes if its client reads, jitter included.
 pub(crate) fn longest_live(config: &ServerConfig) -> Duration {
