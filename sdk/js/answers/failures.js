@@ -1,5 +1,8 @@
 // @ts-check
 // Finds the event with which an application reports that its model has failed. No I/O.
+//
+// An application's own protocol may use the words of a provider, and recover from its errors. So
+// unless the format is given, an event counts only in the exact shape that the provider sends.
 "use strict"
 
 const { unwrap } = require("./blocks.js")
@@ -7,9 +10,19 @@ const { detect } = require("./endings.js")
 const { Splitter, dataOf, kindOf } = require("./events.js")
 
 /** @typedef {import("./endings.js").Format} Format */
+/** @typedef {Record<string, unknown>} Data */
+
+/** Most events need no parsing. */
+const MAY_FAIL = /"(?:error|abort|RUN_ERROR|response\.failed)"|event: ?error\n/
+const NAMED_ERROR = /(?:^|\n)event: ?error\n/
+
+/** The types that Anthropic and the AI SDK may send before the event that shows their format. */
+const PRELUDE = /^(?:ping|file|custom|source-(?:url|document)|tool-(?:input|output|approval)-\w+)$/
 
 class FailureFinder {
-  #format
+  #given
+  /** @type {Format | undefined} */
+  #detected
   #kind
 
   /**
@@ -17,7 +30,7 @@ class FailureFinder {
    * @param {string} [exactType]
    */
   constructor(format, exactType) {
-    this.#format = format
+    this.#given = format
     this.#kind = exactType ? kindOf(exactType) : "events"
   }
 
@@ -27,11 +40,14 @@ class FailureFinder {
    * @param {string} parsed the same block as a client of events parses it
    */
   find(block, parsed) {
-    if (this.#format === "plain" || this.#kind === "text") return undefined
+    const format = this.#given ?? this.#detected
+    if (format === "plain" || this.#kind === "text") return undefined
     const event = parsed || this.#asEvent(unwrap(block))
-    if (isFailure(event, this.#format)) return event
-    // Anthropic may send a ping before the event that shows its format.
-    if (!this.#format && dataOf(event)?.type !== "ping") this.#format = detect([event])
+    if (MAY_FAIL.test(event)) {
+      const isFailure = this.#given ? isErrorOf : hasErrorShape
+      if (isFailure(dataOf(event) ?? {}, NAMED_ERROR.test(event), format)) return event
+    }
+    if (!format && !PRELUDE.test(typeOf(dataOf(event)))) this.#detected = detect([event])
     return undefined
   }
 
@@ -43,21 +59,78 @@ class FailureFinder {
 }
 
 /**
- * Whether an event of the application reports that its model has failed. An error may also be the
- * first event, before the format is known.
+ * Whether an event is an error for the clients of a format that the application has named.
  *
- * @param {string} block
- * @param {Format | undefined} format of the earlier events
+ * @param {Data} data
+ * @param {boolean} isNamed whether the event has the name `error`
+ * @param {Format | undefined} format
  */
-function isFailure(block, format) {
-  // Most events need no parsing.
-  if (!/"(?:error|abort|RUN_ERROR|response\.failed)"/.test(block)) return false
-  const { type, error } = dataOf(block) ?? {}
+function isErrorOf({ type, error }, isNamed, format) {
   if (type === "error" || type === "RUN_ERROR" || type === "response.failed") return true
+  if (isNamed && (format === "openai" || format === "anthropic")) return true
   // The AI SDK reports the application's own timeout as an abort.
   if (type === "abort") return Boolean(format?.startsWith("ai-sdk"))
-  const isObject = Boolean(error) && typeof error === "object"
-  return type === undefined && isObject && (format ?? "openai") === "openai"
+  return type === undefined && Boolean(error) && typeof error === "object" && format === "openai"
 }
+
+/**
+ * Whether an event has the shape of a provider's error. It may be the first one that shows a format.
+ *
+ * @param {Data} data
+ * @param {boolean} isNamed whether the event has the name `error`
+ * @param {Format | undefined} format of the earlier events
+ */
+function hasErrorShape(data, isNamed, format) {
+  if (!format) return Object.values(SHAPES).some((matches) => matches(data))
+  if (SHAPES[format]?.(data)) return true
+  // As a first event, these two could belong to any protocol.
+  if (format === "ai-sdk") return data.type === "abort" && hasOnly(data, "type", "reason")
+  const isFlat =
+    hasMessage(data) && "code" in data && hasOnly(data, "type", "code", "message", "param")
+  return format === "openai" && isNamed && isFlat
+}
+
+/** @type {Partial<Record<Format, (data: Data) => boolean>>} */
+const SHAPES = {
+  "ai-sdk": (data) =>
+    data.type === "error" &&
+    typeof data.errorText === "string" &&
+    hasOnly(data, "type", "errorText"),
+  "ag-ui": (data) => data.type === "RUN_ERROR",
+  anthropic: (data) =>
+    data.type === "error" &&
+    hasMessage(data.error) &&
+    typeOf(data.error).endsWith("_error") &&
+    hasOnly(data, "type", "error", "request_id"),
+  openai(data) {
+    if (data.type === "response.failed") return true
+    // Gateways add the error to a chunk of Chat Completions.
+    if (data.type === undefined)
+      return hasMessage(data.error) && ("choices" in data || hasOnly(data, "error"))
+    // The Responses API has the details at the top, or in `error`.
+    const details = Object(data.error ?? data)
+    return (
+      data.type === "error" &&
+      hasMessage(details) &&
+      ("sequence_number" in data || "param" in details) &&
+      hasOnly(data, "type", "code", "message", "param", "sequence_number", "error")
+    )
+  },
+}
+
+/** @param {unknown} value */
+const hasMessage = (value) => typeof Object(value).message === "string"
+
+/** @param {unknown} value */
+function typeOf(value) {
+  const { type } = Object(value)
+  return typeof type === "string" ? type : ""
+}
+
+/**
+ * @param {Data} data
+ * @param {string[]} names
+ */
+const hasOnly = (data, ...names) => Object.keys(data).every((name) => names.includes(name))
 
 module.exports = { FailureFinder }
