@@ -7,9 +7,14 @@ from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import pytest
+from starlette.middleware import Middleware
+from starlette.middleware.base import BaseHTTPMiddleware
+from starlette.middleware.cors import CORSMiddleware
+from starlette.middleware.gzip import GZipMiddleware
 
 import streamkeeper
 from kit import FAILED, Application, Tab, fetch, new_tag, until
+from site_kit import Site, events
 
 
 @pytest.fixture(scope="module")
@@ -153,3 +158,53 @@ def test_a_cancelled_request_ends_its_answer_as_interrupted(answers):
     stored = fetch(answers.url(name))[2]
     assert request.cancelled()
     assert stored.startswith(b": streamkeeper\n\ndata: 1\n\n: streamkeeper interrupted\n")
+
+
+async def add_header(request, call_next):
+    response = await call_next(request)
+    response.set_cookie("seen", "yes")
+    return response
+
+
+MIDDLEWARE = {
+    "cors": Middleware(CORSMiddleware, allow_origins=["http://localhost"]),
+    "http": Middleware(BaseHTTPMiddleware, dispatch=add_header),
+    "gzip": Middleware(GZipMiddleware),
+    "ours": Middleware(streamkeeper.ResumableMiddleware),
+}
+ORIGIN = {"Origin": "http://localhost"}
+
+
+def site_with(server, order):
+    """`order` names the middleware, from the outermost one."""
+
+    def wrap(app):
+        app.user_middleware.extend(MIDDLEWARE[name] for name in order.split())
+        return app
+
+    return Site(server.url, wrap)
+
+
+@pytest.mark.parametrize(
+    "order", ["ours cors", "cors ours", "ours http cors", "ours cors http gzip", "http cors ours"]
+)
+def test_a_joined_response_has_the_headers_of_the_first_one(server, order):
+    with site_with(server, order) as site:
+        tabs = [site.ask(events([f"data: {n}\n\n"]), ORIGIN, key="k").end() for n in (1, 2)]
+    first, joined = (tab.response.headers for tab in tabs)
+    assert first["access-control-allow-origin"] == "http://localhost"
+    for name in ("access-control-allow-origin", "vary", "set-cookie", "content-type"):
+        assert joined.get_all(name) == first.get_all(name)
+    assert (b"data: 1" in tabs[1].raw, site.errors) == (True, [])
+
+
+@pytest.mark.parametrize("order", ["ours cors", "cors ours"])
+def test_a_question_that_is_stopped_before_its_response_has_cors_headers(server, order):
+    async def respond(_):
+        await site.answers.stop(site.name)
+        await asyncio.Event().wait()
+
+    with site_with(server, order) as site:
+        tab = site.ask(respond, ORIGIN).end()
+    assert tab.response.headers["access-control-allow-origin"] == "http://localhost"
+    assert b"streamkeeper stopped" in tab.raw

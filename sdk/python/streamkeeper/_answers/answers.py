@@ -22,7 +22,15 @@ from .keep import Question
 from .marker import find_marker, stop_marked, until_unmarked
 from .names import Name, locate, locate_answer, refuse_derived
 from .reader import Reader
-from .responses import AsgiRequest, WsgiRequest, position, respond, scope_of, wsgi_position
+from .responses import (
+    AsgiRequest,
+    WsgiRequest,
+    position,
+    respond,
+    scope_of,
+    send_of,
+    wsgi_position,
+)
 from .resume import Place, open_reader
 from .stored import Stored
 from .sync.loop import call
@@ -174,7 +182,7 @@ class Answers:
         place = position(scope)
         stream = self._stream(name, on_end, exact, place)
         question = Question(stream, name, key, join, place.last_event_id)
-        return Run(await exchange_of(scope).keep(question))
+        return Run(await exchange_of(scope).keep(question, send_of(request)))
 
     async def resume(self, request: AsgiRequest, name: Name, *, skip_finished: bool = False) -> Any:
         """Returns a response of the request's framework with the answer, live until its end.

@@ -8,7 +8,7 @@ from urllib.parse import parse_qs
 
 from .._client.errors import AnswerError
 from .application import released, sync_released
-from .asgi.inbox import Scope
+from .asgi.inbox import Scope, Send
 from .position import HEADER
 from .reader import EMPTY_HEADERS, Reader
 from .resume import Place
@@ -42,6 +42,11 @@ def scope_of(request: AsgiRequest) -> Scope:
     getattr(request, "META", {}).pop("HTTP_ACCEPT_ENCODING", None)
     scope: Scope = request.scope
     return scope
+
+
+def send_of(request: AsgiRequest) -> Send | None:
+    """The function through which a handler of Starlette responds. Django has none."""
+    return getattr(request, "_send", None) if "starlette" in packages_of(request) else None
 
 
 def position(scope: Scope) -> Place:

@@ -22,6 +22,7 @@ from ..interrupt import Interrupt
 from ..keep import KeptAnswer, Question
 from ..reader import EMPTY_HEADERS, Reader
 from ..resume import reader_of
+from .echo import Echo
 from .inbox import Inbox, Message, Receive, Scope, Send
 from .sources import Sources
 
@@ -56,7 +57,9 @@ class Exchange:
         self._inbox = Inbox(receive)
         self._running = Interrupt()
         self._kept: KeptAnswer | None = None
-        self._is_joined = False
+        self._inner_send: Send | None = None
+        self._echo: Echo | None = None
+        """Set when the package responds in place of the application."""
         self._sources: Sources | None = None
         self._relay: asyncio.Task[None] | None = None
         # The tasks that run the application, have called `keep`, and have begun the response. They
@@ -118,14 +121,15 @@ class Exchange:
             self._close_sources()
             self._untrack()
 
-    async def keep(self, question: Question) -> KeptAnswer:
+    async def keep(self, question: Question, inner_send: Send | None = None) -> KeptAnswer:
         """Starts recording the response of this request. Does not return if the question joins an
-        answer.
+        answer. `inner_send` is the handler's `send`.
         """
         if self.is_kept or self._responder:
             raise AnswerError(
                 "invalid_option", "call keep once in a request, before its response begins"
             )
+        self._inner_send = inner_send
         self._sources = Sources()
         self._handler = asyncio.current_task()
         await self._inbox.hide(self._end_relay)
@@ -146,15 +150,11 @@ class Exchange:
         return kept
 
     async def _join(self, reader: Reader | None) -> None:
-        self._is_joined = True
+        self._echo = Echo(self._inner_send)
         await release_request()
-        self._start_relay(
-            self._serve(
-                reader,
-                {"status": 200 if reader else 204},
-                reader.headers if reader else EMPTY_HEADERS,
-            )
-        )
+        headers = reader.headers if reader else EMPTY_HEADERS
+        start = await self._echo.start(200 if reader else 204, headers, may_wait=True)
+        self._start_relay(self._serve(reader, start, headers))
         self._inbox.disconnect()
         # Django cancels its view after a disconnect, and cleans up only then.
         await asyncio.sleep(_HANDLER_SECONDS if self._inbox.listeners else 0)
@@ -231,7 +231,8 @@ class Exchange:
 
     async def _app_send(self, message: Message) -> None:
         kept = self._kept
-        if self._is_joined:
+        if self._echo:
+            self._echo.receive(message)
             return
         if message["type"] == "http.response.start":
             self._responder = asyncio.current_task()
@@ -333,9 +334,12 @@ class Exchange:
 
     async def _serve_own(self, kept: KeptAnswer, start: Message | None) -> None:
         reader = await Reader.beside(kept)
-        await self._serve(
-            reader, start or {"status": 200}, reader.live_headers if start else reader.headers
-        )
+        if start:
+            await self._serve(reader, start, reader.live_headers)
+            return
+        self._echo = Echo(self._inner_send)
+        start = await self._echo.start(200, reader.headers, may_wait=False)
+        await self._serve(reader, start, reader.headers)
 
     async def _serve(
         self, reader: Reader | None, start: Message, defaults: Mapping[str, str]
