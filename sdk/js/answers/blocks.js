@@ -17,6 +17,9 @@ const HEARTBEAT = ": heartbeat\n"
 const FAILURE = ": streamkeeper failed\n"
 /** Marks an exact last event that is not stored. Only `resumableFetch` receives it. */
 const UNSTORED = ": streamkeeper unstored\n"
+/** These enclose a body with comments. Only `resumableFetch` receives them. */
+const BODY_BEGINS = ": streamkeeper body begins\n"
+const BODY_ENDS = ": streamkeeper body ends\n"
 const WRAPPER = "event: streamkeeper\ndata: "
 
 /**
@@ -87,6 +90,8 @@ const unwrap = (block) =>
 const parsed = (block) => new Splitter().push(unwrap(block).replace(/^\ufeff/, ""))[0] ?? ""
 
 module.exports = {
+  BODY_BEGINS,
+  BODY_ENDS,
   FAILURE,
   HEARTBEAT,
   OPENER,

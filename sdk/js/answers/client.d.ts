@@ -1,14 +1,17 @@
 /** Options of {@link resumableFetch}. All times are in seconds. */
 export interface ResumableFetchOptions {
-  /** Sends the requests. Default: the global `fetch`. */
+  /** Sends each request, so it can add a fresh token. Default: the global `fetch`. */
   fetch?: typeof fetch
   /**
-   * Time without data after which a connection is replaced. It should be three times the
+   * Time without data after which a second connection is opened. It should be three times the
    * application's `heartbeat`. Default: 15.
    */
   silenceTimeout?: number
   /**
    * Time for which a visible page tries to reconnect. A hidden page does not give up. Default: 60.
+   *
+   * A silent connection that cannot be replaced may be healthy. It is given up only after eight
+   * times the sum of both options. So is a request whose response does not begin.
    */
   retryTimeout?: number
 }
@@ -25,6 +28,8 @@ export type ResumableFetch = typeof fetch & {
 /**
  * Returns a `fetch` that continues a response of `keep` or `resume` when its connection breaks or
  * falls silent. It never repeats a request of the caller. Other responses pass unchanged.
+ *
+ * If a body ends without showing that it is whole, one request to the resume route checks it.
  *
  * @param resumeUrl the route that calls `resume` with its request. It receives the headers and
  *   credentials of the caller's request
@@ -49,8 +54,8 @@ export type ResumeErrorCode =
   | "lost"
   | "invalid_option"
 
-/** The error of a body that cannot be continued. */
-export class ResumeError extends Error {
+/** The error of a body that cannot be continued. It is a `TypeError`, like those of `fetch`. */
+export class ResumeError extends TypeError {
   constructor(code: ResumeErrorCode, message: string, options?: { cause?: unknown })
   readonly code: ResumeErrorCode
 }

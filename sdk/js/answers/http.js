@@ -10,6 +10,8 @@ const { HEADER } = require("./position.js")
  * @typedef {{ id?: string, sequence?: string | null }} Position The last event that a client has.
  */
 
+const NO_STORE = { "Cache-Control": "no-store" }
+
 /**
  * A header of a request, or an empty text.
  * @param {unknown} request
@@ -162,6 +164,7 @@ async function pipe(source, target) {
 }
 
 module.exports = {
+  NO_STORE,
   discardBody,
   eventResponse,
   headerOf,

@@ -86,4 +86,16 @@ class Position {
   }
 }
 
-module.exports = { HEADER, Position }
+/**
+ * The sum of a part of a body, including an unfinished last unit.
+ * @param {string} text
+ * @param {string} contentType
+ */
+function checksum(text, contentType) {
+  const position = new Position("", contentType)
+  position.push(text)
+  if (position.held) position.push("\n\n")
+  return position.sum
+}
+
+module.exports = { HEADER, Position, checksum }

@@ -87,6 +87,15 @@ class Presenter {
     return (this.#exactKind ?? "events") === "events"
   }
 
+  get isExact() {
+    return Boolean(this.#exactKind)
+  }
+
+  /** Whether the client has received the application's last event. */
+  get hasOwnEnd() {
+    return this.#hasOwnEnd
+  }
+
   /** Whether the client may not understand a last event. */
   get mayBeText() {
     return !this.#hasOwnEnd && (!this.hasEvents || this.#isUntyped)
@@ -170,9 +179,10 @@ class Presenter {
     const ending = isEvent(block) ? endingOf(block) : undefined
     this.ending ??= ending
     if (ending && this.isClientAhead) return this.endUnstored()
-    // The text before it may never be stored, and a continuation would then end with an error.
-    if (ending && this.#isAhead) return this.#marked(this.#last(ending, eventId(this.#id, END)))
-    if (ending && this.#ownLastEvent) return this.#last(ending, eventId(this.#id, END))
+    // The text before it may never be stored, or the application's event may differ the next time.
+    // A continuation would then end with another error.
+    if (ending && (this.#isAhead || this.#ownLastEvent))
+      return this.#marked(this.#last(ending, eventId(this.#id, END)))
     // A comment joins the next event: after an id, OpenAI's Python SDK takes the empty line of a
     // comment for an event.
     if (!this.#exactKind) return isEvent(block) ? this.#event(block) : block

@@ -4,20 +4,19 @@
 
 const { readPage, storedPages } = require("../client/pages.js")
 const { endingOf, parsed, unwrap } = require("./blocks.js")
-const { CatchUp, parseTarget } = require("./catch-up.js")
-const { Splitter, dataOf, idOf, isEvent, isEventStream } = require("./events.js")
-const { eventResponse, headerOf, positionOf, withoutBodyHeaders } = require("./http.js")
+const { parseTarget } = require("./catch-up.js")
+const { continueAt } = require("./continue.js")
+const { Splitter, dataOf, idOf, isEvent } = require("./events.js")
+const { NO_STORE, eventResponse, headerOf, positionOf, withoutBodyHeaders } = require("./http.js")
 const { findMarker, isAnswered, untilUnmarked } = require("./marker.js")
 const { HEADER } = require("./position.js")
 const { END, eventId } = require("./presenter.js")
 const { respond, respondEnded, respondLater } = require("./serve.js")
-const { CONTENT_TYPE, open, outcomeOf } = require("./stored.js")
+const { end, open, outcomeOf } = require("./stored.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
 /** @typedef {import("./stored.js").Stored} Stored */
 /** @typedef {import("../client/request.js").Stream} Stream */
-
-const NO_STORE = { "Cache-Control": "no-store" }
 
 const nothing = () => new Response(null, { status: 204, headers: NO_STORE })
 
@@ -68,28 +67,6 @@ async function resume(stream, settings, request, { skipFinished } = {}) {
   return found === "interrupted"
     ? respondEnded(found, settings, stored?.exactType)
     : respondTyped(found, settings)
-}
-
-/**
- * Continues a response for `resumableFetch`, and only with the same answer.
- * @param {import("./catch-up.js").Target} target
- * @param {Stream} stream
- * @param {Settings} settings
- */
-async function continueAt(target, stream, settings) {
-  const stored = await open(stream, settings)
-  if (stored?.incarnation.id !== target.answer) {
-    const headers = { ...NO_STORE, [HEADER]: stored ? "replaced" : "lost" }
-    return new Response(null, { status: 410, headers })
-  }
-  const { exactType } = stored
-  const catchUp = new CatchUp(target, exactType ?? CONTENT_TYPE)
-  let position = `${target.answer}:${target.count}:${target.sum}`
-  // The browser must distinguish a body that breaks on purpose from a broken connection.
-  const mayBreak = exactType ? !isEventStream(exactType) : settings.exact
-  const ending = mayBreak && (await outcomeOf(stored))
-  if (ending && ending !== "done") position += ` ${ending}`
-  return respond(stored, settings, { catchUp, position })
 }
 
 /**
@@ -144,14 +121,27 @@ async function respondTyped(stored, settings, seen = 0) {
   ) {
     const { incarnation, page } = stored
     // The next read finds a deletion or an outage, too.
-    await readPage(incarnation.stream, page.offset, { waitMs: settings.deadAfterMs }).catch(
-      () => {},
-    )
+    await awaitWriter(stored, settings).catch(() => {})
     stored = await open(incarnation.stream, settings)
     if (stored?.page.offset === page.offset) break
   }
   if (!stored || seen === "all") return nothing()
   return respond(stored, settings, { seen })
+}
+
+/**
+ * Waits for the next data of an answer, and ends the answer if its writer is dead.
+ * @param {Stored} stored
+ * @param {Settings} settings
+ */
+async function awaitWriter({ incarnation, page, format }, { deadAfterMs }) {
+  const deadline = performance.now() + deadAfterMs
+  // A writer that was asked to end cannot send heartbeats during its hook.
+  const isEnding = new Splitter().push(page.text).some(endingOf)
+  const next = await readPage(incarnation.stream, page.offset, { waitMs: deadAfterMs })
+  // The server may limit the time of a long-poll.
+  const wasSilent = !next.text && !next.isRepeated && Math.ceil(performance.now()) >= deadline
+  if (wasSilent && !isEnding) await end(incarnation, "interrupted", format, page.offset)
 }
 
 /**

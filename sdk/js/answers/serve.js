@@ -6,12 +6,13 @@ const { AnswerError, hasStatus } = require("../client/error.js")
 const { follow } = require("../client/follow.js")
 const { GONE } = require("../client/lives.js")
 const { Outlet } = require("../client/outlet.js")
-const { OPENER } = require("./blocks.js")
+const { BODY_BEGINS, BODY_ENDS, OPENER } = require("./blocks.js")
 const { isEventStream } = require("./events.js")
 const { eventResponse } = require("./http.js")
 const { Position } = require("./position.js")
 const { Presenter, keepAliveOf } = require("./presenter.js")
 const { CONTENT_TYPE, end, whyGone } = require("./stored.js")
+const { Watch } = require("./watch.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
 /** @typedef {import("./stored.js").Stored} Stored */
@@ -106,6 +107,26 @@ const outletFor = ({ keepAlive, heartbeatMs }, exactType) =>
   })
 
 /**
+ * @param {Source} source
+ * @param {Settings} settings
+ * @param {Client} [client]
+ */
+function presenterFor({ incarnation, format, exactType, note }, settings, client = {}) {
+  const { exact, isIdFirst, lastEvent } = settings
+  return new Presenter({
+    id: incarnation.id,
+    format: exact ? settings.format : format,
+    exact,
+    exactType,
+    seen: client.seen,
+    isIdFirst,
+    isAhead: note?.ahead,
+    marksUnstored: client.isContinuable,
+    lastEvent,
+  })
+}
+
+/**
  * Writes the body of a response. It never rejects: the client learns of each failure by the ending.
  *
  * @param {Source} source
@@ -113,30 +134,19 @@ const outletFor = ({ keepAlive, heartbeatMs }, exactType) =>
  * @param {Outlet} outlet
  * @param {Client} client
  */
-async function serve(
-  { incarnation: found, page, format, exactType, note },
-  settings,
-  outlet,
-  { seen, catchUp, isContinuable, feed, lead },
-) {
-  const incarnation = found.retrying(settings.retryMs)
-  const { exact, isIdFirst, lastEvent } = settings
-  const presenter = new Presenter({
-    id: incarnation.id,
-    format: exact ? settings.format : format,
-    exact,
-    exactType,
-    seen,
-    isIdFirst,
-    isAhead: note?.ahead,
-    marksUnstored: isContinuable,
-    lastEvent,
-  })
+async function serve(source, settings, outlet, client) {
+  const { page, exactType, note } = source
+  const { seen, catchUp, isContinuable, feed, lead } = client
+  const incarnation = source.incarnation.retrying(settings.retryMs)
+  const presenter = presenterFor(source, settings, client)
+  const reconnects = !feed && Boolean(isContinuable || seen)
+  const watch = reconnects ? new Watch(incarnation, outlet.signal) : undefined
   const hasEvents = isEventStream(exactType ?? CONTENT_TYPE)
   let isDead = false
 
   /** @param {string} text */
   function onText(text) {
+    if (watch && outlet.signal.aborted) return watch.end()
     const unsent = lead ? lead.push(text) : text
     if (unsent === undefined) throw DIVERGED
     const presented = presenter.push(unsent)
@@ -169,38 +179,43 @@ async function serve(
     }
   }
 
+  if (isContinuable && !presenter.isExact) outlet.write(BODY_BEGINS)
   try {
     await follow(incarnation, page, {
-      signal: outlet.signal,
+      signal: (watch ?? outlet).signal,
       waitMs: settings.heartbeatMs,
       feed,
       onText,
       onSilence,
     })
     if ([presenter, catchUp, lead].some((part) => part?.isClientAhead)) throw DIVERGED
-    finish(outlet, presenter)
   } catch (error) {
-    if (error === DIVERGED) return finishUnstored(outlet, presenter, Boolean(catchUp))
-    if (hasStatus(error, ...GONE)) return finish(outlet, presenter, await whyGone(incarnation))
-    // A reader needs no grant to close.
-    if (!(isDead && hasStatus(error, 403))) settings.onError(error)
-    finish(outlet, presenter, isDead ? "interrupted" : "unavailable")
+    if (outlet.signal.aborted) return
+    if (error === DIVERGED) endUnstored(outlet, presenter, Boolean(catchUp))
+    else if (hasStatus(error, ...GONE)) outlet.write(presenter.end(await whyGone(incarnation)))
+    else {
+      // A reader needs no grant to close.
+      if (!(isDead && hasStatus(error, 403))) settings.onError(error)
+      outlet.write(presenter.end(isDead ? "interrupted" : "unavailable"))
+    }
   } finally {
+    watch?.end()
     lead?.end()
   }
+  if (isContinuable && !presenter.isExact) outlet.write(BODY_ENDS)
+  finish(outlet, presenter)
 }
 
 /**
- * Ends the body of a client that has text which was never stored.
+ * Writes the last event for a client that has text which was never stored.
  * @param {Outlet} outlet
  * @param {Presenter} presenter
  * @param {boolean} isContinued whether the client is `resumableFetch`
  */
-function finishUnstored(outlet, presenter, isContinued) {
+function endUnstored(outlet, presenter, isContinued) {
   const last = presenter.endUnstored()
   // That function reconnects after a break, and would receive the last line each time.
   if (!(isContinued && presenter.mayBeText)) outlet.write(last)
-  finish(outlet, presenter)
 }
 
 /**
@@ -215,4 +230,4 @@ function finish(outlet, presenter, ending) {
   else outlet.fail(new Error(`the answer is incomplete (${presenter.ending})`))
 }
 
-module.exports = { respond, respondEnded, respondLater }
+module.exports = { presenterFor, respond, respondEnded, respondLater }

@@ -11,6 +11,7 @@ const { sleep } = require("../client/time.js")
 const { directive, endingOf, noteOf, parseDirective, parsed } = require("./blocks.js")
 const { detect, lastBlocks } = require("./endings.js")
 const { Splitter, isEventStream } = require("./events.js")
+const { markerOf } = require("./names.js")
 
 /** @typedef {import("../client/request.js").Stream} Stream */
 /** @typedef {import("./endings.js").Format} Format */
@@ -115,25 +116,32 @@ async function outcomeOf({ incarnation, page }) {
   return asked
 }
 
+/** @param {Stored} stored */
+async function hasEnded({ incarnation, page }) {
+  return page.isUpToDate ? page.isClosed : Boolean((await find(incarnation.stream))?.isClosed)
+}
+
 /**
  * The ending of a closed answer, or `running`.
  * @param {Stored} stored
  */
 async function statusOf(stored) {
-  const isClosed = stored.page.isUpToDate
-    ? stored.page.isClosed
-    : (await find(stored.incarnation.stream))?.isClosed
-  return (isClosed && (await outcomeOf(stored))) || "running"
+  return ((await hasEnded(stored)) && (await outcomeOf(stored))) || "running"
 }
 
 /**
  * The reason why the offsets of an incarnation no longer work. Never rejects.
- * @param {Incarnation} incarnation
+ * @param {Pick<Incarnation, "stream" | "id">} incarnation
  * @returns {Promise<Ending>}
  */
 async function whyGone({ stream, id }) {
-  const look = () => find({ ...stream, retryMs: 0 }).catch(() => undefined)
-  const current = (await look()) ?? (await sleep(REPLACEMENT_MS).then(look))
+  /** @param {Stream} sought */
+  const look = (sought) => find({ ...sought, retryMs: 0 }).catch(() => undefined)
+  // The name is free for a moment while a waiting question takes it.
+  const current =
+    (await look(stream)) ??
+    (await look(markerOf(stream))) ??
+    (await sleep(REPLACEMENT_MS).then(() => look(stream)))
   if (!current) return "lost"
   // The same incarnation has lost data, as after a restore.
   return id && current.id === id ? "failed" : "replaced"
@@ -211,6 +219,7 @@ module.exports = {
   end,
   expectAnswer,
   halt,
+  hasEnded,
   isMissing,
   join,
   open,

@@ -1,4 +1,5 @@
-// `resumableFetch` with scripted responses. sdk/suite runs it against both packages.
+// `resumableFetch` with scripted responses. sdk/suite and tests/frameworks/network run it against
+// both packages.
 
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
@@ -15,9 +16,12 @@ function show(visibilityState) {
   Object.assign(document, { visibilityState }).dispatchEvent(new Event("visibilitychange"))
 }
 
-/** A response of the package. After its text, it does what `then` says. */
+/**
+ * A response of the package. After its text, it does what `then` says. Version 0.1.6 has no `fields`
+ * after the position.
+ */
 const reply =
-  (text, then = "close") =>
+  (text, then = "close", fields = "") =>
   ({ headers }) => {
     const asked = headers.get("streamkeeper-answer")
     const pieces = [asked === "new" ? text : `\n${text}`]
@@ -27,7 +31,7 @@ const reply =
       else if (then === "break") controller.error(new TypeError("network error"))
     }
     const own = { "content-type": "text/event-stream" }
-    own["streamkeeper-answer"] = asked === "new" ? "a:0:0" : asked
+    own["streamkeeper-answer"] = asked === "new" ? "a:0:0" : asked + fields
     return new Response(new ReadableStream({ pull }, { highWaterMark: 0 }), { headers: own })
   }
 const offline = () => Promise.reject(new TypeError("no network"))
@@ -138,9 +142,9 @@ test("wrong arguments are refused", () => {
     assert.throws(() => resumableFetch(...given), { code: "invalid_option" })
 })
 
-test("the module stays below 3 kB", () => {
+test("the module stays below 5 kB", () => {
   const { length } = gzipSync(readFileSync(new URL("../answers/client.mjs", import.meta.url)))
-  assert.ok(length < 3000, `${length} bytes`)
+  assert.ok(length < 5000, `${length} bytes`)
 })
 
 test("the mark of an exact last event is removed, but only from events", async () => {
@@ -157,4 +161,76 @@ test("a last event that is not stored arrives once, even if the connection break
   const again = reply(`: heartbeat\n${last}`, "break")
   const { response } = await ask([reply(`data: 1\n\n${last}`, "break"), again, again, REST])
   assert.equal(await response.text(), `data: 1\n\n${last}`)
+})
+
+const ONE = reply("data: 1\n\n")
+const replaced = (body) => () =>
+  new Response(body, { status: 410, headers: { "streamkeeper-answer": "replaced" } })
+
+for (const [title, check, expected] of [
+  ["confirms it", reply("", "hang", "  549"), "data: 1\n\n"],
+  ["has more", reply("data: 2\n\n", "close", "  1099"), WHOLE],
+  ["runs version 0.1.6", reply("", "hang"), "data: 1\n\n"],
+  ["refuses the token", status(401), "data: 1\n\n"],
+  ["ignores the position", status(200), "data: 1\n\n"],
+  ["no longer knows how the answer has ended", replaced(null), "data: 1\n\n"],
+  ["knows that the answer was replaced", replaced("Replaced."), "replaced"],
+  ["knows that the answer has failed", reply("", "close", " failed 549"), "failed"],
+]) {
+  test(`a normal end takes one request if the resume route ${title}`, async () => {
+    const { response, requests } = await ask([ONE, check])
+    const result = await response.text().catch(({ code }) => code)
+    assert.deepEqual([result, requests.length], [expected, 2])
+  })
+}
+
+test("the check of a normal end outlasts an outage, and a longer one is no error", async () => {
+  const brief = await ask([ONE, status(502), offline, reply("data: 2\n\n", "close", "  1099")])
+  assert.equal(await brief.response.text(), WHOLE)
+  const lasting = await ask([ONE, offline], { retryTimeout: 0.1 })
+  assert.equal(await lasting.response.text(), "data: 1\n\n")
+})
+
+test("a body that shows its end takes no further request", async () => {
+  const marked = `: streamkeeper body begins\n${WHOLE}: streamkeeper body ends\n`
+  for (const [body, text = body] of [[marked, WHOLE], [`${WHOLE}data: [DONE]\n\n`]]) {
+    const { response, requests } = await ask([reply(body)])
+    assert.deepEqual([await response.text(), requests.length], [text, 1])
+  }
+})
+
+test("a body that shows that it was cut is never taken for whole", async () => {
+  for (const body of [": streamkeeper body begins\ndata: 1\n\n", 'data: {"text":"a']) {
+    const { response } = await ask([reply(body), status(401)])
+    await assert.rejects(response.text(), { code: "refused" })
+  }
+})
+
+test("the ending of a text is reported only after all that is stored", async () => {
+  const cut = reply("", "break", " failed 1099")
+  const rest = reply("data: 2\n\n", "break", " failed 1099")
+  const reader = (await ask([BROKEN, cut, rest, cut])).response.body.getReader()
+  for (const expected of ["data: 1\n\n", "data: 2\n\n"])
+    assert.equal(String(Buffer.from((await reader.read()).value)), expected)
+  await assert.rejects(reader.read(), { code: "failed" })
+})
+
+test("a request whose response does not begin is given up, and not repeated", async () => {
+  const script = [() => new Promise(() => {}), () => assert.fail()]
+  const asked = ask(script, { silenceTimeout: 0.01, retryTimeout: 0.01 })
+  await assert.rejects(asked, { name: "ResumeError", code: "unavailable" })
+})
+
+test("the response has a body even if the global Response cannot contain a stream", async (context) => {
+  const script = [BROKEN, REST].map((respond, number) => {
+    const headers = new Headers({ "streamkeeper-answer": number ? "a:1:549" : "new" })
+    const response = respond({ headers })
+    return () => response
+  })
+  const original = Response
+  context.after(() => (globalThis.Response = original))
+  globalThis.Response = class {}
+  const { response } = await ask(script)
+  assert.ok(response.body instanceof ReadableStream)
+  assert.equal(await response.text(), WHOLE)
 })

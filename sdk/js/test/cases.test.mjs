@@ -11,7 +11,7 @@ import { detect, lastBlocks } from "../answers/endings.js"
 import { Splitter } from "../answers/events.js"
 import { locateAnswer } from "../answers/names.js"
 import { settle } from "../answers/options.js"
-import { Position } from "../answers/position.js"
+import { Position, checksum } from "../answers/position.js"
 import { join } from "../answers/stored.js"
 import { typed, watch, worker } from "./answers-kit.mjs"
 import { Program } from "./kit.mjs"
@@ -54,8 +54,8 @@ cases("formats", ({ text, format }) =>
 cases("last-events", ({ ending, format, text }) =>
   assert.equal(join(lastBlocks(ending, format ?? undefined)), text),
 )
-cases("failures", async ({ text, type, reason }) => {
-  for (const options of [{}, { exact: true, runAhead: true }]) {
+cases("failures", async ({ text, type, format, reason }) => {
+  for (const options of [{ format }, { format, exact: true, runAhead: true }]) {
     const ends = []
     const one = worker(server, { ...options, onEnd: (end) => ends.push([end.reason, !!end.error]) })
     const name = randomUUID()
@@ -70,6 +70,7 @@ cases("failures", async ({ text, type, reason }) => {
   }
 })
 cases("positions", ({ type, seen, rest, count, sum }) => {
+  assert.equal(checksum(seen, type), sum)
   const characters = [...(seen + rest)]
   for (let at = 0; at <= characters.length; at++) {
     const pieces = [characters.slice(0, at).join(""), characters.slice(at).join("")]

@@ -16,7 +16,7 @@ from streamkeeper._answers import history
 from streamkeeper._answers.events import Splitter, detect, last_event
 from streamkeeper._answers.framing import kind_of
 from streamkeeper._answers.names import locate_answer
-from streamkeeper._answers.position import CatchUp, Diverged, Position
+from streamkeeper._answers.position import CatchUp, Diverged, Position, checksum
 
 URL = "http://127.0.0.1:1/v1/stream"
 
@@ -68,7 +68,9 @@ def test_failures(case, site):
         ends = []
         site.name += "x"
         site.configure(
-            **options, on_end=lambda end, to=ends: to.append((end.reason, bool(end.error)))
+            **options,
+            format=case.get("format"),
+            on_end=lambda end, to=ends: to.append((end.reason, bool(end.error))),
         )
         served = site.ask(events([text], media_type), key="k").end().raw
         assert served == text if options else served.count(b"data:") == text.count(b"data:")
@@ -82,6 +84,7 @@ def test_failures(case, site):
 def test_positions(case):
     body = (case["seen"] + case["rest"]).encode()
     kind = kind_of(case["type"])
+    assert checksum(case["seen"].encode(), kind) == case["sum"]
     text = body.decode()
     for at in range(len(text) + 1):
         catch_up = CatchUp(Position("a", case["count"], case["sum"]), kind)

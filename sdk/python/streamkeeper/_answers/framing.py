@@ -34,6 +34,10 @@ END_REQUEST = b": streamkeeper ending "
 END = "end"
 """Stands for the number in the id of a last event whose position differs between clients."""
 
+BODY_BEGINS = b": streamkeeper body begins\n"
+BODY_ENDS = b": streamkeeper body ends\n"
+"""These enclose a body with comments. Only `resumableFetch` receives them."""
+
 _EXACT = b": streamkeeper exact "
 _WRAPPED = b"event: streamkeeper\ndata: "
 _UNSTORED = b": streamkeeper unstored\n"
@@ -149,9 +153,11 @@ class Rendering:
         """Whether the application has reported an error."""
         self._ahead = ahead
         self._own_last_event = own_last_event
-        self._has_ended = False
+        self.has_ended = False
         """Whether the client has received a last event in place of the stored one."""
-        self._is_exact = exact
+        self.has_own_end = False
+        """Whether that event is the application's."""
+        self.is_exact = exact
         self._is_declared = False
         self._keep_alive = keep_alive
         self._splitter = Splitter()
@@ -161,7 +167,7 @@ class Rendering:
     @property
     def heartbeat(self) -> bytes:
         """Data that keeps a connection open, and means nothing to its client. May be empty."""
-        if not self._is_exact:
+        if not self.is_exact:
             return b"" if self._keep_alive is False else HEARTBEAT[:-1]
         return (
             {"events": HEARTBEAT, "lines": b"\n", "text": b""}[self.kind]
@@ -177,25 +183,25 @@ class Rendering:
     @property
     def is_client_ahead(self) -> bool:
         """Whether the client has events that the stored data has not reached."""
-        return not self._has_ended and self._count < (self._ahead or 0)
+        return not self.has_ended and self._count < (self._ahead or 0)
 
     def expect(self, content_type: str) -> None:
         """Prepares for an exact answer of this type."""
         self.content_type = content_type
         self.kind = kind_of(content_type) or "text"
-        self._is_exact = True
+        self.is_exact = True
         self.may_be_text = self.kind != "events"
 
     def feed(self, data: bytes) -> list[bytes]:
         """Returns the pieces for the client, each with at most one event."""
         pieces: list[bytes] = []
         for block in self._splitter.feed(data):
-            if self._has_ended:
+            if self.has_ended:
                 break
             if not block.startswith(b":") or is_event(block):
                 pieces.append(self._event(block))
             elif block == HEARTBEAT:
-                pieces.append(self.heartbeat if self.is_typed or not self._is_exact else b"")
+                pieces.append(self.heartbeat if self.is_typed or not self.is_exact else b"")
             elif block.startswith(_EXACT) and not self.is_typed:
                 self.expect(block[len(_EXACT) :].partition(b"\n")[0].decode("latin-1"))
                 self.is_typed = self._is_declared = True
@@ -204,7 +210,7 @@ class Rendering:
                 self.is_ending = True
             else:
                 self.has_failure = self.has_failure or block == FAILURE
-                if not self._is_exact and not block.startswith(NOTE):
+                if not self.is_exact and not block.startswith(NOTE):
                     # Some clients take a blank line after a comment for an event without data.
                     pieces.append(block[:-1])
         return pieces
@@ -213,7 +219,7 @@ class Rendering:
         """The last piece for an ending that is not stored. It has no id: a reconnection must not
         continue after it.
         """
-        return b"" if self._has_ended else self._last(ending, None)
+        return b"" if self.has_ended else self._last(ending, None)
 
     def end_unstored(self) -> bytes:
         """The last piece for a client that has text which was never stored."""
@@ -223,21 +229,22 @@ class Rendering:
         """Lets `resumableFetch` recognize a repetition of an exact last event, which has no
         comment. The mark is inside the event, so a broken connection cannot separate them.
         """
-        needs_mark = self._is_exact and self.kind == "events"
+        needs_mark = self.is_exact and self.kind == "events"
         return _FIRST_FIELD.sub(_UNSTORED, last, count=1) if needs_mark else last
 
     def _last(self, ending: Ending, number: str | None) -> bytes:
         own = self._own_last_event(ending) if self._own_last_event else b""
         self.ending = ending
-        self._has_ended = True
+        self.has_ended = True
+        self.has_own_end = bool(own)
         # The application's client understands the application's last event.
         self.may_be_text = self.may_be_text and not own
-        if own and self._is_exact:
+        if own and self.is_exact:
             return own
         if self.kind != "events":
             return self._last_line(ending)
         last = last_event(ending, self.format)
-        if self._is_exact:
+        if self.is_exact:
             return last.partition(b"\n")[2]
         if own:
             last = b": streamkeeper %b\n%b\n\n" % (ending.encode(), own.lstrip())
@@ -256,7 +263,7 @@ class Rendering:
                 return self._last(ending, END)
             if self.kind != "events":
                 return self._last_line(ending)
-            block = block.partition(b"\n")[2] if self._is_exact else block
+            block = block.partition(b"\n")[2] if self.is_exact else block
         if self.ending and self.kind != "events":
             return b""
         if not self.ending and self.kind == "events":
@@ -268,7 +275,7 @@ class Rendering:
         self._count += 1
         if self._ahead and self._count <= self._ahead:
             return b""
-        return block if self._is_exact else self._with_id(block, str(self._count))
+        return block if self.is_exact else self._with_id(block, str(self._count))
 
     def _with_id(self, block: bytes, number: str | None) -> bytes:
         has_id = (b"\nid" in block or block.startswith(b"id")) and event_id(block) is not None

@@ -43,6 +43,13 @@ class Position(NamedTuple):
         return f"{self.answer}:{self.units}:{self.checksum}"
 
 
+def checksum(data: bytes, kind: Kind) -> int:
+    """The sum of a part of a body, including an unfinished last unit."""
+    if kind != "text":
+        data = b"".join(line for line in data.splitlines() if not line.startswith(_UNCOUNTED))
+    return sum(map(ord, data.decode(errors="replace")))
+
+
 class CatchUp:
     """Drops the start of a body up to a position."""
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import time
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
 from typing import AsyncGenerator, Awaitable, Callable
 
 from .._client.errors import AnswerError, IncompleteAnswer
@@ -15,14 +15,15 @@ from .._client.follow import Follower
 from .._client.options import Options, require
 from .._client.stream import Incarnation, Page, Stream
 from .._client.tasks import Change, spawn
-from .events import CONTENT_TYPE, MESSAGES, Ending, is_event, last_event
-from .framing import Rendering
+from .events import CONTENT_TYPE, MESSAGES, Ending, Splitter, is_event, last_event
+from .framing import BODY_BEGINS, BODY_ENDS, Rendering
 from .lead import Deliver as Deliver
 from .lead import Lead
-from .position import HEADER, CatchUp, Diverged, Position
+from .position import HEADER, CatchUp, Diverged, Position, checksum
 from .recorder import Recorder
 from .stored import Stored, why_gone
 from .values import as_bytes
+from .watch import outlast_client
 
 LIVE_HEADERS = {"cache-control": "no-cache, no-transform", "x-accel-buffering": "no"}
 """Response headers that keep proxies from buffering or compressing events."""
@@ -53,14 +54,20 @@ class Reader:
             self.position = str(Position(incarnation.id))
         self._lead: Lead | None = None
         self._catch_up: CatchUp | None = None
-        self.rendering = Rendering(
+        self._reconnects = options.is_resumable or bool(ahead)
+        """Whether the client comes back by itself, and the writer may be in another process."""
+        # The header of a continuation and its body must agree on the application's last event.
+        own = lru_cache(partial(_own_last_event, options)) if options.last_event else None
+        self._new_rendering = partial(
+            Rendering,
             options.format,
             incarnation.id,
             options.exact,
             options.keep_alive,
             ahead=(ahead or 0) if note.get("ahead") else ahead,
-            own_last_event=partial(_own_last_event, options) if options.last_event else None,
+            own_last_event=own,
         )
+        self.rendering = self._new_rendering()
         if exact_type:
             self.rendering.expect(exact_type)
         self._page = first
@@ -80,6 +87,7 @@ class Reader:
             start = Page(b"", incarnation.offset)
             reader = cls(incarnation, start, recorder.exact_type, ahead=ahead)
             reader._lead = recorder.lead
+            reader._reconnects = False
             return reader
         reason = recorder.reason
         ending = "failed" if reason is None or reason == "done" else reason
@@ -96,16 +104,21 @@ class Reader:
 
     @staticmethod
     def gone(stream: Stream, ending: Ending) -> Reader:
-        """The empty response for a browser whose answer no longer exists."""
+        """The response for a browser whose answer no longer exists."""
         reader = Reader(Incarnation(stream, None, "", CONTENT_TYPE), Page(b"", "", closed=True))
         reader.status = 410
         reader.position = ending
+        # Otherwise a body that has ended normally may have been whole, or have had its last event.
+        if ending == "replaced" and not stream.options.last_event:
+            reader._pieces = [MESSAGES[ending].encode()]
         return reader
 
-    def continue_at(self, target: Position, ending: Ending | None) -> None:
-        """Skips what a browser has. `ending` shows it that the body will break on purpose."""
+    async def continue_at(self, target: Position, stored: Stored) -> None:
+        """Skips what a browser has."""
         self._catch_up = CatchUp(target, self.rendering.kind)
-        self.position = f"{target} {ending}" if ending else str(target)
+        has_ended = await stored.has_ended()
+        end = await _describe_end(stored, self._new_rendering(), target) if has_ended else " open"
+        self.position = f"{target} {end}"
 
     @property
     def headers(self) -> dict[str, str]:
@@ -144,6 +157,7 @@ class Reader:
     async def skip_through(self, is_wanted: Callable[[bytes], bool]) -> bool:
         """Moves behind a stored event. Returns whether there is one."""
         self.position = None
+        self._reconnects = True
         is_found = False
         while True:
             if not is_found:
@@ -178,7 +192,8 @@ class Reader:
         self._idle_since = time.monotonic()
         keeper = spawn(self._keep_alive(deliver), None)
         try:
-            await send(self._marked(await self._send_events(send)))
+            last = self._marked(await self._send_events(send))
+            await send(last + self._body_mark(BODY_ENDS))
         finally:
             keeper.cancel()
         if self.rendering.ending and self.rendering.may_be_text:
@@ -188,33 +203,45 @@ class Reader:
         """The same as an iterator."""
         return pull(self.run)
 
+    @property
+    def _is_continuable(self) -> bool:
+        return bool(self._options.is_resumable and self.position and self.status == 200)
+
     def _marked(self, last: bytes) -> bytes:
-        is_continuable = self._options.is_resumable and self.position
-        return self.rendering.mark_unstored(last) if is_continuable else last
+        return self.rendering.mark_unstored(last) if self._is_continuable else last
+
+    def _body_mark(self, mark: bytes) -> bytes:
+        return mark if self._is_continuable and not self.rendering.is_exact else b""
 
     async def _send_events(self, send: Deliver) -> bytes:
         """Sends what is stored. Returns the last event, if the stream does not provide it."""
         catch_up = self._catch_up
 
         def unseen(pieces: list[bytes]) -> bytes:
+            if self.rendering.has_ended and pieces:
+                # The text before it may never be stored, or the application's event may differ the
+                # next time. A continuation would then end with another error.
+                pieces[-1] = self._marked(pieces[-1])
             return catch_up.feed(b"".join(pieces)) if catch_up else b"".join(pieces)
 
         def show(data: bytes) -> Awaitable[None]:
-            pieces = self.rendering.feed(data)
-            if self._lead and self.rendering.ending and pieces:
-                # The text before it may never be stored. A continuation would then fail.
-                pieces[-1] = self._marked(pieces[-1])
-            return send(unseen(pieces))
+            return send(unseen(self.rendering.feed(data)))
 
         try:
-            if catch_up:
-                # Some servers send the headers only with the first data. The browser drops this.
-                await send(b"\n")
+            # Some servers send the headers only with the first data. The browser drops this byte.
+            padding = b"\n" if catch_up else b""
+            await send(padding + self._body_mark(BODY_BEGINS))
             await send(unseen(self._pieces))
             self._pieces = []
             self._page = self._page._replace(data=b"")
             lead = self._lead
-            if ending := await (lead.run(self._follow, show) if lead else self._follow(show)):
+            if lead:
+                ending = await lead.run(self._follow, show)
+            elif self._reconnects and not self._page.closed:
+                ending = await outlast_client(self._incarnation, self._follow, show)
+            else:
+                ending = await self._follow(show)
+            if ending:
                 return self.rendering.end(ending)
             if any(part and part.is_client_ahead for part in (self.rendering, catch_up, lead)):
                 raise Diverged
@@ -261,6 +288,32 @@ class Reader:
                 await self._beat
                 self._beat = None
             await asyncio.sleep(limit - idle if idle < limit else self._options.heartbeat)
+
+
+async def _describe_end(stored: Stored, rendering: Rendering, client: Position) -> str:
+    """The last two fields of the header, for an answer that has ended.
+
+    They are the code if the body breaks on purpose, and the sum at which the client has all that it
+    can receive. With them, the client distinguishes the end of the body from one that a proxy or the
+    network has caused.
+    """
+    splitter = Splitter()
+    text_sum = 0
+    total = 0
+    async for page in stored.pages():
+        for block in splitter.feed(page.data):
+            total += checksum(b"".join(rendering.feed(block)), rendering.kind)
+            if not rendering.ending:
+                text_sum = total
+    has_more = client.checksum > text_sum
+    if has_more and not rendering.ending:
+        # The client has text that was never stored.
+        rendering.end_unstored()
+    if rendering.ending and rendering.may_be_text:
+        return f"{rendering.ending} {text_sum}"
+    # That may be the application's last event, which can differ each time.
+    may_have_end = has_more and rendering.is_exact and rendering.has_own_end
+    return f" {client.checksum if may_have_end else total}"
 
 
 def _own_last_event(options: Options, ending: Ending) -> bytes:

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import time
+from contextlib import suppress
 from typing import Any, Callable, Coroutine, NamedTuple
 
 from .._client.errors import AnswerError
 from .._client.stream import Incarnation, Page, Stream
 from .._client.tasks import spawn
-from .events import CONTENT_TYPE, OPENING, event_id, is_event, members
+from .events import CONTENT_TYPE, OPENING, event_id, is_event, last_event, members
 from .marker import find_marker, is_answered, until_unmarked
 from .position import Position
 from .reader import Deliver, Reader
-from .stored import Stored
+from .stored import Stored, why_gone
 
 
 class Place(NamedTuple):
@@ -54,13 +56,13 @@ async def open_reader(stream: Stream, place: Place, skip_finished: bool = False)
 async def _continue_at(target: Position, stream: Stream) -> Reader:
     """Continues a response for `resumableFetch`, and only with the same answer."""
     stored = await Stored.open(stream)
-    if not stored or stored.incarnation.id != target.answer:
-        return Reader.gone(stream, "replaced" if stored else "lost")
+    if not stored:
+        deleted = Incarnation(stream, target.answer, "", CONTENT_TYPE)
+        return Reader.gone(stream, await why_gone(deleted))
+    if stored.incarnation.id != target.answer:
+        return Reader.gone(stream, "replaced")
     reader = Reader(stored.incarnation, stored.first)
-    rendering = reader.rendering
-    may_break = rendering.kind != "events" if rendering.exact_type else stream.options.exact
-    ending = await stored.outcome() if may_break else None
-    reader.continue_at(target, None if ending == "done" else ending)
+    await reader.continue_at(target, stored)
     return reader
 
 
@@ -122,13 +124,21 @@ async def _typed(stored: Stored) -> Stored | None:
     """Waits until the writer has its response, and so the content type is known."""
     stream = stored.incarnation.stream
     page = stored.first
-    while not page.closed and not Reader(stored.incarnation, page).rendering.is_typed:
-        more = await stream.read(
-            page.offset, stream.options.start_timeout, wait=stream.options.dead_after
-        )
+    options = stream.options
+    while not page.closed and not (start := Reader(stored.incarnation, page).rendering).is_typed:
+        deadline = time.monotonic() + options.dead_after
+        retries = stream.retries
+        more = await stream.read(page.offset, options.start_timeout, wait=options.dead_after)
         if more is None:
             return None
         if not more.data:
+            # The server may limit the time of a long-poll.
+            was_silent = time.monotonic() >= deadline and stream.retries == retries
+            # A writer that was asked to end cannot send heartbeats during its hook.
+            if was_silent and not start.is_ending:
+                with suppress(AnswerError):
+                    last = last_event("interrupted", options.format)
+                    await stored.incarnation.close(last, tail=page.offset)
             break
         page = page._replace(data=page.data + more.data, offset=more.offset, closed=more.closed)
     return Stored(stream, page)

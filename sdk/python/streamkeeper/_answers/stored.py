@@ -13,6 +13,7 @@ from .._client.errors import AnswerError
 from .._client.stream import START, Incarnation, Page, Stream
 from .events import Ending, Reason, Splitter, ending_of, event_id, last_event
 from .framing import END, END_REQUEST, NOTE, Rendering, kind_of
+from .names import marker_of
 from .values import encode
 
 _REPLACEMENT_SECONDS = 0.5
@@ -63,7 +64,7 @@ class Stored:
         if self.is_last_event(id) or self.number_ahead(id):
             return True
         rendering = Rendering("plain", self.incarnation.id, False, False)
-        async for page in self._pages():
+        async for page in self.pages():
             if id in map(event_id, rendering.feed(page.data)):
                 return True
         return False
@@ -87,10 +88,18 @@ class Stored:
             rendering.feed(self.first.data)
         return await self.incarnation.close(last_event(ending, rendering.format))
 
+    async def has_ended(self) -> bool:
+        """Whether the stream is closed."""
+        if self.first.up_to_date:
+            return self.first.closed
+        stream = self.incarnation.stream
+        tail = await stream.read("now", stream.options.start_timeout)
+        return bool(tail and tail.closed)
+
     async def reason(self) -> Reason | None:
         """The reason why the answer has ended; `None` while it runs."""
         rendering = Rendering("plain", None, True, False)
-        async for page in self._pages():
+        async for page in self.pages():
             rendering.feed(page.data)
         if page.closed and rendering.has_failure:
             return "failed"
@@ -100,7 +109,7 @@ class Stored:
         """Like `reason`, but also the ending that another client has asked the writer for."""
         splitter = Splitter()
         asked: Ending | None = None
-        async for page in self._pages():
+        async for page in self.pages():
             for block in splitter.feed(page.data):
                 ending = ending_of(block)
                 if ending and not block.startswith(END_REQUEST):
@@ -108,7 +117,8 @@ class Stored:
                 asked = asked or ending
         return "done" if page.closed else asked
 
-    async def _pages(self) -> AsyncIterator[Page]:
+    async def pages(self) -> AsyncIterator[Page]:
+        """The pages that are stored by now."""
         yield self.first
         if not self.first.up_to_date:
             async for page in self.incarnation.stream.pages(self.first.offset):
@@ -161,6 +171,10 @@ async def why_gone(incarnation: Incarnation) -> Ending:
             )
             stream.options.report(AnswerError("refused", message, 410))
             return "failed"
+        # The name is free for a moment while a waiting question takes it.
+        with suppress(AnswerError):
+            if not pause and await marker_of(stream).find(0):
+                return "replaced"
     return "lost"
 
 

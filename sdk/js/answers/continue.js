@@ -1,0 +1,84 @@
+// @ts-check
+// Continues a response for `resumableFetch`, and only with the same answer.
+"use strict"
+
+const { storedPages } = require("../client/pages.js")
+const { CatchUp } = require("./catch-up.js")
+const { MESSAGES } = require("./endings.js")
+const { Splitter } = require("./events.js")
+const { NO_STORE } = require("./http.js")
+const { HEADER, checksum } = require("./position.js")
+const { presenterFor, respond } = require("./serve.js")
+const { CONTENT_TYPE, hasEnded, open, whyGone } = require("./stored.js")
+
+/** @typedef {import("./options.js").Settings} Settings */
+/** @typedef {import("./endings.js").Ending} Ending */
+
+/**
+ * @param {import("./catch-up.js").Target} target
+ * @param {import("../client/request.js").Stream} stream
+ * @param {Settings} given
+ */
+async function continueAt(target, stream, given) {
+  const settings = { ...given, lastEvent: given.lastEvent && remembering(given.lastEvent) }
+  const stored = await open(stream, settings)
+  if (!stored) return gone(await whyGone({ stream, id: target.answer }), settings)
+  if (stored.incarnation.id !== target.answer) return gone("replaced", settings)
+  const catchUp = new CatchUp(target, stored.exactType ?? CONTENT_TYPE)
+  const end = (await hasEnded(stored)) ? await describeEnd(stored, settings, target.sum) : " open"
+  const position = `${target.answer}:${target.count}:${target.sum} ${end}`
+  return respond(stored, settings, { catchUp, position })
+}
+
+/**
+ * The header and the body must agree on the application's last event.
+ * @param {NonNullable<Settings["lastEvent"]>} lastEvent
+ * @returns {(ending: Ending) => string | undefined}
+ */
+function remembering(lastEvent) {
+  const texts = new Map()
+  return (ending) => {
+    if (!texts.has(ending)) texts.set(ending, lastEvent(ending))
+    return texts.get(ending)
+  }
+}
+
+/**
+ * @param {Ending} ending
+ * @param {Settings} settings
+ */
+function gone(ending, { lastEvent }) {
+  // Otherwise a body that has ended normally may have been whole, or have had its last event.
+  const explanation = ending === "replaced" && !lastEvent ? MESSAGES.replaced : null
+  return new Response(explanation, { status: 410, headers: { ...NO_STORE, [HEADER]: ending } })
+}
+
+/**
+ * The last two fields of the header, for an answer that has ended: the code if the body breaks on
+ * purpose, and the sum at which the client has all that it can receive. With them, the client
+ * distinguishes the end of the body from one that a proxy or the network has caused.
+ *
+ * @param {import("./stored.js").Stored} stored
+ * @param {Settings} settings
+ * @param {number} clientSum
+ */
+async function describeEnd(stored, settings, clientSum) {
+  const presenter = presenterFor(stored, settings)
+  const splitter = new Splitter()
+  let textSum = 0
+  let total = 0
+  for await (const page of storedPages(stored.incarnation.stream, stored.page)) {
+    for (const block of splitter.push(page.text)) {
+      total += checksum(presenter.pushBlock(block), stored.exactType ?? CONTENT_TYPE)
+      if (!presenter.ending) textSum = total
+    }
+  }
+  const hasMore = clientSum > textSum
+  // The client has text that was never stored.
+  if (hasMore && !presenter.ending) presenter.endUnstored()
+  if (presenter.ending && presenter.mayBeText) return `${presenter.ending} ${textSum}`
+  // That may be the application's last event, which can differ each time.
+  return ` ${hasMore && presenter.isExact && presenter.hasOwnEnd ? clientSum : total}`
+}
+
+module.exports = { continueAt }

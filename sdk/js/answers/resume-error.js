@@ -1,0 +1,37 @@
+// @ts-check
+// The errors of `resumableFetch`.
+"use strict"
+
+/** @typedef {import("./client").ResumeErrorCode} Code */
+
+/**
+ * `fetch` reports a broken connection as a `TypeError`, and frameworks rely on that. `useChat`
+ * resumes by itself after one whose message contains "network".
+ */
+class ResumeError extends TypeError {
+  /**
+   * @param {Code} code
+   * @param {string} message
+   * @param {ErrorOptions} [options]
+   */
+  constructor(code, message, options) {
+    super(message, options)
+    this.name = "ResumeError"
+    this.code = code
+  }
+}
+
+/**
+ * The error for a connection that could not be replaced.
+ * @param {string} code
+ * @param {string} reason
+ * @param {ErrorOptions} [options]
+ */
+const disconnected = (code, reason, options) =>
+  new ResumeError(/** @type {Code} */ (code), `${reason} The network connection was lost.`, options)
+
+/** @param {unknown} [cause] */
+const unavailable = (cause) =>
+  disconnected("unavailable", "The answer cannot be reached at the moment.", { cause })
+
+module.exports = { ResumeError, disconnected, unavailable }

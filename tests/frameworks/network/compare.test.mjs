@@ -1,0 +1,120 @@
+// `resumableFetch` is never worse than `fetch`. Each generated history runs with both, against both
+// packages, with the default times on a simulated clock.
+//
+// STREAMKEEPER_HISTORIES is their number, and STREAMKEEPER_SEED selects them. STREAMKEEPER_HISTORY
+// names a single one. STREAMKEEPER_CLIENT_SDK and STREAMKEEPER_BACKEND_SDK name the folder `sdk` of
+// another version.
+
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { Python, javascript } from "./backends.mjs"
+import { install, simulate } from "./clock.mjs"
+import { generate, play } from "./history.mjs"
+import { storeFetch } from "./store.mjs"
+
+const { STREAMKEEPER_SEED = 1, STREAMKEEPER_LONG, STREAMKEEPER_HISTORY } = process.env
+const COUNT = Number(process.env.STREAMKEEPER_HISTORIES ?? (STREAMKEEPER_LONG ? 5000 : 150))
+const AT_ONCE = 500
+
+/** The default `deadAfter`, and the time for a reader to act on it. */
+const NOTICED_MS = 20_000 + 6000
+
+const tokensOf = (page) => page.text.match(/<[^<>]*>/g) ?? []
+const lastEventsOf = (page) => page.text.match(/"type":"(abort|error)"|"own":/g) ?? []
+const isToldOfFailure = (page) => Boolean(page.error) || lastEventsOf(page).length > 0
+
+/** Each rule receives the history and both pages. It returns false if it is broken. */
+const RULES = {
+  "the page receives each token once, and nothing foreign": ({ tokens }, ours) =>
+    tokensOf(ours).every((token, number) => token === tokens[number]) && !/\ufffd|streamkeeper unstored/.test(ours.text),
+
+  "the page receives all that it would with fetch"({ fate, events }, ours, plain) {
+    // A continuation may report the end of an answer while its last tokens are in a stalled connection.
+    if (fate !== "done" && fate !== "throw" && events.some(({ does }) => does === "stall")) return true
+    return tokensOf(ours).length >= tokensOf(plain).length
+  },
+
+  "an answer that is complete with fetch has no error"({ tokens, fate }, ours, plain) {
+    const isComplete = plain.endedAt && !isToldOfFailure(plain) && tokensOf(plain).length === tokens.length
+    return fate !== "done" || !isComplete || !isToldOfFailure(ours)
+  },
+
+  "the answer ends, and leaves no connection": (_, ours) => Boolean(ours.endedAt) && !ours.openLinks,
+
+  "the page receives at most one error"({ kind, options, omitsRequest, events, proxy }, ours) {
+    // The package cannot mark these last events, so a broken connection may repeat them.
+    const isUnmarked = kind === "events" ? options.exact && omitsRequest : options.lastEvent
+    if (isUnmarked && (events.length > 1 || proxy.idleMs)) return true
+    const count = lastEventsOf(ours).length
+    // An incomplete body of NDJSON has a last line, and then breaks.
+    // So does an exact body that may be text, because it has had no event yet.
+    const mayBreak = kind !== "events" || !tokensOf(ours).length
+    return count + Boolean(ours.error && !mayBreak) <= 1
+  },
+
+  "half an answer never looks complete"({ tokens, fate, options }, ours) {
+    // An exact body cannot show its end. If it cannot be checked either, it counts as with fetch.
+    if (options.exact && ours.network.hasRefused) return true
+    return isToldOfFailure(ours) || (fate !== "throw" && tokensOf(ours).length === tokens.length)
+  },
+
+  "if the resume route can be reached, the page receives all stored text"({ tokens, fate }, ours) {
+    if (!ours.hasResponse || ours.network.hasRefused || (fate !== "done" && fate !== "throw")) return true
+    return tokensOf(ours).length === tokens.length && isToldOfFailure(ours) === (fate === "throw")
+  },
+
+  "an exact answer has the application's bytes"({ options, fate, steps }, ours) {
+    if (!options.exact || options.keepAlive || fate !== "done" || ours.error || ours.network.hasRefused) return true
+    return ours.text === steps.filter((step) => typeof step === "string").join("")
+  },
+
+  "a dead worker is noticed in time"({ events }, ours) {
+    const kill = events.find(({ does }) => does === "kill")
+    if (!kill || ours.network.hasRefused || events.some(({ does }) => does === "stall")) return true
+    return ours.endedAt <= kill.at + NOTICED_MS
+  },
+
+  "the AI SDK can recover from a connection that is lost"(_, { error }) {
+    if (!error || ["stopped", "failed", "interrupted"].includes(error.code)) return true
+    return error instanceof TypeError && /fetch|network/i.test(error.message)
+  },
+
+  "a replaced answer is not reported as lost": (_, ours) => ours.error?.code !== "lost" && !ours.text.includes("deleted"),
+
+  "a healthy, steady answer takes one more request only if it is exact"({ events, steps, proxy, options, omitsRequest, fate }, ours) {
+    if (events.length || proxy.idleMs || fate !== "done" || steps.some((step) => step > 2000)) return true
+    return ours.network.requests <= (options.exact || omitsRequest ? 2 : 1)
+  },
+}
+
+function describePage({ text, error, endedAt, network }) {
+  return { text, error: error && `${error.code}: ${error.message}`, endedAt, requests: network.requests }
+}
+
+test(`resumableFetch is never worse than fetch, seed ${STREAMKEEPER_SEED}`, async (context) => {
+  const python = new Python()
+  context.after(() => python.end())
+  install()
+  globalThis.fetch = storeFetch
+  // Each abort creates an error, and its trace would take much of the time.
+  Error.stackTraceLimit = STREAMKEEPER_HISTORY ? 10 : 0
+  const first = 100_000 * (STREAMKEEPER_SEED % 10_000)
+  const seeds = STREAMKEEPER_HISTORY ? [Number(STREAMKEEPER_HISTORY)] : Array.from({ length: COUNT }, (_, number) => first + number)
+  const broken = {}
+  const total = { histories: 0, requests: 0, rescued: 0 }
+
+  async function compareAll() {
+    while (seeds.length) {
+      const history = generate(seeds.shift())
+      const [ours, plain] = await Promise.all([true, false].map((isResumable) => play(history, { javascript, python }, isResumable)))
+      for (const [rule, holds] of Object.entries(RULES)) if (!holds(history, ours, plain)) (broken[rule] ??= []).push(history.seed)
+      if (STREAMKEEPER_HISTORY) context.diagnostic(JSON.stringify({ history, ours: describePage(ours), plain: describePage(plain) }))
+      total.histories++
+      total.requests += ours.network.requests
+      total.rescued += tokensOf(ours).length > tokensOf(plain).length
+    }
+  }
+  await simulate(Promise.all(Array.from({ length: AT_ONCE }, compareAll)), python)
+  context.diagnostic(JSON.stringify(total))
+  assert.deepEqual(Object.entries(broken).map(([rule, found]) => `${rule}: ${found.length}, such as ${found.slice(0, 6).join(" ")}`), [])
+})
