@@ -15,6 +15,7 @@ function user(c) {
 const page = `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
+<meta name="viewport" content="width=device-width">
 <title>Chat</title>
 <link rel="icon" href="data:,">
 <style>

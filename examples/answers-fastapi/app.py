@@ -6,6 +6,7 @@ import asyncio
 import hashlib
 import json
 import logging
+import os
 import secrets
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -23,6 +24,9 @@ app.add_middleware(streamkeeper.ResumableMiddleware)
 app.mount("/static", StaticFiles(packages=[("streamkeeper", "static")]))
 answers = streamkeeper.Answers(format="ai-sdk", run_ahead=True)
 
+# Otherwise the Back button shows an old history, and the next question would save that one.
+NO_STORE = {"cache-control": "no-store"}
+PACE_SECONDS = int(os.environ.get("PACE", "150")) / 1000
 SCRIPT = (
     "A script writes this, word by word. Reload the page, open a second tab, "
     "or close this one and come back: "
@@ -33,14 +37,14 @@ SCRIPT = (
 async def model(messages: list[dict[str, Any]]) -> AsyncIterator[str]:
     """Replace this with your model."""
     for word in SCRIPT.split():
-        await asyncio.sleep(0.15)
+        await asyncio.sleep(PACE_SECONDS)
         yield word + " "
 
 
 async def current_user(session: Annotated[str | None, Cookie()] = None) -> str:
     """Replace this with your login. Here each browser is a user."""
     if not session:
-        raise HTTPException(401)
+        raise HTTPException(401, "Reload the page to log in.")
     return hashlib.sha256(session.encode()).hexdigest()[:32]
 
 
@@ -92,16 +96,22 @@ async def stop(chat: str, user: User, answer: str = "") -> None:
 
 
 @app.get("/api/chat/{chat}")
-async def history(chat: str, user: User) -> list[Any]:
+async def history(response: Response, chat: str, user: User) -> list[Any]:
+    response.headers.update(NO_STORE)
     return await answers.load(["users", user, chat])
 
 
 @app.exception_handler(streamkeeper.AnswerError)
-async def report(request: Request, error: streamkeeper.AnswerError) -> Response:
+@app.exception_handler(HTTPException)
+async def report(request: Request, error: streamkeeper.AnswerError | HTTPException) -> Response:
+    """The page shows the text of a response that has failed."""
+    if isinstance(error, HTTPException):
+        return PlainTextResponse(error.detail, error.status_code)
+    if error.code == "invalid_name":
+        return PlainTextResponse("A chat cannot have this id.", 400)
     logging.error("%s", error)
-    status = 400 if error.code == "invalid_name" else 503
     return PlainTextResponse(
-        f"Streamkeeper cannot keep this chat: {error.code}. See the log.", status
+        f"Streamkeeper cannot be used ({error.code}). Check STREAM_URL and STREAM_AUTH.", 503
     )
 
 
@@ -112,7 +122,7 @@ async def new_chat() -> Response:
 
 @app.get("/{chat}")
 async def page(session: Annotated[str | None, Cookie()] = None) -> Response:
-    response = FileResponse(Path(__file__).with_name("page.html"))
+    response = FileResponse(Path(__file__).with_name("page.html"), headers=NO_STORE)
     response.set_cookie(
         "session", session or secrets.token_hex(16), max_age=365 * 86400, httponly=True
     )

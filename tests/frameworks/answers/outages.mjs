@@ -9,7 +9,7 @@ import { open } from "../../integrations/browser/kit.mjs"
 import { eventually, isLong } from "./kit.mjs"
 
 /** A relay to a worker. `cut` breaks its connections, and `mute` silences that of the question. */
-async function network(context, worker) {
+export async function network(context, worker) {
   const sockets = new Set()
   const relay = { isDown: false, questions: 0 }
   let asking = []
@@ -32,7 +32,7 @@ async function network(context, worker) {
   return relay
 }
 
-const offline = (seconds) => async (page, relay) => {
+export const offline = (seconds) => async (page, relay) => {
   relay.isDown = true
   relay.cut()
   await page.context().setOffline(true)

@@ -1,0 +1,164 @@
+// One set of scenarios in Chromium for all four example applications, with their default times.
+// People copy these examples, so a fix must reach each of them.
+
+import assert from "node:assert/strict"
+import { execFileSync } from "node:child_process"
+import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { after, before, describe, test } from "node:test"
+import { Program, endBrowser, open } from "../../integrations/browser/kit.mjs"
+import { eventually, isLong } from "./kit.mjs"
+import { network, offline } from "./outages.mjs"
+
+const root = join(import.meta.dirname, "../../..")
+const python = [process.env.STREAMKEEPER_PYTHON ?? "python3", join(root, "tests/chats/python/serve.py")]
+const EXAMPLES = {
+  "answers-aisdk": [process.execPath, "server.js"],
+  "answers-fastapi": [...python, "app.py"],
+  "chat-aisdk": [process.execPath, "server.js"],
+  "chat-fastapi": [...python, "app.py"],
+}
+const PATIENCE_MS = 180_000
+
+// Other tests build the page in the checkout meanwhile.
+const folder = mkdtempSync(join(tmpdir(), "streamkeeper-examples-"))
+const filter = (path) => !/\/(node_modules|dist|\.venv)$/.test(path)
+for (const name of Object.keys(EXAMPLES)) cpSync(join(root, "examples", name), join(folder, name), { recursive: true, filter })
+symlinkSync(join(import.meta.dirname, "apps/node_modules"), join(folder, "node_modules"))
+execFileSync("npm", ["run", "build"], { cwd: join(folder, "chat-aisdk") })
+const server = await Program.server().start()
+after(() => endBrowser().then(Program.endAll).then(() => rmSync(folder, { recursive: true })))
+
+const textsOf = (page, role) => page.locator(`p.${role}, article.${role} > p:not(.notice)`).allTextContents()
+const stopButton = (page) => page.getByRole("button", { name: "Stop", disabled: false })
+const isWhole = (text) => /^A script writes this(?!.*A script).* for every tab\.\s*$/.test(text)
+
+async function openTab(url, context) {
+  const page = await open(url, { context, expected: /^console: / })
+  page.setDefaultTimeout(PATIENCE_MS)
+  return page
+}
+
+/** Asks, and waits for the first word of the answer. */
+async function ask(page, question) {
+  await page.getByLabel("Your message").fill(question)
+  const { length } = await textsOf(page, "assistant")
+  await page.keyboard.press("Enter")
+  await eventually("the first word", async () => (await textsOf(page, "assistant"))[length], PATIENCE_MS)
+}
+
+/** Waits until the page is idle, and shows these questions with their whole answers. */
+async function showsAnswersTo(page, ...questions) {
+  const hasAll = async () => (await textsOf(page, "assistant"))[questions.length - 1]?.includes("every tab.")
+  await eventually("the last word", hasAll, PATIENCE_MS)
+  await stopButton(page).waitFor({ state: "detached" })
+  const answers = await textsOf(page, "assistant")
+  assert.deepEqual([await textsOf(page, "user"), answers.filter(isWhole).length], [questions, answers.length])
+  assert.deepEqual([(await page.getByRole("alert").allTextContents()).join(""), page.wrong], ["", []])
+}
+
+function scenarios(name, command) {
+  // The model is slow until the worker is killed, so that a stop or a kill never comes too late.
+  let pace = 3000
+  const variables = (address) => [`STREAM_URL=${server.url}/v1/stream`, `PYTHONPATH=${root}/sdk/python`, `PACE=${pace}`, `PORT=${address.split(":")[1]}`]
+  const app = new Program((address) => ["env", [...variables(address), ...command.with(-1, join(folder, name, command.at(-1)))]])
+  let killed
+
+  before(async () => {
+    await app.start()
+    killed = await openTab(app.url)
+    await ask(killed, "killed")
+  })
+
+  test("a stop in a second tab ends the answer in both", async (context) => {
+    const page = await openTab(app.url)
+    context.after(() => page.context().close())
+    await ask(page, "first")
+    const other = await openTab(page.url(), page.context())
+    await stopButton(other).click()
+    for (const tab of [page, other]) await tab.getByText(/^(Stopped|The answer was stopped\.)$/).waitFor()
+    const counts = await Promise.all([page, other].map(async (tab) => (await textsOf(tab, "assistant")).length))
+    assert.deepEqual(counts, [1, 1])
+  })
+
+  describe("after the worker is killed and started again", () => {
+    before(async () => {
+      await app.kill()
+      pace = 40
+      await app.start()
+    })
+
+    test("a reload, a second tab and Back show each answer once, and lose no history", async (context) => {
+      const page = await openTab(app.url)
+      context.after(() => page.context().close())
+      await ask(page, "first")
+      await page.goto("about:blank")
+      await page.goBack()
+      await showsAnswersTo(page, "first")
+      await ask(page, "second")
+      const [other] = await Promise.all([openTab(page.url(), page.context()), page.reload()])
+      for (const tab of [page, other]) await showsAnswersTo(tab, "first", "second")
+    })
+
+    test("a page that was offline continues", async (context) => {
+      const relay = await network(context, app)
+      const page = await openTab(relay.url)
+      context.after(() => page.context().close())
+      await ask(page, "first")
+      await offline(isLong ? 30 : 1)(page, relay)
+      await showsAnswersTo(page, "first")
+    })
+
+    if (name === "answers-aisdk") recoveryOfUseChat(app)
+    if (name.startsWith("answers")) pageWithoutHistory(app)
+
+    test("the answer of the killed worker keeps its text and shows an error, and the chat continues", async () => {
+      await killed.getByRole("alert").getByText(/interrupted/).waitFor()
+      assert.match((await textsOf(killed, "assistant")).join("|"), /^A [^|]*$/)
+      await ask(killed, "next")
+      await killed.getByText("for every tab.").waitFor()
+      await killed.reload()
+      await killed.getByText("for every tab.").waitFor()
+      assert.deepEqual([await textsOf(killed, "user"), killed.wrong], [["killed", "next"], []])
+    })
+  })
+}
+
+function pageWithoutHistory(app) {
+  test("a page whose history cannot be loaded takes no question", async (context) => {
+    const page = await openTab(app.url)
+    context.after(() => page.context().close())
+    await page.route("**/api/chat/*", (route) => route.fulfill({ status: 503, body: "No history" }))
+    await page.reload()
+    await page.getByRole("alert").getByText("No history").waitFor()
+    assert.equal(await page.getByLabel("Your message").isVisible(), false)
+  })
+}
+
+/** When the user returns to the tab, `useChat` resumes by itself, but only after a network error. */
+function recoveryOfUseChat(app) {
+  for (const status of [401, ...(isLong ? [502] : [])]) {
+    test(`useChat recovers after resumableFetch has given up with status ${status}`, async (context) => {
+      const page = await openTab(app.url)
+      context.after(() => page.context().close())
+      await page.getByLabel("Your message").waitFor()
+      await page.route("**/stream", (route) => route.fulfill({ status }))
+      // The response to the question ends in the middle of an event.
+      await page.route("**/api/chat", async (route) => {
+        const response = await route.fetch()
+        const body = await response.text()
+        await route.fulfill({ response, body: body.slice(0, body.indexOf("writes")) })
+      })
+      await ask(page, "first")
+      await page.getByRole("alert").getByText("The network connection was lost.").waitFor()
+      await page.unrouteAll()
+      await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")))
+      await showsAnswersTo(page, "first")
+    })
+  }
+}
+
+describe("the examples", { concurrency: true }, () => {
+  for (const [name, command] of Object.entries(EXAMPLES)) describe(name, { concurrency: false }, () => scenarios(name, command))
+})
