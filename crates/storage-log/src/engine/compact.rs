@@ -7,6 +7,7 @@
 pub(super) mod erase;
 mod folding;
 mod forks;
+mod last_resort;
 mod merge;
 mod merge_choice;
 mod segment_writer;
@@ -147,7 +148,7 @@ impl Engine {
         // tombstone.
         let streams =
             gathered.into_streams().map(|(id, part)| (id, !part.is_created, part.into_chunks()));
-        self.write_segment(cover, &[], streams, &Erasures::default(), Self::compaction_rate)?;
+        self.write_segment(cover, &[], streams, &Erasures::default(), Self::compaction_rate, None)?;
         self.segments.write().retain(|number, _| !(cover.first..=cover.last).contains(number));
         group.drain(..count as usize).for_each(|segment| self.retire(segment));
         Ok(())

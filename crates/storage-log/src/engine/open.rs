@@ -91,7 +91,7 @@ impl Engine {
         // The whole log was read, and nothing was written that an older build does not know.
         format.mark(&*env, dir)?;
         let largest_compacted = compacted.values().map(|segment| segment.size).max().unwrap_or(0);
-        let reserve = Reserve::open(&*env, dir, reserve_bytes, largest_compacted)?;
+        let reserve = Reserve::open(&env, dir, reserve_bytes, largest_compacted)?;
         let journal_dir = JournalDir::open(&*env, journal_dir)?;
         let writing = begin_writing(&*env, &journal_dir, next_number, options, &reserve)?;
         if let CurrentSegment::Open(journal) = &writing {

@@ -36,7 +36,7 @@ pub(crate) use self::entry::{FooterEntry, TOMBSTONE_BYTES, entries, entry_bytes,
 pub use self::gap::Gap;
 pub(crate) use self::reader::CompactedReader;
 pub(crate) use self::salvage::{Damage, identity, read_footer, walk};
-pub(crate) use self::writer::{CompactedWriter, discard};
+pub(crate) use self::writer::{CompactedWriter, TEMPORARY, discard};
 use crate::files::crc32c;
 
 const MAGIC: &[u8; 8] = b"SKFILED\x01";

@@ -17,6 +17,8 @@ const GARBAGE_PERIOD: Duration = Duration::from_secs(10);
 const FIRST_RETRY: Duration = Duration::from_millis(100);
 /// Maximum delay between retries.
 const LAST_RETRY: Duration = Duration::from_secs(60);
+/// Maximum delay between rounds while appends wait for space, which may come free without notice.
+const FULL_DISK_PERIOD: Duration = Duration::from_secs(5);
 
 /// A job for the compaction thread.
 pub(super) enum Job {
@@ -87,7 +89,8 @@ impl Compactor {
 
     /// The time after which the next round begins even without a job.
     pub(super) fn delay(&self) -> Duration {
-        retry_delay(self.failures)
+        let delay = retry_delay(self.failures);
+        if self.engine.is_short_of_space() { delay.min(FULL_DISK_PERIOD) } else { delay }
     }
 
     #[cfg(feature = "simulation")]
@@ -117,7 +120,7 @@ impl Compactor {
         });
         update_metrics(engine);
         self.failures = if outcome.is_ok() { 0 } else { self.failures + 1 };
-        *self.problem.lock() = problem_of(&outcome, self.failures);
+        *self.problem.lock() = problem_of(&outcome, self.failures, self.delay());
         for settled in jobs.settled {
             let _ = settled.send(());
         }
@@ -155,6 +158,8 @@ fn compact_all(engine: &Engine, jobs: &mut Jobs<'_>) -> Result<(), StorageError>
             None => engine.merge_candidates(),
         };
         let merged = next.map(|covers| engine.merge(&covers));
+        let is_stuck = !compacted && matches!(merged, None | Some(Err(StorageError::Full)));
+        let merged = if is_stuck { last_resort(engine).or(merged) } else { merged };
         match (merged, full) {
             (None, Some(full)) => return Err(full),
             (None, None) if compacted => {}
@@ -166,15 +171,22 @@ fn compact_all(engine: &Engine, jobs: &mut Jobs<'_>) -> Result<(), StorageError>
     }
 }
 
+/// The outcome of reclaiming without free space; `None` if there is nothing to do.
+fn last_resort(engine: &Engine) -> Option<Result<(), StorageError>> {
+    engine.reclaim_without_space().map(|has_freed| has_freed.then_some(())).transpose()
+}
+
 /// Logs a failure. Returns a problem if compaction is stalled. A full disk and a damaged journal
 /// are not included, because the engine reports each of them as a problem of its own.
 fn problem_of(
     outcome: &Result<(), StorageError>,
     failures: u32,
+    retry: Duration,
 ) -> Option<(StorageProblemKind, String)> {
-    let retry = retry_delay(failures);
     match outcome {
         Ok(()) => None,
+        // A disk can remain full for days.
+        Err(StorageError::Full) if !failures.is_power_of_two() => None,
         Err(error @ (StorageError::Full | StorageError::Corrupt(_))) => {
             tracing::warn!(%error, failures, ?retry, "compaction postponed");
             None

@@ -10,6 +10,7 @@ mod in_flight;
 mod large_states;
 mod merging;
 mod opening;
+mod other_process;
 mod queue;
 mod reading;
 mod reclaiming;

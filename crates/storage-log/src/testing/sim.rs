@@ -46,7 +46,7 @@ use self::content::Content;
 use self::fault::Fault;
 pub use self::fault::Syscall;
 use self::file::{SimFile, SimLock};
-use self::machine::{Machine, Process};
+use self::machine::{Machine, OtherProcess, Process};
 #[cfg(test)]
 pub(crate) use self::rng::Rng;
 use crate::env::{Directory, DiskSpace, Env, File, LockGuard};
@@ -133,6 +133,12 @@ impl SimEnv {
     /// programs have taken the rest.
     pub fn set_size(&self, bytes: u64) {
         self.machine.lock().size = Some(bytes);
+    }
+
+    /// Starts another process that takes space from the capacity as it becomes free, until it has
+    /// `bytes`. It runs before one of `one_in` calls, at random. 0 bytes ends it.
+    pub fn start_other_process(&self, bytes: u64, one_in: u64) {
+        self.machine.lock().other = OtherProcess { wanted: bytes, one_in };
     }
 
     /// Total size of all files in bytes.

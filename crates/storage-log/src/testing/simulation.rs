@@ -22,6 +22,7 @@ mod check;
 mod draw;
 mod garbage;
 mod hunt;
+mod last_resort;
 mod missing;
 mod model;
 mod named;

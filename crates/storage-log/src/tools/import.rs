@@ -14,7 +14,7 @@ use std::io::{self, BufRead, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::engine::{LOCK, RESERVE};
+use crate::engine::{JOURNAL_RESERVE, LOCK, RESERVE};
 use crate::env::{Env, LockGuard, RealEnv};
 use crate::files::format::{FORMAT, Format};
 use crate::files::history::{HISTORY, NEW_HISTORY};
@@ -23,8 +23,18 @@ use crate::tools::check::QUARANTINE;
 use crate::{ImportError, OpenError};
 
 /// The names in the directory of a log. The last one marks the directory as a log.
-const OURS: [&str; 9] =
-    [LOCK, RESERVE, QUARANTINE, "journal", "filed", HISTORY, NEW_HISTORY, MANIFEST, FORMAT];
+const OURS: [&str; 10] = [
+    LOCK,
+    RESERVE,
+    JOURNAL_RESERVE,
+    QUARANTINE,
+    "journal",
+    "filed",
+    HISTORY,
+    NEW_HISTORY,
+    MANIFEST,
+    FORMAT,
+];
 /// A directory that file systems create themselves.
 const NOT_OURS: &str = "lost+found";
 /// Staging directory of an import that fills an existing directory.

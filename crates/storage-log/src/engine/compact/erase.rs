@@ -137,7 +137,7 @@ impl Engine {
         covers.retain(|cover| pair.is_none_or(|pair| !pair.contains(cover)));
         // Oldest first, so that a crash never leaves a change of a row without the later ones.
         for covers in covers.into_iter().map(|cover| vec![cover]).chain(pair.map(Vec::from)) {
-            self.with_reserve(|| self.merge_once(&covers, &erasures))?;
+            self.with_reserve(|| self.merge_once(&covers, &erasures, None))?;
         }
         self.cache.clear();
         self.remove_replaced().map_err(|error| IoFailure::storage_error("erasing failed", &error))
@@ -258,7 +258,7 @@ impl Engine {
 
     /// Removes the files that compaction and merging have replaced but failed to remove, and makes
     /// all removals durable.
-    fn remove_replaced(&self) -> std::io::Result<()> {
+    pub(super) fn remove_replaced(&self) -> std::io::Result<()> {
         let covers: Vec<Cover> = self.compacted.read().keys().copied().collect();
         for name in self.env.list(&self.compacted_dir)? {
             let is_replaced = |old| covers.iter().any(|new| new.supersedes(&old));

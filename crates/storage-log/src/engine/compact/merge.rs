@@ -1,6 +1,7 @@
 //! Merging: adjacent compacted segments are combined into one, without garbage.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use streamkeeper_storage::StorageError;
@@ -8,6 +9,7 @@ use streamkeeper_storage::StorageError;
 use super::erase::Erasures;
 use crate::engine::Engine;
 use crate::engine::upkeep::condition::report_damage;
+use crate::env::File;
 use crate::files::compacted::{CompactedReader, Cover};
 
 impl Engine {
@@ -25,14 +27,15 @@ impl Engine {
     /// Merges adjacent compacted segments. Safe to interrupt. On a full disk, this borrows the
     /// reserve.
     pub(crate) fn merge(&self, covers: &[Cover]) -> Result<(), StorageError> {
-        self.with_reserve(|| self.merge_once(covers, &Erasures::default()))
+        self.with_reserve(|| self.merge_once(covers, &Erasures::default(), None))
     }
 
-    /// Merges segments, and erases messages in them.
+    /// Merges segments, and erases messages in them. Overwrites `reserved`, if it is given.
     pub(crate) fn merge_once(
         &self,
         covers: &[Cover],
         erasures: &Erasures,
+        reserved: Option<Arc<dyn File>>,
     ) -> Result<(), StorageError> {
         let Some(merged) = Cover::replacing(covers, erasures.number) else { return Ok(()) };
         let readers: Vec<CompactedReader> = {
@@ -50,7 +53,7 @@ impl Engine {
         // Segments before the merged ones may still contain a stream that has ended.
         let has_older = self.compacted.read().keys().next() != covers.first();
         let streams = ids.into_iter().map(|id| (id, has_older, []));
-        self.write_segment(merged, &readers, streams, erasures, Self::merging_rate)?;
+        self.write_segment(merged, &readers, streams, erasures, Self::merging_rate, reserved)?;
         self.compacted.write().retain(|cover, _| !covers.contains(cover));
         self.ledger.close(covers);
         for cover in covers {

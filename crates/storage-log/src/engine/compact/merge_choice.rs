@@ -33,7 +33,7 @@ impl CompactedSegment {
     }
 
     /// Whether a copy that is smaller by `freed` bytes can be written into `room` bytes.
-    fn can_be_rewritten(&self, freed: u64, room: u64) -> bool {
+    pub(super) fn can_be_rewritten(&self, freed: u64, room: u64) -> bool {
         self.is_local() && !self.is_damaged() && self.size.saturating_sub(freed) <= room
     }
 }
@@ -54,7 +54,7 @@ impl Engine {
     }
 
     /// Number of bytes that a rewrite of a segment alone would save.
-    fn frees(&self, segment: &CompactedSegment) -> u64 {
+    pub(super) fn frees(&self, segment: &CompactedSegment) -> u64 {
         let growth = self.ledger.balance(segment.reader.cover).entry_growth;
         self.droppable(segment).saturating_sub(growth)
     }

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use streamkeeper_protocol::stream::{Producers, StreamId};
@@ -18,6 +19,7 @@ use crate::engine::index::slot::Slot;
 use crate::engine::index::stream::Stream;
 use crate::engine::index::usage::{containing, needed_bytes};
 use crate::engine::{CompactedSegment, Engine, Runs};
+use crate::env::File;
 use crate::files::compacted::{
     BlockCache, CompactedReader, CompactedState, CompactedWriter, Cover, Gap, Run, entry_bytes,
 };
@@ -37,7 +39,8 @@ struct Part {
 
 impl Engine {
     /// Writes and installs a segment. Each stream comes with whether an older segment may have an
-    /// entry of it, and with its chunks. `rate` gives the bytes per second after a write.
+    /// entry of it, and with its chunks. `rate` gives the bytes per second after a write. The
+    /// segment overwrites `reserved`, or else is a new file.
     pub(crate) fn write_segment(
         &self,
         cover: Cover,
@@ -45,12 +48,16 @@ impl Engine {
         streams: impl Iterator<Item = (StreamId, bool, impl IntoIterator<Item = Chunk>)>,
         erasures: &Erasures,
         rate: fn(&Self, u64) -> u64,
+        reserved: Option<Arc<dyn File>>,
     ) -> Result<(), StorageError> {
         let failed = |error: io::Error| self.compaction_failed(&error);
         let pace = |bytes| self.wrote_at(rate(self, bytes), bytes);
-        let mut writer =
-            CompactedWriter::create(&*self.env, &self.compacted_dir, cover, Some(&pace))
-                .map_err(failed)?;
+        let dir = &self.compacted_dir;
+        let writer = match reserved {
+            Some(file) => CompactedWriter::overwrite(&*self.env, dir, cover, Some(&pace), file),
+            None => CompactedWriter::create(&*self.env, dir, cover, Some(&pace)),
+        };
+        let mut writer = writer.map_err(failed)?;
         let mut parts = Vec::new();
         let mut tombstones = Vec::new();
         let mut all_runs = Runs::default();

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::engine::{CompactedSegment, CurrentSegment, Engine};
 use crate::env::Env;
 use crate::files::compacted::Cover;
-use crate::files::manifest::{Manifest, StoredManifest};
+use crate::files::manifest::{MANIFEST, Manifest, StoredManifest};
 
 /// The content of the manifest.
 pub(crate) struct Listing {
@@ -81,6 +81,21 @@ impl Engine {
             Ok(()) => *written = Some(listed),
             Err(error) => tracing::warn!(%error, "cannot write the manifest of the log"),
         }
+    }
+
+    /// Removes a file that no other one replaces. The manifest would report it as missing, and
+    /// there may be no space for a new manifest, so the log has none until the next listing.
+    pub(crate) fn without_manifest(
+        &self,
+        remove: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut written = self.listing.written.lock();
+        *written = None;
+        if self.env.list(&self.dir)?.iter().any(|name| name == MANIFEST) {
+            self.env.remove(&self.dir.join(MANIFEST))?;
+        }
+        self.env.sync_dir(&self.dir)?;
+        remove()
     }
 
     fn files(&self, closing: bool) -> io::Result<Manifest> {

@@ -4,8 +4,14 @@
 //! from the reserve. Compaction borrows most of it, and the space that it frees refills the reserve
 //! before data is accepted again.
 //!
+//! Another process can take any space that the reserve releases. So two parts can be used without
+//! releasing them: their files are renamed and overwritten. One is the eighth that compaction does
+//! not borrow, and the other is a small file that becomes a journal segment for deletions.
+//!
 //! The reserve is large enough to compact any single file: it grows with the largest compacted
 //! segment, and journal segments are no larger than [`largest_journal`].
+
+mod file;
 
 use std::io;
 use std::path::Path;
@@ -15,15 +21,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use streamkeeper_storage::IoFailure;
 
+use self::file::ReservedFile;
 use crate::env::{Env, File};
 
 /// The name of the reserve in the directory of the log.
 pub(crate) const RESERVE: &str = "RESERVE";
+/// The name of the file that becomes a journal segment if no other space is left for deletions.
+pub(crate) const JOURNAL_RESERVE: &str = "RESERVE-JOURNAL";
 
-/// Number of allocation steps, so that a nearly full disk still gives a partial reserve.
-const STEPS: u64 = 16;
-/// Compaction leaves this fraction (1/8) of the reserve to deletions.
+/// Compaction does not borrow this fraction (1/8) of the reserve.
 const KEPT_PART: u64 = 8;
+/// The journal's reserve is as large as this fraction (1/16) of the other, within the limits below.
+const JOURNAL_PART: u64 = 16;
+/// Minimum size of the journal's reserve: the first page of a segment.
+const MIN_JOURNAL_BYTES: u64 = 4 << 10;
+/// Maximum size of the journal's reserve. It suffices for about a thousand deletions.
+const MAX_JOURNAL_BYTES: u64 = 64 << 10;
 /// A note may take this fraction (1/128) of what is left of the reserve. Even if it is rewritten
 /// hourly for a day, enough remains to compact a journal segment.
 const NOTE_PART: u64 = 128;
@@ -47,9 +60,11 @@ pub(crate) struct Reserve {
 }
 
 struct ReservedSpace {
-    file: Arc<dyn File>,
+    file: ReservedFile,
+    /// The size of the complete `file`.
     target: u64,
-    size: u64,
+    /// It is filled first, but data is accepted without it.
+    journal: ReservedFile,
     /// Whether compaction is using the space that it has borrowed.
     lent: bool,
 }
@@ -75,66 +90,58 @@ fn most(env: &dyn Env, dir: &Path) -> u64 {
     env.space(dir).map_or(u64::MAX, |disk| disk.size / DISK_PART)
 }
 
+/// Whether the file can be created, and the file system reserves space for it.
+fn can_reserve(file: &mut ReservedFile) -> io::Result<bool> {
+    match file.create() {
+        Ok(_) => {}
+        Err(error) if IoFailure::of(&error) == IoFailure::Full => {
+            tracing::warn!("there is no space for a reserve: on a full disk, deletions may fail");
+            return Ok(false);
+        }
+        Err(error) => return Err(error),
+    }
+    // Also checks an existing file: an older version did not detect that it takes no space.
+    let allocated = file.allocate(file.size().max(TAKEN_BYTES));
+    let is_unsupported = allocated.is_err_and(|error| error.kind() == io::ErrorKind::Unsupported);
+    if is_unsupported {
+        tracing::warn!(
+            "the file system reserves no space: on a full disk, deletions may fail until other \
+             files are removed"
+        );
+    }
+    Ok(!is_unsupported)
+}
+
 impl Reserve {
     /// Opens the reserve of a log, and fills it as far as there is space. With a `target` of 0
     /// there is no reserve. It may have grown for the largest compacted segment.
     pub(crate) fn open(
-        env: &dyn Env,
+        env: &Arc<dyn Env>,
         dir: &Path,
         target: u64,
         largest_compacted: u64,
     ) -> io::Result<Self> {
-        let path = dir.join(RESERVE);
-        let there = env.list(dir)?.iter().any(|name| name == RESERVE);
-        if target == 0 {
-            if there {
-                env.remove(&path)?;
-            }
+        let mut file = ReservedFile::open(env, dir, RESERVE)?;
+        let journal = ReservedFile::open(env, dir, JOURNAL_RESERVE)?;
+        if target == 0 || !can_reserve(&mut file)? {
+            file.remove()?;
+            journal.remove()?;
             return Ok(Self::none());
         }
-        let file = if there {
-            env.open(&path)?
-        } else {
-            match env.create(&path) {
-                Ok(file) => file,
-                Err(error) if IoFailure::of(&error) == IoFailure::Full => {
-                    tracing::warn!(
-                        "there is no space for a reserve: on a full disk, deletions may fail"
-                    );
-                    return Ok(Self::none());
-                }
-                Err(error) => return Err(error),
-            }
-        };
-        let mut size = file.len()?;
-        // Also checks an existing file: an older version did not detect that it takes no space.
-        if let Err(error) = file.allocate(size.max(TAKEN_BYTES))
-            && error.kind() == io::ErrorKind::Unsupported
-        {
-            tracing::warn!(
-                "the file system reserves no space: on a full disk, deletions may fail until other \
-                 files are removed"
-            );
-            drop(file);
-            env.remove(&path)?;
-            return Ok(Self::none());
+        let most = largest_compacted.min(most(&**env, dir)).max(target);
+        if file.size() > most {
+            file.shrink(most);
         }
-        size = size.max(file.len()?);
-        let most = largest_compacted.min(most(env, dir)).max(target);
-        if size > most {
-            file.set_len(most)?;
-            size = most;
-        }
-        let target = target.max(size);
-        let mut space = ReservedSpace { file, target, size, lent: false };
+        let target = target.max(file.size());
+        let mut space = ReservedSpace { file, target, journal, lent: false };
         if !space.fill() {
             tracing::warn!(
-                size = space.size,
+                size = space.file.size(),
                 target,
                 "there is no space for the whole reserve; new data is refused until it is complete"
             );
         }
-        report_size(space.size);
+        report_size(space.file.size());
         let is_whole = AtomicBool::new(space.is_whole());
         Ok(Self { space: Some(Mutex::new(space)), is_whole })
     }
@@ -146,11 +153,11 @@ impl Reserve {
     /// Runs `work` on the reserve, and publishes its new state; `None` if there is no reserve.
     fn change<T>(&self, work: impl FnOnce(&mut ReservedSpace) -> T) -> Option<T> {
         let mut space = self.space.as_ref()?.lock();
-        let size = space.size;
+        let size = space.file.size();
         let done = work(&mut space);
         self.is_whole.store(space.is_whole(), Ordering::Release);
-        if space.size != size {
-            report_size(space.size);
+        if space.file.size() != size {
+            report_size(space.file.size());
         }
         Some(done)
     }
@@ -180,8 +187,8 @@ impl Reserve {
         self.change(|space| {
             let before = space.target;
             let is_wanted = space.is_whole() && target > before;
-            if is_wanted && disk.free / 2 >= target - before && space.fill_to(target) {
-                space.target = space.size;
+            if is_wanted && disk.free / 2 >= target - before && space.file.fill_to(target, before) {
+                space.target = target;
             }
         });
     }
@@ -190,10 +197,10 @@ impl Reserve {
     pub(crate) fn has_room(&self) -> bool {
         let probe = |space: &mut ReservedSpace| {
             space.fill() && {
-                let size = space.size;
+                let size = space.file.size();
                 let probe = space.target / PROBED_PART;
                 let has_room = space.file.allocate(size + probe).is_ok();
-                space.shrink(size) && has_room
+                space.file.shrink(size) && has_room
             }
         };
         self.change(probe).unwrap_or(false)
@@ -202,8 +209,8 @@ impl Reserve {
     /// Releases space for a write that helps to reclaim some; `false` if the reserve is empty.
     pub(crate) fn take(&self, bytes: u64) -> bool {
         let take = |space: &mut ReservedSpace| {
-            let left = space.size.saturating_sub(bytes.max(TAKEN_BYTES));
-            space.size > 0 && space.shrink(left)
+            let left = space.file.size().saturating_sub(bytes.max(TAKEN_BYTES));
+            space.file.size() > 0 && space.file.shrink(left)
         };
         self.change(take).unwrap_or(false)
     }
@@ -211,25 +218,47 @@ impl Reserve {
     /// Whether the reserve can spare the space for a note. It need not be complete, because another
     /// process may have taken the space that compaction had borrowed.
     pub(crate) fn fits_note(&self, bytes: u64) -> bool {
-        self.space.as_ref().is_some_and(|space| bytes <= space.lock().size / NOTE_PART)
+        self.exists() && bytes <= self.size() / NOTE_PART
+    }
+
+    /// Number of bytes that are left of the reserve.
+    pub(crate) fn size(&self) -> u64 {
+        self.space.as_ref().map_or(0, |space| space.lock().file.size())
+    }
+
+    /// Renames what is left of the reserve, so that the caller can overwrite it.
+    pub(crate) fn hand_over(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        let handed = self.change(|space| space.file.hand_over(path));
+        handed.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))
+    }
+
+    /// Whether the file for a journal segment is ready.
+    pub(crate) fn has_journal(&self) -> bool {
+        self.space.as_ref().is_some_and(|space| space.lock().journal.size() > 0)
+    }
+
+    /// Renames the file for a journal segment, so that the caller can overwrite it.
+    pub(crate) fn hand_over_journal(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        let handed = self.change(|space| space.journal.hand_over(path));
+        handed.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))
     }
 
     /// Number of bytes that compaction can borrow.
     pub(crate) fn lendable(&self) -> u64 {
         self.space.as_ref().map_or(0, |space| {
             let space = space.lock();
-            space.size.saturating_sub(space.target / KEPT_PART)
+            space.file.size().saturating_sub(space.target / KEPT_PART)
         })
     }
 
-    /// Lends compaction everything except the part for deletions; `false` if there is nothing to
+    /// Lends compaction everything except the last eighth; `false` if there is nothing to
     /// lend.
     pub(crate) fn lend(&self) -> bool {
         let lend = |space: &mut ReservedSpace| {
             let kept = space.target / KEPT_PART;
             // This comes before the space is released, so that no append takes it.
             self.is_whole.store(false, Ordering::Release);
-            space.lent = space.size > kept && space.shrink(kept);
+            space.lent = space.file.size() > kept && space.file.shrink(kept);
             space.lent
         };
         self.change(lend).unwrap_or(false)
@@ -253,42 +282,21 @@ fn report_size(size: u64) {
 
 impl ReservedSpace {
     fn is_whole(&self) -> bool {
-        !self.lent && self.size >= self.target
+        !self.lent && self.file.size() >= self.target
+    }
+
+    fn journal_target(&self) -> u64 {
+        (self.target / JOURNAL_PART).clamp(MIN_JOURNAL_BYTES, MAX_JOURNAL_BYTES)
     }
 
     fn fill(&mut self) -> bool {
-        !self.lent && self.fill_to(self.target)
-    }
-
-    /// Allocates space up to `target`. If the disk has too little, the reserve keeps the space that
-    /// it has got, up to its own target.
-    fn fill_to(&mut self, target: u64) -> bool {
-        let step = (target / STEPS).max(1);
-        while self.size < target {
-            let next = (self.size + step).min(target);
-            if let Err(error) = self.file.allocate(next) {
-                if IoFailure::of(&error) != IoFailure::Full {
-                    tracing::warn!(%error, "cannot fill the reserve");
-                }
-                self.shrink(self.size.min(self.target));
-                return false;
-            }
-            self.size = next;
+        if self.lent {
+            return false;
         }
-        true
-    }
-
-    /// Truncates the reserve. Syncs it, because some file systems free blocks only then.
-    fn shrink(&mut self, size: u64) -> bool {
-        match self.file.set_len(size).and_then(|()| self.file.sync()) {
-            Ok(()) => {
-                self.size = size;
-                true
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot release space of the reserve");
-                false
-            }
+        let journal_target = self.journal_target();
+        if self.journal.size() < journal_target && self.journal.allocate(journal_target).is_err() {
+            self.journal.shrink(self.journal.size());
         }
+        self.file.fill_to(self.target, self.target)
     }
 }

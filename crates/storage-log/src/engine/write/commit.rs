@@ -14,7 +14,7 @@ use crate::engine::index::stream::Stream;
 use crate::engine::{CurrentSegment, Engine};
 use crate::files::compacted::entry_bytes;
 use crate::files::frame::RecordFrame;
-use crate::files::journal::{Journal, WriteError};
+use crate::files::journal::{Journal, Spare, WriteError};
 
 /// If space is short, a segment of this size in bytes is sealed after a deletion, so that it can be
 /// compacted.
@@ -89,11 +89,8 @@ impl Engine {
         }
         if let Err(StorageError::Full) = written {
             self.condition.set_full(true);
-            if self.reserve.exists()
-                && self.stage_for_reserve(batch)
-                && self.reserve.take(batch.frames.bytes() + BEGIN_BYTES)
-            {
-                written = self.write_to(&mut writing, batch);
+            if self.reserve.exists() && self.stage_for_reserve(batch) {
+                written = self.write_with_reserve(&mut writing, batch);
             }
         } else if written.is_ok() && batch.holds_data() && self.reserve.is_whole() {
             self.condition.set_full(false);
@@ -107,6 +104,25 @@ impl Engine {
             completer.complete(outcome.clone());
         }
         outcome.is_ok() && self.seal_if_due(&mut writing, batch)
+    }
+
+    /// Writes a batch into space that the reserve releases. If there is none, or another process
+    /// takes it, continues the journal in the file that is reserved for that.
+    fn write_with_reserve(
+        &self,
+        writing: &mut CurrentSegment,
+        batch: &mut Batch,
+    ) -> Result<(u64, u64), StorageError> {
+        if self.reserve.take(batch.frames.bytes() + BEGIN_BYTES) {
+            let written = self.write_to(writing, batch);
+            if written != Err(StorageError::Full) {
+                return written;
+            }
+        }
+        if self.reserve.has_journal() && self.begin_next(writing, Self::begin_in_reserve) {
+            return self.write_to(writing, batch);
+        }
+        Err(StorageError::Full)
     }
 
     /// Deletes the files that the log does not need itself. Returns `false` if there are none.
@@ -269,42 +285,73 @@ impl Engine {
     fn begin_segment(&self, writing: &mut CurrentSegment) -> Option<u64> {
         let CurrentSegment::Open(journal) = writing else { return None };
         let sealed = journal.segment.number;
-        // This comes first: once a next segment exists, the whole length of this one is valid data.
-        if let Err(error) = journal.trim() {
-            self.poison("sealing a segment", &error);
-            return None;
+        self.begin_next(writing, Self::begin_with_reserve).then_some(sealed)
+    }
+
+    /// Starts a segment, if necessary with the reserve, because only sealed segments can be
+    /// compacted.
+    fn begin_with_reserve(&self, number: u64) -> Result<Journal, WriteError> {
+        let mut begun = self.begin_journal(number);
+        if matches!(begun, Err(WriteError::Full)) && self.reserve.take(BEGIN_BYTES) {
+            begun = self.begin_journal(number);
         }
-        let begin = || self.begin_journal(sealed + 1);
-        let begun = match begin() {
-            // Only sealed segments can be compacted.
-            Err(WriteError::Full) if self.reserve.take(BEGIN_BYTES) => {
-                // If the disk lacks an inode instead of space, the reserve does not help.
-                begin().inspect_err(|_| {
-                    self.reserve.fill();
-                })
+        // If the reserve can be filled again, the disk lacks an inode instead of space.
+        if matches!(begun, Err(WriteError::Full)) && !self.reserve.fill() {
+            return self.begin_in_reserve(number);
+        }
+        begun
+    }
+
+    /// Starts a segment in the file that is reserved for it, which needs no free space.
+    fn begin_in_reserve(&self, number: u64) -> Result<Journal, WriteError> {
+        if !self.reserve.has_journal() {
+            return Err(WriteError::Full);
+        }
+        let dir = &self.journal_dir;
+        let file = Spare::of_zeros(dir, number, |path| self.reserve.hand_over_journal(path));
+        let file = file.map_err(WriteError::Passing)?;
+        Journal::begin(&*self.env, dir, number, self.options.ahead(), Some(file))
+    }
+
+    /// Seals the current segment, if there is one, and starts the next one with `begin`. Returns
+    /// whether that has succeeded.
+    fn begin_next(
+        &self,
+        writing: &mut CurrentSegment,
+        begin: fn(&Self, u64) -> Result<Journal, WriteError>,
+    ) -> bool {
+        let number = match writing {
+            CurrentSegment::NotCreated(number) => *number,
+            CurrentSegment::Open(journal) => {
+                // This comes first: once a next segment exists, the whole length of this one is
+                // valid data.
+                if let Err(error) = journal.trim() {
+                    self.poison("sealing a segment", &error);
+                    return false;
+                }
+                journal.segment.number + 1
             }
-            begun => begun,
         };
-        let why = match begun {
+        let why = match begin(self, number) {
             Ok(next) => {
                 self.condition.set_unsealed(None);
                 self.new_entry_bytes.store(0, Relaxed);
-                self.segments.write().insert(sealed + 1, next.segment.clone());
-                *journal = next;
-                return Some(sealed);
+                self.segments.write().insert(number, next.segment.clone());
+                *writing = CurrentSegment::Open(next);
+                return true;
             }
             Err(WriteError::Full) => "no space or no inode is left".to_owned(),
             Err(WriteError::Passing(error)) => error.to_string(),
             Err(WriteError::Poisoned(error)) => {
                 self.poison("beginning a segment", &error);
-                return None;
+                return false;
             }
         };
         let dir = self.journal_dir.path.display();
         let reason = format!("no file can be created in {dir}, so the last one grows: {why}");
-        tracing::warn!(segment = sealed + 1, "{reason}");
+        tracing::warn!(segment = number, "{reason}");
         self.condition.set_unsealed(Some(reason));
-        None
+        false
     }
 
     /// Retries to seal the current segment if that failed when it was due. There may be no commit

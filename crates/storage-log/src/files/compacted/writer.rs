@@ -103,9 +103,20 @@ impl<'a> CompactedWriter<'a> {
         pace: Option<&'a Throttle<'a>>,
     ) -> io::Result<Self> {
         discard(env, dir)?;
+        let file = env.create(&dir.join(TEMPORARY))?;
+        Self::overwrite(env, dir, cover, pace, file)
+    }
+
+    /// Writes a segment into a file that has the temporary name, and may be longer than needed.
+    pub(crate) fn overwrite(
+        env: &'a dyn Env,
+        dir: &Path,
+        cover: Cover,
+        pace: Option<&'a Throttle<'a>>,
+        file: Arc<dyn File>,
+    ) -> io::Result<Self> {
         let temporary = dir.join(TEMPORARY);
         let names = env.open_dir(dir)?;
-        let file = env.create(&temporary)?;
         let mut buffer = Vec::with_capacity(WRITE_BYTES + BLOCK_BYTES);
         buffer.extend_from_slice(MAGIC);
         for number in [cover.first, cover.last, cover.generation] {
@@ -247,6 +258,9 @@ impl<'a> CompactedWriter<'a> {
         }
         self.buffer.extend_from_slice(&trailer(self.cover, offset));
         self.flush(self.buffer.len())?;
+        if self.file.len()? > self.written {
+            self.file.set_len(self.written)?;
+        }
         self.file.sync()
     }
 

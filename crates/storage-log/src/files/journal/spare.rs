@@ -54,6 +54,16 @@ impl Spare {
         }
     }
 
+    /// Uses a file of zeros for the segment with this number. `rename` moves it to a path.
+    pub(crate) fn of_zeros(
+        dir: &JournalDir,
+        number: u64,
+        rename: impl FnOnce(&Path) -> io::Result<Arc<dyn File>>,
+    ) -> io::Result<Self> {
+        let path = path(&dir.path, number).with_extension(UNFINISHED);
+        Ok(Self { file: rename(&path)?, path, salt: Salt(0) })
+    }
+
     /// Disk space of the file in bytes, or 0 if unknown.
     pub(crate) fn bytes(&self) -> u64 {
         self.file.len().unwrap_or_default()

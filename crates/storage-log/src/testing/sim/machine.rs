@@ -22,6 +22,7 @@ pub(super) struct Machine {
     /// The size that the disk reports, if it is not its capacity.
     pub(super) size: Option<u64>,
     pub(super) faults: Faults,
+    pub(super) other: OtherProcess,
     pub(super) rng: Rng,
     pub(super) paused: Duration,
     pub(super) process: Process,
@@ -33,6 +34,15 @@ pub(super) struct Machine {
     /// Whether the power is off.
     pub(super) down: bool,
     pub(super) recent: VecDeque<(u64, Syscall, PathBuf)>,
+}
+
+/// Another process that takes free space, and keeps it.
+#[derive(Debug, Default)]
+pub(super) struct OtherProcess {
+    /// Number of bytes that it still wants.
+    pub(super) wanted: u64,
+    /// It runs before one of this many calls.
+    pub(super) one_in: u64,
 }
 
 /// The outcome of a call.
@@ -48,6 +58,7 @@ impl Machine {
             disk: Disk::default(),
             size: None,
             faults: Faults::default(),
+            other: OtherProcess::default(),
             rng: Rng::new(seed),
             paused: Duration::ZERO,
             process: 0,
@@ -88,6 +99,15 @@ impl Machine {
         }
     }
 
+    fn run_other_process(&mut self) {
+        let Some(capacity) = self.disk.capacity else { return };
+        if self.other.wanted > 0 && self.rng.below(self.other.one_in) == 0 {
+            let taken = capacity.saturating_sub(self.disk.used()).min(self.other.wanted);
+            self.other.wanted -= taken;
+            self.disk.capacity = Some(capacity - taken);
+        }
+    }
+
     fn next_outcome(
         &mut self,
         process: Option<Process>,
@@ -96,6 +116,7 @@ impl Machine {
         mutates: bool,
     ) -> io::Result<CallOutcome> {
         self.must_live(process)?;
+        self.run_other_process();
         if mutates {
             self.syscalls += 1;
             if self.recent.len() == RECENT {

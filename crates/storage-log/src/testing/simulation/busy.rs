@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use streamkeeper_storage::{Chunk, Range, StorageError};
 
-use crate::engine::{Engine, Submission};
+use crate::engine::{Engine, JOURNAL_RESERVE, RESERVE, Submission};
 use crate::env::{Directory, DiskSpace, Env, File, LockGuard};
 use crate::testing::SimEnv;
 
@@ -73,7 +73,7 @@ pub(super) struct BusyEnv {
 
 /// The reserve is resized under its lock, so a commit in the same thread would deadlock.
 fn is_reserve(path: &Path) -> bool {
-    path.ends_with("RESERVE")
+    path.ends_with(RESERVE) || path.ends_with(JOURNAL_RESERVE)
 }
 
 impl BusyEnv {
@@ -88,9 +88,11 @@ impl Env for BusyEnv {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        if is_reserve(path) {
+            return self.env.create(path);
+        }
         self.meanwhile.tick();
-        let file = self.env.create(path)?;
-        Ok(if is_reserve(path) { file } else { self.wrap(file) })
+        Ok(self.wrap(self.env.create(path)?))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {

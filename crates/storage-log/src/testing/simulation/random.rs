@@ -6,7 +6,7 @@ use super::state::LogSimulation;
 use crate::testing::sim::Syscall;
 
 /// The calls that operations make and that may fail.
-const CALLS: [Syscall; 9] = [
+pub(super) const CALLS: [Syscall; 9] = [
     Syscall::Create,
     Syscall::List,
     Syscall::Rename,
@@ -95,7 +95,8 @@ pub(super) fn step(sim: &mut LogSimulation) {
 }
 
 fn operate(sim: &mut LogSimulation) {
-    match sim.chance.below(22) {
+    match sim.chance.below(24) {
+        22 | 23 => sim.reclaim_without_space(),
         20 | 21 => operate_meanwhile(sim),
         0 => sim.seal(),
         1 | 2 => {

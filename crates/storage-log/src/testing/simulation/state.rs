@@ -266,6 +266,18 @@ impl LogSimulation {
         merged.is_ok()
     }
 
+    /// Takes a step of the last resort for a full disk, whether the disk is full or not.
+    pub(super) fn reclaim_without_space(&mut self) {
+        let Some(engine) = self.engine.as_ref().filter(|_| !self.env.is_down()) else { return };
+        let has_freed = engine.reclaim_in_place();
+        self.note(|| format!("reclaim without space: {has_freed:?}"));
+        match &has_freed {
+            Ok(has_freed) => self.stats.last_resorts += u64::from(*has_freed),
+            Err(error) => self.failed("reclaiming", error),
+        }
+        self.check_health();
+    }
+
     /// Compacts and merges until nothing is left to do.
     pub(super) fn tidy(&mut self) {
         let mut steps = 0;

@@ -28,7 +28,7 @@ macro_rules! stats {
 
 stats! {
     runs commits acknowledged refused reads
-    seals spares compactions grouped merges gaps meanwhile
+    seals spares compactions grouped merges last_resorts gaps meanwhile
     power_losses kills recoveries broken_recoveries torn_tails zero_tails adopted
     full_commits full_steps freed_when_full not_begun faults poisoned failed_steps failed_opens
     journal_rot compacted_rot corrupt_answers missing_journals missing_compacted
