@@ -108,7 +108,8 @@ impl Doctor {
             let (status, body) = asked.map_err(|failure| failure.after(url.escape_debug()))?;
             // Some proxies answer like this for paths that they do not know.
             let is_empty = body.is_empty();
-            let shown = body.trim().chars().filter(|c| !c.is_control());
+            let summary = without_warnings(&body);
+            let shown = summary.trim().chars().filter(|c| !c.is_control());
             let shown = match status {
                 200 if !is_empty => shown.collect(),
                 200 => format!("200 without a body. {NOT_PASSED_ON}"),
@@ -125,6 +126,15 @@ impl Doctor {
         }
         Ok(())
     }
+}
+
+/// The response of a health check without its warnings, each of which has a line of its own.
+fn without_warnings(body: &str) -> String {
+    let health: Value = serde_json::from_str(body).unwrap_or_default();
+    if health["warnings"].as_array().is_none_or(Vec::is_empty) {
+        return body.to_owned();
+    }
+    format!(r#"{{"status":{},"reasons":{}}}"#, health["status"], health["reasons"])
 }
 
 /// Reports the warnings in the response of a health check, such as that of quarantined streams.

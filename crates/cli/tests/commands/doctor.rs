@@ -77,6 +77,16 @@ fn the_doctor_reports_what_a_proxy_or_a_sick_server_answers() {
 }
 
 #[test]
+fn the_doctor_prints_each_warning_once() {
+    let body = r#"{"status":"ok","reasons":[],"warnings":[{"code":"quarantined","detail":"2"}]}"#;
+    let server = Recorder::start("200 OK", body);
+    let said = out(&run(&["doctor", &server.url]));
+    assert_eq!(said.matches("quarantined").count(), 1, "{said}");
+    let end = "ok    /readyz: {\"status\":\"ok\",\"reasons\":[]}\nwarn  quarantined: 2";
+    assert!(said.trim_end().ends_with(end), "{said}");
+}
+
+#[test]
 fn a_closed_pipe_ends_a_command_without_a_message() {
     let dir = tempfile::tempdir().unwrap();
     let keys = dir.path().join("keys.json").to_str().unwrap().to_owned();
