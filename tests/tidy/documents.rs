@@ -1,4 +1,4 @@
-//! Checks the documents: tables, snippets, links and lengths.
+//! Checks the documents: tables, snippets, paths and lengths.
 
 use std::collections::BTreeSet;
 
@@ -127,13 +127,6 @@ fn the_documents_name_files_that_exist() {
         if text.contains('\u{2014}') {
             wrong.push(format!("{document} has a dash that no keyboard has"));
         }
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next()) {
-            let folder = document.rsplit_once('/').map_or("", |(folder, _)| folder);
-            let target = root().join(folder).join(link);
-            if !link.is_empty() && !link.contains(':') && !target.exists() {
-                wrong.push(format!("{document} links to {link}, which is not there"));
-            }
-        }
         if let Some((_, most)) = LONGEST.iter().find(|(page, _)| *page == document) {
             let lines = text.lines().count();
             if lines > *most {
@@ -154,7 +147,7 @@ fn the_index_lists_every_page() {
 }
 
 /// The documents in the root folder and in `docs/`, and the guide to the tests.
-fn documents() -> Vec<String> {
+pub(crate) fn documents() -> Vec<String> {
     let mut found = files("docs", ".md");
     found.extend(
         ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "README.md"].map(Into::into),

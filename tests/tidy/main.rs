@@ -13,6 +13,7 @@ mod documents;
 mod error_codes;
 mod files;
 mod gate;
+mod links;
 mod platforms;
 mod reference;
 mod tree;
