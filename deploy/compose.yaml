@@ -1,11 +1,13 @@
 # Streamkeeper with keys and TLS. Put keys.json, cert.pem and key.pem beside this file, readable for user 65532:
 #   streamkeeper key create --keys keys.json --grant '*:*'
+# Put further settings into streamkeeper.toml. A retention rule that is a flag would end as soon as you forget it.
 services:
   streamkeeper:
     build:
       context: ..
       dockerfile: deploy/Dockerfile
     command:
+      - --config=/etc/streamkeeper/streamkeeper.toml
       - --keys=/etc/streamkeeper/keys.json
       - --tls-cert=/etc/streamkeeper/cert.pem
       - --tls-key=/etc/streamkeeper/key.pem

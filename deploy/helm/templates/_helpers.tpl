@@ -44,14 +44,14 @@
 {{- end }}
 
 {{/*
-Non-empty if the image is known to contain `streamkeeper probe`: its tag is a version from 0.1.6 to that of the chart.
+The version of the image, if it is known to contain `streamkeeper probe`: its tag is a version from 0.1.6 to that of the chart.
 Users build their own images, so any other tag may name an older server.
 */}}
-{{- define "streamkeeper.hasProbe" }}
+{{- define "streamkeeper.probeVersion" }}
 {{- $tag := .Values.image.tag | default .Chart.AppVersion | toString }}
 {{- $version := regexFind "^v?(0|[1-9][0-9]{0,3})(\\.(0|[1-9][0-9]{0,3})){2}" $tag }}
 {{- $newest := regexFind "^[0-9.]+" .Chart.AppVersion }}
-{{- if and $version (semverCompare (printf ">=0.1.6, <=%s" $newest) $version) }}true{{ end }}
+{{- if and $version (semverCompare (printf ">=0.1.6, <=%s" $newest) $version) }}{{ $version }}{{ end }}
 {{- end }}
 
 {{/*

@@ -7,6 +7,10 @@ metadata:
     app.kubernetes.io/instance: {{ .Release.Name }}
 data:
   streamkeeper.toml: |
-    {{- range $key, $value := include "streamkeeper.config" . | fromJson }}
+    {{- $config := include "streamkeeper.config" . | fromJson }}
+    {{- /* The rules come first, so that a file that is cut off cannot end one of them. */}}
+    {{- range list (pick $config "retention-rule") (omit $config "retention-rule") }}
+    {{- range $key, $value := . }}
     {{ $key }} = {{ toJson $value }}
+    {{- end }}
     {{- end }}

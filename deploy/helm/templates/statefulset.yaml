@@ -66,24 +66,32 @@ spec:
           ports:
             - name: streams
               containerPort: 4437
-          # It accepts once its log is open, with TLS or without. The process exits if it cannot go on.
+          {{- $adminUrl := include "streamkeeper.adminUrl" . | quote }}
+          {{- $probeVersion := include "streamkeeper.probeVersion" . }}
+          # Recovering a large log or restoring an archive can take hours. The process exits if it cannot go on.
           startupProbe:
+            {{- if $probeVersion }}
+            exec:
+              command: [/usr/local/bin/streamkeeper, probe, ready, {{ $adminUrl }}]
+            timeoutSeconds: 5
+            {{- else }}
             tcpSocket:
               port: streams
-            failureThreshold: 300
+            {{- end }}
+            # One day.
             periodSeconds: 2
-          {{- $adminUrl := include "streamkeeper.adminUrl" . | quote }}
-          {{- if include "streamkeeper.hasProbe" . }}
+            failureThreshold: 43200
+          {{- if $probeVersion }}
           # Unlike /readyz, it passes on a full disk, so that clients can still read and delete.
           readinessProbe:
             exec:
               command: [/usr/local/bin/streamkeeper, probe, ready, {{ $adminUrl }}]
             periodSeconds: 5
             timeoutSeconds: 5
-          # It fails only after a failed write or sync, which needs a restart.
+          # It fails after a failed write or sync, and if the server is frozen. Only a restart helps then.
           livenessProbe:
             exec:
-              command: [/usr/local/bin/streamkeeper, probe, live, {{ $adminUrl }}]
+              command: [/usr/local/bin/streamkeeper, probe, live, {{ $adminUrl }}{{ if semverCompare ">=0.1.7" $probeVersion }}, --started{{ end }}]
             periodSeconds: 10
             timeoutSeconds: 30
           {{- else }}

@@ -56,6 +56,17 @@ fn an_image_that_may_be_old_keeps_its_probe_and_remains_in_the_service() {
     }
 }
 
+#[test]
+fn the_liveness_probe_has_only_flags_that_its_image_knows() {
+    if !rig::require(Tool::Program("helm")) {
+        return;
+    }
+    for (tag, has_flag) in [("", true), ("v0.1.7", true), ("0.1.6", false), ("latest", false)] {
+        let manifests = template(&format!("image.tag={tag}")).unwrap();
+        assert_eq!(manifests.contains("--started"), has_flag, "{tag}");
+    }
+}
+
 /// Kubernetes refuses to change the policy, and `helm template` cannot see an existing one.
 #[test]
 fn without_a_cluster_the_pod_management_policy_is_set_only_on_request() {

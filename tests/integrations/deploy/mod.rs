@@ -2,6 +2,7 @@
 //!
 //! A test without its program is skipped with a message, and fails in CI.
 
+mod advice;
 mod helm;
 mod monitoring;
 mod probes;

@@ -50,6 +50,7 @@ async fn a_full_server_remains_in_its_service_and_is_not_restarted() {
     let health = stream.send(&Request::new("GET", "/readyz")).await;
     assert!(health.text().contains("storage_full"), "{health:?}");
 
+    assert!(passes("startup", admin).await);
     assert!(passes("readiness", admin).await);
     assert!(passes("liveness", admin).await);
 }
@@ -73,14 +74,26 @@ async fn only_a_failed_storage_restarts_the_server() {
     }
 }
 
-/// While a server restores its archive, it listens but does not respond.
+/// While a server restores its archive, it listens but does not respond. Kubernetes runs the
+/// liveness probe only after the startup probe has passed, so silence then means that it is frozen.
 #[tokio::test]
-async fn a_long_start_is_neither_ready_nor_interrupted() {
+async fn a_silent_server_is_restarted_only_after_its_start() {
     if !rig::require(Tool::Program("helm")) {
         return;
     }
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let admin = silent.local_addr().unwrap();
-    let results = tokio::join!(passes("readiness", admin), passes("liveness", admin));
-    assert_eq!(results, (false, true));
+    let mut unstarted = Command::new(binary::path().unwrap());
+    let unstarted = unstarted.args(["probe", "live", &format!("http://{admin}")]).output();
+    let (startup, readiness, liveness, unstarted) = tokio::join!(
+        passes("startup", admin),
+        passes("readiness", admin),
+        passes("liveness", admin),
+        unstarted
+    );
+    assert_eq!((startup, readiness, liveness), (false, false, false));
+    assert!(unstarted.unwrap().status.success(), "other manifests may have no such startup probe");
+    assert!(
+        template("").unwrap().contains("periodSeconds: 2\n            failureThreshold: 43200")
+    );
 }

@@ -36,6 +36,10 @@ pub(crate) struct Probe {
 
     /// Address of the server's --admin-listen
     url: String,
+
+    /// The server has completed its start, so `live` also fails if it does not respond
+    #[arg(long)]
+    started: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -61,8 +65,12 @@ struct Reason {
 impl Probe {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let url = format!("{}/readyz", admin_base(&self.url));
-        let reasons = timeout(TIMEOUT, reasons(&url)).await;
-        let reasons = reasons.unwrap_or_else(|_| Err(Failure::general("no response within 4 s")));
+        let silent = || Failure::general("no response within 4 s");
+        let reasons = match timeout(TIMEOUT, reasons(&url)).await {
+            Ok(reasons) => reasons,
+            Err(_) if self.started => return Err(silent().after(&url)),
+            Err(_) => Err(silent()),
+        };
         let failure = match self.kind {
             ProbeKind::Ready => {
                 let mut reasons = reasons.map_err(|failure| failure.after(&url))?.into_iter();
