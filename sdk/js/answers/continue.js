@@ -25,7 +25,7 @@ async function continueAt(target, stream, given) {
   if (!stored) return gone(await whyGone({ stream, id: target.answer }), settings)
   if (stored.incarnation.id !== target.answer) return gone("replaced", settings)
   const catchUp = new CatchUp(target, stored.exactType ?? CONTENT_TYPE)
-  const end = (await hasEnded(stored)) ? await describeEnd(stored, settings, target.sum) : " open"
+  const end = (await hasEnded(stored)) ? await describeEnd(stored, settings, target) : " open"
   const position = `${target.answer}:${target.count}:${target.sum} ${end}`
   return respond(stored, settings, { catchUp, position })
 }
@@ -60,25 +60,28 @@ function gone(ending, { lastEvent }) {
  *
  * @param {import("./stored.js").Stored} stored
  * @param {Settings} settings
- * @param {number} clientSum
+ * @param {import("./catch-up.js").Target} client
  */
-async function describeEnd(stored, settings, clientSum) {
+async function describeEnd(stored, settings, client) {
+  const type = stored.exactType ?? CONTENT_TYPE
   const presenter = presenterFor(stored, settings)
+  const catchUp = new CatchUp(client, type)
   const splitter = new Splitter()
   let textSum = 0
   let total = 0
   for await (const page of storedPages(stored.incarnation.stream, stored.page)) {
     for (const block of splitter.push(page.text)) {
-      total += checksum(presenter.pushBlock(block), stored.exactType ?? CONTENT_TYPE)
+      const text = presenter.pushBlock(block)
+      catchUp.push(text)
+      total += checksum(text, type)
       if (!presenter.ending) textSum = total
     }
   }
-  const hasMore = clientSum > textSum
-  // The client has text that was never stored.
-  if (hasMore && !presenter.ending) presenter.endUnstored()
+  const hasOtherText = catchUp.isClientAhead
+  if (hasOtherText && !presenter.ending) presenter.endUnstored()
   if (presenter.ending && presenter.mayBeText) return `${presenter.ending} ${textSum}`
-  // That may be the application's last event, which can differ each time.
-  return ` ${hasMore && presenter.isExact && presenter.hasOwnEnd ? clientSum : total}`
+  // That text may be the application's last event, which can differ each time.
+  return ` ${hasOtherText && presenter.isExact && presenter.hasOwnEnd ? client.sum : total}`
 }
 
 module.exports = { continueAt }

@@ -2,7 +2,7 @@
 // packages, with the default times on a simulated clock.
 //
 // STREAMKEEPER_HISTORIES is their number, and STREAMKEEPER_SEED selects them. STREAMKEEPER_HISTORY
-// names a single one. STREAMKEEPER_CLIENT_SDK and STREAMKEEPER_BACKEND_SDK name the folder `sdk` of
+// names some, to print them. STREAMKEEPER_CLIENT_SDK and STREAMKEEPER_BACKEND_SDK name the folder `sdk` of
 // another version.
 
 import assert from "node:assert/strict"
@@ -22,22 +22,23 @@ const NOTICED_MS = 20_000 + 6000
 const tokensOf = (page) => page.text.match(/<[^<>]*>/g) ?? []
 const lastEventsOf = (page) => page.text.match(/"type":"(abort|error)"|"own":/g) ?? []
 const isToldOfFailure = (page) => Boolean(page.error) || lastEventsOf(page).length > 0
+const isWhole = (page) => page.network.links[0]?.hasEndedWell && !isToldOfFailure(page)
+const UNFINISHED = { events: /(?<=^|\n\r?\n)(?![^]*\n\r?\n)[^]*$/, lines: /[^\n]*$/ }
 
 /** Each rule receives the history and both pages. It returns false if it is broken. */
 const RULES = {
   "the page receives each token once, and nothing foreign": ({ tokens }, ours) =>
-    tokensOf(ours).every((token, number) => token === tokens[number]) && !/\ufffd|streamkeeper unstored/.test(ours.text),
+    tokensOf(ours).every((token, number) => token === tokens[number]) && !/\ufffd|^: streamkeeper (unstored|body)/m.test(ours.text),
 
-  "the page receives all that it would with fetch"({ fate, events }, ours, plain) {
+  "the page receives all that it would with fetch"({ kind, fate, events }, ours, plain) {
     // A continuation may report the end of an answer while its last tokens are in a stalled connection.
     if (fate !== "done" && fate !== "throw" && events.some(({ does }) => does === "stall")) return true
-    return tokensOf(ours).length >= tokensOf(plain).length
+    // Parsers drop the unfinished unit at the end of a body that was cut.
+    const text = isWhole(plain) || kind === "text" ? plain.text : plain.text.replace(UNFINISHED[kind], "")
+    return tokensOf(ours).length >= tokensOf({ text }).length
   },
 
-  "an answer that is complete with fetch has no error"({ tokens, fate }, ours, plain) {
-    const isComplete = plain.endedAt && !isToldOfFailure(plain) && tokensOf(plain).length === tokens.length
-    return fate !== "done" || !isComplete || !isToldOfFailure(ours)
-  },
+  "an answer that is complete with fetch has no error": (_, ours, plain) => !isWhole(plain) || !isToldOfFailure(ours),
 
   "the answer ends, and leaves no connection": (_, ours) => Boolean(ours.endedAt) && !ours.openLinks,
 
@@ -54,7 +55,8 @@ const RULES = {
 
   "half an answer never looks complete"({ tokens, fate, options }, ours) {
     // An exact body cannot show its end. If it cannot be checked either, it counts as with fetch.
-    if (options.exact && ours.network.hasRefused) return true
+    // A replaced answer cannot be checked for the application's own last event.
+    if (options.exact && (ours.network.hasRefused || (options.lastEvent && fate === "replace"))) return true
     return isToldOfFailure(ours) || (fate !== "throw" && tokensOf(ours).length === tokens.length)
   },
 
@@ -99,7 +101,7 @@ test(`resumableFetch is never worse than fetch, seed ${STREAMKEEPER_SEED}`, asyn
   // Each abort creates an error, and its trace would take much of the time.
   Error.stackTraceLimit = STREAMKEEPER_HISTORY ? 10 : 0
   const first = 100_000 * (STREAMKEEPER_SEED % 10_000)
-  const seeds = STREAMKEEPER_HISTORY ? [Number(STREAMKEEPER_HISTORY)] : Array.from({ length: COUNT }, (_, number) => first + number)
+  const seeds = STREAMKEEPER_HISTORY ? STREAMKEEPER_HISTORY.split(",").map(Number) : Array.from({ length: COUNT }, (_, number) => first + number)
   const broken = {}
   const total = { histories: 0, requests: 0, rescued: 0 }
 

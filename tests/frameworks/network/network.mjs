@@ -16,6 +16,8 @@ class Link {
   #resolve
   #reject
   isOpen = true
+  /** Whether the page has received the worker's whole response. */
+  hasEndedWell = false
   /** If set, the link ends in this way in the middle of the next piece, or in place of its end. */
   tearing
 
@@ -42,6 +44,7 @@ class Link {
   }
 
   end(isBroken) {
+    if (!isBroken && !this.tearing) this.#deliver(() => (this.hasEndedWell = true))
     this.cut(this.tearing ?? (isBroken && !this.#proxy.hidesBreaks ? "reset" : "close"))
   }
 

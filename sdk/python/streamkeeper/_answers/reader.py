@@ -117,8 +117,40 @@ class Reader:
         """Skips what a browser has."""
         self._catch_up = CatchUp(target, self.rendering.kind)
         has_ended = await stored.has_ended()
-        end = await _describe_end(stored, self._new_rendering(), target) if has_ended else " open"
+        end = await self._describe_end(stored, target) if has_ended else " open"
         self.position = f"{target} {end}"
+
+    async def _describe_end(self, stored: Stored, client: Position) -> str:
+        """The last two fields of the header, for an answer that has ended.
+
+        They are the code if the body breaks on purpose, and the sum at which the client has all
+        that it can receive. With them, the client distinguishes the end of the body from one that a
+        proxy or the network has caused.
+        """
+        rendering = self._new_rendering()
+        catch_up = CatchUp(client, self.rendering.kind)
+        splitter = Splitter()
+        text_sum = 0
+        total = 0
+        has_other_text = False
+        async for page in stored.pages():
+            for block in splitter.feed(page.data):
+                text = b"".join(rendering.feed(block))
+                try:
+                    catch_up.feed(text)
+                except Diverged:
+                    has_other_text = True
+                total += checksum(text, rendering.kind)
+                if not rendering.ending:
+                    text_sum = total
+        has_other_text = has_other_text or catch_up.is_client_ahead
+        if has_other_text and not rendering.ending:
+            rendering.end_unstored()
+        if rendering.ending and rendering.may_be_text:
+            return f"{rendering.ending} {text_sum}"
+        # That text may be the application's last event, which can differ each time.
+        may_have_end = has_other_text and rendering.is_exact and rendering.has_own_end
+        return f" {client.checksum if may_have_end else total}"
 
     @property
     def headers(self) -> dict[str, str]:
@@ -288,32 +320,6 @@ class Reader:
                 await self._beat
                 self._beat = None
             await asyncio.sleep(limit - idle if idle < limit else self._options.heartbeat)
-
-
-async def _describe_end(stored: Stored, rendering: Rendering, client: Position) -> str:
-    """The last two fields of the header, for an answer that has ended.
-
-    They are the code if the body breaks on purpose, and the sum at which the client has all that it
-    can receive. With them, the client distinguishes the end of the body from one that a proxy or the
-    network has caused.
-    """
-    splitter = Splitter()
-    text_sum = 0
-    total = 0
-    async for page in stored.pages():
-        for block in splitter.feed(page.data):
-            total += checksum(b"".join(rendering.feed(block)), rendering.kind)
-            if not rendering.ending:
-                text_sum = total
-    has_more = client.checksum > text_sum
-    if has_more and not rendering.ending:
-        # The client has text that was never stored.
-        rendering.end_unstored()
-    if rendering.ending and rendering.may_be_text:
-        return f"{rendering.ending} {text_sum}"
-    # That may be the application's last event, which can differ each time.
-    may_have_end = has_more and rendering.is_exact and rendering.has_own_end
-    return f" {client.checksum if may_have_end else total}"
 
 
 def _own_last_event(options: Options, ending: Ending) -> bytes:
