@@ -10,6 +10,7 @@ mod forks;
 mod last_resort;
 mod merge;
 mod merge_choice;
+mod removal;
 mod segment_writer;
 mod stream_writer;
 

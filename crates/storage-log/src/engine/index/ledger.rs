@@ -173,6 +173,18 @@ impl Ledger {
         }
     }
 
+    /// The ended streams that have entries, each with the newest segment that has one.
+    pub(crate) fn newest_dead_entries(&self) -> BTreeMap<StreamId, Cover> {
+        let covers: Vec<Cover> = self.accounts.lock().keys().copied().collect();
+        let mut newest = BTreeMap::new();
+        for cover in covers {
+            // Copied out of the lock, for which commits may wait.
+            let ended = self.accounts.lock().get(&cover).map(|account| account.ended.clone());
+            newest.extend(ended.into_iter().flatten().map(|id| (id, cover)));
+        }
+        newest
+    }
+
     /// Whether a segment must have the tombstone of an ended stream.
     pub(crate) fn needs_tombstone(&self, cover: Cover, id: StreamId) -> bool {
         let accounts = self.accounts.lock();

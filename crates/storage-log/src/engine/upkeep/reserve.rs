@@ -251,8 +251,7 @@ impl Reserve {
         })
     }
 
-    /// Lends compaction everything except the last eighth; `false` if there is nothing to
-    /// lend.
+    /// Lends compaction everything except the last eighth; `false` if there is nothing to lend.
     pub(crate) fn lend(&self) -> bool {
         let lend = |space: &mut ReservedSpace| {
             let kept = space.target / KEPT_PART;

@@ -107,9 +107,13 @@ impl Feed {
         self.held.lock().clear();
     }
 
+    pub(crate) fn is_followed(&self) -> bool {
+        self.is_followed.load(Ordering::Relaxed)
+    }
+
     /// Holds a segment that has begun.
     pub(super) fn begun(&self, segment: &Segment) {
-        if self.is_followed.load(Ordering::Relaxed) {
+        if self.is_followed() {
             self.held.lock().insert(segment.number, segment.clone());
             self.end.send_replace(JournalPosition::new(segment.number, SEGMENT_HEADER_BYTES));
         }
@@ -117,7 +121,7 @@ impl Feed {
 
     /// Reports that a segment is durable up to an offset.
     pub(super) fn synced(&self, segment: &Segment, offset: u64) {
-        if self.is_followed.load(Ordering::Relaxed) {
+        if self.is_followed() {
             self.end.send_replace(JournalPosition::new(segment.number, offset));
         }
     }

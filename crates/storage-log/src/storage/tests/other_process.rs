@@ -47,16 +47,20 @@ struct Plan {
 impl Plan {
     fn draw(rng: &mut Rng) -> Self {
         let disk_bytes = 1_600_000 + rng.below(1_600_000);
-        let large_streams = 1 + rng.below(12);
+        let large_streams = if rng.coin() { 1 + rng.below(4) } else { 5 + rng.below(36) };
         let is_scattered = rng.coin();
-        // A file with live messages needs a rewrite, and the reserve protects only one of them.
-        let most_wanted = if is_scattered { disk_bytes / 16 } else { disk_bytes / 2 };
+        let trims = rng.coin();
+        let turn = if rng.coin() { 1 } else { disk_bytes / large_streams / LARGE_MESSAGE_BYTES };
+        // A file with live messages, or with the last state of a trimmed stream, needs a rewrite.
+        // The reserve protects only one merge, so the process must not want all that this frees.
+        let needs_rewrites = is_scattered || (trims && turn > 1);
+        let most_wanted = if needs_rewrites { disk_bytes / 16 } else { disk_bytes / 2 };
         Self {
             disk_bytes,
             large_streams,
-            turn: if rng.coin() { 1 } else { disk_bytes / large_streams / LARGE_MESSAGE_BYTES },
+            turn,
             is_scattered,
-            trims: rng.coin(),
+            trims,
             wanted: if rng.coin() { most_wanted } else { rng.below(most_wanted) },
             one_in: [1, 1, 2, 5, 30][rng.up_to(4)],
             starts_at: disk_bytes - rng.below(disk_bytes / 8),
@@ -120,7 +124,7 @@ impl Log {
         if self.engine.commit(&mut vec![Submission { entry, completer, stream: None }]) {
             self.round();
         }
-        commit.try_outcome().ok().expect("a commit has an outcome")?;
+        commit.try_outcome().expect("a commit has an outcome")?;
         stream.version += 1;
         stream.bytes += bytes;
         Ok(())
@@ -182,7 +186,8 @@ fn run(seed: u64) -> Result<(), String> {
     let mut large = fill(&env, &mut log, &plan, &mut small);
 
     while !large.is_empty() {
-        log.wait(Duration::from_secs([0, 1, 60][rng.up_to(2)]));
+        let seconds = if rng.below(plan.large_streams) == 0 { 60 } else { rng.below(2) };
+        log.wait(Duration::from_secs(seconds));
         let mut stream = large.swap_remove(rng.up_to(large.len() - 1));
         let trim = Record::Truncated { before: stream.bytes, messages: stream.version };
         let record = if plan.trims { trim } else { Record::Deleted };
