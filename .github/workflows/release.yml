@@ -77,3 +77,35 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: gh release create "$GITHUB_REF_NAME" --draft --prerelease=${{ contains(github.ref_name, '-') }} --generate-notes target/release-files/*
+  site:
+    needs: check
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          environment-name: site
+          create-args: --channel conda-forge lychee=0.23.0 mdbook=0.5.2
+      - run: deploy/build-site
+        shell: bash -el {0}
+        env:
+          SITE_REF: ${{ github.ref_name }}
+      - uses: actions/upload-pages-artifact@v4
+        with:
+          path: target/site
+  publish-site:
+    needs: [release, site]
+    # The site describes the latest release, not a prerelease.
+    if: github.event_name == 'push' && !contains(github.ref_name, '-')
+    runs-on: ubuntu-24.04
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deploy.outputs.page_url }}
+    steps:
+      - id: deploy
+        uses: actions/deploy-pages@v4

@@ -150,7 +150,8 @@ fn the_index_lists_every_page() {
 pub(crate) fn documents() -> Vec<String> {
     let mut found = files("docs", ".md");
     found.extend(
-        ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "README.md"].map(Into::into),
+        ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "README.md", "SECURITY.md"]
+            .map(Into::into),
     );
     found.push("tests/README.md".to_owned());
     found
