@@ -14,6 +14,7 @@ mod error_codes;
 mod files;
 mod gate;
 mod links;
+mod packages;
 mod platforms;
 mod reference;
 mod tree;
