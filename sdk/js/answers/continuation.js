@@ -34,7 +34,8 @@ const LAST_EVENT = /^: streamkeeper \w+\n/m
 const ONLY_LAST_EVENT = /^(?::.*\n|\n)*: streamkeeper \w+\n/
 
 /** A final event without that comment. Others, such as `message_stop`, may precede a tool call. */
-const FINAL_EVENT = /(^data: ?\[DONE\]|"(code|reason)":"(stopped|replaced)".*)\s*(id: .*\s*)?(?![^])/m
+const FINAL_EVENT =
+  /(^data: ?\[DONE\]|"(code|reason)":"(stopped|replaced)".*)\s*(id: .*\s*)?(?![^])/m
 
 /** @param {string} ending */
 const incomplete = (ending) => `The answer is incomplete (${ending}).`
@@ -193,8 +194,9 @@ class Continuation {
     const [ending] = fields
     this.#close([connection])
     if (status === 410 && ending) {
-      // With an explanation, the application states that a normal end was not its own.
-      if (explanation) this.#unchecked = undefined
+      // The answer may have been whole. But plain text that was replaced always looks like this.
+      const mayBeCut = this.#type.startsWith("text/plain") || FINAL_EVENT.test(this.#newest)
+      if (explanation && mayBeCut) this.#unchecked = undefined
       return this.#giveUp(disconnected(ending, incomplete(ending)))
     }
     const message = `The resume route did not continue the answer (status ${status}).`

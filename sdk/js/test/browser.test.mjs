@@ -174,7 +174,7 @@ for (const [title, check, expected] of [
   ["refuses the token", status(401), "data: 1\n\n"],
   ["ignores the position", status(200), "data: 1\n\n"],
   ["no longer knows how the answer has ended", replaced(null), "data: 1\n\n"],
-  ["knows that the answer was replaced", replaced("Replaced."), "replaced"],
+  ["has a newer answer", replaced("Replaced."), "data: 1\n\n"],
   ["knows that the answer has failed", reply("", "close", " failed 549"), "failed"],
 ]) {
   test(`a normal end takes one request if the resume route ${title}`, async () => {
@@ -183,6 +183,12 @@ for (const [title, check, expected] of [
     assert.deepEqual([result, requests.length], [expected, 2])
   })
 }
+
+test("plain text that ends normally fails if its answer was replaced", async () => {
+  const headers = { "content-type": "text/plain", "streamkeeper-answer": "a:0:0" }
+  const { response } = await ask([() => new Response("half", { headers }), replaced("Replaced.")])
+  await assert.rejects(response.text(), { code: "replaced" })
+})
 
 test("the check of a normal end outlasts an outage, and a longer one is no error", async () => {
   const brief = await ask([ONE, status(502), offline, reply("data: 2\n\n", "close", "  1099")])

@@ -38,7 +38,11 @@ const RULES = {
     return tokensOf(ours).length >= tokensOf({ text }).length
   },
 
-  "an answer that is complete with fetch has no error": (_, ours, plain) => !isWhole(plain) || !isToldOfFailure(ours),
+  "an answer that is complete with fetch has no error"({ kind, events }, ours, plain) {
+    // Nothing shows whether a replaced answer was whole. Plain text must assume that it was not.
+    if (ours.error?.code === "replaced" && (kind === "text" || events.some(({ does }) => does === "stall"))) return true
+    return !isWhole(plain) || !isToldOfFailure(ours)
+  },
 
   "the answer ends, and leaves no connection": (_, ours) => Boolean(ours.endedAt) && !ours.openLinks,
 
@@ -53,10 +57,10 @@ const RULES = {
     return count + Boolean(ours.error && !mayBreak) <= 1
   },
 
-  "half an answer never looks complete"({ tokens, fate, options }, ours) {
+  "half an answer never looks complete"({ kind, tokens, fate, options, events, proxy, omitsRequest }, ours) {
     // An exact body cannot show its end. If it cannot be checked either, it counts as with fetch.
-    // A replaced answer cannot be checked for the application's own last event.
-    if (options.exact && (ours.network.hasRefused || (options.lastEvent && fate === "replace"))) return true
+    const isGone = fate === "replace" && (events.length > 1 || proxy.idleMs) && (kind !== "text" || options.lastEvent)
+    if ((options.exact && ours.network.hasRefused) || ((options.exact || omitsRequest) && isGone)) return true
     return isToldOfFailure(ours) || (fate !== "throw" && tokensOf(ours).length === tokens.length)
   },
 
