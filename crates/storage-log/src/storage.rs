@@ -374,6 +374,10 @@ impl Storage for LogStorage {
         self.engine.set_idle(id);
     }
 
+    fn keeps_notes(&self) -> bool {
+        true
+    }
+
     fn has_stream(&self, name: &StreamName) -> bool {
         self.engine.index.find(name).is_some()
     }

@@ -366,6 +366,10 @@ impl Storage for MemoryStorage {
         forks::unread(id, |id| self.stream(id)?.lock().state.as_ref().map(ForkFacts::from))
     }
 
+    fn keeps_notes(&self) -> bool {
+        true
+    }
+
     fn has_stream(&self, name: &StreamName) -> bool {
         self.names(name.as_str(), None, 1).first() == Some(name)
     }

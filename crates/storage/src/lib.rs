@@ -33,6 +33,7 @@ pub mod forks;
 mod health;
 mod io_failure;
 mod name_pages;
+mod notes;
 mod size;
 mod stats;
 mod storage;
@@ -49,16 +50,8 @@ pub use health::{StorageHealth, StorageProblem, StorageProblemKind};
 pub use io_failure::IoFailure;
 #[doc(hidden)]
 pub use name_pages::NamePages;
+#[doc(hidden)]
+pub use notes::{CLOCK_NOTE, NOTES_PREFIX, RULES_NOTE, Totals, is_note};
 pub use size::StreamSize;
 pub use stats::{CacheStats, DataSizes, FileStats, StorageStats};
 pub use storage::{Entry, Range, Storage};
-
-/// The beginning of the names of the streams in which a server leaves notes for its successor.
-#[doc(hidden)]
-pub const NOTES_PREFIX: &str = "__ds/notes/";
-
-/// Whether a stream contains such a note. Totals for operators leave these streams out.
-#[doc(hidden)]
-pub fn is_note(name: &str) -> bool {
-    name.starts_with(NOTES_PREFIX)
-}

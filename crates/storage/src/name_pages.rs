@@ -2,10 +2,10 @@
 
 use streamkeeper_protocol::StreamName;
 
-use crate::{Storage, StorageError};
+use crate::{Storage, StorageError, is_note};
 
-/// The sorted names of a storage, a page at a time. A page may be shorter than its limit, so only
-/// an empty one is the end.
+/// The sorted names of a storage's streams, a page at a time, without the server's notes. A page
+/// may be shorter than its limit, so only an empty one is the end.
 #[doc(hidden)]
 pub struct NamePages<'a> {
     storage: &'a dyn Storage,
@@ -28,12 +28,17 @@ impl<'a> NamePages<'a> {
     /// Returns between one and `limit` names; `None` at the end. After an error, the next call asks
     /// for the same page again. Cancel safe.
     pub async fn next(&mut self, limit: usize) -> Result<Option<Vec<StreamName>>, StorageError> {
-        let names = match self.prefix {
-            Some(prefix) => self.storage.list(prefix, self.after.as_ref(), limit).await?,
-            None => self.storage.scheduled(self.after.as_ref(), limit).await?,
-        };
-        let Some(last) = names.last() else { return Ok(None) };
-        self.after = Some(last.clone());
-        Ok(Some(names))
+        loop {
+            let mut names = match self.prefix {
+                Some(prefix) => self.storage.list(prefix, self.after.as_ref(), limit).await?,
+                None => self.storage.scheduled(self.after.as_ref(), limit).await?,
+            };
+            let Some(last) = names.last() else { return Ok(None) };
+            self.after = Some(last.clone());
+            names.retain(|name| !is_note(name.as_str()));
+            if !names.is_empty() {
+                return Ok(Some(names));
+            }
+        }
     }
 }

@@ -235,6 +235,12 @@ pub trait Storage: Send + Sync + 'static {
         self.wrapped().is_some_and(|wrapped| wrapped.has_stream(name))
     }
 
+    /// Whether [`has_stream`](Self::has_stream) finds the system's notes. If not, it writes none.
+    #[doc(hidden)]
+    fn keeps_notes(&self) -> bool {
+        self.wrapped().is_some_and(Storage::keeps_notes)
+    }
+
     /// The part of the backend that erases messages; `None` if it cannot remove every copy of one.
     fn eraser(&self) -> Option<&dyn Eraser> {
         self.wrapped()?.eraser()

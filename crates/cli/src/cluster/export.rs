@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_server::config::NatsConfig;
-use streamkeeper_storage::{Chunk, NamePages, Range, Storage, StorageError, durable, is_note};
+use streamkeeper_storage::{Chunk, NamePages, Range, Storage, StorageError, durable};
 use streamkeeper_storage_log::ExportReport;
 use streamkeeper_storage_log::lines::{ExportWriter, Exported, LINE_BYTES};
 
@@ -78,9 +78,8 @@ pub(crate) async fn export(
     }
     let ancestors = choose(&mut outlines, prefix);
     write(&snapshot, &outlines, output).await?;
-    let counted = || outlines.values().filter(|outline| !is_note(outline.name.as_str()));
-    let bytes = counted().map(Outline::bytes).sum();
-    let report = ExportReport { streams: counted().count() as u64, bytes, ancestors };
+    let bytes = outlines.values().map(Outline::bytes).sum();
+    let report = ExportReport { streams: outlines.len() as u64, bytes, ancestors };
     Ok((report, snapshot.cluster_id, stored_keys.map(Vec::from)))
 }
 

@@ -56,6 +56,7 @@ pub(crate) async fn import<R: BufRead>(
 fn check(input: impl BufRead) -> Result<Checked, ImportError> {
     let mut reader = ExportReader::new(input)?;
     let mut checked = Checked::default();
+    let mut totals = streamkeeper_storage::Totals::default();
     let bar = progress::bytes();
     while let Some(stream) = reader.next_stream()? {
         let Exported { name, state, damaged, gaps, .. } = &*stream;
@@ -63,21 +64,22 @@ fn check(input: impl BufRead) -> Result<Checked, ImportError> {
             let why = format!("a repair has found `{name}` damaged: delete it and its forks first");
             return Err(ImportError::Unsound(why));
         }
-        let is_counted = !streamkeeper_storage::is_note(name.as_str());
+        let mut bytes = 0;
         let mut lines = 0;
         let mut count = 0;
         while let Some(chunk) = reader.next_messages()? {
             (lines, count) = (lines + 1, count + chunk.batch.count());
-            checked.report.bytes += if is_counted { chunk.batch.size() } else { 0 };
-            progress::show(&bar, checked.report.bytes, reader.total_bytes());
+            bytes += chunk.batch.size();
+            progress::show(&bar, totals.bytes + bytes, reader.total_bytes());
         }
         if lines > 1 {
             checked.counts.insert(state.id, count);
         }
-        checked.report.streams += u64::from(is_counted);
+        totals.add(name.as_str(), bytes);
         checked.restore = checked.restore.max(state.last_restore());
     }
     bar.finish_and_clear();
+    checked.report = ImportReport { streams: totals.streams, bytes: totals.bytes, replaced: None };
     Ok(checked)
 }
 

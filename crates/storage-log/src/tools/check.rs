@@ -21,6 +21,7 @@ mod coverage;
 mod fold;
 mod format;
 mod journal_segment;
+mod notes;
 mod outcome;
 mod repair;
 mod report;
@@ -72,7 +73,10 @@ pub fn check_in(
     let mut coverage = coverage::measure(&mut catalog);
     let mut report = report(&catalog);
     let chooses = matches!(repair, Repair::Truncate | Repair::Drop) && !report.marked.is_empty();
-    if repair == Repair::Nothing || (report.is_clean() && !chooses) {
+    // Repairs of 0.1.6 have marked notes, which the server cannot replace.
+    let has_marked_note =
+        catalog.fold.streams.values().any(|it| it.is_note() && it.marked.is_some());
+    if repair == Repair::Nothing || (report.is_clean() && !chooses && !has_marked_note) {
         return Ok(report);
     }
     let mut repaired = Repaired::default();

@@ -10,8 +10,9 @@
 //! ```
 //!
 //! The first line contains the version of the format, the number of streams, and the number of
-//! message bytes. The last line repeats the number of streams and adds the CRC-32C (eight
-//! hexadecimal digits) of all bytes before it, so that a truncated or changed file is detected.
+//! message bytes, both including the server's notes, because an import verifies them. The last line
+//! repeats the number of streams and adds the CRC-32C (eight hexadecimal digits) of all bytes before
+//! it, so that a truncated or changed file is detected.
 //! The version is the lowest one that has all content of the export; `FORMAT.md` lists them.
 //!
 //! The first key of a line determines its type. Streams are in ascending order of their ids. The
@@ -63,7 +64,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use streamkeeper_protocol::stream::{Record, RestoreId, StreamId, StreamState};
-use streamkeeper_storage::{Chunk, NOTES_PREFIX, StorageError};
+use streamkeeper_storage::{CLOCK_NOTE, Chunk, NOTES_PREFIX, StorageError, Totals};
 
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
@@ -191,6 +192,7 @@ fn write(
     let version = if may_omit && omitted_bytes > 0 { WITH_OMITTED } else { version };
     let mut writer = ExportWriter::new(output, version, chosen.len() as u64, bytes)?;
     let mut done = 0;
+    let mut totals = Totals::default();
     for stream in streams() {
         let (Some(name), Some(stored)) = (&stream.name, &stream.state) else { continue };
         let mut state = stored.clone();
@@ -207,6 +209,7 @@ fn write(
         let damaged = stream.marked.clone();
         let omitted = if may_omit { omitted(stream) } else { Vec::new() };
         writer.stream(&Exported { name: name.clone(), state, damaged, gaps, omitted })?;
+        let done_before = done;
         let read = read(&catalog, stream, stored, !may_omit, |chunk| {
             done += chunk.batch.size();
             progress(done, bytes);
@@ -216,14 +219,10 @@ fn write(
             Stopped::Read(error) => ExportError::Read { stream: name.to_string(), error },
             Stopped::Write(error) => ExportError::Write(error),
         })?;
+        totals.add(name.as_str(), done - done_before);
     }
     writer.finish()?;
-    let mut report = ExportReport { streams: chosen.len() as u64, bytes, ancestors };
-    for id in chosen.iter().filter(|id| catalog.stream(**id).is_some_and(Stream::is_note)) {
-        report.streams -= 1;
-        report.bytes -= size(&catalog, &coverage, *id);
-    }
-    Ok(report)
+    Ok(ExportReport { streams: totals.streams, bytes: totals.bytes, ancestors })
 }
 
 type AllCoverage = BTreeMap<StreamId, Coverage>;
@@ -290,7 +289,7 @@ fn size(catalog: &Catalog, coverage: &AllCoverage, id: StreamId) -> u64 {
 fn choose(catalog: &Catalog, prefix: &str) -> (BTreeSet<StreamId>, Vec<String>) {
     // The ages of all streams depend on this note. The note with the rules would reveal the names
     // of other prefixes.
-    let clock = format!("{NOTES_PREFIX}clock");
+    let clock = format!("{NOTES_PREFIX}{CLOCK_NOTE}");
     let named = catalog.fold.streams.iter().filter(|(_, stream)| {
         let named = stream.name.as_ref().filter(|_| stream.state.is_some());
         named.is_some_and(|name| name.as_str().starts_with(prefix) || name.as_str() == clock)

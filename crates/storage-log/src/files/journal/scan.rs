@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_storage::{CLOCK_NOTE, NOTES_PREFIX, RULES_NOTE};
 
 use super::spare::END_BYTES;
 use super::{SEGMENT_HEADER_BYTES, Segment};
@@ -37,6 +38,18 @@ pub(crate) struct CorruptFrame {
     pub(crate) offset: u64,
     /// The stream id in its bytes, which may be damaged as well.
     pub(crate) id: Option<StreamId>,
+    /// The server's notes that its bytes seem to contain.
+    pub(crate) notes: Vec<&'static str>,
+}
+
+/// Recognizes notes in damaged bytes, by the name of their stream or by a key of their content.
+fn notes_in(bytes: &[u8]) -> Vec<&'static str> {
+    let contains = |text: &str| memchr::memmem::find(bytes, text.as_bytes()).is_some();
+    let notes = [(CLOCK_NOTE, r#""is_open":"#), (RULES_NOTE, r#""lost":["#)].into_iter();
+    let found = notes.filter(|(name, key)| {
+        contains(&format!("{NOTES_PREFIX}{name}")) || (contains(key) && contains(r#""version":1"#))
+    });
+    found.map(|(name, _)| name).collect()
 }
 
 /// Reads a whole segment. `sealed`: another segment follows it, so that all of it was durable.
@@ -58,8 +71,8 @@ impl Scanner {
 
     fn scan(&self, sealed: bool) -> Scan {
         let length = self.bytes.len();
-        // Zeros at the end were written ahead of it, unless they are vouched for. What is behind
-        // other zeros may be older than the segment.
+        // An open segment ends with zeros that prepare the space for later frames. In a sealed
+        // segment, all bytes were durable, so zeros at its end are damage.
         let written = self.bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let written = if sealed { length } else { written };
         let mut durable = if sealed { length } else { 0 };
@@ -82,18 +95,21 @@ impl Scanner {
                     at = next;
                 }
                 Some((next, Frame::Record(record))) => {
-                    contradictory.push(CorruptFrame { offset: at as u64, id: Some(record.id) });
+                    let id = Some(record.id);
+                    contradictory.push(CorruptFrame { offset: at as u64, id, notes: Vec::new() });
                     at = next;
                 }
                 None => {
                     newer = newer.or(self.intact_body(at).map(|_| at as u64));
-                    damaged.push(CorruptFrame { offset: at as u64, id: self.stream_id(at) });
-                    at = self.resume(at);
+                    let next = self.resume(at);
+                    let notes = notes_in(&self.bytes[at..next.min(written)]);
+                    damaged.push(CorruptFrame { offset: at as u64, id: self.stream_id(at), notes });
+                    at = next;
                 }
             }
         }
-        // What a mark or a later segment vouches for was durable. Damage behind that is a torn
-        // batch.
+        // Marks and later segments prove which bytes were durable. Damage after those bytes is a
+        // batch that a crash has torn.
         let torn = damaged.iter().map(|damage| damage.offset).find(|at| *at >= durable as u64);
         damaged.append(&mut contradictory);
         damaged.sort_unstable_by_key(|damage| damage.offset);

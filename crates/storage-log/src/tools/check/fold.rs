@@ -123,12 +123,19 @@ pub(crate) struct Fold {
     /// Streams that must have ended because another one took their name, although the record of the
     /// end is lost. The record may still follow, because a repair can only append it.
     pub(crate) superseded: BTreeMap<StreamId, StreamName>,
+    /// The server's notes that damaged frames seem to contain.
+    pub(crate) damaged_notes: BTreeSet<&'static str>,
     pub(crate) findings: Vec<Finding>,
     /// The space of the entries of ended streams, and of tombstones that follow no entry.
     pub(crate) dead_entry_bytes: u64,
 }
 
 impl Fold {
+    /// Whether a stream has this name.
+    pub(crate) fn has(&self, name: &StreamName) -> bool {
+        self.names.contains_key(name)
+    }
+
     /// Applies the footer of a compacted segment. Call this for the oldest segment first.
     pub(crate) fn footer(&mut self, cover: Cover, file: &Path, entries: Vec<FooterEntry>) {
         for entry in entries.iter().filter(|entry| entry.live.is_none()) {
@@ -178,6 +185,7 @@ impl Fold {
 
     /// Applies a journal segment. Call this for the oldest segment first.
     pub(crate) fn journal(&mut self, number: u64, file: &Path, scan: Scan) {
+        self.damaged_notes.extend(scan.corrupt.iter().flat_map(|frame| &frame.notes));
         let mut damaged = scan.corrupt.into_iter().peekable();
         for (offset, length, frame) in scan.records {
             while let Some(frame) = damaged.next_if(|frame| frame.offset < offset) {

@@ -9,6 +9,7 @@ use streamkeeper_protocol::stream::{StreamId, StreamState};
 use super::catalog::Catalog;
 use super::coverage::{Coverage, inherited, is_no_fork, point};
 use super::fold::Stream;
+use super::notes;
 use super::report::{Repair, Repaired};
 use crate::codec;
 
@@ -52,7 +53,9 @@ pub(super) fn decide(
         Repair::Drop => plan.drop(report),
     }
     plan.repair_references();
-    Ok(plan.outcomes())
+    let mut outcomes = plan.outcomes();
+    outcomes.of.extend(notes::emptied(catalog, report));
+    Ok(outcomes)
 }
 
 struct Plan<'a> {
@@ -69,11 +72,11 @@ struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    /// The streams that have lost data, each with a description of the loss.
+    /// The streams that have lost data, each with a description of the loss. Notes are left out.
     fn damaged(&self) -> Vec<(StreamId, &'a Stream, &'a str)> {
         let streams = self.catalog.fold.streams.iter().filter_map(|(id, stream)| {
             let reason = stream.lost.as_deref().or(stream.marked.as_deref())?;
-            stream.name.as_ref().map(|_| (*id, stream, reason))
+            (stream.name.is_some() && !stream.is_note()).then_some((*id, stream, reason))
         });
         streams.collect()
     }

@@ -4,7 +4,7 @@ use std::io::BufRead;
 use std::path::Path;
 use std::sync::Arc;
 
-use streamkeeper_storage::is_note;
+use streamkeeper_storage::Totals;
 
 use super::{ImportError, ImportReport};
 use crate::OpenError;
@@ -36,7 +36,7 @@ pub(super) fn stage(
     let mut writer =
         CompactedWriter::create(&**env, &compacted_dir, COVER, None).map_err(ImportError::Write)?;
     let mut export = ExportReader::new(input)?;
-    let mut report = ImportReport::default();
+    let mut totals = Totals::default();
     let mut restore = None;
     let mut all_bytes = 0;
     while let Some(stream) = export.next_stream()? {
@@ -58,11 +58,9 @@ pub(super) fn stage(
             state = codec::mark_corrupt(reason, &state).into_vec();
         }
         writer.end_stream(stream.state.id, &stream.name, &state).map_err(ImportError::Write)?;
-        if !is_note(stream.name.as_str()) {
-            report.streams += 1;
-            report.bytes += all_bytes - bytes_before;
-        }
+        totals.add(stream.name.as_str(), all_bytes - bytes_before);
     }
+    let report = ImportReport { streams: totals.streams, bytes: totals.bytes, replaced: None };
     writer.finish().map_err(|unfinished| ImportError::Write(unfinished.error))?;
     if let Some(restore) = restore {
         // Subscriptions need it for the offsets that they report.

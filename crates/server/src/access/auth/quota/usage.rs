@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use streamkeeper::protocol::subscription::{LinkPage, SubscriptionConfig};
 use streamkeeper::{SubscriptionError, Subscriptions, Timestamp};
-use streamkeeper_storage::{NamePages, Storage, StorageError, is_note};
+use streamkeeper_storage::{NamePages, Storage, StorageError};
 
 use super::bytes::ByteCount;
 use crate::config::StreamQuota;
@@ -106,9 +106,8 @@ pub(super) async fn of_streams(
     let mut bytes = ByteCount::default();
     let mut pages = NamePages::below(storage, &limit.prefix, None);
     while let Some(names) = pages.next(PAGE).await? {
-        let counted = || names.iter().filter(|name| !is_note(name.as_str()));
-        found.streams += counted().count() as u64;
-        for name in counted().filter(|_| is_inside_needed) {
+        found.streams += names.len() as u64;
+        for name in names.iter().filter(|_| is_inside_needed) {
             let state = match limit.producers {
                 Some(_) => storage.load(name).await,
                 None => storage.load_without_producers(name).await,

@@ -1,0 +1,49 @@
+//! Repairs the server's notes.
+//!
+//! Every kind of repair leaves a damaged note as a stream without a message. The server takes that
+//! for a lost note, and replaces it. It could not write to a marked stream, would take a dropped one
+//! for a note that never existed, and would believe the older note in a truncated one.
+
+use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId, StreamState};
+use streamkeeper_protocol::{StreamName, Timestamp};
+use streamkeeper_storage::NOTES_PREFIX;
+
+use super::catalog::Catalog;
+use super::outcome::Outcome;
+use super::report::Repaired;
+use crate::codec;
+
+/// Returns the outcomes for all damaged notes, and adds them to the report.
+pub(super) fn emptied(catalog: &Catalog, report: &mut Repaired) -> Vec<(StreamId, Outcome)> {
+    let fold = &catalog.fold;
+    let mut lost = Vec::new();
+    for (id, stream) in &fold.streams {
+        if stream.is_note() && (stream.lost.is_some() || stream.marked.is_some()) {
+            lost.extend(stream.name.clone().zip(stream.state.clone().or_else(|| created(*id))));
+        }
+    }
+    // Only the record that creates a stream contains its name.
+    for note in &fold.damaged_notes {
+        let name = StreamName::stored(&format!("{NOTES_PREFIX}{note}")).ok();
+        let id = StreamId::new(uuid::Uuid::from_u128(u128::from(catalog.env.draw())));
+        lost.extend(name.filter(|name| !fold.has(name)).zip(created(id)));
+    }
+    let mut outcomes = Vec::new();
+    for (name, mut state) in lost {
+        state.earliest = state.tail;
+        state.dropped = state.messages;
+        state.marks.marks.clear();
+        report.truncated.push(format!("`{name}`: this note is lost; the server will replace it"));
+        outcomes.push((state.id, Outcome::Kept { name, state: codec::encode_state(&state) }));
+    }
+    outcomes
+}
+
+fn created(id: StreamId) -> Option<StreamState> {
+    let config = StreamConfig::default();
+    let at = Timestamp::from_millis(0);
+    let record = Record::Created { id, config, origin: None, batch: None, closed: false, at };
+    let mut state = None;
+    StreamState::fold(&mut state, &record);
+    state
+}

@@ -1,0 +1,38 @@
+//! The streams in which a server leaves notes for its successor.
+//!
+//! They are stored like other streams, so that copies contain them, but users never see them.
+//! [`NamePages`](crate::NamePages) leaves them out of listings, and [`Totals`] out of counts.
+
+/// The beginning of the names of these streams.
+pub const NOTES_PREFIX: &str = "__ds/notes/";
+
+/// The note about the steps of the clock.
+pub const CLOCK_NOTE: &str = "clock";
+
+/// The note about the retention rules.
+pub const RULES_NOTE: &str = "retention-rules";
+
+/// Whether a stream contains a note.
+pub fn is_note(name: &str) -> bool {
+    name.starts_with(NOTES_PREFIX)
+}
+
+/// The number and size of the streams that a tool has processed, without the notes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Totals {
+    /// Number of streams.
+    pub streams: u64,
+    /// Size of their messages in bytes.
+    pub bytes: u64,
+}
+
+impl Totals {
+    /// Counts a stream.
+    pub fn add(&mut self, name: &str, bytes: u64) {
+        if !is_note(name) {
+            self.streams += 1;
+            self.bytes += bytes;
+        }
+    }
+}
