@@ -11,7 +11,6 @@ use streamkeeper_storage::Storage;
 
 use self::archive::Archive;
 use crate::cluster::ClusterNode;
-use crate::retention::clock::ClockStart;
 use crate::retention::protection::Protections;
 
 /// The stream system with everything below it. Cheap to clone.
@@ -21,8 +20,6 @@ pub(crate) struct Backend {
     pub(crate) storage: Arc<dyn Storage>,
     /// The retention rules that were lost, and still keep their data.
     pub(crate) protections: Arc<Protections>,
-    /// The clock at the start, compared with that of the previous server.
-    pub(crate) clock: ClockStart,
     /// The archive of the log, if it has one.
     pub(crate) archive: Option<Arc<Archive>>,
     /// This server as a node of a cluster, if it is one.

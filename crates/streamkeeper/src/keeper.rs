@@ -18,7 +18,6 @@ use std::time::Duration;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_supervisor::{ExitReason, ShutdownReport};
 
-pub use self::admin::clock::ClockStatus;
 pub use self::admin::details::{ForkInfo, MAX_DETAILS, ProducerInfo, StreamDetails};
 pub use self::admin::disk_usage::{DiskUsage, UsageEntry, UsagePage, UsageTotals};
 pub use self::admin::node::{MAX_TREE_CHILDREN, NodeKind, SupervisorInfo, TreeNode};

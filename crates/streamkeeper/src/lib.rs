@@ -202,8 +202,6 @@ pub use error::{
 pub use fork_sources::Relative;
 pub use fork_sources::{ForkPoint, ForkReference, ForkSources};
 #[doc(hidden)]
-pub use keeper::ClockStatus;
-#[doc(hidden)]
 pub use keeper::UsagePage;
 pub use keeper::{
     AckError, ActorSubscription, AddStreamsError, AnswerError, AnswerEvents, Answers, Builder,
@@ -236,7 +234,7 @@ pub use runtime::{
 };
 #[doc(hidden)]
 pub use runtime::{
-    ClockDoubt, ClockOptions, Notes, SETTING_EVENT, StoredNotes, log_ended_protections,
+    ClockDoubt, ClockOptions, ClockStatus, Notes, SETTING_EVENT, StoredNotes, log_ended_protections,
 };
 pub use subscription::{
     SubscribedStreams, TOKEN_LIFETIME, TailFeed, TailPage, TokenError, TokenPurpose, TokenScope,

@@ -70,10 +70,10 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use ractor::{ActorCell, ActorStatus};
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{RetentionRules, StreamState};
+use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_supervisor::{ChildStartError, DynamicSupervisor, ShutdownReport};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -104,6 +104,12 @@ pub(crate) struct Registry {
     unstored_uses: UnstoredUses,
     /// The version of the retention rules for which all stored streams have been scanned.
     scanned_rules: watch::Sender<u64>,
+    /// Signals that a check of retention may be overdue, because no timer ran while the system was
+    /// down or the machine was suspended.
+    pub(crate) missed_check: Notify,
+    /// Whether a scan has found a stream whose last append was before this registry was created.
+    has_older_streams: AtomicBool,
+    created: Timestamp,
     /// Shared with the child specs, so that a change also applies to running actors.
     policies: Arc<RwLock<Policies>>,
     notifier: CommitNotifier,
@@ -144,6 +150,9 @@ impl Registry {
             deadlines: Deadlines::default(),
             unstored_uses: UnstoredUses::default(),
             scanned_rules: watch::Sender::new(0),
+            missed_check: Notify::new(),
+            has_older_streams: AtomicBool::new(false),
+            created: runtime.clock.now(),
             policies: Arc::new(RwLock::new(policies)),
             notifier: CommitNotifier::start(),
             hooks,
@@ -211,7 +220,7 @@ impl Registry {
         };
         // After the deadline, the time of the previous second must do.
         let times =
-            futures::future::join(self.publish_unstored_use(), self.runtime.store_last_clock_lag());
+            futures::future::join(self.publish_unstored_use(), self.runtime.store_last_step());
         _ = timeout(deadline.saturating_sub(began.elapsed()), times).await;
         report
     }

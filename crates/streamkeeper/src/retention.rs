@@ -94,6 +94,14 @@ impl RetentionSystem {
         scheduler.is_some_and(|scheduler| scheduler.cast(message).is_ok())
     }
 
+    /// Makes up for the checks that a restart or a suspension has prevented. Never returns.
+    pub(crate) async fn catch_up(&self) {
+        loop {
+            self.registry.missed_check.notified().await;
+            self.cast(Message::CatchUp);
+        }
+    }
+
     /// Queries the scheduler; `None` if it is not running or ends without an answer.
     pub(crate) async fn ask<T>(
         &self,

@@ -110,7 +110,7 @@ impl System {
             self.retention_supervisor_spec(),
             self.worker_spec("startup_scan", Registry::run_startup_scan),
             self.worker_spec("passivation", Registry::run_passivation),
-            self.worker_spec("expiry_queue", Registry::run_expiry),
+            self.expiry_queue_spec(),
         ];
         let events = NodeEvents::new(&self.runtime, None);
         Supervisor::start(flags, children, events, None).await
@@ -125,13 +125,27 @@ impl System {
     }
 
     /// Spec of a task without persistent state: its work can wait until it has restarted.
-    fn worker_spec<F>(&self, id: &str, run: fn(Arc<Registry>) -> F) -> ChildSpec
+    fn worker_spec<F>(
+        &self,
+        id: &str,
+        run: impl Fn(Arc<Registry>) -> F + Send + Sync + 'static,
+    ) -> ChildSpec
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let registry = self.registry.clone();
         ChildSpec::task(id, self.child_policy(), move |_| run(registry.clone()).map(Ok))
             .shutdown(Shutdown::BrutalKill)
+    }
+
+    fn expiry_queue_spec(&self) -> ChildSpec {
+        let retention = self.retention.clone();
+        self.worker_spec("expiry_queue", move |registry| {
+            let retention = retention.clone();
+            async move {
+                futures::join!(registry.run_expiry(), retention.catch_up());
+            }
+        })
     }
 
     fn stream_supervisor_spec(&self) -> ChildSpec {

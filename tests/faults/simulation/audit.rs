@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use futures::future::join_all;
-use streamkeeper::storage::Storage;
+use streamkeeper::storage::NamePages;
 use streamkeeper::supervisor::ExitReason;
 use tokio::time::sleep;
 
 use super::client::Client;
-use super::model::Change;
+use super::model::{Change, Expiry};
 use super::reads::{Mode, Start};
 use super::rules::Rules;
 use super::state::{DAY, RECOVERY, Simulation};
@@ -44,9 +44,15 @@ pub(super) async fn after_fault(sim: &Rc<Simulation>) {
 
 async fn inspect(client: &mut Client, name: &str) {
     let sim = client.sim.clone();
-    let began = sim.now() - sim.allowed_delay();
+    let asked = sim.now();
     client.read(name, Start::Beginning, Mode::Head).await;
     let Some(stream) = sim.stream(name) else { return };
+    // A date is compared with the machine's clock, which earlier steps have left wrong.
+    let delay = match stream.expiry {
+        Expiry::At(_) => sim.allowed_delay(),
+        Expiry::Never | Expiry::Ttl(_) => sim.allowed_delay_since(stream.oldest_time()),
+    };
+    let began = asked - delay;
     let calm_since = sim.calm_since().expect("an audit has no faults");
     if stream.must_have_expired(began, calm_since) {
         sim.fail(name, format!("it has not expired: {}", stream.describe_deadline()));
@@ -70,8 +76,8 @@ pub(super) async fn delete_everything(sim: &Rc<Simulation>) {
     // A stream that a client saw expire during an outage may have got a new TTL at a restart.
     sim.skip_to(sim.now() + 10 * DAY + sim.allowed_delay()).await;
     sleep(RECOVERY).await;
-    let mut left = sim.server().log.list("", None, 100).await.expect("the log lists");
-    left.retain(|name| !name.as_str().starts_with("__ds/notes/"));
-    assert!(left.is_empty(), "these streams remain: {left:?}");
+    let server = sim.server();
+    let left = NamePages::below(&*server.log, "", None).next(100).await.expect("the log lists");
+    assert_eq!(left, None, "these streams remain");
     cost::check_empty_disk(sim);
 }

@@ -20,6 +20,7 @@
 //!    [`writes`] and [`storm`].
 //! 2. Nothing expires or is trimmed early, and positions by time are as exact as documented:
 //!    [`model`] and [`reads`]. That includes steps of the clock, and accidents with the [`rules`].
+//!    A step delays only the removal of data from before the next restart: [`audit`].
 //! 3. Every delay and quarantine lasts as long as announced: [`crashes`].
 //! 4. When faults end, streams accept writes and jobs are delivered within [`state::RECOVERY`]:
 //!    [`audit`], [`crowd`] and [`hooks`].

@@ -142,6 +142,12 @@ impl StreamModel {
         self.messages.front().map_or(self.tail, |first| first.start)
     }
 
+    /// The earliest time from which one of its ages counts.
+    pub(super) fn oldest_time(&self) -> Millis {
+        let last_change = self.appended.min(self.used);
+        self.messages.front().map_or(last_change, |first| first.sent.min(last_change))
+    }
+
     /// Returns the model of a fork at the end of this stream, which inherits its policy.
     pub(super) fn fork(&self, name: String) -> Self {
         let forked_at = Some(self.tail);

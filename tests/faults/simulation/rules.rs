@@ -183,7 +183,7 @@ pub(super) async fn end_accident(sim: &Rc<Simulation>) {
     }
     if client.rng.random_ratio(1, 4) && sim.allowed_delay() == 0 {
         sim.add_rules(Rules::default());
-        // A restart may have begun the day again, if the disk had refused the note.
+        // A process that is killed has not stored all of its running time.
         sim.skip_to(since + 26 * HOUR).await;
         server.guard.check(&server.keeper).await;
         assert_eq!(server.guard.lost(), [], "a protection lasts for a day");

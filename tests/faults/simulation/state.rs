@@ -91,8 +91,8 @@ pub(super) struct Simulation {
     /// The machine's clock, and its lead over the real time.
     machine: RefCell<TestClock>,
     clock_error: Cell<Millis>,
-    /// The sum of the lengths of all steps of that clock.
-    stepped: Cell<Millis>,
+    /// The length of each step of that clock, and the time at which the next process has started.
+    steps: RefCell<Vec<(Millis, Millis)>>,
     server: RefCell<Option<Rc<Server>>>,
     streams: RefCell<BTreeMap<String, StreamModel>>,
     /// The rules that have been in effect during this shift. The last ones still are.
@@ -116,7 +116,7 @@ impl Simulation {
             clock: RefCell::new(TestClock::at(BEGINNING)),
             machine: RefCell::default(),
             clock_error: Cell::new(0),
-            stepped: Cell::new(0),
+            steps: RefCell::default(),
             operator: RefCell::default(),
             quarantined: RefCell::default(),
             server: RefCell::default(),
@@ -146,6 +146,9 @@ impl Simulation {
     /// Lets the time follow that of the current runtime, and returns the machine's clock.
     pub(super) fn start_clock(&self) -> TestClock {
         self.clock.replace(TestClock::following_tokio(self.now()));
+        for (_, restart) in self.steps.borrow_mut().iter_mut() {
+            *restart = self.now().min(*restart);
+        }
         let machine = TestClock::following_tokio(self.now() + self.clock_error.get());
         self.machine.replace(machine.clone());
         machine
@@ -155,13 +158,20 @@ impl Simulation {
         self.note(format!("the clock steps by {step} ms"));
         self.machine.borrow().step(step);
         self.clock_error.set(self.clock_error.get() + step);
-        self.stepped.set(self.stepped.get() + step.abs());
+        self.steps.borrow_mut().push((step.abs(), Millis::MAX));
     }
 
-    /// The time by which steps of the clock may delay a removal: once while the server's clock
-    /// adjusts, and once more after a restart.
+    /// The time by which steps of the clock may delay any removal.
     pub(super) fn allowed_delay(&self) -> Millis {
-        2 * self.stepped.get()
+        self.allowed_delay_since(BEGINNING)
+    }
+
+    /// The time by which steps may delay the removal of data that was written at `time`: once while
+    /// the server's clock adjusts, and once more after a restart. Steps before the start of its
+    /// process do not count.
+    pub(super) fn allowed_delay_since(&self, time: Millis) -> Millis {
+        let steps = self.steps.borrow();
+        steps.iter().filter(|(_, restart)| *restart >= time).map(|(length, _)| 2 * length).sum()
     }
 
     /// Stops the time before a runtime ends. The next one starts after `downtime`.
@@ -195,7 +205,7 @@ impl Simulation {
     /// Returns a copy of a stream's model; `None` once the stream is known to be gone.
     pub(super) fn stream(&self, name: &str) -> Option<StreamModel> {
         let rules = self.rules.borrow().iter().map(|rules| rules.of(name)).collect();
-        let may_drift = self.stepped.get() > 0;
+        let may_drift = !self.steps.borrow().is_empty();
         Some(StreamModel { rules, may_drift, ..self.streams.borrow().get(name)?.clone() })
     }
 

@@ -214,7 +214,10 @@ impl Producers {
     /// Applies an append of a producer to its state.
     pub(super) fn accept(&mut self, producer: &Producer, at: Timestamp) {
         let accepted = ProducerState { epoch: producer.epoch, last_seq: producer.seq };
-        self.known.get_or_insert_default().insert(&producer.id, accepted, at);
+        let known = self.known.get_or_insert_default();
+        // Unlike the clock, this time never moves back: it proves which epochs are not forgotten.
+        let seen = known.by_id.get(&producer.id).map_or(at, |(_, seen)| at.max(*seen));
+        known.insert(&producer.id, accepted, seen);
     }
 }
 

@@ -45,6 +45,11 @@ const MAX_SPARE_MARKS: usize = 2 * STEPS as usize;
 /// Minimum time between the marks that no limit needs. Shorter-lived streams have none.
 const SPARE_STEP: Duration = Duration::from_secs(60);
 
+/// Whether the clock has gone back between two records, by more than clocks usually differ.
+pub(super) fn is_step_back(earlier: Timestamp, later: Timestamp) -> bool {
+    earlier.since(later) > Duration::from_secs(2)
+}
+
 impl Retention {
     /// Keeps the newest `count` messages, at least one and at most [`MAX_RETENTION_LIMIT`].
     pub fn max_messages(count: u64) -> Self {
@@ -116,15 +121,18 @@ impl Marks {
             return;
         }
         let waited = now.since(self.since);
+        // Otherwise no mark would be due until the clock has caught up.
+        let went_back = is_step_back(self.since.max(tail.at), now);
         // Fast path: most streams have no policy, and most appends follow another one soon.
-        if policy.is_unlimited() && waited <= SPARE_STEP {
+        if policy.is_unlimited() && waited <= SPARE_STEP && !went_back {
             return;
         }
         let age = policy.max_age.map(|age| age.duration() / STEPS as u32);
         let far = |limit: Option<NonZeroU64>, distance: u64| {
             limit.is_some_and(|limit| distance >= (limit.get() / STEPS).max(1))
         };
-        let due = (waited > SPARE_STEP && waited > self.spare_step(now))
+        let due = went_back
+            || (waited > SPARE_STEP && waited > self.spare_step(now))
             || age.is_some_and(|step| waited > step)
             || far(policy.max_bytes, tail.position - last.position)
             || far(policy.max_messages, tail.messages - last.messages);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::retention::is_step_back;
 use super::{Marks, Origin, Producers, Record, StreamConfig, StreamId};
 use crate::stream::Expiry;
 use crate::{Batch, Offset, StreamSeq, Timestamp};
@@ -145,9 +146,11 @@ impl StreamState {
         match record {
             Record::Appended { batch, producer, seq, closes, at } => {
                 self.add(batch.as_ref(), *at);
-                self.touch(*at);
+                match batch {
+                    Some(_) => self.touch(*at),
+                    None => self.record_use(*at),
+                }
                 if let Some(producer) = producer {
-                    // Unlike the clock, this time never moves back.
                     self.producers.accept(producer, self.touched_at);
                 }
                 if seq.is_some() {
@@ -155,7 +158,7 @@ impl StreamState {
                 }
                 self.closed |= closes;
             }
-            Record::Touched { at } => self.touch(*at),
+            Record::Touched { at } => self.record_use(*at),
             Record::Truncated { before, messages } => {
                 self.earliest = self.earliest.max(*before).min(self.tail);
                 self.dropped = self.dropped.max(*messages).min(self.messages);
@@ -174,6 +177,14 @@ impl StreamState {
         }
         self.producers.forget_idle(self.touched_at);
         self.version += 1;
+    }
+
+    /// Applies a use that leaves no other time in the state. After a step back of the clock, it
+    /// replaces the later time, which would hide all uses until the clock has caught up.
+    fn record_use(&mut self, at: Timestamp) {
+        if at > self.touched_at || is_step_back(self.touched_at, at) {
+            self.touched_at = at;
+        }
     }
 
     fn add(&mut self, batch: Option<&Batch>, at: Timestamp) {

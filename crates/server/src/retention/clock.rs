@@ -5,10 +5,12 @@
 //! in the name of an empty file, which needs no space on a full disk.
 //!
 //! After a reboot, only a step back can be noticed: the clock is earlier than at the end of the
-//! previous server. If a later reboot undoes that step, its downtime is unknown, and counts as 0.
+//! previous server. A later reboot may undo a step back, so its downtime counts only as far as it
+//! exceeds that step. If the length of the step is unknown, none of it counts.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -32,8 +34,8 @@ const NOTICEABLE: Duration = Duration::from_secs(60);
 /// Interval at which the file receives the present time, in milliseconds.
 const SEEN_INTERVAL: i64 = 10 * 60 * 1000;
 
-/// Longest time for which a step back causes a warning. The clock may have been wrong before it.
-const WARNING_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+/// The permissions of the log's files.
+const FILE_MODE: u32 = 0o600;
 
 /// The relation between the clock of a process and the machine's time since boot. All times are in
 /// milliseconds since 1970.
@@ -46,8 +48,16 @@ struct Anchor {
     booted: i64,
     /// A recent time of that clock.
     seen: i64,
-    /// The time from which the clock has gone back, if that step may still be undone.
-    went_back_from: Option<i64>,
+    step_back: Option<StepBack>,
+}
+
+/// The steps back that a reboot may still undo.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct StepBack {
+    /// The time before the last one.
+    from: i64,
+    /// Their length; `None` if a reboot has hidden a part of it.
+    length: Option<i64>,
 }
 
 impl Anchor {
@@ -55,14 +65,15 @@ impl Anchor {
         let (boot_id, times) = name.strip_prefix(PREFIX)?.split_once('_')?;
         let times: Vec<i64> = times.split('_').map(|it| it.parse().ok()).collect::<Option<_>>()?;
         let (&[began, booted, seen], rest) = times.split_first_chunk()?;
-        let went_back_from = rest.first().copied();
-        Some(Self { boot_id: boot_id.into(), began, booted, seen, went_back_from })
+        let step_back = rest.first().map(|&from| StepBack { from, length: rest.get(1).copied() });
+        Some(Self { boot_id: boot_id.into(), began, booted, seen, step_back })
     }
 
     fn name(&self) -> String {
-        let Self { boot_id, began, booted, seen, went_back_from } = self;
-        let last = went_back_from.map(|time| format!("_{time}")).unwrap_or_default();
-        format!("{PREFIX}{boot_id}_{began}_{booted}_{seen}{last}")
+        let Self { boot_id, began, booted, seen, step_back } = self;
+        let rest = step_back.iter().flat_map(|step| [Some(step.from), step.length]).flatten();
+        let name = format!("{PREFIX}{boot_id}_{began}_{booted}_{seen}");
+        rest.fold(name, |name, time| format!("{name}_{time}"))
     }
 
     /// Compares the clock of this process with that of its successor, which starts `now`.
@@ -74,16 +85,24 @@ impl Anchor {
         } else {
             Timestamp::from_millis(self.booted).plus(since_boot)
         };
-        let earlier_step = self.went_back_from.map(Timestamp::from_millis);
-        let may_have_stepped = is_rebooted || now.since(continued) >= NOTICEABLE;
-        let is_undone = may_have_stepped && earlier_step.is_some_and(|from| now >= from);
-        let step_back = (continued.since(now) >= NOTICEABLE).then_some((continued, now));
-        let began = Timestamp::from_millis(self.began);
-        ClockStart {
-            previous: (!is_rebooted || is_undone).then_some((began, continued)),
-            step_back,
-            went_back_from: step_back.map(|(from, _)| from).or(earlier_step.filter(|_| !is_undone)),
+        let previous = |time| Some((Timestamp::from_millis(self.began), time));
+        let measured = previous(continued).filter(|_| !is_rebooted);
+        if continued.since(now) >= NOTICEABLE {
+            let from = continued.as_millis();
+            let earlier = self.step_back.map_or(Some(0), |step| step.length);
+            let length = earlier.filter(|_| !is_rebooted).map(|it| it + from - now.as_millis());
+            let step_back = Some(StepBack { from, length });
+            return ClockStart { previous: previous(continued), step_back };
         }
+        let may_have_stepped = is_rebooted || now.since(continued) >= NOTICEABLE;
+        let Some(undone) =
+            self.step_back.filter(|it| may_have_stepped && now.as_millis() >= it.from)
+        else {
+            return ClockStart { previous: measured, step_back: self.step_back };
+        };
+        let before_step = undone.length.map_or(i64::MIN, |length| now.as_millis() - length);
+        let earliest = continued.max(Timestamp::from_millis(before_step));
+        ClockStart { previous: measured.or(previous(earliest)), step_back: None }
     }
 
     fn read(dir: &Path) -> Option<Self> {
@@ -95,22 +114,22 @@ impl Anchor {
     fn write(&self, dir: &Path) -> io::Result<()> {
         let path = dir.join(self.name());
         match Self::read(dir) {
-            Some(old) => fs::rename(dir.join(old.name()), path),
-            None => File::create(path).map(drop),
+            Some(old) => fs::rename(dir.join(old.name()), &path)?,
+            None => drop(File::create(&path)?),
         }
+        // Some file systems have no permissions, and the file is empty.
+        _ = fs::set_permissions(path, Permissions::from_mode(FILE_MODE));
+        Ok(())
     }
 }
 
 /// The clock at the start of a server, compared with that of the previous one.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ClockStart {
-    /// The start of the previous server, and the time that its clock would show now. `None` if the
-    /// time in between counts as downtime.
+    /// The start of the previous server, and the earliest time that its clock can show now. `None`
+    /// if the time in between counts as downtime.
     pub(crate) previous: Option<(Timestamp, Timestamp)>,
-    /// The times before and after a step back since the previous server.
-    step_back: Option<(Timestamp, Timestamp)>,
-    /// The time before that step, or before an earlier one that has not been undone.
-    went_back_from: Option<Timestamp>,
+    step_back: Option<StepBack>,
 }
 
 impl ClockStart {
@@ -119,27 +138,13 @@ impl ClockStart {
         let anchor = Anchor::read(dir)?;
         Some(anchor.compare(&platform::boot_id()?, platform::since_boot()?, SystemClock.now()))
     }
-
-    /// Returns a warning for each step of the clock that still has an effect.
-    pub(crate) fn warnings(&self, keeper: &Streamkeeper) -> Vec<String> {
-        let mut warnings = step_warnings(keeper);
-        let Some((from, to)) = self.step_back else { return warnings };
-        if SystemClock.now() < from.min(to.plus(WARNING_TIME)) {
-            let [from, to] = [from, to].map(Timestamp::to_rfc3339);
-            warnings.push(format!(
-                "the clock has gone back from {from} to {to} since the previous server. If the \
-                 clock is wrong now, correct it, and restart the server"
-            ));
-        }
-        warnings
-    }
 }
 
 /// Keeps the file of a data directory up to date.
 pub(crate) struct AnchorFile {
     dir: PathBuf,
     boot_id: String,
-    went_back_from: Option<i64>,
+    step_back: Option<StepBack>,
     written: Option<Anchor>,
 }
 
@@ -147,8 +152,7 @@ impl AnchorFile {
     /// `None` if the system does not identify its boots.
     pub(crate) fn new(dir: &Path, start: ClockStart) -> Option<Self> {
         let boot_id = platform::boot_id()?;
-        let went_back_from = start.went_back_from.map(Timestamp::as_millis);
-        Some(Self { dir: dir.to_owned(), boot_id, went_back_from, written: None })
+        Some(Self { dir: dir.to_owned(), boot_id, step_back: start.step_back, written: None })
     }
 
     /// Writes the file, unless it is correct. The previous one remains until the system has stored
@@ -171,7 +175,7 @@ impl AnchorFile {
             began: began.as_millis(),
             booted,
             seen,
-            went_back_from: self.went_back_from,
+            step_back: self.step_back,
         };
         let dir = self.dir.clone();
         match tokio::task::spawn_blocking(move || anchor.write(&dir).map(|()| anchor)).await {
@@ -190,9 +194,9 @@ pub(crate) async fn keep_anchored(file: Option<AnchorFile>, keeper: &Streamkeepe
     }
 }
 
-/// Returns the warnings for the steps that the stream system knows.
-fn step_warnings(keeper: &Streamkeeper) -> Vec<String> {
-    let ClockStatus { lag_millis, doubts, .. } = keeper.clock_status();
+/// Returns a warning for each step of the clock that still has an effect.
+pub(crate) fn warnings(keeper: &Streamkeeper) -> Vec<String> {
+    let ClockStatus { lag_millis, doubts, step_back, ages_began, .. } = keeper.clock_status();
     let mut warnings = Vec::new();
     let lag = Duration::from_secs(lag_millis.unsigned_abs() / 1000);
     if lag >= NOTICEABLE {
@@ -209,6 +213,21 @@ fn step_warnings(keeper: &Streamkeeper) -> Vec<String> {
             "the clock has stepped from {from} to {to}, which does not count towards any age. \
              Streams with an expiry date in between are deleted at {ends}. If the clock is wrong, \
              correct it before then, and restart the server"
+        ));
+    }
+    if let Some((from, to)) = step_back.filter(|(from, to)| from.since(*to) >= NOTICEABLE) {
+        let [from, to] = [from, to].map(Timestamp::to_rfc3339);
+        warnings.push(format!(
+            "the clock has gone back from {from} to {to}, or another machine's clock was ahead. \
+             Data from before may be kept longer, by up to the difference. If the clock is wrong \
+             now, correct it, and restart the server"
+        ));
+    }
+    if let Some(time) = ages_began.map(Timestamp::to_rfc3339) {
+        warnings.push(format!(
+            "the stored steps of the clock were unreadable, so older data is kept as if it had been \
+             written at {time}. If that time changes with each start, run `streamkeeper log check \
+             --repair`"
         ));
     }
     warnings
@@ -236,7 +255,7 @@ mod tests {
                 began: now,
                 booted: now - since_boot,
                 seen: now + uptime * HOUR,
-                went_back_from: start.went_back_from.map(Timestamp::as_millis),
+                step_back: start.step_back,
             };
             now += (uptime + 1 + step) * HOUR;
             boot += i32::from(reboots);
@@ -271,12 +290,21 @@ mod tests {
     }
 
     #[test]
+    fn a_reboot_after_a_measured_step_back_hides_no_more_downtime_than_that_step() {
+        // The last break lasts for 101 hours, which the server cannot tell from a step of 100.
+        assert_eq!(overestimate(&[(-3, false), (100, true)], 5), 97);
+        assert_eq!(overestimate(&[(-3, false), (-4, false), (100, true)], 5), 93);
+    }
+
+    #[test]
     fn the_stored_name_remains_readable() {
-        let name = "CLOCK-1_9c4e0d2a-51f7-4b3e-8a60-0123456789ab_1800000000000_-5000_7";
-        for (name, last) in [(name.to_owned(), None), (format!("{name}_9"), Some(9))] {
+        let start = "CLOCK-1_9c4e0d2a-51f7-4b3e-8a60-0123456789ab_1800000000000_-5000_7";
+        for (name, last) in [("", None), ("_9", Some((9, None))), ("_9_2", Some((9, Some(2))))] {
+            let name = format!("{start}{name}");
+            let last = last.map(|(from, length)| StepBack { from, length });
             let anchor = Anchor::parse(&name).expect("an anchor");
             assert_eq!((anchor.began, anchor.booted), (1_800_000_000_000, -5000));
-            assert_eq!((anchor.seen, anchor.went_back_from), (7, last));
+            assert_eq!((anchor.seen, anchor.step_back), (7, last));
             assert_eq!(anchor.name(), name);
             assert_eq!(Anchor::parse(&name.replace("CLOCK-1", "CLOCK-2")), None);
         }

@@ -87,12 +87,9 @@ async fn warn_after_start(prefixes: PrefixSettings, backend: &Backend) {
     if backend.node.is_some() {
         tokio::time::sleep(JOIN_TIME).await;
     }
-    for warning in backend
-        .clock
-        .warnings(&backend.keeper)
-        .into_iter()
-        .chain(prefixes.warnings(&backend.keeper, backend.node.as_deref()).await)
-    {
+    let mut warnings = clock::warnings(&backend.keeper);
+    warnings.extend(prefixes.warnings(&backend.keeper, backend.node.as_deref()).await);
+    for warning in warnings {
         tracing::warn!(name: SETTING_EVENT, "{warning}");
     }
 }

@@ -109,7 +109,7 @@ pub const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Counter, Zero, "streamkeeper_stream_deleted_by_rule_total", "Streams deleted by `delete-after` of a retention rule"),
     (Gauge, Later, "streamkeeper_retention_rules_lost", "Lost rules that still keep their data"),
     (Gauge, Later, "streamkeeper_clock_lag_seconds", "Lead of the machine's clock over the server's, after a step; negative if it is behind"),
-    (Gauge, Later, "streamkeeper_clock_corrections", "Steps of the clock by which stored times are corrected. Beyond 16, the oldest two are joined"),
+    (Gauge, Later, "streamkeeper_clock_corrections", "Steps of the clock by which stored times are corrected. Beyond 64, small ones are joined"),
     (Counter, Zero, "streamkeeper_trims_total", "Trims by retention or on request"),
     (Counter, Zero, "streamkeeper_trimmed_messages_total", "Messages that trims have removed"),
     (Counter, Zero, "streamkeeper_trimmed_bytes_total", "Bytes of messages that trims have removed"),

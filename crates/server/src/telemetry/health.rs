@@ -25,6 +25,7 @@ use super::disk::DiskSpace;
 use super::logging;
 use crate::backend::Backend;
 use crate::cluster::ClusterReport;
+use crate::retention::clock;
 
 /// Number of consecutive checks without a free request permit after which the server reports it.
 const EXHAUSTED_AFTER: u8 = 10;
@@ -169,7 +170,7 @@ impl Health {
 
     /// The warnings about the configuration and the clock.
     fn configuration_warnings(&self) -> Vec<Reason> {
-        let Backend { keeper, protections, clock, node, .. } = &self.backend;
+        let Backend { keeper, protections, node, .. } = &self.backend;
         let mut warnings = Vec::new();
         let mut warn = |code, detail| warnings.push(Reason { code, detail });
         for (code, detail) in protections.warnings(self.hides_names) {
@@ -186,7 +187,7 @@ impl Health {
                           too; the log and `streamkeeper config check` show why";
             warn("reload_failed", detail.to_owned());
         }
-        clock.warnings(keeper).into_iter().for_each(|detail| warn("clock_stepped", detail));
+        clock::warnings(keeper).into_iter().for_each(|detail| warn("clock_stepped", detail));
         warnings
     }
 

@@ -1,6 +1,6 @@
 //! Monitoring: the supervision tree, the streams as processes, and the quarantine.
 
-pub(super) mod clock;
+mod clock;
 mod crashes;
 pub(super) mod details;
 pub(super) mod disk_usage;

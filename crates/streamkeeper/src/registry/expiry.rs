@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::stream::Expiry;
 
 pub(crate) use self::deadlines::Deadlines;
 use super::{Intent, Registry, Source};
@@ -33,10 +34,16 @@ impl Registry {
     }
 
     async fn check_deadlines(self: &Arc<Self>) {
+        let clock = &self.runtime.clock;
+        let mut suspended = clock.suspended_millis();
         loop {
             tokio::time::sleep(TICK).await;
             let registry = self.clone();
-            let mut due = self.deadlines.due(self.runtime.clock.now());
+            let mut due = self.deadlines.due(clock.now());
+            if suspended != clock.suspended_millis() {
+                suspended = clock.suspended_millis();
+                self.catch_up();
+            }
             // These streams remain dormant, and are due again when the rules change.
             due.retain(|name| !self.runtime.rules.suspend_expiry(name));
             // In a task, so that a panic of the storage does not count towards the restart limit of
@@ -44,6 +51,16 @@ impl Registry {
             let _ =
                 self.runtime.tasks.run("expiry", async move { registry.expire(due).await }).await;
         }
+    }
+
+    /// Fires the timers that have stood still during a suspension of the machine.
+    fn catch_up(&self) {
+        self.missed_check.notify_one();
+        self.slots.for_each_running(|handle| {
+            if handle.view().live().is_some_and(|live| live.config.expiry != Expiry::Never) {
+                handle.cast(Message::Expire);
+            }
+        });
     }
 
     /// Starts streams whose deadline has passed; they then expire by themselves. A stream that

@@ -3,6 +3,7 @@
 //! has an actor yet, and after each change of the rules.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -28,7 +29,7 @@ type Wanted<'a> = &'a (dyn Fn(&StreamName) -> bool + Sync);
 type Register = fn(&Registry, &StreamName, &StreamState);
 
 impl Registry {
-    /// The process that scans. It stays, so that it is restarted with the stream supervisor.
+    /// Runs the scans. Never returns, so that a restart of the stream supervisor restarts it too.
     pub(crate) async fn run_startup_scan(self: Arc<Self>) {
         let rules = &self.runtime.rules;
         let mut version = rules.version();
@@ -66,6 +67,9 @@ impl Registry {
         let scheduled = NamePages::scheduled(&*self.runtime.storage);
         self.scan_names(scheduled, wanted, Self::restore).await;
         self.scan_rules(wanted).await;
+        if self.has_older_streams.swap(false, Ordering::Relaxed) {
+            self.missed_check.notify_one();
+        }
     }
 
     /// Scans the `wanted` streams whose rule can remove data.
@@ -132,7 +136,11 @@ impl Registry {
     async fn scan_one(&self, name: &StreamName, register: Register) {
         loop {
             match self.runtime.storage.load_without_producers(name).await {
-                Ok(Some(state)) => return register(self, name, &state),
+                Ok(Some(state)) => {
+                    self.has_older_streams
+                        .fetch_or(state.appended_at < self.created, Ordering::Relaxed);
+                    return register(self, name, &state);
+                }
                 // The stream was deleted, or another system owns it now.
                 Ok(None) | Err(StorageError::Fenced) => return,
                 // A retry would not help: the stored data is corrupt.

@@ -24,6 +24,8 @@ const MAX_BATCH_DELAY: Duration = Duration::from_secs(1);
 pub(crate) enum Message {
     /// The interval has passed.
     Tick,
+    /// A check may have been missed. Starts the streams that are due, if there are any.
+    CatchUp,
     /// Check now. Answered once all streams due by then are finished, successfully or not.
     Check(oneshot::Sender<()>),
     /// Return the status.
@@ -88,6 +90,11 @@ impl Actor for Scheduler {
                 let due = state.due().await;
                 state.queue.add(due);
             }
+            Message::CatchUp => {
+                let now = state.retention.registry.runtime.clock.now();
+                let due = state.retention.schedule.due(now).await;
+                state.queue.add(due);
+            }
             Message::Check(reply) => {
                 let due = state.due().await;
                 // A running worker may have decided before this check, so it runs again.
@@ -105,7 +112,7 @@ impl Actor for Scheduler {
             }
             Message::BatchDue => state.release_batch(),
             Message::Ended(name) => {
-                // Before the queue answers those who wait for the check.
+                // Log first, so that a caller who waits for the check finds its removals logged.
                 if state.queue.is_last(&name) {
                     state.retention.log_removals();
                 }
@@ -120,7 +127,7 @@ impl Actor for Scheduler {
     }
 }
 
-/// Plans one tick at a time, so that those of a paused process are not all made up for.
+/// Plans only the next tick, so that a process that was paused runs one check instead of many.
 fn plan_tick(scheduler: &ActorRef<Message>, retention: &RetentionSystem) {
     let interval = retention.registry.runtime.config.retention_interval;
     scheduler.send_after(interval.max(MIN_INTERVAL), || Message::Tick);

@@ -203,12 +203,12 @@ impl Storage for AttachedStorage {
         if let Some(commits) = &self.commits {
             commits.loaded(name);
         }
-        Ok(self.corrections.of_state(state))
+        Ok(self.corrections.of_state(name, state))
     }
 
     async fn load_without_producers(&self, name: &StreamName) -> Outcome<Option<StreamState>> {
         let load = async { self.get()?.load_without_producers(name).await };
-        Ok(self.corrections.of_state(self.call("load_without_producers", load).await?))
+        Ok(self.corrections.of_state(name, self.call("load_without_producers", load).await?))
     }
 
     fn commit(&self, entry: Entry) -> Commit {
@@ -268,6 +268,10 @@ impl Storage for AttachedStorage {
         self.ask("is_unscheduled", |storage| storage.is_unscheduled(name)).unwrap_or(false)
     }
 
+    fn keeps_notes(&self) -> bool {
+        self.ask("keeps_notes", |storage| storage.keeps_notes()).unwrap_or(false)
+    }
+
     fn has_stream(&self, name: &StreamName) -> bool {
         self.ask("has_stream", |storage| storage.has_stream(name)).unwrap_or(false)
     }
@@ -314,7 +318,7 @@ impl Storage for AttachedStorage {
 
     fn unstored_use(&self) -> Option<Timestamp> {
         let time = self.ask("unstored_use", |storage| storage.unstored_use()).ok()??;
-        Some(self.corrections.of_time(time))
+        Some(self.corrections.of_use(time))
     }
 
     async fn set_unstored_use(&self, time: Option<Timestamp>) -> Outcome<()> {

@@ -1,8 +1,11 @@
 //! The clock interface. Only this module reads the system clock.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::LazyLock;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use streamkeeper_protocol::Timestamp;
+
+use crate::platform::since_boot;
 
 /// A source of the current time. Tests and simulations provide their own.
 pub trait Clock: Send + Sync + 'static {
@@ -12,6 +15,13 @@ pub trait Clock: Send + Sync + 'static {
     /// The lead of the machine's clock over this one, in milliseconds. Negative if it is behind.
     #[doc(hidden)]
     fn lag_millis(&self) -> i64 {
+        0
+    }
+
+    /// The time for which the machine was suspended since this clock was created, in milliseconds.
+    /// This clock includes that time, but timers do not.
+    #[doc(hidden)]
+    fn suspended_millis(&self) -> i64 {
         0
     }
 }
@@ -31,7 +41,24 @@ impl Clock for SystemClock {
 /// Whether tokio's time is that of the machine: no test has paused or advanced it.
 #[expect(clippy::disallowed_methods, reason = "it compares the two monotonic clocks")]
 pub(super) fn is_time_real() -> bool {
-    let before = std::time::Instant::now();
+    let before = Instant::now();
     let measured = tokio::time::Instant::now().into_std();
-    (before..=std::time::Instant::now()).contains(&measured)
+    (before..=Instant::now()).contains(&measured)
+}
+
+/// The lead of the time since boot over the monotonic clock, in milliseconds. It grows while the
+/// machine is suspended. `None` if it is unknown, or the thread was interrupted at each attempt.
+#[expect(clippy::disallowed_methods, reason = "it compares the machine's own clocks")]
+pub(super) fn boot_lead() -> Option<i64> {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    (0..3).find_map(|_| {
+        let measured = ORIGIN.elapsed();
+        let since_boot = since_boot()?;
+        let is_exact = ORIGIN.elapsed().saturating_sub(measured) < Duration::from_millis(10);
+        is_exact.then(|| millis(since_boot) - millis(measured))
+    })
+}
+
+pub(super) fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }

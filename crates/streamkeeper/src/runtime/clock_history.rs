@@ -1,22 +1,21 @@
-//! Keeps the note about lagging clocks, see `lags.rs`. It is written only after a step of the
-//! machine's clock.
+//! Keeps the note about steps of the clock (`steps.rs`), and corrects the times that the system
+//! loads (`timeline.rs`). Without a step, no note is written.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::RwLock;
 use streamkeeper_protocol::stream::{Expiry, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
-use streamkeeper_storage::StorageError;
+use streamkeeper_storage::{CLOCK_NOTE, StorageError, is_note};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-use super::Runtime;
-use super::lags::{ClockDoubt, Lags, MIN_LAG};
 use super::notes::{Notes, StoredNotes};
-
-const NOTE: &str = "clock";
+use super::steps::{DAY, MIN_STEP, Process, Steps};
+use super::timeline::{ClockDoubt, Timeline};
+use super::{Clock, Runtime};
 
 /// Interval at which the lag is checked, and at which a cluster's note is read.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -30,45 +29,81 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 pub struct ClockOptions {
     /// The notes of a cluster. Default: those in the storage.
     pub shared: Option<Arc<dyn Notes>>,
-    /// The [start](crate::ClockStatus::began) of the previous process, and the time that its clock
-    /// would show now.
+    /// The [start](ClockStatus::began) of the previous process, and the earliest time that its
+    /// clock can show now.
     pub previous: Option<(Timestamp, Timestamp)>,
+}
+
+/// The relation between the system's clock, the machine's, and the stored times.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClockStatus {
+    /// The lead of the machine's clock in milliseconds. Negative if it is behind.
+    pub lag_millis: i64,
+    /// The recent steps forward that earlier processes, or other nodes, have seen.
+    pub doubts: Vec<ClockDoubt>,
+    /// The times before and after a recent step back, while stored times are still in the future.
+    pub step_back: Option<(Timestamp, Timestamp)>,
+    /// The time at which all ages have begun again because the note was unreadable, if that is
+    /// recent, or the note is not replaced yet.
+    pub ages_began: Option<Timestamp>,
+    /// The number of steps by which stored times are corrected.
+    pub corrections: usize,
+    /// The start of this system. `None` until it has stored what it knows about earlier clocks.
+    pub began: Option<Timestamp>,
 }
 
 /// The corrections for the times that other processes have stored.
 #[derive(Default)]
 pub(crate) struct Corrections {
-    lags: RwLock<Lags>,
-    /// Most systems never have a lag, and need not share the lock between their cores.
-    has_lags: AtomicBool,
+    /// The system's clock. Until it is set, no time is corrected.
+    clock: OnceLock<Arc<dyn Clock>>,
+    timeline: RwLock<Timeline>,
+    /// Most systems never have a step, and need not share the lock between their cores.
+    has_steps: AtomicBool,
+    /// The latest stored time that was in the future without an explanation, and is not noted yet.
+    found: RwLock<Option<i64>>,
 }
 
 impl Corrections {
-    fn set(&self, lags: Lags) {
-        let has_lags = !lags.is_empty();
-        *self.lags.write() = lags;
-        self.has_lags.store(has_lags, Ordering::Release);
+    fn set(&self, timeline: Timeline) {
+        let has_steps = !timeline.is_empty();
+        *self.timeline.write() = timeline;
+        self.has_steps.store(has_steps, Ordering::Release);
     }
 
-    /// Corrects a stored time.
-    pub(crate) fn of_time(&self, stored: Timestamp) -> Timestamp {
-        self.lags.read().correct(stored)
+    /// Corrects a stored time of use. One in the future counts as now, without a note.
+    pub(super) fn of_use(&self, mut stored: Timestamp) -> Timestamp {
+        if let Some(clock) = self.clock.get() {
+            self.timeline.read().correct(&mut stored, clock.now().as_millis(), false);
+        }
+        stored
     }
 
     /// Corrects the times in a stored state.
-    pub(super) fn of_state(&self, mut state: Option<StreamState>) -> Option<StreamState> {
-        if let Some(state) = state.as_mut().filter(|_| self.has_lags.load(Ordering::Acquire)) {
-            self.lags.read().correct_state(state);
+    pub(super) fn of_state(
+        &self,
+        name: &StreamName,
+        state: Option<StreamState>,
+    ) -> Option<StreamState> {
+        // A note is loaded before the steps that would explain its own times.
+        let clock = self.clock.get().filter(|_| !is_note(name.as_str()));
+        let Some(clock) = clock else { return state };
+        let mut state = state?;
+        let now = clock.now().as_millis();
+        let is_future =
+            state.touched_at.max(state.appended_at).as_millis() > now.saturating_add(MIN_STEP);
+        if (is_future || self.has_steps.load(Ordering::Acquire))
+            && let Some(found) = self.timeline.read().correct_state(&mut state, now)
+        {
+            let mut latest = self.found.write();
+            *latest = latest.max(Some(found));
         }
-        state
+        Some(state)
     }
 
-    pub(crate) fn count(&self) -> usize {
-        self.lags.read().len()
-    }
-
-    pub(crate) fn doubts(&self, now: Timestamp) -> Vec<ClockDoubt> {
-        self.lags.read().doubts(now).collect()
+    fn found(&self) -> Option<i64> {
+        *self.found.read()
     }
 }
 
@@ -76,28 +111,24 @@ impl Corrections {
 #[derive(Default)]
 pub(crate) struct ClockHistory {
     options: ClockOptions,
-    /// `None` before the first start.
+    /// `None` before the first start, and if the storage keeps no notes.
     note: Mutex<Option<Note>>,
     /// The start of this process, once the note contains all that is known about earlier ones.
     settled: RwLock<Option<Timestamp>>,
 }
 
 struct Note {
-    began: Timestamp,
+    process: Process,
     /// Whether the storage has answered the read of the note. Until then, it must not be replaced.
     is_read: bool,
-    stored: Lags,
-    /// The lags that should be stored.
-    wanted: Lags,
+    stored: Steps,
+    /// The steps that should be stored.
+    wanted: Steps,
 }
 
 impl ClockHistory {
     pub(crate) fn new(options: ClockOptions) -> Self {
         Self { options, ..Self::default() }
-    }
-
-    pub(crate) fn settled(&self) -> Option<Timestamp> {
-        *self.settled.read()
     }
 }
 
@@ -107,79 +138,106 @@ impl Runtime {
     pub(crate) fn keeps_expired(&self, name: &StreamName, expiry: Expiry, now: Timestamp) -> bool {
         let is_doubtful = |date: Timestamp| {
             let lead = self.clock.lag_millis().saturating_neg();
-            let is_ahead = lead >= MIN_LAG && date.as_millis() > now.as_millis() - lead;
-            let skips = |doubt: &ClockDoubt| doubt.from < date && date <= doubt.to;
-            is_ahead || self.attached.corrections.doubts(now).iter().any(skips)
+            let is_ahead = lead >= MIN_STEP && date.as_millis() > now.as_millis() - lead;
+            let timeline = self.attached.corrections.timeline.read();
+            is_ahead || timeline.doubts(now.as_millis()).any(|it| it.from < date && date <= it.to)
         };
         self.rules.suspend_expiry(name) || matches!(expiry, Expiry::At(date) if is_doubtful(date))
     }
 
-    /// Reads the lags of earlier processes. Call it before any stream is loaded.
+    pub(crate) fn clock_status(&self) -> ClockStatus {
+        let now = self.clock.now().as_millis();
+        let corrections = &self.attached.corrections;
+        let timeline = corrections.timeline.read();
+        let began = *self.clock_history.settled.read();
+        let found = corrections.found().filter(|found| *found > now).map(|found| (found, now));
+        let step_back = timeline.recent_step_back(now).or(found);
+        let ages_began = timeline.unknown_until().filter(|at| began.is_none() || now < at + DAY);
+        ClockStatus {
+            lag_millis: self.clock.lag_millis(),
+            doubts: timeline.doubts(now).collect(),
+            step_back: step_back
+                .map(|(from, to)| (Timestamp::from_millis(from), Timestamp::from_millis(to))),
+            ages_began: ages_began.map(Timestamp::from_millis),
+            corrections: timeline.steps(),
+            began,
+        }
+    }
+
+    /// Reads the steps of earlier processes. Call it before any stream is loaded.
     pub(crate) async fn load_clock_history(&self) {
         let mut note = self.clock_history.note.lock().await;
         // A restart of the tree continues with the same clock.
         if note.is_some() {
             return;
         }
-        let began = self.clock.now();
-        let first =
-            Note { began, is_read: false, stored: Lags::default(), wanted: Lags::default() };
-        if let Err(error) = within_limit(self.inherit(note.insert(first))).await {
+        self.attached.corrections.clock.get_or_init(|| self.clock.clone());
+        let began = self.clock.now().as_millis();
+        let process = Process { began, is_shared: self.clock_history.options.shared.is_some() };
+        if !process.is_shared && !self.storage.keeps_notes() {
+            // Other systems may be using this storage with their own clocks.
+            return self.attached.corrections.set(Timeline::new(&[], true));
+        }
+        let wanted = Steps::unknown(began);
+        let first = note.insert(Note { process, is_read: false, stored: Steps::default(), wanted });
+        if let Err(error) = within_limit(self.inherit(first)).await {
             tracing::error!(%error, "cannot read the note about earlier steps of the clock; ages count from now until it is read");
-            self.attached.corrections.set(Lags::unknown(began));
-            return;
+            return self.publish(first);
         }
         drop(note);
-        self.store_clock_lag().await;
+        self.store_steps().await;
     }
 
-    /// Reads the note, and corrects stored times by its lags.
+    /// Reads the note, and corrects stored times by its steps.
     async fn inherit(&self, note: &mut Note) -> Result<(), StorageError> {
-        let ClockOptions { shared, previous } = &self.clock_history.options;
-        let began = note.began;
-        match self.notes().load(NOTE).await {
+        match self.notes().load(CLOCK_NOTE).await {
             Err(error @ StorageError::Corrupt(_)) => {
                 tracing::error!(%error, "the note about earlier steps of the clock is unreadable; all ages count from now");
-                note.wanted = Lags::unknown(began);
             }
             stored => {
                 note.stored = stored?;
-                note.wanted = note.stored.clone().seen_at(began, shared.is_some());
+                note.wanted = note.stored.clone();
+                let previous = self.clock_history.options.previous;
+                let previous = previous.map(|(began, time)| (began.as_millis(), time.as_millis()));
+                note.wanted.start(note.process, previous);
             }
         }
-        if let Some((process, time)) = *previous {
-            let lag = began.as_millis().saturating_sub(time.as_millis());
-            note.wanted.replace_previous(process, lag, began);
-        }
-        self.attached.corrections.set(note.wanted.clone());
         note.is_read = true;
+        self.publish(note);
         Ok(())
+    }
+
+    fn publish(&self, note: &Note) {
+        let steps = note.wanted.before(note.process, self.clock.now().as_millis());
+        self.attached.corrections.set(Timeline::new(&steps, note.process.is_shared));
     }
 
     /// Keeps the note up to date until the future is dropped.
     pub(crate) async fn keep_clock_history(&self) {
         loop {
             sleep(INTERVAL).await;
-            self.store_clock_lag().await;
+            self.store_steps().await;
         }
     }
 
-    /// Stores a step that the clock has made just before the end of the system.
-    pub(crate) async fn store_last_clock_lag(&self) {
+    /// Stores a step that the system has seen just before its end.
+    pub(crate) async fn store_last_step(&self) {
         // The clock notices a step only when it is read.
         self.clock.now();
-        if self.clock.lag_millis() >= MIN_LAG {
-            self.store_clock_lag().await;
+        let has_lag = self.clock.lag_millis().saturating_abs() >= MIN_STEP;
+        if has_lag || self.attached.corrections.found().is_some() {
+            self.store_steps().await;
         }
     }
 
-    /// Stores the lag of this process, if it has changed. In a cluster, also reads those of others.
-    async fn store_clock_lag(&self) {
+    /// Stores the steps, if they have changed. In a cluster, also reads those of other nodes.
+    async fn store_steps(&self) {
         let mut note = self.clock_history.note.lock().await;
         let Some(note) = note.as_mut() else { return };
+        let began = Timestamp::from_millis(note.process.began);
         match within_limit(self.update(note)).await {
-            Ok(()) => *self.clock_history.settled.write() = Some(note.began),
-            Err(error) => tracing::debug!(%error, "lag of the clock not saved; retrying"),
+            Ok(()) => *self.clock_history.settled.write() = Some(began),
+            Err(error) => tracing::debug!(%error, "steps of the clock not saved; retrying"),
         }
     }
 
@@ -188,17 +246,23 @@ impl Runtime {
             self.inherit(note).await?;
         }
         let notes = self.notes();
-        let is_shared = self.clock_history.options.shared.is_some();
-        if is_shared && self.clock_history.settled().is_some() {
-            note.stored = notes.load(NOTE).await?;
-            note.wanted = note.stored.clone();
-            let others = note.stored.clone().without(note.began);
-            self.attached.corrections.set(others.seen_at(self.clock.now(), true));
+        let corrections = &self.attached.corrections;
+        if note.process.is_shared {
+            if self.clock_history.settled.read().is_some() {
+                note.stored = notes.load(CLOCK_NOTE).await?;
+                note.wanted = note.stored.clone();
+                self.publish(note);
+            }
+        } else if let Some(latest) = corrections.found() {
+            note.wanted.find(latest, self.clock.now().as_millis());
+            self.publish(note);
+            // A time that is found meanwhile is found again at its next load.
+            *corrections.found.write() = None;
         }
         let now = self.clock.now();
-        note.wanted.note(note.began, self.clock.lag_millis(), now, is_shared);
+        note.wanted.note(note.process, now.as_millis(), self.clock.lag_millis());
         if note.wanted != note.stored {
-            notes.store(NOTE, &note.wanted, now).await?;
+            notes.store(CLOCK_NOTE, &note.wanted, now).await?;
             note.stored = note.wanted.clone();
         }
         Ok(())

@@ -228,6 +228,11 @@ impl Storage for CombinedStorage {
         self.of(name).is_unscheduled(name)
     }
 
+    fn keeps_notes(&self) -> bool {
+        super::notes::stream_of(streamkeeper_storage::CLOCK_NOTE)
+            .is_ok_and(|name| self.of(&name).keeps_notes())
+    }
+
     fn has_stream(&self, name: &StreamName) -> bool {
         self.of(name).has_stream(name)
     }

@@ -23,11 +23,16 @@ const VERSION: u64 = 1;
 /// A place for notes.
 #[async_trait]
 pub trait Notes: Send + Sync + 'static {
-    /// Reads a note; `None` if it was never written.
+    /// Reads a note; `None` if it was never written. A lost note is [`StorageError::Corrupt`].
     async fn read(&self, name: &str) -> Result<Option<Bytes>, StorageError>;
 
     /// Replaces a note, durably.
     async fn write(&self, name: &str, note: Bytes, now: Timestamp) -> Result<(), StorageError>;
+
+    /// Whether other running processes write the same notes.
+    fn is_shared(&self) -> bool {
+        false
+    }
 }
 
 impl dyn Notes {
@@ -64,7 +69,7 @@ impl StoredNotes {
     }
 }
 
-fn stream_of(note: &str) -> Result<StreamName, StorageError> {
+pub(super) fn stream_of(note: &str) -> Result<StreamName, StorageError> {
     let name = StreamName::stored(&format!("{NOTES_PREFIX}{note}"));
     name.map_err(|error| StorageError::NotReady(error.to_string()))
 }
@@ -77,6 +82,9 @@ impl Notes for StoredNotes {
             return Ok(None);
         }
         let Some(state) = self.state(&name).await? else { return Ok(None) };
+        if state.stored_bytes() == 0 {
+            return Err(StorageError::Corrupt(format!("a repair has emptied `{name}`")));
+        }
         // Only the last message contains the last byte.
         let from = state.tail.saturating_sub(1);
         let range = Range { name: Some(name), id: state.id, from, until: state.tail, max_bytes: 1 };

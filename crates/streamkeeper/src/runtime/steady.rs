@@ -4,7 +4,7 @@
 //! Leases, TTLs and retention ages are differences of times, so changing the system clock must
 //! neither end nor extend them. The steady clock starts at the system time and advances with the
 //! monotonic clock. If the system time then differs, the steady clock approaches it slowly: the
-//! error of a time span is never more than [`MAX_DRIFT`]. Jumps are logged. `lags.rs`
+//! error of a time span is never more than [`MAX_DRIFT`]. Jumps are logged. `steps.rs`
 //! explains how the next process continues.
 //!
 //! System sleep does not count as a jump. The time has really passed, but the monotonic clock does
@@ -14,14 +14,12 @@
 //! default clock ignores it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use streamkeeper_protocol::Timestamp;
 use tokio::time::Instant;
 
-use super::clock::{Clock, SystemClock, is_time_real};
-use crate::platform::since_boot;
+use super::clock::{Clock, SystemClock, boot_lead, is_time_real, millis};
 
 /// Maximum relative error of a time span while the steady clock approaches the system time.
 pub const MAX_DRIFT: f64 = 1.0 / DRIFT_DIVISOR as f64;
@@ -34,17 +32,19 @@ const LOOK_INTERVAL: i64 = 100;
 /// Smallest change of the difference between the two clocks that counts as a jump, in milliseconds.
 const JUMP: i64 = 1_000;
 
-/// Returns the time since boot, including sleep; `None` where it is not available.
-type SinceBoot = fn() -> Option<Duration>;
+/// Returns a time in milliseconds that grows only while the machine is suspended.
+type BootLead = fn() -> Option<i64>;
 
-/// Shortest sleep that is recognized, in milliseconds.
-const SLEEP: i64 = 10_000;
+/// Smallest change of that time that counts. Shorter suspensions add up to it.
+const MIN_SUSPENSION: i64 = 100;
 
 /// A clock that follows another one without its jumps.
 pub struct SteadyClock {
-    since_boot: SinceBoot,
-    /// Time since boot minus the time of this clock. It grows by the time that the machine sleeps.
-    asleep: AtomicI64,
+    boot_lead: BootLead,
+    /// The part of that lead that is accounted for.
+    counted_lead: AtomicI64,
+    /// Length of all suspensions so far, in milliseconds.
+    suspended: AtomicI64,
     wall: Arc<dyn Clock>,
     /// Whether `wall` is the system clock, which continues while tokio's time is paused.
     is_wall_real: bool,
@@ -55,43 +55,47 @@ pub struct SteadyClock {
     looked_at: AtomicI64,
     /// Lead of the system clock over this clock at that time, in milliseconds.
     ahead: AtomicI64,
+    /// The time of `wall` at the last read, and whether it has ever gone back.
+    last_wall: AtomicI64,
+    went_back: AtomicBool,
 }
 
 impl SteadyClock {
     /// Creates a clock that starts at the time of `wall`.
     pub fn new(wall: impl Clock) -> Self {
-        Self::with(wall, since_boot)
+        Self::with(wall, boot_lead)
     }
 
-    fn with(wall: impl Clock, since_boot: SinceBoot) -> Self {
-        let asleep = AtomicI64::new(since_boot().map_or(0, millis));
-        let base = AtomicI64::new(wall.now().as_millis());
-        let looked_at = AtomicI64::new(0);
-        let ahead = AtomicI64::new(0);
+    fn with(wall: impl Clock, boot_lead: BootLead) -> Self {
+        let now = wall.now().as_millis();
         Self {
-            since_boot,
-            asleep,
+            boot_lead,
+            counted_lead: AtomicI64::new(boot_lead().unwrap_or(i64::MAX)),
+            suspended: AtomicI64::new(0),
             wall: Arc::new(wall),
             is_wall_real: false,
             begin: Instant::now(),
-            base,
-            looked_at,
-            ahead,
+            base: AtomicI64::new(now),
+            looked_at: AtomicI64::new(0),
+            ahead: AtomicI64::new(0),
+            last_wall: AtomicI64::new(now),
+            went_back: AtomicBool::new(false),
         }
     }
 
-    /// Time that the machine has slept since the last call, in milliseconds. Zero if sleep does not
-    /// explain the jump.
-    fn wake_up(&self, elapsed: i64, jump: i64) -> i64 {
-        let Some(since_boot) = (self.since_boot)() else { return 0 };
-        let asleep = millis(since_boot) - elapsed;
-        let slept = asleep - self.asleep.load(Ordering::Relaxed);
-        if slept < SLEEP || slept.abs_diff(jump) > JUMP.unsigned_abs() {
-            return 0;
+    /// Adds the time for which the machine was suspended since the last call.
+    fn add_suspension(&self) {
+        let Some(lead) = (self.boot_lead)() else { return };
+        let slept = lead.saturating_sub(self.counted_lead.load(Ordering::Relaxed));
+        if slept.saturating_abs() < MIN_SUSPENSION {
+            return;
         }
-        self.asleep.store(asleep, Ordering::Relaxed);
-        tracing::info!(slept_millis = slept, "the machine was asleep");
-        slept
+        self.counted_lead.store(lead, Ordering::Relaxed);
+        if slept > 0 {
+            self.base.fetch_add(slept, Ordering::Relaxed);
+            self.suspended.fetch_add(slept, Ordering::Relaxed);
+            tracing::info!(slept_millis = slept, "the machine was asleep");
+        }
     }
 
     /// Moves this clock towards the system time.
@@ -106,16 +110,15 @@ impl SteadyClock {
         if mine.is_err() || (self.is_wall_real && !is_time_real()) {
             return;
         }
+        self.add_suspension();
         let most = since / DRIFT_DIVISOR;
         let time = elapsed.saturating_add(self.base.load(Ordering::Relaxed));
-        let mut ahead = self.wall.now().as_millis().saturating_sub(time);
-        let before = self.ahead.load(Ordering::Relaxed);
-        let jump = ahead.saturating_sub(before);
-        if jump >= SLEEP {
-            let slept = self.wake_up(elapsed, jump);
-            self.base.fetch_add(slept, Ordering::Relaxed);
-            ahead -= slept;
+        let wall = self.wall.now().as_millis();
+        if wall < self.last_wall.swap(wall, Ordering::Relaxed) {
+            self.went_back.store(true, Ordering::Relaxed);
         }
+        let ahead = wall.saturating_sub(time);
+        let before = self.ahead.load(Ordering::Relaxed);
         if ahead.abs_diff(before) >= JUMP.unsigned_abs() + most.unsigned_abs() {
             let jump_millis = ahead.saturating_sub(before);
             tracing::warn!(
@@ -146,7 +149,13 @@ impl Clock for SteadyClock {
     }
 
     fn lag_millis(&self) -> i64 {
-        self.ahead.load(Ordering::Relaxed)
+        // A test's clock that stands still falls behind too, but it has made no step.
+        let may_be_behind = self.is_wall_real || self.went_back.load(Ordering::Relaxed);
+        self.ahead.load(Ordering::Relaxed).max(if may_be_behind { i64::MIN } else { 0 })
+    }
+
+    fn suspended_millis(&self) -> i64 {
+        self.suspended.load(Ordering::Relaxed)
     }
 }
 
@@ -156,12 +165,11 @@ impl std::fmt::Debug for SteadyClock {
     }
 }
 
-fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+    use std::time::Duration;
+
     use super::*;
 
     #[derive(Clone, Default)]
@@ -199,25 +207,18 @@ mod tests {
         assert_eq!(after_a_jump(0, 60).await, 60_000);
     }
 
-    /// Simulates the time since boot of a machine that sleeps between the second and the third
-    /// read.
-    fn asleep_for_an_hour() -> Option<Duration> {
-        thread_local!(static LOOKS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
-        LOOKS.set(LOOKS.get() + 1);
-        let slept =
-            if LOOKS.get() > 1 { Duration::from_millis(HOUR as u64) } else { Duration::ZERO };
-        Some(Duration::from_secs(500) + slept)
-    }
-
     #[tokio::test(start_paused = true)]
-    async fn the_time_of_a_sleep_has_passed() {
-        let wall = Wall(Arc::new(AtomicI64::new(1_000_000_000)), None);
-        let clock = SteadyClock::with(wall.clone(), asleep_for_an_hour);
-        let before = clock.now().as_millis();
-        wall.0.fetch_add(HOUR, Ordering::SeqCst);
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        let passed = clock.now().as_millis() - before;
-        assert!((HOUR - 1000..=HOUR + 1000).contains(&passed), "{passed}");
+    async fn every_suspension_counts_whatever_came_before_it() {
+        thread_local!(static LEAD: Cell<i64> = const { Cell::new(500) });
+        let wall = Wall(Arc::new(AtomicI64::new(1_000_000_000)), Some(Instant::now()));
+        let clock = SteadyClock::with(wall.clone(), || Some(LEAD.get()));
+        for slept in [3_000, 30_000, HOUR, 700, 9_000].into_iter().chain([30; 200]) {
+            LEAD.set(LEAD.get() + slept);
+            wall.0.fetch_add(slept, Ordering::SeqCst);
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let error = clock.now().as_millis() - wall.now().as_millis();
+            assert!(error.abs() <= MIN_SUSPENSION, "{error} after {slept}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

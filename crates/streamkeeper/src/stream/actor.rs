@@ -222,7 +222,11 @@ impl StreamActor {
             Message::PlanCompaction { reply } => self.plan_compaction(reply)?,
             Message::Remove { id, removal, reply } => self.remove(id, removal, reply)?,
             Message::RecordAccess => self.record_access()?,
-            Message::Expire => self.expire()?,
+            Message::Expire => {
+                // After a suspension of the machine, the timer is late.
+                self.timer.stop();
+                self.expire()?;
+            }
             Message::Reloaded(state) => self.reloaded(*state)?,
             Message::Passivate => self.passivate(),
             Message::Wait(waiter) => self.readers.add_waiter(waiter),

@@ -1,9 +1,12 @@
 //! Jumps of the machine's clock while the system runs: TTLs and retention ages are not affected.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper::storage::Storage;
 use streamkeeper::{
-    AppendRequest, CreateRequest, Retention, SteadyClock, Streamkeeper, SystemConfig,
+    AppendRequest, Clock, CreateRequest, MemoryStorage, Retention, SteadyClock, Streamkeeper,
+    SystemConfig, Timestamp,
 };
 use streamkeeper_testkit_embedded::TestClock;
 use tokio::time::sleep;
@@ -47,4 +50,46 @@ async fn what_is_to_be_kept_for_a_while_is_kept_for_that_while() {
         sleep(Duration::from_secs(20)).await;
         assert_eq!(keeper.read_all("log").await.unwrap().len(), 1, "{jump}: and not for ever");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_date_passes_although_the_clock_of_a_test_stands_still() {
+    let clock = SteadyClock::new(TestClock::at(BEGIN));
+    let keeper = Streamkeeper::builder().clock(clock).start().await.unwrap();
+    let date = keeper.now().plus(Duration::from_secs(60));
+    keeper.create("offer", CreateRequest::text().expires_at(date)).await.unwrap();
+    sleep(Duration::from_secs(59)).await;
+    assert!(keeper.exists("offer").await.unwrap());
+    sleep(Duration::from_secs(10)).await;
+    assert!(!keeper.exists("offer").await.unwrap());
+}
+
+/// A clock that is set only by suspensions of the machine.
+struct Suspended(TestClock);
+
+impl Clock for Suspended {
+    fn now(&self) -> Timestamp {
+        self.0.now()
+    }
+
+    fn suspended_millis(&self) -> i64 {
+        self.0.millis() - BEGIN
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn data_that_has_aged_during_a_suspension_is_removed_without_a_request() {
+    let clock = TestClock::at(BEGIN);
+    let storage = Arc::new(MemoryStorage::new());
+    let builder = Streamkeeper::builder().shared_storage(storage.clone());
+    let keeper = builder.clock(Suspended(clock.clone())).start().await.unwrap();
+    let limit = Duration::from_secs(600);
+    keeper.create("brief", CreateRequest::text().ttl(limit)).await.unwrap();
+    let log = CreateRequest::text().body("old").retention(Retention::max_age(limit));
+    keeper.create("log", log).await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    clock.step(HOUR);
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(storage.list("brief", None, 1).await, Ok(Vec::new()));
+    assert_eq!(keeper.metadata("log").await.unwrap().bytes, 0);
 }

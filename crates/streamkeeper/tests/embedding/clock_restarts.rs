@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
+use streamkeeper::protocol::stream::StreamState;
+use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use streamkeeper::{
-    ClockOptions, CreateRequest, MemoryStorage, Notes, Retention, RetentionRule, SteadyClock,
-    StoredNotes, Streamkeeper, Timestamp,
+    AppendRequest, ClockOptions, CreateRequest, MemoryStorage, Notes, Retention, RetentionRule,
+    SteadyClock, StoredNotes, StreamName, Streamkeeper, Timestamp,
 };
 use streamkeeper_testkit_embedded::TestClock;
 use tokio::time::sleep;
@@ -86,6 +89,85 @@ async fn data_from_before_and_after_a_step_keeps_its_age_across_restarts() {
         sleep(LIMIT / 2).await;
         assert_eq!(intact(&keeper, "/before").await + intact(&keeper, "/after").await, 0);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_step_back_restarts_neither_keep_idle_data_nor_expire_a_stream_in_use() {
+    for is_seen in [true, false] {
+        let machine = Machine::new();
+        let mut keeper = machine.start().await;
+        create(&keeper, "/idle").await;
+        create(&keeper, "/used").await;
+        if is_seen {
+            machine.step(-400 * DAY).await;
+        }
+        keeper.shutdown(LIMIT).await;
+        machine.clock.step(if is_seen { 0 } else { -400 * DAY });
+        keeper = machine.start().await;
+        for round in 1..=12 {
+            keeper.read_all("ttl/used").await.unwrap();
+            keeper.append("age/used", AppendRequest::text("x")).await.unwrap();
+            keeper.append("idle/used", AppendRequest::text("x")).await.unwrap();
+            sleep(LIMIT * 3 / 10).await;
+            keeper = machine.restart(keeper).await;
+            assert_eq!(intact(&keeper, "/used").await, 3, "round {round}");
+            // After a restart, a TTL may last a fifth longer.
+            if round != 4 {
+                assert_eq!(intact(&keeper, "/idle").await, if round < 4 { 3 } else { 0 });
+            }
+        }
+        assert_eq!(keeper.metadata("age/used").await.unwrap().bytes, 3, "the last three appends");
+        assert!(keeper.clock_status().step_back.is_some());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn runs_that_are_shorter_than_the_interval_of_retention_remove_data() {
+    let machine = Machine::new();
+    let mut keeper = machine.start().await;
+    keeper.create("idle", CreateRequest::text()).await.unwrap();
+    for seconds in (1..=610).step_by(4) {
+        keeper = machine.restart(keeper).await;
+        sleep(Duration::from_secs(4)).await;
+        assert_eq!(keeper.exists("idle").await.unwrap(), seconds < 600, "{seconds}");
+    }
+}
+
+/// A backend that implements only the required methods.
+struct OwnStorage(Arc<MemoryStorage>);
+
+#[async_trait]
+impl Storage for OwnStorage {
+    async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
+        self.0.load(name).await
+    }
+
+    fn commit(&self, entry: Entry) -> Commit {
+        self.0.commit(entry)
+    }
+
+    async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {
+        self.0.read(range).await
+    }
+
+    async fn list(
+        &self,
+        prefix: &str,
+        after: Option<&StreamName>,
+        limit: usize,
+    ) -> Result<Vec<StreamName>, StorageError> {
+        self.0.list(prefix, after, limit).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_storage_whose_notes_would_never_be_read_receives_none() {
+    let machine = Machine::new();
+    let builder = Streamkeeper::builder().storage(OwnStorage(machine.storage.clone()));
+    let keeper = builder.clock(SteadyClock::new(machine.clock.clone())).start().await.unwrap();
+    machine.step(DAY).await;
+    keeper.shutdown(LIMIT).await;
+    assert_eq!(machine.storage.list("", None, 9).await, Ok(Vec::new()));
 }
 
 #[tokio::test(start_paused = true)]

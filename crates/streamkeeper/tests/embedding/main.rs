@@ -11,6 +11,7 @@ mod clock_jumps;
 mod clock_restarts;
 mod crash_reports;
 mod crashes;
+mod damaged_notes;
 mod dormancy;
 mod dropped_calls;
 mod durations;

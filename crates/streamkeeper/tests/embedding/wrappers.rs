@@ -116,6 +116,10 @@ impl Storage for Spy {
         self.called("is_unscheduled")
     }
 
+    fn keeps_notes(&self) -> bool {
+        self.called("keeps_notes")
+    }
+
     fn has_stream(&self, _: &StreamName) -> bool {
         self.called("has_stream")
     }
