@@ -25,6 +25,10 @@ fn key(name: &str) -> String {
 
 #[async_trait]
 impl Notes for SharedNotes {
+    fn is_shared(&self) -> bool {
+        true
+    }
+
     async fn read(&self, name: &str) -> Result<Option<Bytes>, StorageError> {
         let note = self.value(name).await?.value;
         Ok((!note.is_empty()).then(|| note.into()))

@@ -7,17 +7,20 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::storage::StorageError;
-use streamkeeper::{Notes, RetentionRule, Streamkeeper, log_ended_protections};
+use streamkeeper::storage::{RULES_NOTE, StorageError};
+use streamkeeper::{Notes, RetentionRule, Streamkeeper, Timestamp, log_ended_protections};
 use tokio::time::{Instant, timeout};
 
 use super::RuleOrigin;
 use super::memory::{Lost, Memory};
 
-const NOTE: &str = "retention-rules";
-
 /// Time limit for reading or storing the note. It is tried again at the next check.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Bounds of the interval at which the remaining times of protections are stored. In between it is
+/// an eighth of the running time, so a process that is killed loses little of a short run.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// The warning while the note cannot be stored.
 const UNSTORED: &str = "the retention rules are not stored yet, so a restart may lose the \
@@ -29,10 +32,17 @@ pub struct RuleGuard {
     /// `None` if the streams end with the process.
     notes: Option<Arc<dyn Notes>>,
     state: Mutex<GuardState>,
-    /// The content of the note, as far as this process knows, or the reason why it is unknown.
-    stored: tokio::sync::Mutex<Result<Memory, StorageError>>,
+    stored: tokio::sync::Mutex<Stored>,
+    began: Instant,
     /// Whether the note is outdated because the last attempt to store it has failed.
     is_unstored: AtomicBool,
+}
+
+/// The last read or write of the note.
+struct Stored {
+    /// The memory that this process has read or written, or the reason why it could not read one.
+    memory: Result<Memory, StorageError>,
+    at: Instant,
 }
 
 struct GuardState {
@@ -51,7 +61,7 @@ impl RuleGuard {
         origin: &RuleOrigin,
     ) -> Self {
         let stored = match &notes {
-            Some(notes) => within_limit(notes.load::<Memory>(NOTE)).await,
+            Some(notes) => within_limit(notes.load::<Memory>(RULES_NOTE)).await,
             None => Ok(Memory::default()),
         };
         let earlier = stored.clone().unwrap_or_else(|error| {
@@ -60,9 +70,10 @@ impl RuleGuard {
         });
         let memory = earlier.next(rules, origin);
         log_ended_protections(&earlier.in_effect(), &memory.in_effect());
-        let state = GuardState { memory, origin: origin.clone(), counted: Instant::now() };
-        let stored = tokio::sync::Mutex::new(stored);
-        Self { notes, state: Mutex::new(state), stored, is_unstored: AtomicBool::new(false) }
+        let began = Instant::now();
+        let state = Mutex::new(GuardState { memory, origin: origin.clone(), counted: began });
+        let stored = tokio::sync::Mutex::new(Stored { memory: stored, at: began });
+        Self { notes, state, stored, began, is_unstored: AtomicBool::new(false) }
     }
 
     /// The configured rules, with a protection for each lost one.
@@ -117,31 +128,41 @@ impl RuleGuard {
     /// unread, reads it instead.
     pub async fn check(&self, keeper: &Streamkeeper) {
         self.end(keeper, |lost| lost.left.is_zero());
-        let Some(notes) = &self.notes else { return };
-        if self.state().memory.is_unknown() {
-            let mut stored = self.stored.lock().await;
-            if !matches!(*stored, Err(StorageError::Corrupt(_))) {
-                *stored = within_limit(notes.load(NOTE)).await;
-                stored.iter().for_each(|stored| self.learn(stored, keeper));
-            }
-        } else {
-            self.store(keeper).await;
-        }
+        let interval = (self.began.elapsed() / 8).clamp(MIN_INTERVAL, MAX_INTERVAL);
+        self.update_note(keeper, interval).await;
     }
 
-    /// Stores any change of the rules or their protections.
-    pub(super) async fn store(&self, keeper: &Streamkeeper) {
+    /// Stores the rules and the remaining times for the last time.
+    pub async fn finish(&self, keeper: &Streamkeeper) {
+        self.update_note(keeper, Duration::ZERO).await;
+    }
+
+    /// Stores any change of the rules, and remaining times that are older than `interval`.
+    async fn update_note(&self, keeper: &Streamkeeper, interval: Duration) {
         let Some(notes) = &self.notes else { return };
         let mut stored = self.stored.lock().await;
-        let memory = self.state().memory.rounded();
-        if !memory.is_unknown() && stored.as_ref() != Ok(&memory) {
-            if let Err(error) = within_limit(notes.store(NOTE, &memory, keeper.now())).await {
+        let memory = self.state().memory.clone();
+        let is_due = match &stored.memory {
+            Ok(before) if stored.at.elapsed() < interval => before.timeless() != memory.timeless(),
+            Ok(before) => *before != memory,
+            // Unlike a damaged note, this one may still be read.
+            Err(error) if memory.is_unknown() && !matches!(error, StorageError::Corrupt(_)) => {
+                stored.memory = within_limit(notes.load(RULES_NOTE)).await;
+                return stored.memory.iter().for_each(|stored| self.learn(stored, keeper));
+            }
+            Err(_) => true,
+        };
+        let before = stored.memory.clone().unwrap_or_default();
+        match within_limit(write(notes, &memory, &before, is_due, keeper.now())).await {
+            Ok(()) if is_due => *stored = Stored { memory: Ok(memory), at: Instant::now() },
+            Err(error) if is_due => {
                 if !self.is_unstored.swap(true, Ordering::Relaxed) {
                     tracing::warn!(%error, "{UNSTORED}");
                 }
                 return;
             }
-            *stored = Ok(memory);
+            // The next check tries again.
+            Ok(()) | Err(_) => {}
         }
         if self.is_unstored.swap(false, Ordering::Relaxed) {
             tracing::info!("the retention rules are stored now");
@@ -187,12 +208,33 @@ impl RuleGuard {
 impl GuardState {
     fn apply(&mut self, next: Memory, keeper: &Streamkeeper) {
         let memory = &self.memory;
-        // Otherwise, rules that a program has set in the meantime remain.
+        // A reload that changes nothing leaves the rules that an embedding program has set.
         if next.configured() != memory.configured() || next.in_effect() != memory.in_effect() {
             keeper.retention().set_rules(next.in_effect().iter().cloned());
         }
         self.memory = next;
     }
+}
+
+/// Writes the note if that `is_due`. In a cluster, keeps the rules of other nodes, and also writes
+/// if another node has dropped a rule that this one still has.
+async fn write(
+    notes: &Arc<dyn Notes>,
+    memory: &Memory,
+    before: &Memory,
+    mut is_due: bool,
+    now: Timestamp,
+) -> Result<(), StorageError> {
+    let mut wanted = memory.clone();
+    if notes.is_shared() && (is_due || *memory != Memory::default()) {
+        let shared = match notes.load(RULES_NOTE).await {
+            Err(StorageError::Corrupt(_)) => Memory::default(),
+            shared => shared?,
+        };
+        is_due |= !shared.includes(memory);
+        wanted.adopt(&shared, before);
+    }
+    if is_due { notes.store(RULES_NOTE, &wanted, now).await } else { Ok(()) }
 }
 
 async fn within_limit<T>(
@@ -206,7 +248,7 @@ async fn within_limit<T>(
 mod tests {
     use async_trait::async_trait;
     use bytes::Bytes;
-    use streamkeeper::{Builder, Timestamp};
+    use streamkeeper::Builder;
     use tokio::time::advance;
 
     use super::*;
@@ -222,10 +264,15 @@ mod tests {
     struct Note {
         content: Mutex<Option<Bytes>>,
         failure: Mutex<Option<StorageError>>,
+        is_shared: bool,
     }
 
     #[async_trait]
     impl Notes for Note {
+        fn is_shared(&self) -> bool {
+            self.is_shared
+        }
+
         async fn read(&self, _: &str) -> Result<Option<Bytes>, StorageError> {
             self.failure.lock().clone().map_or_else(|| Ok(self.content.lock().clone()), Err)
         }
@@ -265,14 +312,44 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_running_time_counts_and_each_start_leaves_an_hour() {
-        let note = Arc::default();
-        Process::start(&note, HOLD).await;
-        for uptime in [HOUR * 12, HOUR * 12 - HOUR / 60, HOUR - HOUR / 60] {
-            assert_eq!(Process::start(&note, "").await.rules_after(uptime).await, HOLD);
-            advance(HOUR * 100).await;
+    async fn all_running_time_counts_and_no_downtime() {
+        for (runs, is_killed) in [(2, false), (30, true), (200, false), (200, true)] {
+            let note = Arc::default();
+            Process::start(&note, HOLD).await;
+            for run in 1..=runs {
+                let process = Process::start(&note, "").await;
+                let uptime = (HOUR * 24).div_f64(f64::from(runs) - 0.5);
+                if is_killed {
+                    process.rules_after(uptime).await;
+                } else {
+                    advance(uptime).await;
+                    process.guard.finish(&process.keeper).await;
+                }
+                let rules = Process::start(&note, "").await.rules_after(Duration::ZERO).await;
+                assert_eq!(rules, if run < runs { HOLD } else { "" }, "run {run} of {runs}");
+                advance(HOUR * 100).await;
+            }
         }
-        assert_eq!(Process::start(&note, "").await.rules_after(HOUR).await, "");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_node_erases_the_memory_of_another() {
+        let other = "own-limits=replace:other/";
+        let note = Arc::new(Note { is_shared: true, ..Note::default() });
+        let first = Process::start(&note, HOLD).await;
+        let second = Process::start(&note, other).await;
+        first.rules_after(HOUR).await;
+        let agreed = note.content.lock().clone();
+        second.rules_after(HOUR).await;
+        assert_eq!(*note.content.lock(), agreed, "the nodes do not take turns");
+
+        // The second node removes its rule on purpose, while the first one is down.
+        let limit = "max-age=1d:logs/";
+        let origin = RuleOrigin { source: RuleSource::Variable, ..RuleOrigin::default() };
+        let rules = all(&[limit.parse().expect("rules")]).collect();
+        second.guard.reload(&second.keeper, &rules, &origin);
+        assert_eq!(second.rules_after(HOUR).await, limit);
+        assert_eq!(Process::start(&note, "").await.rules_after(HOUR).await, HOLD);
     }
 
     #[tokio::test(start_paused = true)]
@@ -293,7 +370,7 @@ mod tests {
             let note: Arc<Note> = Arc::default();
             *note.content.lock() = Some(content.into());
             assert_eq!(Process::start(&note, rule).await.rules_after(HOUR * 23).await, EVERYTHING);
-            assert_eq!(Process::start(&note, rule).await.rules_after(HOUR * 24).await, rule);
+            assert_eq!(Process::start(&note, rule).await.rules_after(HOUR).await, rule);
             assert_eq!(Process::start(&note, rule).await.guard.lost(), []);
         }
     }

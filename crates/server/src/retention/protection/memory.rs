@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use streamkeeper::RetentionRule;
 use streamkeeper::protocol::stream::RetentionRules;
 
@@ -14,8 +14,6 @@ use super::{RuleOrigin, RuleSource};
 /// count, because it shows no warning.
 const PROTECTION_TIME: Duration = Duration::from_secs(24 * HOUR);
 
-/// The unit in which the remaining time is stored, in seconds. It is rounded up, so every start
-/// leaves at least this time to repair the configuration.
 const HOUR: u64 = 60 * 60;
 
 /// The configured rules, and those that were lost.
@@ -32,14 +30,37 @@ pub(super) struct Memory {
 
 /// A rule that was lost by accident.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "StoredLost", from = "StoredLost")]
 pub struct Lost {
     rule: Written,
     /// The running time until the protection ends.
-    #[serde(rename = "hours_left", serialize_with = "to_hours", deserialize_with = "from_hours")]
     pub(super) left: Duration,
-    /// Whether this stands for all rules of an unreadable note. Such a memory is not stored.
-    #[serde(skip)]
+    /// Whether this stands for all rules of an unreadable note.
     pub(super) is_assumed: bool,
+}
+
+/// The stored form of [`Lost`]. 0.1.6 knows only the rule and the hours.
+#[derive(Serialize, Deserialize)]
+struct StoredLost {
+    rule: Written,
+    hours_left: u8,
+    millis_left: Option<u32>,
+    #[serde(default)]
+    is_assumed: bool,
+}
+
+impl From<Lost> for StoredLost {
+    fn from(Lost { rule, left, is_assumed }: Lost) -> Self {
+        let hours_left = left.as_secs().max(1).div_ceil(HOUR).try_into().unwrap_or(u8::MAX);
+        Self { rule, hours_left, millis_left: left.as_millis().try_into().ok(), is_assumed }
+    }
+}
+
+impl From<StoredLost> for Lost {
+    fn from(StoredLost { rule, hours_left, millis_left, is_assumed }: StoredLost) -> Self {
+        let millis = millis_left.map_or(u64::from(hours_left) * HOUR * 1000, u64::from);
+        Self { rule, left: Duration::from_millis(millis), is_assumed }
+    }
 }
 
 impl Lost {
@@ -51,14 +72,6 @@ impl Lost {
     pub fn rule(&self) -> &RetentionRule {
         &self.rule.0
     }
-}
-
-fn to_hours<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_u64(time.as_secs() / HOUR)
-}
-
-fn from_hours<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    u8::deserialize(deserializer).map(|hours| Duration::from_secs(u64::from(hours) * HOUR))
 }
 
 /// A rule in stored form. Unlike its text as a flag, this can hold any prefix.
@@ -134,13 +147,45 @@ impl Memory {
         self.lost.iter_mut().for_each(|lost| lost.left = lost.left.saturating_sub(time));
     }
 
-    /// The memory to store, which changes at most once an hour by itself.
-    pub(super) fn rounded(&self) -> Self {
-        let mut rounded = self.clone();
-        for lost in &mut rounded.lost {
-            lost.left = Duration::from_secs(lost.left.as_secs().max(1).next_multiple_of(HOUR));
+    /// The memory without the remaining times, which change by themselves.
+    pub(super) fn timeless(&self) -> Self {
+        let mut memory = self.clone();
+        memory.pass(Duration::MAX);
+        memory
+    }
+
+    /// Whether this has all the rules of another node's memory.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        other.rules.iter().all(|rule| self.has_rule(&rule.0))
+            && other.lost.iter().all(|lost| self.knows(lost))
+    }
+
+    /// Adds the rules that other nodes have put into the `shared` note. The rules that this node has
+    /// had `before` are left out, because it has removed them.
+    pub(super) fn adopt(&mut self, shared: &Self, before: &Self) {
+        for rule in shared.rules.iter().filter(|rule| !before.has_rule(&rule.0)) {
+            if !self.has_rule(&rule.0) {
+                let prefix = rule.0.prefix();
+                let source = shared.also_in.get(prefix).unwrap_or(&shared.source);
+                self.also_in.insert(prefix.to_owned(), source.clone());
+                self.rules.retain(|own| own.0.prefix() != prefix);
+                self.rules.push(rule.clone());
+            }
         }
-        rounded
+        for lost in shared.lost.iter().filter(|lost| !before.knows(lost)) {
+            if !self.knows(lost) {
+                self.lost.push(lost.clone());
+            }
+        }
+    }
+
+    fn has_rule(&self, rule: &RetentionRule) -> bool {
+        self.rules.iter().any(|own| stands_for(&own.0, rule))
+    }
+
+    fn knows(&self, lost: &Lost) -> bool {
+        self.has_rule(lost.rule())
+            || self.lost.iter().any(|own| stands_for(own.rule(), lost.rule()))
     }
 
     /// Returns the memory after a start or a reload with these rules.
@@ -219,6 +264,12 @@ impl Memory {
         });
         (is_source_gone || origin.hidden.get(rule.prefix()).is_some()) && !is_deliberate
     }
+}
+
+/// Whether a note with the `stored` rule need not have `other` too. It has room for one rule for each
+/// prefix, and prefers a hold.
+fn stands_for(stored: &RetentionRule, other: &RetentionRule) -> bool {
+    stored.prefix() == other.prefix() && (stored.replaces_own_limits || !other.replaces_own_limits)
 }
 
 /// Whether a rule keeps data that the rule with the next shorter prefix would remove.

@@ -73,7 +73,7 @@ impl Protections {
 
     /// Makes a last attempt to store the rules, before the storage is closed.
     pub(crate) async fn finish(&self) {
-        self.guard.store(&self.keeper).await;
+        self.guard.finish(&self.keeper).await;
         if self.unstored().is_some() {
             tracing::error!(
                 "stopping although the retention rules are not stored; before the next start, \
