@@ -10,6 +10,7 @@
 //! format changes, and for each release.
 
 mod answers;
+mod notes;
 mod sample;
 mod server;
 mod with_archives;
