@@ -1,5 +1,5 @@
-//! The operation of a running server: reloads, shutdown, and the listener of `--admin-listen`, which
-//! serves the observer, the API, metrics and health.
+//! The operation of a running server: reloads, shutdown, and the listener of `--admin-listen`,
+//! which serves the observer, the API, metrics and health.
 
 mod admin;
 mod api;

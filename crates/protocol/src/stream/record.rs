@@ -37,7 +37,8 @@ pub enum Record {
         /// The time of the append.
         at: Timestamp,
     },
-    /// The stream was read, which restarts its TTL.
+    /// The stream was read, which restarts its TTL. If the clock has gone back by more than 2 s,
+    /// this replaces the later time of the previous use.
     Touched {
         /// The time of the read.
         at: Timestamp,

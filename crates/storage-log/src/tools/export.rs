@@ -11,9 +11,9 @@
 //!
 //! The first line contains the version of the format, the number of streams, and the number of
 //! message bytes, both including the server's notes, because an import verifies them. The last line
-//! repeats the number of streams and adds the CRC-32C (eight hexadecimal digits) of all bytes before
-//! it, so that a truncated or changed file is detected.
-//! The version is the lowest one that has all content of the export; `FORMAT.md` lists them.
+//! repeats the number of streams and adds the CRC-32C (eight hexadecimal digits) of all bytes
+//! before it, so that a truncated or changed file is detected. The version is the lowest one that
+//! has all content of the export; `FORMAT.md` lists them.
 //!
 //! The first key of a line determines its type. Streams are in ascending order of their ids. The
 //! line of a stream contains

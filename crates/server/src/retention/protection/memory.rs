@@ -160,8 +160,8 @@ impl Memory {
             && other.lost.iter().all(|lost| self.knows(lost))
     }
 
-    /// Adds the rules that other nodes have put into the `shared` note. The rules that this node has
-    /// had `before` are left out, because it has removed them.
+    /// Adds the rules that other nodes have put into the `shared` note. The rules that this node
+    /// has had `before` are left out, because it has removed them.
     pub(super) fn adopt(&mut self, shared: &Self, before: &Self) {
         for rule in shared.rules.iter().filter(|rule| !before.has_rule(&rule.0)) {
             if !self.has_rule(&rule.0) {
@@ -266,8 +266,8 @@ impl Memory {
     }
 }
 
-/// Whether a note with the `stored` rule need not have `other` too. It has room for one rule for each
-/// prefix, and prefers a hold.
+/// Whether a note with the `stored` rule need not have `other` too. It has room for one rule for
+/// each prefix, and prefers a hold.
 fn stands_for(stored: &RetentionRule, other: &RetentionRule) -> bool {
     stored.prefix() == other.prefix() && (stored.replaces_own_limits || !other.replaces_own_limits)
 }

@@ -1,8 +1,8 @@
 //! Repairs the server's notes.
 //!
 //! Every kind of repair leaves a damaged note as a stream without a message. The server takes that
-//! for a lost note, and replaces it. It could not write to a marked stream, would take a dropped one
-//! for a note that never existed, and would believe the older note in a truncated one.
+//! for a lost note, and replaces it. It could not write to a marked stream, would take a dropped
+//! one for a note that never existed, and would believe the older note in a truncated one.
 
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
