@@ -80,8 +80,9 @@ const RULES = {
     return ours.endedAt <= kill.at + NOTICED_MS
   },
 
-  "the AI SDK can recover from a connection that is lost"(_, { error }) {
-    if (!error || ["stopped", "failed", "interrupted"].includes(error.code)) return true
+  "the AI SDK can recover from a connection that is lost"({ kind }, { error }) {
+    const endings = ["stopped", "failed", "interrupted", ...(kind === "events" ? [] : ["replaced"])]
+    if (!error || endings.includes(error.code)) return true
     return error instanceof TypeError && /fetch|network/i.test(error.message)
   },
 
