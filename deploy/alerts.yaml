@@ -60,6 +60,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} journal segments wait for compaction"
           description: "Appends slow down at half of --max-journal, and get 503 beyond it."
+      - alert: StreamkeeperRetentionFails
+        expr: rate(streamkeeper_retention_failures_total[10m]) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: retention fails, so streams keep messages beyond their limits"
+          description: "The observer's page Retention has the last failure."
   - name: streamkeeper-cluster
     rules:
       - alert: StreamkeeperShardsWithoutOwner

@@ -71,6 +71,13 @@ tests:
         exp_samples: [{ labels: '{alertname="StreamkeeperCompactionBehind"}', value: 1 }]
   - interval: 1m
     input_series:
+      - { series: 'streamkeeper_retention_failures_total', values: 0+1x60 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="StreamkeeperRetentionFails"}', value: 1 }]
+  - interval: 1m
+    input_series:
       - { series: 'streamkeeper_cluster_shards_without_owner', values: 2x60 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})

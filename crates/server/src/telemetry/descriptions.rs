@@ -107,6 +107,7 @@ pub const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Gauge, Later, "streamkeeper_process_restarts", "Restarts of supervisors and schedulers"),
     (Counter, Zero, "streamkeeper_stream_expired_total", "Streams deleted because their TTL or expiry time had passed"),
     (Counter, Zero, "streamkeeper_stream_deleted_by_rule_total", "Streams deleted by `delete-after` of a retention rule"),
+    (Counter, Zero, "streamkeeper_retention_failures_total", "Failed attempts of retention to trim or delete a stream"),
     (Gauge, Later, "streamkeeper_retention_rules_lost", "Lost rules that still keep their data"),
     (Gauge, Later, "streamkeeper_clock_lag_seconds", "Lead of the machine's clock over the server's, after a step; negative if it is behind"),
     (Gauge, Later, "streamkeeper_clock_corrections", "Steps of the clock by which stored times are corrected. Beyond 64, small ones are joined"),

@@ -238,7 +238,7 @@ impl Engine {
         // The unfinished file only takes space. If it cannot be removed now, the next compaction
         // removes it.
         if let Err(error) = compacted::discard(&*self.env, &self.compacted_dir) {
-            tracing::debug!(%error, "cannot remove an unfinished compacted segment");
+            tracing::warn!(%error, "cannot remove an unfinished compacted segment");
         }
         IoFailure::storage_error("compaction failed", error)
     }

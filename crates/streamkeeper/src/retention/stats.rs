@@ -9,6 +9,9 @@ use streamkeeper_protocol::{Offset, StreamName, Timestamp};
 use crate::runtime::seconds;
 use crate::stream::Dropped;
 
+/// Time without a failure after which the next one is logged.
+const QUIET: Duration = Duration::from_secs(600);
+
 /// The messages that a [trim](crate::Streamkeeper::trim) has removed, and those that are left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -107,7 +110,11 @@ impl RetentionStats {
     }
 
     pub(super) fn failed(&self, stream: &StreamName, cause: &str, at: Timestamp) {
+        metrics::counter!("streamkeeper_retention_failures_total").increment(1);
         let mut figures = self.0.lock();
+        if figures.last_failure.as_ref().is_none_or(|last| last.at.plus(QUIET) < at) {
+            tracing::warn!(%stream, cause, "retention has failed for a stream; trying again");
+        }
         figures.failures += 1;
         figures.last_failure =
             Some(RetentionFailure { stream: stream.clone(), cause: cause.to_owned(), at });
