@@ -21,6 +21,10 @@ pub(crate) const FORMAT_HEADER: &str = "Sk-Format";
 /// version.
 pub(crate) const CHECKPOINTS_HEADER: &str = "Sk-Checkpoints";
 pub(crate) const CHECKPOINTS: &str = "1";
+/// The header of a repeated announcement, with the term that it continues.
+pub(crate) const TERM_HEADER: &str = "Sk-Term";
+/// The name in the label of a checkpoint that lists no purged stream as living.
+pub(crate) const VERIFIED: &str = "verified";
 /// The value of [`FORMAT_KEY`] while an import is incomplete.
 pub(crate) const IMPORTING: &str = "importing";
 

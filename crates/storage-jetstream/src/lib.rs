@@ -34,7 +34,7 @@
 //! * **Checkpoints.** Now and then, the owner stores the list of all streams and places. A new
 //!   owner reads that list, and the headers of all later messages from two replicas.
 //! * **Dropping.** Ended streams and truncated beginnings are deleted. After a crash this is
-//!   repeated.
+//!   repeated. Background work that keeps failing shows in the storage's health.
 //! * **Erasing.** A group is replaced by a copy with blanks, and then JetStream overwrites it.
 //!   The copy in the journal becomes unreadable, because JetStream also overwrites its key.
 

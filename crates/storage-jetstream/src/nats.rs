@@ -19,7 +19,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_nats::ConnectErrorKind::TimedOut;
-use async_nats::{Client, ConnectOptions, ReconnectToServer, Server, ServerAddr, ServerInfo};
+use async_nats::{
+    Client, ConnectOptions, Event, ReconnectToServer, Server, ServerAddr, ServerError, ServerInfo,
+};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -92,6 +94,7 @@ impl NatsOptions {
             .name(name)
             .ping_interval(PING)
             .connection_timeout(ACCEPT)
+            .event_callback(log_refusals())
             .reconnect_to_server_callback(another_server())
             .reconnect_delay_callback(|attempt| {
                 let attempt = u32::try_from(attempt).unwrap_or(u32::MAX);
@@ -142,6 +145,20 @@ impl NatsOptions {
             (Some((scheme, _)), Some((_, host))) => format!("{scheme}://{host}"),
         };
         self.servers.iter().map(place).collect()
+    }
+}
+
+/// Logs the errors of a connection, unless they repeat the previous one. NATS reports a missing
+/// permission only there: the request itself times out.
+fn log_refusals() -> impl Fn(Event) -> Ready<()> {
+    let previous = Mutex::new(String::new());
+    move |event| {
+        if let Event::ServerError(ServerError::Other(error)) = event
+            && std::mem::replace(&mut *previous.lock(), error.clone()) != error
+        {
+            tracing::warn!(error, "the NATS server reports an error");
+        }
+        ready(())
     }
 }
 

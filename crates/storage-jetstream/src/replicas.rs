@@ -85,18 +85,25 @@ pub(crate) struct Servers {
     /// The leader, and the servers that keep up with it.
     pub(crate) current: Vec<String>,
     pub(crate) behind: Vec<String>,
+    pub(crate) leader: String,
 }
 
 impl Servers {
+    /// The number of replicas whose silence shows that a message does not exist. One of two is
+    /// intact if only one server is damaged.
+    pub(crate) fn witnesses(&self) -> usize {
+        2.min(self.current.len() + self.behind.len())
+    }
+
     pub(crate) fn of(info: &Info) -> Self {
         let behind = ShardReplicas::of(Some(info), MAX_SILENCE).behind;
         let cluster = info.cluster.as_ref();
         let leader = cluster.and_then(|cluster| cluster.leader.clone()).unwrap_or_default();
         let others = cluster.iter().flat_map(|it| &it.replicas).map(|server| server.name.clone());
         let mut current: Vec<String> = others.filter(|server| !behind.contains(server)).collect();
-        current.push(leader);
+        current.push(leader.clone());
         current.sort_unstable();
-        Self { current, behind }
+        Self { current, behind, leader }
     }
 }
 

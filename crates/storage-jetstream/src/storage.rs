@@ -4,7 +4,9 @@ mod acquire;
 mod damage;
 mod erase;
 mod listen;
+mod renewal;
 mod shard;
+mod term;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,31 +22,24 @@ use streamkeeper_storage::{
     Chunk, Commit, Entry, Eraser, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
     StreamSize,
 };
-use tokio::sync::{broadcast, watch};
+use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep};
 
 use self::acquire::{PAUSE, announce, scan};
 use self::listen::listen;
 use self::shard::{Owned, Shard};
 use crate::connect::{self, Connected, Purpose};
-use crate::format::checkpoint::Summary;
-use crate::format::limits::generation_bytes;
 use crate::format::names::shard_of;
 use crate::nats::NatsOptions;
 use crate::nats::link::NatsLink;
 use crate::nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
 use crate::shards::ShardStreams;
 use crate::streams::Streams;
-use crate::streams::listing::Listing;
-use crate::streams::replay::Replayed;
 use crate::streams::{sweep, trim};
-use crate::task::{self, Background};
+use crate::task::Background;
 use crate::upgrade;
-use crate::write::checkpoints::Checkpoints;
 use crate::write::inspect::Announcement;
-use crate::write::journal::Journal;
-use crate::write::queue::{Queue, Request};
-use crate::write::shard::Writer;
+use crate::write::queue::Request;
 
 /// Maximum time to retry a takeover.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -63,7 +58,7 @@ pub struct JetStreamStorage {
     restore: Option<RestoreId>,
     /// The tasks that free space, and those that watch for other owners, lost shards and an
     /// upgrade.
-    _background: [Background; 5],
+    _background: [Background; 6],
 }
 
 struct Node {
@@ -112,7 +107,11 @@ impl JetStreamStorage {
             let node = node.clone();
             move || listen(node.clone())
         });
-        let background = [sweeper, trimmer, listener, watcher, upgrade];
+        let renewal = Background::start("renewing the oldest messages", {
+            let node = node.clone();
+            move || renewal::run(node.clone())
+        });
+        let background = [sweeper, trimmer, renewal, listener, watcher, upgrade];
         Self { node, nats: options.nats, restore, _background: background }
     }
 
@@ -165,53 +164,6 @@ impl JetStreamStorage {
             }
             sleep(PAUSE).await;
         }
-    }
-
-    fn begin(&self, shard: u32, term: u64, token: String, content: (Listing, Replayed)) -> Term {
-        let (mut listing, journal) = content;
-        let streams = &self.node.streams;
-        let (ended, mut alive): (Vec<_>, Vec<_>) =
-            listing.streams.values().cloned().partition(|incarnation| incarnation.has_ended());
-        let Summary { keys, garbage, .. } = std::mem::take(&mut listing.summary);
-        streams.sweeper.take_over(shard);
-        streams.sweeper.discard(shard, garbage);
-        // The previous owner stopped before it had dropped them.
-        ended.into_iter().for_each(|incarnation| streams.sweeper.add(incarnation));
-        tracing::debug!(shard, term, streams = alive.len(), "took over a shard");
-        // The index is sorted by name. Inserting in this order is faster, because neighbours are
-        // already in the processor's cache.
-        alive.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-        streams.trimmer.take_over(shard, keys);
-        streams.index.insert(alive.iter().cloned());
-        // It may also have stopped in the middle of an erasure.
-        alive.retain(|incarnation| incarnation.replacements.get().is_some());
-        alive.into_iter().for_each(|incarnation| streams.sweeper.add(incarnation));
-        let queue = Arc::new(Queue::default());
-        let owned = Arc::new(Owned {
-            term: Term(term),
-            token: token.clone(),
-            queue: queue.clone(),
-            released: AtomicBool::new(false),
-            ended: watch::Sender::new(()),
-        });
-        let slot = &self.node.shards[shard as usize];
-        *slot.owned.lock() = Some(owned.clone());
-        slot.yield_to_successor();
-        let journal = Journal::new(journal, generation_bytes(self.shard_count()), Instant::now());
-        let streams = streams.clone();
-        let checkpoints = Checkpoints::new(listing, Instant::now());
-        let writer =
-            Writer { shard, streams, queue, term, token, last: term, journal, checkpoints };
-        let node = self.node.clone();
-        task::run(writer.run(), move |ended| {
-            let why = match ended {
-                Ok(Ok(())) => "another node has announced itself".to_owned(),
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => "its writer has panicked".to_owned(),
-            };
-            node.forget(shard, &owned, &why);
-        });
-        Term(term)
     }
 
     /// Releases a shard: writes the accepted commits, and removes its streams from memory. Another
@@ -331,6 +283,7 @@ impl Node {
         owned.queue.refuse(&StorageError::Fenced);
         self.streams.index.forget(shard);
         self.streams.sweeper.forget(shard);
+        self.streams.stalls.forget(shard);
         *self.shards[shard as usize].owned.lock() = None;
         if !owned.released.load(Ordering::Relaxed) {
             tracing::warn!(shard, term = owned.term.0, "lost a shard: {why}");
@@ -380,6 +333,15 @@ impl Storage for JetStreamStorage {
         let at = state.appended_at;
         let record = Record::Appended { batch, producer: None, seq: None, closes: false, at };
         self.node.submit(Entry { name, id: state.id, follows: 0, record }, Some(Box::new(state)))
+    }
+
+    fn delete_corrupt(&self, name: &StreamName, incarnation: Option<StreamId>) -> Commit {
+        let found = self.node.streams.index.by_name(name).map(|found| found.id);
+        let Some(id) = found.filter(|id| incarnation.is_none_or(|wanted| wanted == *id)) else {
+            return Commit::ready(Err(StorageError::NotFound));
+        };
+        // No state has this version, so the writer refuses it if it can read one.
+        self.commit(Entry { name: name.clone(), id, follows: 0, record: Record::Deleted })
     }
 
     async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {
@@ -475,7 +437,10 @@ impl Storage for JetStreamStorage {
     fn health(&self) -> StorageHealth {
         let owned: Vec<_> =
             self.node.shards.iter().filter_map(|s| s.owned.lock().clone()).collect();
-        let health = StorageHealth::healthy();
+        let stalled =
+            |health: StorageHealth, it: String| health.with(StorageProblemKind::Stalled, it);
+        let stalls = self.node.streams.stalls.problems();
+        let health = stalls.into_iter().fold(StorageHealth::healthy(), stalled);
         if owned.is_empty() && self.node.has_lost.load(Ordering::Relaxed) {
             return health
                 .with(StorageProblemKind::Fenced, "other nodes have taken over all shards");

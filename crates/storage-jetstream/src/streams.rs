@@ -1,6 +1,7 @@
 //! The streams of all shards of a node: reads them, and registers data to be dropped.
 
 pub(crate) mod blocks;
+pub(crate) mod deletion;
 pub(crate) mod fetch;
 pub(crate) mod index;
 pub(crate) mod inherited;
@@ -9,11 +10,15 @@ pub(crate) mod layout;
 pub(crate) mod listing;
 pub(crate) mod numbers;
 pub(crate) mod overwrite;
+mod purge;
+mod purged;
 pub(crate) mod replacements;
 pub(crate) mod replay;
 pub(crate) mod snapshots;
 pub(crate) mod spool;
+pub(crate) mod stalls;
 pub(crate) mod sweep;
+pub(crate) mod sweeper;
 pub(crate) mod takeover;
 pub(crate) mod trim;
 
@@ -33,7 +38,8 @@ use crate::streams::index::{Incarnation, IncarnationState, Index};
 use crate::streams::inherited::Ancestors;
 use crate::streams::overwrite::ErasureNotifier;
 use crate::streams::snapshots::Snapshots;
-use crate::streams::sweep::Sweeper;
+use crate::streams::stalls::Stalls;
+use crate::streams::sweeper::Sweeper;
 use crate::streams::trim::Trimmer;
 
 /// Number of bytes of history that are read from JetStream at once.
@@ -48,6 +54,7 @@ pub(crate) struct Streams {
     pub(crate) cache: Cache,
     pub(crate) sweeper: Sweeper,
     pub(crate) trimmer: Trimmer,
+    pub(crate) stalls: Stalls,
     pub(crate) snapshots: Snapshots,
     pub(crate) ancestors: Ancestors,
     /// Maximum number of messages in an atomic batch, as reported by the servers so far.
@@ -70,6 +77,7 @@ impl Streams {
             cache: Cache::new(options.cache_bytes),
             sweeper: Sweeper::default(),
             trimmer: Trimmer::default(),
+            stalls: Stalls::default(),
             snapshots: Snapshots::default(),
             ancestors: Ancestors::default(),
             batch_messages: AtomicUsize::new(BATCH_MESSAGES),
@@ -83,6 +91,12 @@ impl Streams {
     pub(crate) fn limits(&self) -> Limits {
         let messages = self.batch_messages.load(Ordering::Relaxed);
         Limits::new(self.source.link.client.max_payload(), messages)
+    }
+
+    /// Waits until messages of a shard may be removed. Fails if this node has lost it.
+    pub(crate) async fn wait_for_removal(&self, shard: u32) -> Result<(), StorageError> {
+        self.snapshots.wait(&self.source).await;
+        if self.sweeper.owns(shard) { Ok(()) } else { Err(StorageError::Fenced) }
     }
 
     /// The state of a stream, from memory or from JetStream; `None` if it has ended.

@@ -160,7 +160,10 @@ async fn living(source: &Source, shard: u32) -> Result<Vec<Arc<Incarnation>>, St
 impl Storage for JetStreamSnapshot {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
         let Some(incarnation) = self.streams.index.by_name(name) else { return Ok(None) };
-        Ok(self.streams.state(&incarnation).await?.map(Arc::unwrap_or_clone))
+        match self.streams.state(&incarnation).await {
+            Ok(state) => Ok(state.map(Arc::unwrap_or_clone)),
+            Err(error) => Err(self.streams.source.confirm_loss(incarnation.shard, error).await),
+        }
     }
 
     fn commit(&self, _: Entry) -> Commit {
@@ -169,7 +172,10 @@ impl Storage for JetStreamSnapshot {
 
     async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {
         let incarnation = self.streams.index.by_id(range.id).ok_or(StorageError::NotFound)?;
-        self.streams.read(&incarnation, &range).await
+        match self.streams.read(&incarnation, &range).await {
+            Err(error) => Err(self.streams.source.confirm_loss(incarnation.shard, error).await),
+            page => page,
+        }
     }
 
     async fn list(

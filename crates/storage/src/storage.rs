@@ -138,6 +138,17 @@ pub trait Storage: Send + Sync + 'static {
         }
     }
 
+    /// Deletes a stream whose [`load`](Self::load) fails with [`StorageError::Corrupt`], unless it
+    /// is another `incarnation`. Does not block. By default a backend refuses with
+    /// [`StorageError::NotFound`], and needs a repair tool.
+    #[doc(hidden)]
+    fn delete_corrupt(&self, name: &StreamName, incarnation: Option<StreamId>) -> Commit {
+        match self.wrapped() {
+            Some(wrapped) => wrapped.delete_corrupt(name, incarnation),
+            None => Commit::ready(Err(StorageError::NotFound)),
+        }
+    }
+
     /// Reads a bounded page of messages, in order and without gaps; empty if there are none.
     ///
     /// Each chunk ends with a whole message. If retention has dropped the beginning of the range,

@@ -85,6 +85,11 @@ impl ClusterNames {
         format!("{}.>", self.subject(shard, id))
     }
 
+    /// The subjects of the replacements of the group that begins at `original`.
+    pub(crate) fn replacements_of(&self, shard: u32, id: StreamId, original: u64) -> String {
+        format!("{}.{original}.*", self.subject(shard, id))
+    }
+
     /// The subject on which the owners of a shard announce themselves.
     pub(crate) fn owner(&self, shard: u32) -> String {
         format!("{}.{shard}.{OWNER}", self.0)

@@ -114,8 +114,21 @@ impl Start {
 }
 
 /// Places in the order of their groups. They stay encoded, because a node may have millions.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Places(Vec<u8>);
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Places {
+    bytes: Vec<u8>,
+    /// The number of unused bytes at the beginning. Folds and trims shorten a list there, and must
+    /// not move its long rest each time.
+    start: usize,
+}
+
+impl PartialEq for Places {
+    fn eq(&self, other: &Self) -> bool {
+        self.encoded() == other.encoded()
+    }
+}
+
+impl Eq for Places {}
 
 impl FromIterator<Place> for Places {
     fn from_iter<I: IntoIterator<Item = Place>>(list: I) -> Self {
@@ -131,54 +144,76 @@ impl Places {
         while !r.0.is_empty() {
             Place::decode(&mut r)?;
         }
-        Ok(Self(encoded.to_vec()))
+        Ok(Self { bytes: encoded.to_vec(), start: 0 })
     }
 
     pub(crate) fn encoded(&self) -> &[u8] {
-        &self.0
+        &self.bytes[self.start..]
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Place> {
-        let mut r = Reader(&self.0);
+        let mut r = Reader(self.encoded());
         std::iter::from_fn(move || Place::decode(&mut r).ok())
     }
 
     /// Adds the place of the next group.
     pub(crate) fn push(&mut self, place: Place) {
-        place.encode(&mut self.0);
+        place.encode(&mut self.bytes);
     }
 
-    /// Adds the place of an earlier group, unless the list or one of its pages has it. A page that
-    /// was stored after the group counts as having it.
-    pub(crate) fn insert(&mut self, group: Place) {
-        let mut list: Vec<Place> = self.iter().collect();
-        let is_later_page = |it: &Place| !it.is_group() && *it.messages().end() > group.sequence;
-        if let Err(at) = list.binary_search_by_key(&group.sequence, |place| place.sequence)
-            && !list.iter().any(is_later_page)
-        {
-            list.insert(at, group);
-            *self = list.into_iter().collect();
-        }
+    pub(crate) fn has_pages(&self) -> bool {
+        self.iter().any(|place| !place.is_group())
     }
 
-    /// Replaces consecutive places by others. Returns `false` if they are not in the list.
-    pub(crate) fn replace(&mut self, old: &[Place], new: impl IntoIterator<Item = Place>) -> bool {
+    /// Adds the places of earlier groups, unless the list or one of its pages has them. A page that
+    /// was stored after a group counts as having it.
+    pub(crate) fn insert(&mut self, mut groups: Vec<Place>) {
         let mut list: Vec<Place> = self.iter().collect();
-        let Some(at) = (0..list.len()).find(|at| list[*at..].starts_with(old)) else {
-            return false;
-        };
-        list.splice(at..at + old.len(), new);
+        let pages = list.iter().filter(|place| !place.is_group());
+        let last_page = pages.map(|page| *page.messages().end()).max().unwrap_or(0);
+        groups.retain(|group| group.sequence >= last_page);
+        list.extend(groups);
+        list.sort_by_key(|place| place.sequence);
+        list.dedup_by_key(|place| place.sequence);
         *self = list.into_iter().collect();
+    }
+
+    /// Replaces consecutive places by others. Returns `false` if they are not in the list. Unless
+    /// the list grows, the later places cost no time.
+    pub(crate) fn replace(&mut self, old: &[Place], new: impl IntoIterator<Item = Place>) -> bool {
+        let Some(first) = old.first() else { return false };
+        let old = old.iter().copied().collect::<Self>().bytes;
+        let new = new.into_iter().collect::<Self>().bytes;
+        let mut rest = Reader(self.encoded());
+        while !rest.0.starts_with(&old) {
+            if !Place::decode(&mut rest).is_ok_and(|place| place.sequence < first.sequence) {
+                return false;
+            }
+        }
+        let at = self.bytes.len() - rest.0.len();
+        let end = at + old.len();
+        let Some(freed) = old.len().checked_sub(new.len()) else {
+            self.bytes.splice(at..end, new);
+            return true;
+        };
+        self.bytes.copy_within(self.start..at, self.start + freed);
+        self.bytes[at + freed..end].copy_from_slice(&new);
+        self.start += freed;
+        if self.start > self.bytes.len() / 2 {
+            *self = Self { bytes: self.encoded().to_vec(), start: 0 };
+        }
         true
     }
 
     /// The runs of places that are long enough for an index page. The last group is in none.
-    pub(crate) fn runs(&self) -> Vec<Run> {
-        let mut list: Vec<Place> = self.iter().collect();
-        list.pop();
-        let levels = list.chunk_by(|one, next| one.level() == next.level());
-        let runs = levels.flat_map(|level| level.chunks(*PAGE.end()));
-        runs.filter(|run| PAGE.contains(&run.len())).map(|run| Run(run.to_vec())).collect()
+    pub(crate) fn runs(&self) -> impl Iterator<Item = Run> {
+        let mut rest = self.iter().zip(self.iter().skip(1)).map(|(place, _)| place).peekable();
+        let runs = std::iter::from_fn(move || {
+            let level = rest.peek()?.level();
+            let run = std::iter::from_fn(|| rest.next_if(|place| place.level() == level));
+            Some(Run(run.take(*PAGE.end()).collect()))
+        });
+        runs.filter(|run| PAGE.contains(&run.0.len()))
     }
 }
 
@@ -189,7 +224,7 @@ pub(crate) struct Run(Vec<Place>);
 impl Run {
     /// The body of the page.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        self.0.iter().copied().collect::<Places>().0
+        self.0.iter().copied().collect::<Places>().bytes
     }
 
     /// Replaces the run by its stored page. Returns `false` if a trim has changed it meanwhile.
@@ -223,7 +258,7 @@ mod tests {
             let groups: Vec<Place> = (0..20_000).map(group).collect();
             for written in groups.chunks(between_folds) {
                 written.iter().for_each(|group| places.push(*group));
-                for run in places.runs() {
+                for run in places.runs().collect::<Vec<_>>() {
                     let stored_at = pages.len() as u64;
                     assert!(run.encode().len() <= 8 << 10);
                     pages.insert(stored_at, Places::decode(&run.encode()).unwrap());
@@ -232,6 +267,22 @@ mod tests {
             }
             assert!(places.iter().count() < 3 * PAGE.start(), "{between_folds}");
             assert!(unfolded(&places, &pages) == groups, "{between_folds}");
+        }
+    }
+
+    #[test]
+    fn places_are_replaced_anywhere_by_more_or_fewer() {
+        let group = |number: u64| Place::group(number..=number, number << number, 9);
+        for (begin, end, count) in [(0, 3, 0), (0, 8, 1), (2, 5, 1), (2, 3, 4), (7, 9, 0)] {
+            let mut list: Vec<Place> = (0..10).map(|number| group(5 * number)).collect();
+            let mut places: Places = list.iter().copied().collect();
+            assert!(places.replace(&[list.remove(0)], []));
+            let new = (0..count).map(|number| group(list[begin].sequence + number));
+            let new: Vec<Place> = new.collect();
+            assert!(!places.replace(&[list[begin], list[0]], []));
+            assert!(places.replace(&list[begin..end], new.clone()));
+            list.splice(begin..end, new);
+            assert_eq!(places.iter().collect::<Vec<_>>(), list);
         }
     }
 }

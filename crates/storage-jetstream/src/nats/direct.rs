@@ -3,19 +3,26 @@
 //! NATS closes a connection if more than `max_pending` (64 MiB by default) waits to be sent. So a
 //! node limits the bytes that all of its readers request at a time. An answer that only waits
 //! behind others is not requested again, and it counts even if its reader has left.
+//!
+//! NATS sends each request to a random replica, and needs a minute to notice a silent one. So after
+//! a lost request, readers of single messages ask the leader first for a while.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_nats::{Client, Message, Subscriber};
+use async_nats::jetstream::context::ContextBuilder;
+use async_nats::jetstream::message::StreamMessage;
+use async_nats::jetstream::stream::LastRawMessageErrorKind::NoMessageFound;
+use async_nats::{Client, HeaderMap, Message, Subscriber};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::try_join_all;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use streamkeeper_storage::StorageError;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::nats::answer::{ANSWER, Page, PageReceiver, Received, sequence};
 use crate::nats::hedging::hedged_request;
@@ -25,7 +32,11 @@ use crate::nats::link::NatsLink;
 /// Time after which an unanswered request is repeated.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Maximum number of repeated requests at a time, on one connection.
-pub(crate) const REPEATED: usize = 8;
+const REPEATED: usize = 8;
+/// Time after a lost request for which the leader is asked first.
+const DETOUR: Duration = Duration::from_secs(10);
+/// Time after which any replica is asked instead of the leader, which may be the silent server.
+const LEADER_PAUSE: Duration = Duration::from_millis(250);
 /// Maximum number of bytes in the answer to a repeated request. The answer to the first one may
 /// still arrive.
 const REPEATED_BYTES: u64 = 256 << 10;
@@ -52,8 +63,26 @@ const LOOKUPS: usize = 20;
 /// Maximum number of messages in one page of [`read_all`], and of bytes.
 const PAGE: u32 = 4096;
 const PAGE_BYTES: u64 = 4 << 20;
-/// Timeout for all pages together.
+/// Timeout for all pages together, and for an answer of the leader that may wait in a queue.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The repeated requests of a connection.
+#[derive(Debug)]
+pub(crate) struct Repeats {
+    permits: Semaphore,
+    /// The last time at which a repeated request was answered before its original.
+    last_loss: Mutex<Option<Instant>>,
+}
+
+impl Repeats {
+    pub(crate) const fn new() -> Self {
+        Self { permits: Semaphore::const_new(REPEATED), last_loss: Mutex::new(None) }
+    }
+
+    fn has_recent_loss(&self) -> bool {
+        self.last_loss.lock().is_some_and(|time| time.elapsed() < DETOUR)
+    }
+}
 
 /// Returns the messages of a JetStream stream that a request selects. If some were lost in transit,
 /// returns those before the first gap.
@@ -69,7 +98,7 @@ pub async fn direct_get(
     stream: &str,
     question: &Value,
 ) -> Result<Vec<Message>, StorageError> {
-    static AGAIN: Semaphore = Semaphore::const_new(REPEATED);
+    static AGAIN: Repeats = Repeats::new();
     page(client, &AGAIN, stream, question).await.map(|page| page.messages)
 }
 
@@ -80,20 +109,72 @@ pub(crate) async fn read(
     stream: &str,
     question: &Value,
 ) -> Result<Page, StorageError> {
-    read_within(link, lane, stream, question, kib(question)).await
+    let client = link.client.clone();
+    let repeats = link.repeats.clone();
+    let stream = stream.to_owned();
+    let question = question.clone();
+    let cost = kib(&question);
+    let read = async move { page(&client, &repeats, &stream, &question).await };
+    link.asked.run(lane, cost, read).await?
 }
 
-/// Reads the message with a sequence number, which has about `bytes`. `None` if the replica that
-/// answers does not have it.
+/// Reads the headers and the body of the message with a sequence number, which has about `bytes`.
+/// `None` if the replica that answers does not have it. Only `may_ask_leader` prefers a replica.
 pub(crate) async fn read_one(
     link: &NatsLink,
     lane: Lane,
     stream: &str,
     sequence: u64,
     bytes: u64,
-) -> Result<Option<Message>, StorageError> {
+    may_ask_leader: bool,
+) -> Result<Option<(HeaderMap, Bytes)>, StorageError> {
+    let client = link.client.clone();
+    let repeats = link.repeats.clone();
+    let stream = stream.to_owned();
+    let read = async move {
+        let from_any = async {
+            let mut page = page(&client, &repeats, &stream, &json!({ "seq": sequence })).await?;
+            let found = page.messages.pop();
+            Ok::<_, StorageError>(found.map(|it| (it.headers.unwrap_or_default(), it.payload)))
+        };
+        // A single server is only slow.
+        if !(may_ask_leader && repeats.has_recent_loss() && client.server_info().cluster.is_some())
+        {
+            return from_any.await;
+        }
+        let from_other = async {
+            sleep(LEADER_PAUSE).await;
+            // The leader's answer may only wait in the queue. Without an answer here, ask anyway.
+            let statistics = client.statistics();
+            let received = || statistics.in_bytes.load(Ordering::Relaxed);
+            drop(wait_in_queue(received, ask(&client, &direct_subject(&stream), &PROBES)).await);
+            from_any.await
+        };
+        tokio::select! {
+            biased;
+            Ok(found) = from_leader(&client, &stream, sequence, TIMEOUT) => {
+                Ok(found.map(|found| (found.headers, found.payload)))
+            }
+            found = from_other => found,
+        }
+    };
     let cost = (bytes.clamp(LEAST_COST, LARGEST_MESSAGE) >> 10) as u32;
-    Ok(read_within(link, lane, stream, &json!({ "seq": sequence }), cost).await?.messages.pop())
+    link.asked.run(lane, cost, read).await?
+}
+
+/// The message with a sequence number, according to the leader.
+pub(crate) async fn from_leader(
+    client: &Client,
+    stream: &str,
+    sequence: u64,
+    timeout: Duration,
+) -> Result<Option<StreamMessage>, StorageError> {
+    let jetstream = ContextBuilder::new().timeout(timeout).build(client.clone());
+    let stream = jetstream.get_stream_no_info(stream).await.map_err(failed)?;
+    match stream.get_raw_message(sequence).await {
+        Err(error) if error.kind() == NoMessageFound => Ok(None),
+        found => found.map(Some).map_err(failed),
+    }
 }
 
 /// See [`NatsLink::newest`].
@@ -105,8 +186,11 @@ pub(crate) async fn newest(
 ) -> Result<Option<Message>, StorageError> {
     let question = json!({ "last_by_subj": subject });
     let pages = try_join_all((0..lookups).map(|_| read(link, Lane::Small, stream, &question)));
-    let messages = pages.await?.into_iter().flat_map(|page| page.messages);
-    Ok(messages.max_by_key(|message| message.headers.as_ref().map(sequence)))
+    Ok(latest(pages.await?.into_iter().flat_map(|page| page.messages)))
+}
+
+fn latest(messages: impl Iterator<Item = Message>) -> Option<Message> {
+    messages.max_by_key(|message| message.headers.as_ref().map(sequence))
 }
 
 /// The value of the key with a subject in a bucket's stream, and its revision. One replica that has
@@ -117,30 +201,16 @@ pub(crate) async fn value(
     subject: &str,
 ) -> Result<Option<(Bytes, u64)>, StorageError> {
     let question = json!({ "last_by_subj": subject });
-    for _ in 0..LOOKUPS {
-        if let Some(last) = direct_get(client, stream, &question).await?.pop() {
+    // The further lookups are concurrent, so that a silent server delays them only once.
+    for lookups in [1, LOOKUPS - 1] {
+        let answers = try_join_all((0..lookups).map(|_| direct_get(client, stream, &question)));
+        if let Some(last) = latest(answers.await?.into_iter().flatten()) {
             let headers = last.headers.unwrap_or_default();
             let is_deleted = headers.get("KV-Operation").is_some_and(|it| it.as_str() != "PUT");
             return Ok((!is_deleted).then(|| (last.payload, sequence(&headers))));
         }
     }
     Ok(None)
-}
-
-/// Sends a request once an answer of `cost` KiB fits into the limit of the connection.
-async fn read_within(
-    link: &NatsLink,
-    lane: Lane,
-    stream: &str,
-    question: &Value,
-    cost: u32,
-) -> Result<Page, StorageError> {
-    let client = link.client.clone();
-    let repeated = link.repeated.clone();
-    let stream = stream.to_owned();
-    let question = question.clone();
-    let read = async move { page(&client, &repeated, &stream, &question).await };
-    link.asked.run(lane, cost, read).await?
 }
 
 /// See [`NatsLink::read_all`].
@@ -167,22 +237,26 @@ pub(crate) async fn read_all(
     }
 }
 
+fn direct_subject(stream: &str) -> String {
+    format!("$JS.API.DIRECT.GET.{stream}")
+}
+
 async fn page(
     client: &Client,
-    again: &Semaphore,
+    repeats: &Repeats,
     stream: &str,
     question: &Value,
 ) -> Result<Page, StorageError> {
-    let subject = format!("$JS.API.DIRECT.GET.{stream}");
-    let is_repeated = AtomicBool::new(false);
-    let answer = hedged_request(PAUSE, again, || async {
-        let question = if is_repeated.swap(true, Ordering::Relaxed) {
-            ask(client, &subject, &PROBES).await?;
-            repeated(question).to_string()
-        } else {
-            question.to_string()
-        };
-        ask(client, &subject, &[question.into()]).await
+    let subject = direct_subject(stream);
+    let was_sent = AtomicBool::new(false);
+    let answer = hedged_request(PAUSE, &repeats.permits, || async {
+        if !was_sent.swap(true, Ordering::Relaxed) {
+            return ask(client, &subject, &[question.to_string().into()]).await;
+        }
+        ask(client, &subject, &PROBES).await?;
+        let answer = ask(client, &subject, &[repeated(question).to_string().into()]).await;
+        *repeats.last_loss.lock() = Some(Instant::now());
+        answer
     });
     let statistics = client.statistics();
     let received = || statistics.in_bytes.load(Ordering::Relaxed);

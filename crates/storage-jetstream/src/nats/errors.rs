@@ -130,6 +130,11 @@ impl ApiError {
             || (self.code == DELETION_FAILED && self.text.contains("no message found"))
     }
 
+    /// Whether the leader has failed to delete a message, or may not delete any.
+    pub(crate) fn is_failed_deletion(&self) -> bool {
+        self.code == DELETION_FAILED
+    }
+
     /// The maximum number of messages in a batch, if the batch had too many.
     pub(crate) fn most_messages(&self) -> Option<usize> {
         let number = self.text.rsplit(' ').next().filter(|_| self.code == TOO_LARGE_BATCH)?;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::nats::NatsOptions;
 use crate::nats::answer::ANSWER;
 use crate::nats::confirmations::{Confirmations, Target};
-use crate::nats::direct::{self, ASKED_KIB, REPEATED};
+use crate::nats::direct::{self, ASKED_KIB, Repeats};
 use crate::nats::limit::Limit;
 use crate::nats::options::ConnectError;
 use crate::nats::version::{RISK, Support};
@@ -44,7 +44,7 @@ pub struct NatsLink {
     /// Limits the shards that are scanned.
     pub(crate) scans: Limit,
     /// Limits the requests that are repeated.
-    pub(crate) repeated: Arc<Semaphore>,
+    pub(crate) repeats: Arc<Repeats>,
     /// Limits the bytes that were sent and not acknowledged yet, in KiB.
     pub(crate) sent: Semaphore,
 }
@@ -67,7 +67,7 @@ impl NatsLink {
             checked: AtomicU64::new(0),
             asked: Limit::new(ASKED_KIB),
             scans: Limit::new(SCANS),
-            repeated: Arc::new(Semaphore::new(REPEATED)),
+            repeats: Arc::new(Repeats::new()),
             sent: Semaphore::new(SENT_KIB),
         };
         link.check_version();

@@ -48,9 +48,20 @@ pub(crate) struct ScanRequest<'a> {
     pub(crate) servers: &'a [String],
     /// The number of these servers that are read.
     pub(crate) wanted: usize,
-    pub(crate) from: u64,
+    /// One of these servers, which must be among those that are read.
+    pub(crate) required: Option<&'a String>,
+    pub(crate) part: Part<'a>,
     /// The sequence number that each server must reach. It is read to its end in any case.
     pub(crate) until: u64,
+}
+
+/// The messages that a scan delivers.
+#[derive(Clone, Copy)]
+pub(crate) enum Part<'a> {
+    /// All from a sequence number on.
+    From(u64),
+    /// All of these subjects.
+    Subjects(&'a [String]),
 }
 
 /// A message that at least one server has, without its body.
@@ -69,8 +80,8 @@ pub(crate) struct Scan {
 
 impl Scan {
     pub(crate) async fn open(client: &Client, request: ScanRequest<'_>) -> Result<Self, ScanError> {
-        let ScanRequest { stream, servers, wanted, from, until } = request;
-        let draw = || Replica::open(client, stream, from);
+        let ScanRequest { stream, servers, wanted, required, part, until } = request;
+        let draw = || Replica::open(client, stream, part);
         let mut draws: FuturesUnordered<_> = (0..wanted).map(|_| draw()).collect();
         let mut replicas: Vec<Replica> = Vec::new();
         let mut missing = servers.to_vec();
@@ -81,7 +92,10 @@ impl Scan {
                 Ok(Some(Ok(mut replica))) => {
                     // Without a cluster, a consumer does not name its server.
                     let is_it = |it: &String| replica.server.is_empty() || *it == replica.server;
-                    if let Some(at) = missing.iter().position(is_it) {
+                    let is_reserved = required.is_some_and(|it| missing.contains(it) && !is_it(it));
+                    if let Some(at) = missing.iter().position(is_it)
+                        && replicas.len() + usize::from(is_reserved) < wanted
+                    {
                         replica.server = missing.remove(at);
                         replicas.push(replica);
                         deadline = Instant::now() + SILENCE;
@@ -144,15 +158,22 @@ struct Replica {
 }
 
 impl Replica {
-    async fn open(client: &Client, stream: &str, from: u64) -> Result<Self, String> {
+    async fn open(client: &Client, stream: &str, part: Part<'_>) -> Result<Self, String> {
         let inbox = client.new_inbox();
         // The last part of an inbox is unique.
         let name = inbox.rsplit('.').next().unwrap_or(&inbox);
         let subject = format!("$JS.API.CONSUMER.DELETE.{stream}.{name}");
         let removal = Removal { client: client.clone(), subject };
+        let (deliver_policy, filter_subjects) = match part {
+            Part::From(from) => {
+                (DeliverPolicy::ByStartSequence { start_sequence: from.max(1) }, Vec::new())
+            }
+            Part::Subjects(subjects) => (DeliverPolicy::All, subjects.to_vec()),
+        };
         let config = pull::Config {
             name: Some(name.to_owned()),
-            deliver_policy: DeliverPolicy::ByStartSequence { start_sequence: from.max(1) },
+            deliver_policy,
+            filter_subjects,
             ack_policy: AckPolicy::None,
             headers_only: true,
             inactive_threshold: UNUSED,

@@ -10,7 +10,7 @@ use async_nats::Client;
 use async_nats::jetstream::context::ContextBuilder;
 use tokio::time::sleep;
 
-use crate::nats::scan::{Scan, ScanRequest, Scanned};
+use crate::nats::scan::{Part, Scan, ScanRequest, Scanned};
 use crate::replicas::{MAX_SILENCE, Servers, TIMEOUT};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -56,7 +56,9 @@ async fn gaps(
     earlier: Option<&Gaps>,
 ) -> Result<Gaps, Failure> {
     let (from, last) = range.into_inner();
-    let request = ScanRequest { stream, servers, wanted: servers.len(), from, until: 0 };
+    let wanted = servers.len();
+    let request =
+        ScanRequest { stream, servers, wanted, required: None, part: Part::From(from), until: 0 };
     let mut scan = Scan::open(client, request).await?;
     let names = scan.servers();
     let mut gaps = Gaps::new();

@@ -9,7 +9,6 @@ use crate::streams::fetch::Source;
 use crate::streams::listing::Listing;
 use crate::streams::replay::Replayed;
 use crate::streams::{Streams, takeover};
-use crate::write::publish::Failure;
 
 /// Pause before a step is repeated.
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
@@ -28,10 +27,7 @@ pub(super) async fn announce(
         // An earlier attempt has arrived.
         return Ok(latest.term);
     }
-    source.announce(shard, token, node, latest.term).await.map_err(|failure| match failure {
-        Failure::Refused(error) => error.text,
-        Failure::Unanswered(reason) => reason,
-    })
+    source.announce(shard, token, node, latest.sequence, None).await
 }
 
 /// Lists the streams of a shard. This may take long if there are many. Failures are retried only

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 
 use super::Node;
+use crate::format::TERM_HEADER;
 use crate::format::names::parse_subject;
 use crate::nats::answer::number;
 use crate::streams::Streams;
@@ -22,10 +23,11 @@ pub(super) async fn listen(node: Arc<Node>) {
         let Some((shard, None)) = parse_subject(&message.subject) else { continue };
         let Some(slot) = node.shards.get(shard as usize) else { continue };
         let headers = message.headers.unwrap_or_default();
-        let term = number(&headers, "Nats-Sequence").unwrap_or(0);
+        let sequence = number(&headers, "Nats-Sequence").unwrap_or(0);
+        let term = number(&headers, TERM_HEADER).unwrap_or(sequence);
         let token = headers.get(OWNER_HEADER).map(ToString::to_string).unwrap_or_default();
         // A takeover that is under way looks at it when it has listed the streams.
-        *slot.heard.lock() = Announcement { term, token };
+        *slot.heard.lock() = Announcement { sequence, term, token };
         slot.yield_to_successor();
     }
 }

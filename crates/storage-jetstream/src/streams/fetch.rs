@@ -2,6 +2,10 @@
 //!
 //! Any replica may answer. It may lag behind the leader, or have lost the message. A caller knows
 //! that the message exists, so it asks again until another replica answers.
+//!
+//! A message that two replicas lack is [`StorageError::Corrupt`]. Most such messages were deleted,
+//! and the caller has another way to its result. A caller that reports or acts on the loss must
+//! [confirm](Source::confirm_loss) it first.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -10,7 +14,7 @@ use std::time::Duration;
 use async_nats::jetstream::Context;
 use async_nats::jetstream::context::ContextBuilder;
 use async_nats::jetstream::message::StreamMessage;
-use async_nats::jetstream::stream::LastRawMessageErrorKind::NoMessageFound;
+use async_nats::jetstream::stream::Info;
 use async_nats::{HeaderMap, Message};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -219,8 +223,8 @@ impl Source {
         places.ok_or_else(|| damaged(incarnation, sequence, "it is not its index page"))
     }
 
-    /// Reads a message of up to [`SMALL_BYTES`]. Fails with [`StorageError::Corrupt`] if no replica
-    /// has it.
+    /// Reads a message of up to [`SMALL_BYTES`]. Fails with [`StorageError::Corrupt`] if it is
+    /// missing.
     pub(crate) async fn message(&self, shard: u32, sequence: u64) -> Result<Stored, StorageError> {
         self.read(Wanted { shard, sequence, bytes: SMALL_BYTES, lane: Lane::Small, stream: None })
             .await
@@ -239,10 +243,8 @@ impl Source {
                 tokio::task::coop::consume_budget().await;
                 return Ok(spooled);
             }
-            match direct::read_one(&self.link, lane, &name, sequence, bytes).await {
-                Ok(Some(Message { headers, payload, .. })) => {
-                    return stored(shard, sequence, &headers.unwrap_or_default(), payload);
-                }
+            match direct::read_one(&self.link, lane, &name, sequence, bytes, misses == 0).await {
+                Ok(Some((headers, payload))) => return stored(shard, sequence, &headers, payload),
                 _ if stream.is_some_and(Incarnation::has_ended) => {
                     return Err(StorageError::NotFound);
                 }
@@ -267,15 +269,30 @@ impl Source {
         if let Some(found) = self.at_leader(shard, sequence).await? {
             return stored(shard, sequence, &found.headers, found.payload);
         }
-        let stream = self.jetstream(ANSWER).get_stream(self.names.stream(shard)).await;
-        let Servers { current, behind } = Servers::of(stream.map_err(failed)?.cached_info());
-        let servers = current.join(", ");
-        let place = if servers.is_empty() { "in JetStream" } else { "on the NATS servers" };
-        let missing = format!("message {sequence} of shard {shard} is missing {place} {servers}");
-        if behind.is_empty() {
-            return Err(StorageError::Corrupt(missing.trim_end().to_owned()));
+        let servers = Servers::of(&self.info(shard).await?);
+        let names = servers.current.join(", ");
+        let place = if names.is_empty() { "in JetStream" } else { "on the NATS servers" };
+        let missing = format!("message {sequence} of shard {shard} is missing {place} {names}");
+        if servers.current.len() < servers.witnesses() {
+            return Err(unconfirmed(&missing, &servers));
         }
-        Err(failed(format!("{missing}, and {} is away or behind", behind.join(", "))))
+        Err(StorageError::Corrupt(missing.trim_end().to_owned()))
+    }
+
+    /// Returns an error of a read, unless it reports lost data that an absent server may have.
+    pub(crate) async fn confirm_loss(&self, shard: u32, error: StorageError) -> StorageError {
+        let StorageError::Corrupt(loss) = &error else { return error };
+        match self.info(shard).await.map(|info| Servers::of(&info)) {
+            Ok(servers) if servers.behind.is_empty() => error,
+            Ok(servers) => unconfirmed(loss, &servers),
+            Err(silence) => silence,
+        }
+    }
+
+    /// The settings and the state of a shard, according to the leader.
+    pub(crate) async fn info(&self, shard: u32) -> Result<Info, StorageError> {
+        let stream = self.jetstream(ANSWER).get_stream(self.names.stream(shard)).await;
+        Ok(stream.map_err(failed)?.cached_info().clone())
     }
 
     /// The message with a sequence number, according to the leader.
@@ -284,11 +301,7 @@ impl Source {
         shard: u32,
         sequence: u64,
     ) -> Result<Option<StreamMessage>, StorageError> {
-        let stream = self.jetstream(ANSWER).get_stream_no_info(self.names.stream(shard)).await;
-        match stream.map_err(failed)?.get_raw_message(sequence).await {
-            Err(error) if error.kind() == NoMessageFound => Ok(None),
-            found => found.map(Some).map_err(failed),
-        }
+        direct::from_leader(&self.link.client, &self.names.stream(shard), sequence, ANSWER).await
     }
 
     /// Requests the messages on some subjects of a shard once, from a sequence number on. Unless
@@ -305,6 +318,10 @@ impl Source {
         let stream = self.names.stream(shard);
         Ok(direct::read(&self.link, Lane::Bulk, &stream, &question).await?.messages)
     }
+}
+
+fn unconfirmed(loss: &str, servers: &Servers) -> StorageError {
+    failed(format!("{loss}, and {} is away or behind", servers.behind.join(", ")))
 }
 
 fn stored(

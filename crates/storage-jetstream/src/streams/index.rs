@@ -132,6 +132,11 @@ impl Incarnation {
         self.held.lock().ended
     }
 
+    /// Records that a listed stream has ended, although its last group does not say so.
+    pub(crate) fn end(&self) {
+        self.held.lock().ended = true;
+    }
+
     /// Changes the replacements of the stream.
     pub(crate) fn replace(&self, change: impl FnOnce(&mut Replacements)) {
         change(&mut self.replacements.get_or_init(Box::default).lock());

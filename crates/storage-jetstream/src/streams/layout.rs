@@ -36,6 +36,15 @@ impl Layout {
         }
     }
 
+    /// Removes consecutive places whose groups are deleted. Returns `false` if a checkpoint has
+    /// folded them meanwhile.
+    pub(crate) fn remove(&mut self, places: &[Place]) -> bool {
+        let is_removed = self.places.replace(places, []);
+        let pages = places.iter().filter(|place| is_removed && !place.is_group());
+        self.unused.extend(pages.flat_map(Place::messages));
+        is_removed
+    }
+
     /// The messages that are left once all groups but the last are deleted; `None` before that.
     pub(crate) fn remains(&self) -> Option<Vec<u64>> {
         let mut places = self.places.iter();

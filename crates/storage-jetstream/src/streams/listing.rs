@@ -2,12 +2,14 @@
 //! Pure: the caller reads them.
 //!
 //! A later message never means less than its absence: the end of a stream stays in the shard until
-//! a checkpoint includes it. So the messages of several replicas can simply be united.
+//! a checkpoint includes it. So the messages of several replicas can simply be united. Only
+//! releases before 0.1.6 remove an end earlier, see [`purged`](super::purged).
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::codec::Malformed;
 
@@ -42,6 +44,8 @@ pub(crate) struct Listing {
     /// All streams that have messages, ended ones included.
     pub(crate) streams: HashMap<StreamId, Arc<Incarnation>>,
     pub(crate) checkpoint: StoredCheckpoint,
+    /// Whether it begins with a checkpoint that lists no purged stream as living.
+    pub(crate) is_verified: bool,
     /// The summary of the checkpoint, with the later keys added.
     pub(crate) summary: Summary,
     pub(crate) journal: JournalBounds,
@@ -140,16 +144,36 @@ impl Listing {
                 None => self.garbage.push(sequence),
             }
         }
+        let mut originals: HashMap<StreamId, Vec<Place>> = HashMap::new();
         for (id, replaced, stored, original) in std::mem::take(&mut self.replacements) {
             match self.streams.get(&id) {
                 Some(incarnation) if *stored.end() < incarnation.last() => {
                     // The original may be overwritten already.
-                    incarnation.layout().places.insert(original);
+                    originals.entry(id).or_default().push(original);
                     incarnation.replace(|all| all.add(replaced, stored));
                 }
                 // A server without a cluster had no space for the group that must follow.
                 Some(incarnation) => incarnation.replace(|all| all.obsolete.extend(stored)),
                 None => self.incomplete.extend(stored),
+            }
+        }
+        for (id, originals) in originals {
+            self.streams[&id].layout().places.insert(originals);
+        }
+    }
+
+    /// Ends each incarnation whose name a later one has taken. Its own end may be purged or lost.
+    pub(crate) fn end_superseded(&self) {
+        let first = |it: &Incarnation| it.layout().places.iter().next().map(|it| it.sequence);
+        let mut latest: HashMap<&StreamName, &Incarnation> =
+            HashMap::with_capacity(self.streams.len());
+        for incarnation in self.streams.values().filter(|it| !it.has_ended()) {
+            let Some(other) = latest.insert(&incarnation.name, incarnation) else { continue };
+            if first(other) < first(incarnation) {
+                other.end();
+            } else {
+                incarnation.end();
+                latest.insert(&other.name, other);
             }
         }
     }

@@ -16,9 +16,9 @@ use crate::nats::answer::ANSWER;
 use crate::nats::errors::failed;
 use crate::replicas::ShardReplicas;
 use crate::streams::Streams;
+use crate::streams::deletion::Deletion;
 use crate::streams::fetch::Source;
 use crate::streams::index::Incarnation;
-use crate::streams::sweep::Deletion;
 
 /// Pause before the leader is asked again about its replicas.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -71,7 +71,11 @@ impl Streams {
         let shard = incarnation.shard;
         let obsolete = replacements.lock().obsolete.clone();
         for sequence in obsolete {
-            match self.source.message(shard, sequence).await {
+            let found = match self.source.message(shard, sequence).await {
+                Err(error) => Err(self.source.confirm_loss(shard, error).await),
+                found => found,
+            };
+            match found {
                 // No replica has it any more.
                 Err(StorageError::Corrupt(_)) => {}
                 found => {
@@ -84,7 +88,7 @@ impl Streams {
                     expect_replicas(&self.source, shard).await?;
                     // First, because a new owner continues only if the original still exists.
                     self.overwrite_former_keys(shard).await?;
-                    self.source.delete(shard, sequence, Deletion::Overwrite).await?;
+                    self.source.delete(shard, vec![sequence], Deletion::Overwrite).await?;
                 }
             }
             replacements.lock().obsolete.retain(|other| *other != sequence);
@@ -102,7 +106,7 @@ impl Streams {
 
 /// Fails unless each replica of a shard is current, or answers its leader during the call. A server
 /// that catches up from a snapshot of Raft would not overwrite.
-async fn expect_replicas(source: &Source, shard: u32) -> Result<(), StorageError> {
+pub(crate) async fn expect_replicas(source: &Source, shard: u32) -> Result<(), StorageError> {
     let stream = source.jetstream(ANSWER).get_stream_no_info(source.names.stream(shard)).await;
     let stream = stream.map_err(failed)?;
     let begun = Instant::now();

@@ -43,6 +43,11 @@ impl Replacements {
         self.copies.get(&original).copied()
     }
 
+    /// The replaced messages before a sequence number.
+    pub(crate) fn originals_before(&self, sequence: u64) -> Vec<u64> {
+        self.copies.range(..sequence).map(|(original, _)| *original).collect()
+    }
+
     /// Forgets the deleted copies of the messages up to a sequence number.
     pub(crate) fn forget_until(&mut self, original: u64) {
         self.copies = self.copies.split_off(&(original + 1));

@@ -95,7 +95,8 @@ impl Replayed {
         self.bytes += reading_cost(body.len() as u64);
         let key = self.key.as_ref().ok_or("the journal has no key")?;
         for JournalEntry { id, follows, position, record } in key.open(body)? {
-            let incarnation = incarnations.get(&id).filter(|it| it.last() == follows);
+            let incarnation =
+                incarnations.get(&id).filter(|it| it.last() == follows && !it.has_ended());
             if let Some(incarnation) = incarnation
                 && incarnation.add_journaled(position, &[record], None)
             {

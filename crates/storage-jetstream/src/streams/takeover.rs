@@ -8,10 +8,10 @@ use async_nats::HeaderMap;
 use streamkeeper_storage::StorageError;
 
 use crate::format::label::{Kind, Label};
-use crate::format::{CHECKPOINTS, CHECKPOINTS_HEADER};
-use crate::nats::answer::{ANSWER, number};
+use crate::format::{CHECKPOINTS, CHECKPOINTS_HEADER, VERIFIED};
+use crate::nats::answer::number;
 use crate::nats::limit::Lane;
-use crate::nats::scan::{Scan, ScanError, ScanRequest, Scanned};
+use crate::nats::scan::{Part, Scan, ScanError, ScanRequest, Scanned};
 use crate::replicas::Servers;
 use crate::streams::fetch::Source;
 use crate::streams::listing::Listing;
@@ -45,13 +45,10 @@ pub(crate) async fn take_over(
     }
     if !listing.incomplete.is_empty() {
         tracing::warn!(shard, "dropping an incomplete group of records");
-        source.drop_messages(shard, listing.incomplete.clone()).await?;
-    }
-    // The previous owner has deleted these in ascending order.
-    if let Some(highest) = listing.summary.garbage.last()
-        && source.at_leader(shard, *highest).await?.is_none()
-    {
-        listing.summary.garbage.clear();
+        if source.drop_messages(shard, listing.incomplete.clone()).await.is_err() {
+            // The sweeper tries again, and reports it if that fails too.
+            listing.garbage.append(&mut listing.incomplete);
+        }
     }
     Ok((listing, journal))
 }
@@ -84,9 +81,9 @@ async fn list(
     source.link.scans.run(lane, 1, listed).await?
 }
 
-struct Lister<'a> {
-    source: &'a Source,
-    shard: u32,
+pub(super) struct Lister<'a> {
+    pub(super) source: &'a Source,
+    pub(super) shard: u32,
     until: u64,
     replicas: Replicas,
     /// A server whose scan has failed, with the error.
@@ -148,6 +145,7 @@ impl Lister<'_> {
     async fn read_checkpoint(&self, last: u64) -> Result<Option<Listing>, StorageError> {
         let mut messages = Vec::new();
         let mut bodies = Vec::new();
+        let mut is_verified = false;
         let mut next = last;
         while next > 0 {
             let part = match self.source.message(self.shard, next).await {
@@ -157,18 +155,23 @@ impl Lister<'_> {
                 Ok(_) | Err(StorageError::Corrupt(_)) => return Ok(None),
                 Err(error) => return Err(error),
             };
+            is_verified = part.label.name.as_str() == VERIFIED;
             messages.insert(0, next);
             bodies.insert(0, part.payload);
             next = part.label.position;
         }
-        Ok(Listing::of(self.shard, messages, &bodies.concat()).ok())
+        let Ok(mut listing) = Listing::of(self.shard, messages, &bodies.concat()) else {
+            return Ok(None);
+        };
+        listing.is_verified = is_verified;
+        Ok(Some(listing))
     }
 
     /// Applies all headers that follow the checkpoint of a listing. Checkpoints up to the sequence
     /// number `latest` were tried.
     async fn read_tail(&self, listing: &mut Listing, latest: u64) -> Result<Tail, Failure> {
         let announcements = self.source.names.owner(self.shard);
-        let mut scan = self.open_scan(listing.summary.begin).await?;
+        let mut scan = self.open_scan(Part::From(listing.summary.begin), self.until).await?;
         while let Some(Scanned { sequence, message, .. }) = scan.next().await? {
             let headers = message.headers.unwrap_or_default();
             let label = Label::of(&headers);
@@ -188,22 +191,29 @@ impl Lister<'_> {
             listing.add(sequence, &message.subject, label, bytes);
         }
         listing.finish();
+        listing.end_superseded();
+        if !listing.is_verified {
+            self.end_purged(listing).await?;
+        }
         Ok(Tail::Complete)
     }
 
-    async fn open_scan(&self, from: u64) -> Result<Scan, Failure> {
+    pub(super) async fn open_scan(&self, part: Part<'_>, until: u64) -> Result<Scan, Failure> {
         let stream = self.source.names.stream(self.shard);
-        let info = self.source.jetstream(ANSWER).get_stream(&stream).await?;
-        let Servers { mut current, behind } = Servers::of(info.cached_info());
-        let least = 2.min(current.len() + behind.len());
+        let servers = Servers::of(&self.source.info(self.shard).await?);
+        let least = servers.witnesses();
+        let Servers { mut current, behind, leader } = servers;
         current.retain(|server| self.failed.as_ref().is_none_or(|failed| failed.0 != *server));
         if current.len() < least {
             let behind = behind.join(", ");
             return Err(format!("too few replicas can be read (away or behind: {behind})").into());
         }
         let wanted = if self.replicas == Replicas::All { current.len() } else { least };
+        // If a scan of the whole shard misses a purged message, the leader must know of that purge.
+        let is_whole = matches!(part, Part::From(0));
+        let required = current.iter().find(|server| is_whole && **server == leader);
         let request =
-            ScanRequest { stream: &stream, servers: &current, wanted, from, until: self.until };
+            ScanRequest { stream: &stream, servers: &current, wanted, required, part, until };
         Ok(Scan::open(&self.source.link.client, request).await?)
     }
 }

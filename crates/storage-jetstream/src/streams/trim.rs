@@ -8,15 +8,16 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use streamkeeper_storage::StorageError;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::format::label::Label;
 use crate::streams::Streams;
+use crate::streams::deletion::Deletion;
 use crate::streams::overwrite::last_message;
-use crate::streams::sweep::Deletion;
+use crate::streams::stalls::Job;
 use crate::streams::takeover::Failure;
 
-/// Timeout of a purge.
+/// Timeout for the last message of a journal.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -68,9 +69,11 @@ pub(crate) async fn run(streams: Arc<Streams>) {
         let mut has_failed = false;
         for shard in due {
             if let Err(error) = purge(&streams, shard).await {
-                tracing::debug!(shard, %error, "its journal is not trimmed yet");
+                streams.stalls.failed(shard, Job::Trim, &error, Instant::now());
                 streams.trimmer.add(shard);
                 has_failed = true;
+            } else {
+                streams.stalls.succeeded(shard, Job::Trim);
             }
         }
         if has_failed {
@@ -87,12 +90,8 @@ async fn purge(streams: &Streams, shard: u32) -> Result<(), Failure> {
     let stream = source.jetstream(TIMEOUT).get_stream_no_info(source.names.stream(shard)).await?;
     let subject = source.names.journal(shard);
     let Some(last) = last_message(&stream, &subject).await? else { return Ok(()) };
-    // Without a sequence number, JetStream would purge all.
-    if let Some(label) = Label::of(&last.headers).filter(|label| label.base > 1) {
-        stream.purge().filter(&subject).sequence(label.base).await?;
-        // A purge reads all files from the one in which NATS believes the subject to begin. This
-        // one removes nothing, but makes each replica correct that belief.
-        stream.purge().filter(subject).keep(i64::MAX as u64).await?;
+    if let Some(label) = Label::of(&last.headers) {
+        source.advance(shard, &subject, label.base).await?;
     }
     Ok(())
 }
@@ -103,7 +102,7 @@ impl Streams {
     pub(crate) async fn overwrite_former_keys(&self, shard: u32) -> Result<(), StorageError> {
         let mut former = self.trimmer.keys(shard);
         former.pop();
-        self.source.delete_all(shard, former.clone(), Deletion::Overwrite).await?;
+        self.source.delete(shard, former.clone(), Deletion::Overwrite).await?;
         let mut keys = self.trimmer.keys.lock();
         keys.entry(shard).or_default().retain(|key| !former.contains(key));
         Ok(())

@@ -5,6 +5,7 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use uuid::Uuid;
 
+use crate::format::VERIFIED;
 use crate::format::label::{Kind, Label};
 use crate::format::names::Replaced;
 
@@ -92,7 +93,7 @@ pub(crate) fn checkpoint_message(
     complete: u64,
     payload: Bytes,
 ) -> Outgoing {
-    let label = own_label(Kind::Checkpoint, "checkpoint", term, previous, complete);
+    let label = own_label(Kind::Checkpoint, VERIFIED, term, previous, complete);
     Outgoing { subject: Subject::Checkpoint, label, payload }
 }
 

@@ -31,6 +31,8 @@ const MIN_AGE: Duration = Duration::from_secs(5);
 const BYTES_PER_SECOND: u64 = 4 << 10;
 /// Pause after JetStream has refused a message of a checkpoint. Each attempt delays commits.
 const PAUSE: Duration = Duration::from_secs(10);
+/// Pause while a checkpoint is due only for streams whose groups are not deleted yet.
+const RECHECK: Duration = Duration::from_secs(1);
 /// Maximum number of streams in which one step looks for places to fold.
 const STEP_STREAMS: usize = 4096;
 
@@ -65,10 +67,24 @@ struct Draft {
     has_summary: bool,
     written: StoredCheckpoint,
     garbage: Vec<u64>,
+    /// The listed streams that have index pages.
+    paged: Vec<Arc<Incarnation>>,
+}
+
+/// A checkpoint that was just completed.
+pub(crate) struct Completed {
+    /// The sequence number of its first message.
+    pub(crate) first: u64,
+    /// The messages that can be deleted now.
+    pub(crate) garbage: Vec<u64>,
+    /// The streams for which it refers to index pages.
+    pub(crate) paged: Vec<Arc<Incarnation>>,
 }
 
 /// The next step of a checkpoint.
 pub(crate) enum Step {
+    /// Nothing can be done yet.
+    Wait,
     Begin,
     /// Stores index pages, of which there may be none.
     Fold(Vec<(Arc<Incarnation>, Run)>),
@@ -82,6 +98,8 @@ pub(crate) enum Step {
 
 /// The limits of a step, and what the summary needs from others.
 pub(crate) struct StepContext<F> {
+    pub(crate) now: Instant,
+    /// 0 for a shard that must have no index pages.
     pub(crate) max_pages: usize,
     pub(crate) max_bytes: usize,
     /// Returns the keys of the journal, and the discarded messages that are not deleted yet.
@@ -132,12 +150,23 @@ impl Checkpoints {
     /// The time for the next step; `None` if no checkpoint is needed.
     pub(crate) fn due_at(&self) -> Option<Instant> {
         let bytes = self.stored.bytes;
-        if self.draft.is_some() || self.tail_cost >= MIN_TAIL_BYTES.max(TAIL_FACTOR * bytes) {
+        if self.draft.is_some() || self.has_long_tail() {
             return Some(self.paused_until);
         }
         let age = MIN_AGE + Duration::from_secs(bytes / BYTES_PER_SECOND);
         let is_needed = self.has_ended || !self.garbage.is_empty();
         is_needed.then(|| self.paused_until.max(self.stored_at + age))
+    }
+
+    fn has_long_tail(&self) -> bool {
+        self.tail_cost >= MIN_TAIL_BYTES.max(TAIL_FACTOR * self.stored.bytes)
+    }
+
+    /// Whether a checkpoint would shorten a takeover, or free anything. An ended stream stays in it
+    /// until its groups are deleted.
+    fn is_useful(&self) -> bool {
+        let is_swept = |it: &Arc<Incarnation>| it.has_ended() && it.layout().remains().is_some();
+        self.has_long_tail() || !self.garbage.is_empty() || self.streams.iter().any(is_swept)
     }
 
     /// Begins a checkpoint that includes all messages before a sequence number.
@@ -158,8 +187,14 @@ impl Checkpoints {
         &mut self,
         context: StepContext<impl FnOnce() -> (Vec<u64>, Vec<u64>)>,
     ) -> Step {
-        let Some(draft) = &mut self.draft else { return Step::Begin };
-        if draft.folded < draft.unlisted.len() {
+        let Some(draft) = &mut self.draft else {
+            if self.is_useful() {
+                return Step::Begin;
+            }
+            self.paused_until = context.now + RECHECK;
+            return Step::Wait;
+        };
+        if context.max_pages > 0 && draft.folded < draft.unlisted.len() {
             return Step::Fold(draft.next_runs(context.max_pages));
         }
         while draft.body.len() < context.max_bytes
@@ -184,15 +219,16 @@ impl Checkpoints {
         Step::Write { body, previous: draft.written.last(), is_last }
     }
 
-    /// Records a stored message of the body. After the last one, returns the messages that can be
-    /// deleted now.
-    pub(crate) fn written(&mut self, sequence: u64, now: Instant) -> Vec<u64> {
+    /// Records a stored message of the body. Returns the checkpoint after its last one.
+    pub(crate) fn written(&mut self, sequence: u64, now: Instant) -> Option<Completed> {
         self.draft.iter_mut().for_each(|draft| draft.written.messages.push(sequence));
-        let is_complete = |draft: &mut Draft| draft.has_summary && draft.body.is_empty();
-        let Some(draft) = self.draft.take_if(is_complete) else { return Vec::new() };
+        let draft = self.draft.take_if(|draft| draft.has_summary && draft.body.is_empty())?;
         self.tail_cost -= draft.covered_cost;
         self.stored_at = now;
-        [draft.garbage, std::mem::replace(&mut self.stored, draft.written).messages].concat()
+        let first = draft.written.messages[0];
+        let previous = std::mem::replace(&mut self.stored, draft.written);
+        let garbage = [draft.garbage, previous.messages].concat();
+        Some(Completed { first, garbage, paged: draft.paged })
     }
 
     /// Gives up the checkpoint that JetStream has refused. Returns its messages, which can be
@@ -213,8 +249,9 @@ impl Draft {
         let mut runs = Vec::new();
         let mut is_folded = true;
         for incarnation in self.unlisted[self.folded..].iter().take(STEP_STREAMS) {
-            let found = incarnation.layout().places.runs();
-            runs.extend(found.into_iter().map(|run| (incarnation.clone(), run)));
+            let layout = incarnation.layout();
+            let found = layout.places.runs().take(count - runs.len());
+            runs.extend(found.map(|run| (incarnation.clone(), run)));
             // The new pages of a stream may form a run themselves, so it is looked at again.
             is_folded &= runs.is_empty();
             self.folded += usize::from(is_folded);
@@ -222,18 +259,20 @@ impl Draft {
                 break;
             }
         }
-        runs.truncate(count);
         runs
     }
 
     /// Adds a stream to the body. Returns `false` if nothing remains of it after this checkpoint.
-    fn list(&mut self, incarnation: &Incarnation) -> bool {
+    fn list(&mut self, incarnation: &Arc<Incarnation>) -> bool {
         let has_ended_before = incarnation.has_ended() && incarnation.last() < self.begin;
         if has_ended_before && let Some(remains) = incarnation.layout().remains() {
             self.garbage.extend(remains);
             return false;
         }
         let (entry, unused) = incarnation.to_entry();
+        if entry.places.has_pages() {
+            self.paged.push(incarnation.clone());
+        }
         entry.encode(&mut self.body);
         self.garbage.extend(unused);
         true

@@ -5,6 +5,7 @@ use streamkeeper_storage::StorageError;
 use tokio::time::Instant;
 
 use crate::format::journal::JournalKey;
+use crate::streams::stalls::Job;
 use crate::write::batch::{journal_key, journal_message};
 use crate::write::round::Round;
 use crate::write::shard::{Failure, Writer, Writing};
@@ -24,7 +25,7 @@ impl Writer {
         };
         self.finish(writing, &outcome);
         if let Err(Failure::Refused(why)) = &outcome {
-            tracing::warn!(self.shard, %why, "cannot compact the journal of a shard yet");
+            self.streams.stalls.failed(self.shard, Job::Compaction, why, Instant::now());
             streams.retain(|incarnation| incarnation.journaled_bytes().is_some());
             self.journal.refused(streams, Instant::now());
         }
@@ -38,6 +39,7 @@ impl Writer {
         };
         let sequence = self.write_own(message, writing).await?;
         self.journal.raise_floor(sequence, Instant::now());
+        self.streams.stalls.succeeded(self.shard, Job::Compaction);
         self.streams.trimmer.add(self.shard);
         Ok(())
     }

@@ -5,8 +5,9 @@ use async_nats::jetstream::message::StreamMessage;
 use async_nats::jetstream::stream::{LastRawMessageErrorKind, Stream};
 use streamkeeper_storage::StorageError;
 
+use crate::format::TERM_HEADER;
 use crate::format::label::Label;
-use crate::nats::answer::ANSWER;
+use crate::nats::answer::{ANSWER, number};
 use crate::streams::fetch::Source;
 use crate::write::batch::{Outgoing, proof};
 use crate::write::batch_state::Found;
@@ -15,7 +16,9 @@ use crate::write::publish::OWNER_HEADER;
 /// The last announcement on a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Announcement {
-    /// Its sequence number, which is the term; 0 if there is none.
+    /// Its sequence number; 0 if there is none.
+    pub(crate) sequence: u64,
+    /// The sequence number at which its owner has first announced itself.
     pub(crate) term: u64,
     pub(crate) token: String,
 }
@@ -39,7 +42,8 @@ impl Source {
             Ok(message) => {
                 let token = message.headers.get(OWNER_HEADER).map(|token| token.as_str());
                 let token = token.unwrap_or_default().to_owned();
-                Some(Announcement { term: message.sequence, token })
+                let term = number(&message.headers, TERM_HEADER).unwrap_or(message.sequence);
+                Some(Announcement { sequence: message.sequence, term, token })
             }
             Err(error) if error.kind() == LastRawMessageErrorKind::NoMessageFound => {
                 Some(Announcement::default())
@@ -48,7 +52,8 @@ impl Source {
         }
     }
 
-    /// Returns the `damage` that the owner of a term has found, if that term is still the latest.
+    /// Returns the `damage` that the owner of a term has found, if that term is still the latest
+    /// and no replica is away.
     pub(crate) async fn confirm_damage(
         &self,
         shard: u32,
@@ -56,7 +61,7 @@ impl Source {
         damage: StorageError,
     ) -> StorageError {
         match self.announcement(shard).await {
-            Some(latest) if latest.term == term => damage,
+            Some(latest) if latest.term == term => self.confirm_loss(shard, damage).await,
             Some(_) => StorageError::Fenced,
             None => StorageError::Unavailable(format!(
                 "messages of shard {shard} cannot be read, and its leader does not answer"

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::format::{CHECKPOINTS, CHECKPOINTS_HEADER, FORMAT_HEADER, LATEST, label};
+use crate::format::{CHECKPOINTS, CHECKPOINTS_HEADER, FORMAT_HEADER, LATEST, TERM_HEADER, label};
 use crate::nats::answer::ANSWER;
 use crate::nats::errors::{ApiError, Meaning};
 use crate::streams::fetch::Source;
@@ -44,7 +44,7 @@ pub(crate) enum Sent {
 
 /// The reason why a message was not stored, as far as it is known.
 #[derive(Debug)]
-pub(crate) enum Failure {
+enum Failure {
     Refused(ApiError),
     Unanswered(String),
 }
@@ -168,15 +168,19 @@ impl Source {
 
     /// Announces an owner, which ends the term of the previous one. Returns the sequence number of
     /// the announcement. JetStream refuses it if there was another announcement after `follows`, so
-    /// a late one deposes no owner.
+    /// a late one deposes no owner. The owner itself passes the term that it `continues`.
     pub(crate) async fn announce(
         &self,
         shard: u32,
         token: &str,
         node: &str,
         follows: u64,
-    ) -> Result<u64, Failure> {
+        continues: Option<u64>,
+    ) -> Result<u64, String> {
         let mut headers = HeaderMap::new();
+        if let Some(term) = continues {
+            headers.insert(TERM_HEADER, value(&term.to_string()));
+        }
         headers.insert(OWNER_HEADER, value(token));
         headers.insert(FORMAT_HEADER, value(&LATEST.to_string()));
         headers.insert(CHECKPOINTS_HEADER, CHECKPOINTS);
@@ -185,7 +189,10 @@ impl Source {
         let sent = async {
             self.request(self.names.owner(shard), headers, payload, 0).await.and_then(stored)
         };
-        self.track(shard, sent).await
+        self.track(shard, sent).await.map_err(|failure| match failure {
+            Failure::Refused(error) => error.text,
+            Failure::Unanswered(reason) => reason,
+        })
     }
 }
 

@@ -113,6 +113,15 @@ impl Round {
         }
     }
 
+    /// Adds the end of a stream whose state is lost.
+    pub(crate) fn delete_corrupt(&mut self, incarnation: Arc<Incarnation>, completer: Completer) {
+        if self.ids.contains_key(&incarnation.id) {
+            return completer.complete(Err(StorageError::NotFound));
+        }
+        let at = self.add(Staged::new(incarnation, Change::Commits, None, 0));
+        self.streams[at].commit(Record::Deleted, completer);
+    }
+
     /// Adds a part of an imported stream, with the state after it.
     pub(crate) fn import(
         &mut self,

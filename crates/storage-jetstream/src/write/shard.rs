@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
+use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -178,9 +179,9 @@ impl Writer {
                 Ok(None) => {}
                 Err(damage @ StorageError::Corrupt(_)) => {
                     let error = self.streams.source.confirm_damage(self.shard, self.term, damage);
-                    failed.push((incarnation.id, error.await.before_it_began()));
+                    failed.push((incarnation, error.await.before_it_began()));
                 }
-                Err(error) => failed.push((incarnation.id, error.before_it_began())),
+                Err(error) => failed.push((incarnation, error.before_it_began())),
             }
         }
         let mut erasures = Vec::new();
@@ -190,7 +191,12 @@ impl Writer {
                     round.import(self.shard, &self.streams.index, entry, *state, completer);
                 }
                 Request::Commit(entry, None, completer) => {
-                    match failed.iter().find(|(id, _)| *id == entry.id) {
+                    match failed.iter().find(|(incarnation, _)| incarnation.id == entry.id) {
+                        Some((corrupt, StorageError::Corrupt(_)))
+                            if entry.record == Record::Deleted =>
+                        {
+                            round.delete_corrupt(corrupt.clone(), completer);
+                        }
                         Some((_, error)) => completer.complete(Err(error.clone())),
                         None => round.commit(self.shard, &self.streams.index, entry, completer),
                     }
@@ -301,7 +307,7 @@ impl Writer {
         // This makes space for the proof.
         let incomplete: Vec<u64> = (first_incomplete..=self.last).collect();
         if source.drop_messages(self.shard, incomplete.clone()).await.is_err() {
-            tracing::debug!(self.shard, "the beginning of a batch is not dropped yet");
+            // The sweeper tries again, and reports it if that fails too.
             self.checkpoints.add_garbage(incomplete);
         }
         // A restarted NATS server completes the batch unless another message follows it.

@@ -8,8 +8,9 @@ use tokio::time::Instant;
 use crate::format::limits::SMALL_BYTES;
 use crate::format::places::Run;
 use crate::streams::index::Incarnation;
+use crate::streams::stalls::Job;
 use crate::write::batch::{checkpoint_message, journal_message};
-use crate::write::checkpoints::{Step, StepContext};
+use crate::write::checkpoints::{Completed, Step, StepContext};
 use crate::write::shard::{Failure, Writer, Writing};
 
 /// Maximum number of index pages that are written between two rounds.
@@ -22,12 +23,18 @@ impl Writer {
         let streams = &self.streams;
         let shard = self.shard;
         let step = self.checkpoints.next_step(StepContext {
-            max_pages: STEP_PAGES.min(limits.messages),
+            now: Instant::now(),
+            max_pages: if streams.sweeper.purges(shard) {
+                0
+            } else {
+                STEP_PAGES.min(limits.messages)
+            },
             max_bytes: limits.message_bytes.min(SMALL_BYTES as usize),
-            pending: || (streams.trimmer.keys(shard), streams.sweeper.garbage(shard, usize::MAX)),
+            pending: || (streams.trimmer.keys(shard), streams.sweeper.garbage(shard)),
         });
         let mut writing = Writing::without_commits(limits);
         let outcome = match step {
+            Step::Wait => Ok(()),
             Step::Begin => self.begin_checkpoint(&mut writing).await,
             Step::Fold(runs) => self.fold(runs, &mut writing).await,
             Step::Write { body, previous, is_last } => {
@@ -36,7 +43,7 @@ impl Writer {
         };
         self.finish(writing, &outcome);
         if let Err(Failure::Refused(why)) = &outcome {
-            tracing::warn!(shard, %why, "cannot write a checkpoint of a shard yet");
+            self.streams.stalls.failed(shard, Job::Checkpoint, why, Instant::now());
             self.streams.sweeper.discard(shard, self.checkpoints.abandon(Instant::now()));
         }
         outcome
@@ -93,8 +100,21 @@ impl Writer {
             vec![checkpoint_message(writer.term, previous, complete, body.clone())]
         };
         let sequence = self.write_own(message, writing).await?;
-        let garbage = self.checkpoints.written(sequence, Instant::now());
-        self.streams.sweeper.discard(self.shard, garbage);
+        if let Some(completed) = self.checkpoints.written(sequence, Instant::now()) {
+            self.streams.stalls.succeeded(self.shard, Job::Checkpoint);
+            self.free(completed);
+        }
         Ok(())
+    }
+
+    /// Has all that was needed only before a checkpoint removed.
+    fn free(&self, Completed { first, garbage, paged }: Completed) {
+        let sweeper = &self.streams.sweeper;
+        if paged.is_empty() {
+            sweeper.raise_checkpoint_floor(self.shard, first);
+        } else if sweeper.purges(self.shard) {
+            paged.into_iter().for_each(|incarnation| sweeper.add(incarnation));
+        }
+        sweeper.discard(self.shard, garbage);
     }
 }

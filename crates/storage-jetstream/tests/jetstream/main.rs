@@ -10,6 +10,7 @@ mod cold;
 mod contract;
 mod damage;
 mod faults;
+mod freeing;
 mod history;
 mod in_flight;
 mod inherited;

@@ -224,6 +224,11 @@ impl Storage for AttachedStorage {
         commit.unwrap_or_else(|error| Commit::ready(Err(error)))
     }
 
+    fn delete_corrupt(&self, name: &StreamName, incarnation: Option<StreamId>) -> Commit {
+        let commit = self.ask("delete_corrupt", |it| it.delete_corrupt(name, incarnation));
+        commit.unwrap_or_else(|error| Commit::ready(Err(error)))
+    }
+
     async fn read(&self, range: Range) -> Outcome<Vec<Chunk>> {
         self.call("read", async { self.get()?.read(range).await }).await
     }

@@ -177,6 +177,10 @@ impl Storage for CombinedStorage {
         self.of(&name).import(name, state, messages)
     }
 
+    fn delete_corrupt(&self, name: &StreamName, incarnation: Option<StreamId>) -> Commit {
+        self.of(name).delete_corrupt(name, incarnation)
+    }
+
     async fn read(&self, range: Range) -> Outcome<Vec<Chunk>> {
         self.ask_holder(range.name.as_ref(), range.id, |storage| storage.read(range.clone())).await
     }

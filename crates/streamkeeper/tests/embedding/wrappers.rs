@@ -120,6 +120,10 @@ impl Storage for Spy {
         self.called("keeps_notes")
     }
 
+    fn delete_corrupt(&self, _: &StreamName, _: Option<StreamId>) -> Commit {
+        Commit::ready(Ok(()))
+    }
+
     fn has_stream(&self, _: &StreamName) -> bool {
         self.called("has_stream")
     }

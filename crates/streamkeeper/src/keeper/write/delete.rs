@@ -33,7 +33,18 @@ impl Streamkeeper {
     /// ```
     pub async fn delete(&self, name: impl IntoStreamName) -> Result<(), DeleteError> {
         let name = &name.into_stream_name()?;
-        self.system.registry.call(name, |reply| Message::Delete { bound: self.bound, reply }).await
+        let bound = self.bound;
+        let deleted =
+            self.system.registry.call(name, |reply| Message::Delete { bound, reply }).await;
+        let Err(DeleteError::Unavailable(Unavailable::Storage(StorageError::Corrupt(_)))) = deleted
+        else {
+            return deleted;
+        };
+        // Without its state, the stream has no actor.
+        match self.system.runtime.storage.delete_corrupt(name, bound).await {
+            Err(StorageError::NotFound | StorageError::Conflict) => deleted,
+            outcome => outcome.map_err(|error| Unavailable::from(error).into()),
+        }
     }
 
     /// Removes all expired streams now, and returns their number. Without this call, the system
