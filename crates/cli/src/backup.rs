@@ -93,7 +93,7 @@ impl Backup {
         if let Some(url) = target.to_str().filter(|target| target.contains("://")) {
             return self.send(&open(url)?);
         }
-        match Location::of(&self.source) {
+        let incomplete = match Location::of(&self.source) {
             Location::Directory(dir) => {
                 let done = streamkeeper_storage_log::backup(dir, target);
                 let BackupReport { copied_bytes, linked_bytes, .. } =
@@ -101,12 +101,18 @@ impl Backup {
                 let copied = ByteSize::b(copied_bytes);
                 let linked = ByteSize::b(linked_bytes);
                 note(format_args!("{}: {copied} copied, {linked} linked", target.display()));
+                None
             }
             Location::Server(url) => self.fetch(url, target)?,
+        };
+        if !self.unchecked {
+            self.verify()?;
         }
-        if self.unchecked {
-            return Ok(());
-        }
+        incomplete.map_or(Ok(()), Err)
+    }
+
+    fn verify(&self) -> Result<(), Failure> {
+        let target = &self.target;
         let bar = progress::bytes();
         let checked = streamkeeper_storage_log::check(target, Repair::Nothing, &mut |done, all| {
             progress::show(&bar, done, all);
@@ -126,8 +132,9 @@ impl Backup {
         Ok(())
     }
 
-    /// Copies the streams of a server or a cluster into a new directory.
-    fn fetch(&self, url: &str, target: &Path) -> Result<(), Failure> {
+    /// Copies the streams of a server or a cluster into a new directory. If the copy lacks corrupt
+    /// streams, returns the failure that names them.
+    fn fetch(&self, url: &str, target: &Path) -> Result<Option<Failure>, Failure> {
         if fs::symlink_metadata(target).is_ok() {
             let target = target.display();
             return Err(Failure::general(format!(
@@ -135,11 +142,11 @@ impl Backup {
             )));
         }
         if let Some(nats) = self.nats.of(&self.source) {
-            return of_cluster::copy(&nats, target);
+            return terminal::block_on(of_cluster::copy(&nats, target));
         }
         let url = admin_base(url);
         let authorization = authorization_of_operator(&url, self.token_file.as_ref())?;
-        terminal::block_on(download::copy(&url, &self.trust, authorization, target))
+        terminal::block_on(download::copy(&url, &self.trust, authorization, target)).map(|()| None)
     }
 
     /// Sends a log to object storage. That of a server is first downloaded to a temporary
@@ -155,7 +162,10 @@ impl Backup {
         fs::DirBuilder::new().mode(0o700).create(&private).map_err(failed)?;
         let copy = private.join("log");
         let lineage = self.nats.of(&self.source).map_or(Lineage::Log, |_| Lineage::Snapshots);
-        let sent = self.fetch(url, &copy).and_then(|()| upload::upload(&copy, lineage, bucket));
+        let sent = self.fetch(url, &copy).and_then(|incomplete| {
+            upload::upload(&copy, lineage, bucket)?;
+            incomplete.map_or(Ok(()), Err)
+        });
         let removed = fs::remove_dir_all(&private).map_err(failed);
         sent.and(removed)
     }

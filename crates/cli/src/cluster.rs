@@ -11,15 +11,17 @@ mod import;
 #[cfg_attr(not(feature = "cluster"), path = "cluster/unsupported.rs")]
 mod nodes;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, Subcommand};
+use streamkeeper_protocol::StreamName;
 use streamkeeper_server::config::NatsConfig;
 
 #[cfg(not(feature = "cluster"))]
-pub(crate) use self::nodes::{export, import};
+pub(crate) use self::nodes::{ClusterExport, export, import};
 #[cfg(feature = "cluster")]
-pub(crate) use self::{export::export, import::import};
+pub(crate) use self::{export::ClusterExport, export::export, import::import};
 use crate::terminal::exit::Failure;
 
 /// Show the nodes of a cluster, and drain them
@@ -83,6 +85,15 @@ impl NatsFlags {
         let nats = argument.to_str().filter(is_nats)?.to_owned();
         Some(NatsConfig { nats, ..self.config.clone() })
     }
+}
+
+/// The failure of an export or a backup that has found corrupt streams, each with its reason.
+pub(crate) fn corruption(streams: &BTreeMap<StreamName, String>) -> Failure {
+    let streams =
+        streams.iter().map(|(name, reason)| format!("stream `{name}` is corrupt ({reason})"));
+    let next = "Try again: a node that did not reach this process may have freed the data. If the \
+                error remains, see \"A corrupt stream\" in docs/operations/cluster.md";
+    Failure::general(streams.collect::<Vec<_>>().join("; ")).then(next)
 }
 
 /// A failure of a cluster. It does not show the URLs, which may have a password.

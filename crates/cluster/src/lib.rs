@@ -51,6 +51,7 @@ mod commands;
 mod disk_usage;
 mod erasing;
 mod forks;
+mod heartbeats;
 mod internal;
 mod membership;
 mod node;

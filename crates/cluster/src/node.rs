@@ -5,30 +5,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use serde_json::Value;
 use streamkeeper::{StreamName, Streamkeeper, TailFeed};
 use streamkeeper_storage_jetstream::{JetStreamStorage, shard_of};
-use streamkeeper_supervisor::{ChildFailure, TaskContext, TaskScope};
+use streamkeeper_supervisor::{ChildFailure, TaskScope};
 use tokio::sync::{Notify, broadcast, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::membership::bucket::{BucketError, ClusterBucket, Contents};
+use crate::membership::bucket::ClusterBucket;
 use crate::membership::clock::LeaseClock;
 use crate::membership::crashes::Crashes;
 use crate::membership::fences::Fences;
-use crate::membership::markers::Markers;
-use crate::membership::rules::digest_of;
 use crate::membership::state::{OwnedShard, Route, State, Steps};
 use crate::peers::relay::Relay;
 use crate::peers::wire::Unanswered;
 
-/// Number of heartbeats per lease. A node that is silent for a whole lease is considered dead.
-const HEARTBEATS_PER_LEASE: u32 = 4;
 /// Number of shards that are taken over or handed over concurrently. Shards whose JetStream stream
 /// has no leader do not delay the others.
 const MAX_CONCURRENT_MOVES: usize = 16;
@@ -110,7 +106,7 @@ pub(crate) struct Node {
     /// Counts the changes of the state.
     changes: watch::Sender<u64>,
     /// Requests a heartbeat now.
-    announce: Notify,
+    pub(crate) announce: Notify,
     silences: Mutex<BTreeMap<String, CancellationToken>>,
     pub(crate) tasks: TaskScope,
     /// Cancelled when the node has handed its shards over and is about to stop.
@@ -167,7 +163,7 @@ impl Node {
         terms
     }
 
-    fn changed(&self) {
+    pub(crate) fn changed(&self) {
         self.changes.send_modify(|count| *count = count.wrapping_add(1));
     }
 
@@ -266,74 +262,6 @@ impl Node {
             });
             before = live;
         }
-    }
-
-    /// The process that sends the heartbeats of this node, with its shards, and reads those of the
-    /// others.
-    pub(crate) async fn send_heartbeats(
-        self: Arc<Self>,
-        context: TaskContext,
-    ) -> Result<(), ChildFailure> {
-        let mut news = self.bucket.news().await.map_err(ChildFailure::new)?;
-        let mut notifies = true;
-        let mut markers = Markers::default();
-        loop {
-            let begun = Instant::now();
-            let next = begun + self.lease / HEARTBEATS_PER_LEASE;
-            let exchanged = timeout(self.lease / 2, self.exchange(notifies, &mut markers)).await;
-            let exchanged = exchanged.unwrap_or_else(|_| Err(BucketError::silence()));
-            match &exchanged {
-                Ok(()) => notifies = false,
-                Err(error) => tracing::warn!(%error, "heartbeat failed"),
-            }
-            self.bucket.link.sent(begun, exchanged.is_ok()).await;
-            tokio::select! {
-                () = sleep_until(next) => {}
-                () = self.announce.notified() => notifies = true,
-                Some(_) = news.next() => while let Some(Some(_)) = news.next().now_or_never() {},
-                () = context.drain_requested() => return Ok(()),
-                () = context.stop_requested() => return Ok(()),
-            }
-        }
-    }
-
-    /// Sends a heartbeat and reads those of the others. With `notifies`, the other nodes are asked
-    /// to read it immediately.
-    async fn exchange(
-        self: &Arc<Self>,
-        notifies: bool,
-        markers: &mut Markers,
-    ) -> Result<(), BucketError> {
-        let member = self.state(|state, now| state.next_heartbeat(now));
-        let rules_digest = digest_of(&self.keeper.retention().rules());
-        let quotas = self.quotas.lock().clone();
-        let revision =
-            self.bucket.write_heartbeat(&self.name, &member, rules_digest, quotas).await?;
-        if notifies {
-            self.bucket.notify().await;
-        }
-        let Contents { members, versions, rules, quotas, unreadable, drained, markers: found } =
-            self.bucket.read(revision).await?;
-        self.state(|state, now| {
-            // The format may change while this node is paused.
-            if let Some(reason) = unreadable.filter(|_| state.refuse_data(now)) {
-                tracing::error!("this node serves no shards any more: {reason}");
-            }
-            state.roster.versions = versions;
-            state.roster.rules = rules;
-            state.roster.quotas = quotas;
-            state.roster.drain(drained);
-            members
-                .into_iter()
-                .for_each(|(node, member)| state.record_heartbeat(&node, member, now));
-        });
-        self.changed();
-        let due = markers.due(&found, Instant::now());
-        if !due.is_empty() {
-            let bucket = self.bucket.clone();
-            self.tasks.spawn("markers", async move { bucket.erase(due).await });
-        }
-        Ok(())
     }
 
     /// The process that moves shards according to the plan.

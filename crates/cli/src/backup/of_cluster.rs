@@ -11,43 +11,50 @@ use streamkeeper_storage::durable::{Draft, folder_of};
 use streamkeeper_storage_log::History;
 use streamkeeper_storage_log::env::RealEnv;
 
-use crate::cluster;
-use crate::terminal::block_on;
+use crate::cluster::{ClusterExport, corruption};
 use crate::terminal::exit::Failure;
 
 /// Copies the streams and the webhook keys of a cluster. After an error the target does not exist.
-pub(super) fn copy(nats: &NatsConfig, target: &Path) -> Result<(), Failure> {
-    let failed =
-        |error: &dyn std::fmt::Display| Failure::general(format!("{}: {error}", target.display()));
-    let draft = Draft::directory(target).map_err(|error| failed(&error))?;
+/// If the copy lacks corrupt streams, returns the failure that names them.
+pub(super) async fn copy(nats: &NatsConfig, target: &Path) -> Result<Option<Failure>, Failure> {
+    let failed = |error: io::Error| in_target(target, &error);
+    let mut draft = Draft::directory(target).map_err(failed)?;
+    let mut export = ClusterExport::begin(nats, folder_of(draft.path())).await?;
+    while !import(&mut export, draft.path(), target).await? {
+        drop(draft);
+        draft = Draft::directory(target).map_err(failed)?;
+    }
+    let history = History::of_snapshot(export.cluster_id, &RealEnv);
+    history.write(&RealEnv, draft.path()).map_err(|error| in_target(target, &error))?;
+    write_keys(&draft.path().join("keys"), export.webhook_keys.take()).map_err(failed)?;
+    draft.finish().map_err(failed)?;
+    let incomplete =
+        || corruption(&export.corrupt).after("the backup is incomplete, but has all other streams");
+    Ok((!export.corrupt.is_empty()).then(incomplete))
+}
+
+/// Imports an export into a directory. Returns `false` if it must be written again.
+async fn import(export: &mut ClusterExport, dir: &Path, target: &Path) -> Result<bool, Failure> {
+    export.leave_out_orphans();
     let (lines, output) = io::pipe()?;
-    let (exported, imported) = std::thread::scope(|scope| {
-        let import = scope.spawn(|| {
-            streamkeeper_storage_log::import(
-                &mut BufReader::new(lines),
-                draft.path(),
-                false,
-                &mut |_, _| {},
-            )
-        });
-        let mut output = BufWriter::new(output);
-        let scratch = folder_of(draft.path());
-        let exported = block_on(cluster::export(nats, "", None, scratch, &mut output));
-        drop(output);
-        (exported, import.join())
+    let dir = dir.to_owned();
+    let import = tokio::task::spawn_blocking(move || {
+        streamkeeper_storage_log::import(&mut BufReader::new(lines), &dir, false, &mut |_, _| {})
     });
-    match (exported, imported.map_err(|_| failed(&"the import has panicked"))?) {
+    let mut output = BufWriter::new(output);
+    let exported = export.write(&mut output).await;
+    drop(output);
+    match (exported, import.await.map_err(|_| in_target(target, &"the import has panicked"))?) {
+        (Ok(false), _) => Ok(false),
         // The failure of one side ends the other one. A closed pipe is a quiet failure.
         (Err(failure), _) if !failure.is_quiet() => Err(failure),
-        (_, Err(error)) => Err(failed(&error)),
-        (exported, Ok(_)) => {
-            let (_, cluster, keys) = exported?;
-            let history = History::of_snapshot(cluster, &RealEnv);
-            history.write(&RealEnv, draft.path()).map_err(|error| failed(&error))?;
-            let written = write_keys(&draft.path().join("keys"), keys);
-            written.and_then(|()| draft.finish()).map_err(|error| failed(&error))
-        }
+        (_, Err(error)) => Err(in_target(target, &error)),
+        (exported, Ok(_)) => exported,
     }
+}
+
+fn in_target(target: &Path, error: &dyn std::fmt::Display) -> Failure {
+    Failure::general(format!("{}: {error}", target.display()))
 }
 
 fn write_keys(dir: &Path, keys: Option<Vec<u8>>) -> io::Result<()> {

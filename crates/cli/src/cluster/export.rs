@@ -1,12 +1,13 @@
 //! Exports a cluster while it runs: writes a snapshot in the format of a log's export.
 //!
-//! Only [`export`] knows of JetStream. The rest works with any storage that does not change.
+//! An export begins with the number of its streams, and cannot take one back. So if a stream turns
+//! out to be corrupt, the output is useless. A backup then writes the other streams again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::Path;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_server::config::NatsConfig;
@@ -14,6 +15,7 @@ use streamkeeper_storage::{Chunk, NamePages, Range, Storage, StorageError, durab
 use streamkeeper_storage_log::ExportReport;
 use streamkeeper_storage_log::lines::{ExportWriter, Exported, LINE_BYTES};
 
+use super::corruption;
 use crate::progress;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
@@ -45,59 +47,176 @@ impl Outline {
     }
 }
 
+/// The streams of a cluster, ready to be exported.
+pub(crate) struct ClusterExport {
+    snapshot: Box<dyn Storage>,
+    outlines: Outlines,
+    /// The corrupt streams that were found so far, each with the reason. They have no outline.
+    pub(crate) corrupt: BTreeMap<StreamName, String>,
+    pub(crate) cluster_id: u64,
+    pub(crate) webhook_keys: Option<Vec<u8>>,
+}
+
 /// Writes the streams with a prefix, and the sources of their forks. Writes the webhook keys to
-/// the file `keys`, if the cluster has any. Also returns the identity of the cluster and the keys.
-/// A temporary file without a name is created in the directory `scratch`.
+/// the file `keys`, if the cluster has any.
 pub(crate) async fn export(
     nats: &NatsConfig,
     prefix: &str,
     keys: Option<&Path>,
-    scratch: &Path,
     output: &mut dyn Write,
-) -> Result<(ExportReport, u64, Option<Vec<u8>>), Failure> {
-    let taken = streamkeeper_server::cluster::snapshot(nats).await;
-    let (mut snapshot, stored_keys) = taken.map_err(|error| super::failed(nats, &error))?;
-    if let Some((file, keys)) = keys.zip(stored_keys.as_ref()) {
+) -> Result<ExportReport, Failure> {
+    let mut export = ClusterExport::begin(nats, &std::env::temp_dir()).await?;
+    if let Some((file, keys)) = keys.zip(export.webhook_keys.as_ref()) {
         let written = durable::replace(file, keys, durable::PRIVATE);
         written.map_err(|error| Failure::general(format!("{}: {error}", file.display())))?;
     }
-    let prefetch = async { snapshot.prefetch(tempfile::tempfile_in(scratch)?).await };
-    if let Err(error) = prefetch.await {
-        note(format_args!(
-            "copying small streams to a temporary file in {} has failed: {error}. They are read \
-             one by one, which takes longer",
-            scratch.display()
-        ));
+    // The source of an orphan may be a corrupt stream with another prefix.
+    if !export.leave_out_orphans().iter().any(|name| name.as_str().starts_with(prefix)) {
+        export.corrupt.retain(|name, _| name.as_str().starts_with(prefix));
     }
-    let mut outlines = outlines(&snapshot).await?;
-    for name in leave_out_orphans(&mut outlines) {
-        note(format_args!(
-            "left out, because it was created or deleted during the export, or its source is \
-             lost: `{name}`"
-        ));
+    let ancestors = choose(&mut export.outlines, prefix);
+    if !export.corrupt.is_empty() || !export.write(output).await? {
+        let failure = corruption(&export.corrupt).after("the export is incomplete");
+        return Err(failure.then("`streamkeeper backup` saves the other streams"));
     }
-    let ancestors = choose(&mut outlines, prefix);
-    write(&snapshot, &outlines, output).await?;
-    let bytes = outlines.values().map(Outline::bytes).sum();
-    let report = ExportReport { streams: outlines.len() as u64, bytes, ancestors };
-    Ok((report, snapshot.cluster_id, stored_keys.map(Vec::from)))
+    let bytes = export.outlines.values().map(Outline::bytes).sum();
+    Ok(ExportReport { streams: export.outlines.len() as u64, bytes, ancestors })
 }
 
-async fn outlines(storage: &dyn Storage) -> Result<Outlines, Failure> {
-    let mut outlines = Outlines::new();
-    let mut pages = NamePages::below(storage, "", None);
-    let bar = progress::streams();
-    while let Some(names) = pages.next(NAMES).await.map_err(Failure::general)? {
-        bar.inc_length(names.len() as u64);
-        let loads = stream::iter(names).map(async |name| {
-            let state = load(storage, &name).await?;
-            bar.inc(1);
-            Ok::<_, Failure>((state.id, Outline::of(name, &state)))
-        });
-        outlines.extend(loads.buffered(AT_ONCE).try_collect::<Vec<_>>().await?);
+impl ClusterExport {
+    /// Takes a snapshot, and reads the states. Creates a temporary file without a name in the
+    /// directory `scratch`.
+    pub(crate) async fn begin(nats: &NatsConfig, scratch: &Path) -> Result<Self, Failure> {
+        let taken = streamkeeper_server::cluster::snapshot(nats).await;
+        let (mut snapshot, keys) = taken.map_err(|error| super::failed(nats, &error))?;
+        let prefetch = async { snapshot.prefetch(tempfile::tempfile_in(scratch)?).await };
+        if let Err(error) = prefetch.await {
+            note(format_args!(
+                "copying small streams to a temporary file in {} has failed: {error}. They are \
+                 read one by one, which takes longer",
+                scratch.display()
+            ));
+        }
+        let mut export = Self {
+            cluster_id: snapshot.cluster_id,
+            snapshot: Box::new(snapshot),
+            outlines: Outlines::new(),
+            corrupt: BTreeMap::new(),
+            webhook_keys: keys.map(Vec::from),
+        };
+        export.read_outlines().await?;
+        Ok(export)
     }
-    bar.finish_and_clear();
-    Ok(outlines)
+
+    async fn read_outlines(&mut self) -> Result<(), Failure> {
+        let storage = &*self.snapshot;
+        let mut pages = NamePages::below(storage, "", None);
+        let bar = progress::streams();
+        while let Some(names) = pages.next(NAMES).await.map_err(Failure::general)? {
+            bar.inc_length(names.len() as u64);
+            let loads = stream::iter(names).map(async |name| (load(storage, &name).await, name));
+            let mut loads = loads.buffered(AT_ONCE);
+            while let Some((state, name)) = loads.next().await {
+                match state {
+                    Ok(state) => drop(self.outlines.insert(state.id, Outline::of(name, &state))),
+                    Err(StorageError::Corrupt(reason)) => drop(self.corrupt.insert(name, reason)),
+                    Err(error) => return Err(unreadable(&name, &error)),
+                }
+                bar.inc(1);
+            }
+        }
+        bar.finish_and_clear();
+        Ok(())
+    }
+
+    /// Removes the forks that cannot be exported, prints their names, and returns them.
+    pub(crate) fn leave_out_orphans(&mut self) -> Vec<StreamName> {
+        let orphans = leave_out_orphans(&mut self.outlines);
+        for name in &orphans {
+            note(format_args!(
+                "left out, because it was created or deleted during the export, or its source is \
+                 lost: `{name}`"
+            ));
+        }
+        orphans
+    }
+
+    /// Writes the streams. Returns `false` if it has found further corrupt ones. The output then
+    /// ends early, and the next call omits them.
+    pub(crate) async fn write(&mut self, output: &mut dyn Write) -> Result<bool, Failure> {
+        let outlines = &self.outlines;
+        let total = outlines.values().map(Outline::bytes).sum();
+        let version = if outlines.values().any(|outline| outline.is_newer) { 2 } else { 1 };
+        let mut writer = Some(ExportWriter::new(output, version, outlines.len() as u64, total)?);
+        let mut write = |part: Part<'_>| match (part, &mut writer) {
+            (Part::Stream(stream), Some(writer)) => writer.stream(stream),
+            (Part::Messages(chunk), Some(writer)) => writer.messages(chunk),
+            _ => {
+                writer = None;
+                Ok(())
+            }
+        };
+        self.read(&mut write).await?;
+        let Some(writer) = writer else { return Ok(false) };
+        writer.finish()?;
+        Ok(true)
+    }
+
+    /// Reads all messages, only to find the corrupt streams.
+    pub(super) async fn check(&mut self) -> Result<(), Failure> {
+        self.read(&mut |_| Ok(())).await
+    }
+
+    async fn read(
+        &mut self,
+        found: &mut dyn FnMut(Part<'_>) -> io::Result<()>,
+    ) -> Result<(), Failure> {
+        let storage = &*self.snapshot;
+        let total = self.outlines.values().map(Outline::bytes).sum();
+        // Most streams are small, so their first pages are read ahead.
+        let ahead = stream::iter(&self.outlines);
+        let ahead = ahead
+            .map(async |(id, outline)| (*id, outline, first_page(storage, *id, outline).await));
+        let mut ahead = ahead.buffered(AT_ONCE);
+        let bar = progress::bytes();
+        let mut done = 0;
+        while let Some((id, outline, first)) = ahead.next().await {
+            let mut next = match first {
+                Ok((stream, chunks)) => found(Part::Stream(&stream)).map(|()| Ok(chunks))?,
+                Err(error) => Err(error),
+            };
+            while let Ok(chunks) = &next
+                && let Some(end) = chunks.last().map(Chunk::end)
+            {
+                for chunk in chunks {
+                    found(Part::Messages(chunk))?;
+                    done += chunk.batch.size();
+                }
+                progress::show(&bar, done, total);
+                next = page(storage, id, outline, end).await;
+            }
+            match next {
+                Ok(_) => {}
+                Err(StorageError::Corrupt(reason)) => {
+                    self.corrupt.insert(outline.name.clone(), reason);
+                    found(Part::Corruption)?;
+                }
+                Err(error) => return Err(unreadable(&outline.name, &error)),
+            }
+        }
+        bar.finish_and_clear();
+        drop(ahead);
+        self.outlines.retain(|_, outline| !self.corrupt.contains_key(&outline.name));
+        Ok(())
+    }
+}
+
+/// A result of reading the streams in order.
+enum Part<'a> {
+    Stream(&'a Exported),
+    Messages(&'a Chunk),
+    /// A stream cannot be read to its end.
+    Corruption,
 }
 
 impl Outline {
@@ -156,53 +275,22 @@ fn choose(outlines: &mut Outlines, prefix: &str) -> Vec<String> {
     outlines.values().filter(|it| !has_prefix(it)).map(|it| it.name.to_string()).collect()
 }
 
-/// Writes the streams.
-async fn write(
-    storage: &dyn Storage,
-    outlines: &Outlines,
-    output: &mut dyn Write,
-) -> Result<(), Failure> {
-    let total = outlines.values().map(Outline::bytes).sum();
-    let version = if outlines.values().any(|outline| outline.is_newer) { 2 } else { 1 };
-    let mut writer = ExportWriter::new(output, version, outlines.len() as u64, total)?;
-    // Most streams are small, so their first pages are read ahead.
-    let ahead = stream::iter(outlines).map(async |(id, outline)| {
-        let state = load(storage, &outline.name).await?;
-        if (state.id, state.version) != (*id, outline.version) {
-            return Err(unreadable(&outline.name, &StorageError::Conflict));
-        }
-        Ok((outline, state, page(storage, *id, outline, outline.span.0).await?))
-    });
-    let mut ahead = ahead.buffered(AT_ONCE);
-    let bar = progress::bytes();
-    let mut done = 0;
-    while let Some((outline, state, mut chunks)) = ahead.try_next().await? {
-        let id = state.id;
-        let name = outline.name.clone();
-        writer.stream(&Exported {
-            name,
-            state,
-            damaged: None,
-            gaps: Vec::new(),
-            omitted: Vec::new(),
-        })?;
-        while let Some(end) = chunks.last().map(Chunk::end) {
-            for chunk in &chunks {
-                writer.messages(chunk)?;
-                done += chunk.batch.size();
-            }
-            progress::show(&bar, done, total);
-            chunks = page(storage, id, outline, end).await?;
-        }
-    }
-    bar.finish_and_clear();
-    writer.finish()?;
-    Ok(())
+async fn load(storage: &dyn Storage, name: &StreamName) -> Result<StreamState, StorageError> {
+    storage.load(name).await?.ok_or(StorageError::NotFound)
 }
 
-async fn load(storage: &dyn Storage, name: &StreamName) -> Result<StreamState, Failure> {
-    let state = storage.load(name).await.and_then(|state| state.ok_or(StorageError::NotFound));
-    state.map_err(|error| unreadable(name, &error))
+async fn first_page(
+    storage: &dyn Storage,
+    id: StreamId,
+    outline: &Outline,
+) -> Result<(Exported, Vec<Chunk>), StorageError> {
+    let state = load(storage, &outline.name).await?;
+    if (state.id, state.version) != (id, outline.version) {
+        return Err(StorageError::Conflict);
+    }
+    let name = outline.name.clone();
+    let stream = Exported { name, state, damaged: None, gaps: Vec::new(), omitted: Vec::new() };
+    Ok((stream, page(storage, id, outline, outline.span.0).await?))
 }
 
 /// Reads the messages that begin exactly at a position; none at the tail.
@@ -211,21 +299,18 @@ async fn page(
     id: StreamId,
     Outline { name, span: (_, until), .. }: &Outline,
     from: u64,
-) -> Result<Vec<Chunk>, Failure> {
+) -> Result<Vec<Chunk>, StorageError> {
     let range =
         Range { name: Some(name.clone()), id, from, until: *until, max_bytes: LINE_BYTES as u64 };
-    let chunks = storage.read(range).await.map_err(|error| unreadable(name, &error))?;
+    let chunks = storage.read(range).await?;
     if chunks.first().map_or(*until, |chunk| chunk.position) != from {
-        return Err(unreadable(name, &StorageError::NotFound));
+        return Err(StorageError::Corrupt(format!("no data at position {from}")));
     }
     Ok(chunks)
 }
 
 fn unreadable(name: &StreamName, error: &StorageError) -> Failure {
-    Failure::general(format!(
-        "stream `{name}`: {error}. The export is incomplete. A node may have purged the data \
-         meanwhile, because it is older than 0.1.2 or did not reach this process: try again"
-    ))
+    Failure::general(format!("stream `{name}`: {error}. Not all streams were read: try again"))
 }
 
 #[cfg(test)]

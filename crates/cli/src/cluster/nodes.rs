@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use streamkeeper_server::cluster::{BucketError, ClusterBucket, Member, Sighting, bucket};
 use streamkeeper_server::config::NatsConfig;
+use tracing::instrument::WithSubscriber;
+use tracing::subscriber::NoSubscriber;
 
 use super::Action;
+use super::export::ClusterExport;
 use crate::findings::{Findings, Severity};
 use crate::terminal::exit::Failure;
 
@@ -16,13 +19,14 @@ const LOOK: Duration = Duration::from_millis(2500);
 /// Maximum number of checks while a node is drained. They take about a minute in total.
 const DRAIN_LOOKS: usize = 24;
 const REMEDY: &str = "see \"A damaged replica\" in docs/operations/cluster.md";
+const CORRUPT_REMEDY: &str = "see \"A corrupt stream\" in docs/operations/cluster.md";
 
 pub(super) async fn run(action: Action, nats: &NatsConfig) -> Result<(), Failure> {
     let next = "--nats names the NATS servers of the cluster";
     let bucket = bucket(nats).await.map_err(|error| Failure::general(error).then(next))?;
     match action {
         Action::Status => status(&bucket).await.map_err(Failure::general)?,
-        Action::Doctor => doctor(&bucket).await?,
+        Action::Doctor => doctor(&bucket, nats).await?,
         Action::Drain { node } => drain(&bucket, &node).await?,
         Action::AbandonShard { shard } => abandon(&bucket, shard).await?,
         Action::UpgradeFormat => {
@@ -82,10 +86,11 @@ async fn status(bucket: &ClusterBucket) -> Result<(), BucketError> {
     Ok(())
 }
 
-async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
+async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<(), Failure> {
     let mut findings = Findings::new();
-    if let Some(reason) = bucket.unreadable().await.map_err(Failure::general)? {
-        findings.report(Severity::Error, &reason);
+    let unreadable = bucket.unreadable().await.map_err(Failure::general)?;
+    if let Some(reason) = &unreadable {
+        findings.report(Severity::Error, reason);
     }
     let nodes = bucket.sightings(LOOK).await.map_err(Failure::general)?;
     let mut owned = BTreeSet::new();
@@ -101,7 +106,7 @@ async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
     }
     let live = nodes.iter().filter(|(_, sighting)| sighting.lives);
     let live: Vec<&str> = live.map(|(node, _)| node.as_str()).collect();
-    if let Some(warning) = bucket.rule_difference(&live).await.map_err(Failure::general)? {
+    for warning in bucket.warnings(&live).await.map_err(Failure::general)? {
         findings.report(Severity::Warning, &warning);
     }
     if bucket.has_latest_format().await == Some(false) {
@@ -138,6 +143,9 @@ async fn doctor(bucket: &ClusterBucket) -> Result<(), Failure> {
         compare_replicas(bucket, shard, &mut findings).await;
     }
     // Shards that do not answer are reported above.
+    if unreadable.is_none() && shards.iter().all(|replicas| replicas.count > 0) {
+        find_corrupt_streams(nats, &mut findings).await;
+    }
     let fewest = shards.iter().map(|it| it.count).filter(|count| *count > 0).min().unwrap_or(0);
     let (severity, hint) = if fewest < 3 {
         (Severity::Warning, ": the loss of a NATS server loses records or stops writes")
@@ -156,6 +164,22 @@ async fn compare_replicas(bucket: &ClusterBucket, shard: Option<u32>, findings: 
             findings.report(Severity::Error, &format!("{what}: {difference}; {REMEDY}"));
         }),
         Err(why) => findings.report(Severity::Warning, &format!("{what} is not checked: {why}")),
+    }
+}
+
+/// Reads all streams, as a backup does.
+async fn find_corrupt_streams(nats: &NatsConfig, findings: &mut Findings) {
+    let corrupt = async {
+        let mut export = ClusterExport::begin(nats, &std::env::temp_dir()).await?;
+        export.check().await.map(|()| export.corrupt)
+    };
+    // The connection would log warnings that are among the findings already.
+    match corrupt.with_subscriber(NoSubscriber::default()).await {
+        Ok(corrupt) => corrupt.iter().for_each(|(name, reason)| {
+            let text = format!("stream `{name}` is corrupt ({reason}); {CORRUPT_REMEDY}");
+            findings.report(Severity::Error, &text);
+        }),
+        Err(why) => findings.report(Severity::Warning, &format!("streams are not checked: {why}")),
     }
 }
 

@@ -1,8 +1,10 @@
 //! `streamkeeper cluster` in a build without it.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::Path;
 
+use streamkeeper_protocol::StreamName;
 use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage_log::{ExportReport, ImportReport};
 
@@ -22,10 +24,27 @@ pub(crate) async fn export(
     _: &NatsConfig,
     _: &str,
     _: Option<&Path>,
-    _: &Path,
     _: &mut dyn Write,
-) -> Result<(ExportReport, u64, Option<Vec<u8>>), Failure> {
+) -> Result<ExportReport, Failure> {
     refuse("a URL of NATS")
+}
+
+pub(crate) struct ClusterExport {
+    pub(crate) corrupt: BTreeMap<StreamName, String>,
+    pub(crate) cluster_id: u64,
+    pub(crate) webhook_keys: Option<Vec<u8>>,
+}
+
+impl ClusterExport {
+    pub(crate) async fn begin(_: &NatsConfig, _: &Path) -> Result<Self, Failure> {
+        refuse("a URL of NATS")
+    }
+
+    pub(crate) fn leave_out_orphans(&mut self) {}
+
+    pub(crate) async fn write(&mut self, _: &mut dyn Write) -> Result<bool, Failure> {
+        refuse("a URL of NATS")
+    }
 }
 
 pub(crate) async fn import<R>(

@@ -149,9 +149,7 @@ impl Export {
             }
             (Some(nats), _) => {
                 let keys = self.webhook_keys.as_deref();
-                let scratch = std::env::temp_dir();
-                let export = cluster::export(&nats, &self.prefix, keys, &scratch, &mut output);
-                Ok(terminal::block_on(export)?.0)
+                terminal::block_on(cluster::export(&nats, &self.prefix, keys, &mut output))
             }
             _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),
             (_, Location::Directory(dir)) => write_log(release, dir, &self.prefix, &mut output),

@@ -8,31 +8,28 @@
 //! webhook-keys  sign webhooks and the tokens of workers
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_nats::Subscriber;
 use async_nats::jetstream::context::{
     ContextBuilder, GetStreamError, GetStreamErrorKind, KeyValueError,
 };
 use async_nats::jetstream::{ErrorCode, kv};
-use async_nats::{Message, Subscriber};
 use bytes::Bytes;
 use futures::future::join_all;
-use serde_json::{Value, json};
 use streamkeeper_storage_jetstream::{
-    ConnectError, FORMAT_KEY, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, ShardStreams,
-    check_format, patiently, replica_differences, replicas, version_warning,
+    ConnectError, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, ShardStreams, patiently,
+    replica_differences, replicas, version_warning,
 };
 use tokio::time::sleep;
 
-use crate::membership::roster::{Member, VERSION};
+use crate::membership::contents::{Contents, DRAIN, Heartbeat, NODE, revision};
+use crate::membership::roster::Member;
 use crate::membership::rules;
 
-/// Prefixes of the keys that change while the cluster runs.
-const NODE: &str = "node.";
-const DRAIN: &str = "drain.";
 const SECRET: &str = "secret";
 const SECRET_BYTES: usize = 32;
 /// Maximum number of reads of the secret while the servers agree on it.
@@ -97,25 +94,6 @@ impl std::fmt::Debug for Agreed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Agreed").field("revision", &self.revision).finish_non_exhaustive()
     }
-}
-
-/// The content of the bucket that changes while the cluster runs.
-#[derive(Debug, Default)]
-pub(crate) struct Contents {
-    /// The last heartbeats, oldest first. `None`: the node has left.
-    pub(crate) members: Vec<(String, Option<Member>)>,
-    /// The version of each node.
-    pub(crate) versions: BTreeMap<String, u64>,
-    /// The digest of each node's retention rules.
-    pub(crate) rules: BTreeMap<String, String>,
-    /// The digest of each node's quotas, if it announces them.
-    pub(crate) quotas: BTreeMap<String, String>,
-    /// The reason why this node must not serve the stored data.
-    pub(crate) unreadable: Option<String>,
-    /// The nodes that an operator has drained.
-    pub(crate) drained: BTreeSet<String>,
-    /// The revisions of markers that deletions have left.
-    pub(crate) markers: Vec<u64>,
 }
 
 impl ClusterBucket {
@@ -213,11 +191,16 @@ impl ClusterBucket {
         Ok(patiently(TIMEOUT, || self.read(0), |_| true).await?.unreadable)
     }
 
-    /// A warning if these nodes have different retention rules.
+    /// Warnings about these nodes: their differences, and their background work that keeps failing.
     #[doc(hidden)]
-    pub async fn rule_difference(&self, nodes: &[&str]) -> Result<Option<String>, BucketError> {
-        let digests = patiently(TIMEOUT, || self.read(0), |_| true).await?.rules;
-        Ok(rules::difference(&digests, nodes.iter().copied()))
+    pub async fn warnings(&self, nodes: &[&str]) -> Result<Vec<String>, BucketError> {
+        let contents = patiently(TIMEOUT, || self.read(0), |_| true).await?;
+        let mut warnings = rules::disagreements(&contents.rules, &contents.clocks, nodes);
+        for node in nodes {
+            let stalls = contents.stalls.get(*node).into_iter().flatten();
+            warnings.extend(stalls.map(|stall| format!("{node}: {stall}")));
+        }
+        Ok(warnings)
     }
 
     /// Removes a node that was killed and does not come back.
@@ -306,15 +289,9 @@ impl ClusterBucket {
     pub(crate) async fn write_heartbeat(
         &self,
         node: &str,
-        member: &Member,
-        rules_digest: String,
-        quotas_digest: Option<String>,
+        heartbeat: Heartbeat,
     ) -> Result<u64, BucketError> {
-        let mut heartbeat = json!(member);
-        heartbeat["version"] = VERSION.into();
-        heartbeat["retention_rules"] = rules_digest.into();
-        heartbeat["quotas"] = quotas_digest.into();
-        let put = self.store.put(format!("{NODE}{node}"), heartbeat.to_string().into()).await;
+        let put = self.store.put(format!("{NODE}{node}"), heartbeat.encode().into()).await;
         put.map_err(failed("a heartbeat"))
     }
 
@@ -429,45 +406,4 @@ fn is_missing(error: &KeyValueError) -> bool {
 
 fn cause(error: &KeyValueError) -> Option<&GetStreamError> {
     std::error::Error::source(error)?.downcast_ref()
-}
-
-fn header<'a>(message: &'a Message, name: &str) -> &'a str {
-    let headers = message.headers.as_ref();
-    headers.and_then(|headers| headers.get(name)).map_or("", |value| value.as_str())
-}
-
-fn revision(message: &Message) -> u64 {
-    header(message, "Nats-Sequence").parse().unwrap_or(0)
-}
-
-impl Contents {
-    /// Adds a message of the bucket. Later messages replace earlier ones with the same key.
-    fn add(&mut self, bucket: &str, message: &Message) {
-        let subject = header(message, "Nats-Subject");
-        let key = subject.strip_prefix("$KV.").and_then(|rest| rest.strip_prefix(bucket));
-        let Some(key) = key.and_then(|key| key.strip_prefix('.')) else { return };
-        // Only markers of deletions have an operation.
-        let is_there = header(message, "KV-Operation").is_empty();
-        if !is_there {
-            self.markers.push(revision(message));
-        }
-        if let Some(node) = key.strip_prefix(NODE) {
-            // The marker of a deletion is empty.
-            let heartbeat: Value = serde_json::from_slice(&message.payload).unwrap_or_default();
-            self.versions.insert(node.to_owned(), heartbeat["version"].as_u64().unwrap_or(1));
-            let digest = heartbeat["retention_rules"].as_str().unwrap_or(rules::NO_RULES);
-            self.rules.insert(node.to_owned(), digest.to_owned());
-            let quotas = heartbeat["quotas"].as_str();
-            self.quotas.extend(quotas.map(|digest| (node.to_owned(), digest.to_owned())));
-            self.members.push((node.to_owned(), serde_json::from_value(heartbeat).ok()));
-        } else if key == FORMAT_KEY && is_there {
-            self.unreadable = check_format(&message.payload).err();
-        } else if let Some(node) = key.strip_prefix(DRAIN) {
-            if is_there {
-                self.drained.insert(node.to_owned())
-            } else {
-                self.drained.remove(node)
-            };
-        }
-    }
 }

@@ -45,6 +45,8 @@ pub(crate) struct Roster {
     pub(crate) rules: BTreeMap<String, String>,
     /// The digest of each member's quotas, if it announces them.
     pub(crate) quotas: BTreeMap<String, String>,
+    /// The milliseconds by which each member's clock is ahead of JetStream's, if that is known.
+    pub(crate) clocks: BTreeMap<String, i64>,
     /// The time at which this node last read the heartbeats of the others. Silence after that time
     /// is not counted.
     last_read: Option<Instant>,
@@ -61,8 +63,8 @@ pub(crate) struct Owner {
 impl Roster {
     /// Creates a roster without members. A member that is silent for `lease` is considered dead.
     pub(crate) fn new(lease: Duration) -> Self {
-        let (members, drained, versions, rules, quotas) = Default::default();
-        Self { lease, members, drained, versions, rules, quotas, last_read: None }
+        let (members, drained, versions, rules, quotas, clocks) = Default::default();
+        Self { lease, members, drained, versions, rules, quotas, clocks, last_read: None }
     }
 
     /// Records a heartbeat, which may be a repeated one; `None`: the member has left.
