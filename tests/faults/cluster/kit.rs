@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -44,8 +45,12 @@ impl Cluster {
         if !rig::require(Tool::Nats) {
             return None;
         }
-        let nats = NatsServers::start(servers).expect("NATS starts");
-        Some(Self { nats, replicas: servers, lease })
+        Some(Self::on(NatsServers::start(servers).expect("NATS starts"), lease))
+    }
+
+    /// A cluster with a replica on each of these servers.
+    pub(crate) fn on(nats: NatsServers, lease: Duration) -> Self {
+        Self { replicas: nats.urls().len(), nats, lease }
     }
 
     /// The options with which the nodes open their storage.
@@ -83,7 +88,18 @@ impl Cluster {
     }
 
     fn start_node(&self, nats: &str, name: &str, flags: &[&str]) -> io::Result<Node> {
-        let mut command = Command::new(binary::path().expect("the binary is there"));
+        self.start_binary(binary::path().expect("the binary is there"), nats, name, flags)
+    }
+
+    /// Starts a node of any release.
+    pub(crate) fn start_binary(
+        &self,
+        binary: &Path,
+        nats: &str,
+        name: &str,
+        flags: &[&str],
+    ) -> io::Result<Node> {
+        let mut command = Command::new(binary);
         command.args(["--listen", "127.0.0.1:0", "--log-format", "text", "--storage", "jetstream"]);
         command.args(["--nats", nats, "--node-name", name]);
         command.args(["--shards", &SHARDS.to_string(), "--retention-interval", "20ms"]);
@@ -101,6 +117,13 @@ impl Cluster {
         nodes[0].until_shards(&parts).await;
         nodes
     }
+}
+
+/// A name with a prefix that belongs to a shard.
+pub(crate) fn name_on(shard: u32, prefix: &str) -> String {
+    let is_there =
+        |name: &String| shard_of(&StreamName::new(name).expect("a name"), SHARDS as u32) == shard;
+    (0..).map(|number| format!("{prefix}-{number}")).find(is_there).expect("numbers do not end")
 }
 
 /// A node process.

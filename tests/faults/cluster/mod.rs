@@ -5,6 +5,7 @@
 //! replicas. Default: 1.
 
 mod authority;
+mod bad_day;
 mod batches;
 mod compose;
 mod cut_off;
@@ -22,7 +23,9 @@ mod nats;
 mod operators;
 mod quotas;
 mod redirect;
+mod reports;
 mod restores;
+mod shard;
 pub(crate) mod subscriptions;
 mod terms;
 mod tls;

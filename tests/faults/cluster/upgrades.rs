@@ -113,6 +113,13 @@ async fn data_with_checkpoints_is_served_backed_up_and_erased() {
     back_up_and_erase(include_str!("checkpoints-1.jsonl")).await;
 }
 
+/// The checkpoints of this sample list two streams that 0.1.5 has purged. One has a group from the
+/// journal that follows the purge, and the name of the other one has a later incarnation.
+#[tokio::test(flavor = "multi_thread")]
+async fn data_that_the_release_0_1_6_wrote_is_served_without_the_streams_that_it_has_revived() {
+    back_up_and_erase(include_str!("release-0.1.6.jsonl")).await;
+}
+
 async fn back_up_and_erase(sample: &str) {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let node = serve(&cluster, sample).await;
