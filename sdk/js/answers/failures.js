@@ -83,11 +83,14 @@ function isErrorOf({ type, error }, isNamed, format) {
 function hasErrorShape(data, isNamed, format) {
   if (!format) return Object.values(SHAPES).some((matches) => matches(data))
   if (SHAPES[format]?.(data)) return true
-  // As a first event, these two could belong to any protocol.
+  // As a first event, the following could belong to any protocol.
   if (format === "ai-sdk") return data.type === "abort" && hasOnly(data, "type", "reason")
+  if (format !== "openai") return false
+  // Gateways put members of their own beside the error, such as the id of the request.
+  if (data.type === undefined && hasMessage(data.error)) return true
   const isFlat =
     hasMessage(data) && "code" in data && hasOnly(data, "type", "code", "message", "param")
-  return format === "openai" && isNamed && isFlat
+  return isNamed && isFlat
 }
 
 /** @type {Partial<Record<Format, (data: Data) => boolean>>} */

@@ -74,11 +74,16 @@ def _has_error_shape(data: Data, is_named: bool, format: Format | None) -> bool:
         return any(matches(data) for matches in _SHAPES.values())
     if _SHAPES[format](data):
         return True
-    # As a first event, these two could belong to any protocol.
+    # As a first event, the following could belong to any protocol.
     if format == "ai-sdk":
         return data.get("type") == "abort" and _has_only(data, "type", "reason")
+    if format != "openai":
+        return False
+    # Gateways put members of their own beside the error, such as the id of the request.
+    if "type" not in data and _has_message(data.get("error")):
+        return True
     is_flat = "code" in data and _has_only(data, "type", "code", "message", "param")
-    return format == "openai" and is_named and is_flat and _has_message(data)
+    return is_named and is_flat and _has_message(data)
 
 
 def _is_ai_sdk_error(data: Data) -> bool:
