@@ -194,9 +194,8 @@ class Continuation {
     const [ending] = fields
     this.#close([connection])
     if (status === 410 && ending) {
-      // The answer may have been whole. But plain text that was replaced always looks like this.
-      const mayBeCut = this.#type.startsWith("text/plain") || FINAL_EVENT.test(this.#newest)
-      if (explanation && mayBeCut) this.#unchecked = undefined
+      // The answer may have been whole, unless it ends with the package's last line.
+      if (explanation && FINAL_EVENT.test(this.#newest)) this.#unchecked = undefined
       return this.#giveUp(disconnected(ending, incomplete(ending)))
     }
     const message = `The resume route did not continue the answer (status ${status}).`

@@ -184,9 +184,16 @@ for (const [title, check, expected] of [
   })
 }
 
-test("plain text that ends normally fails if its answer was replaced", async () => {
+test("plain text that ends normally is complete if its answer is replaced afterwards", async () => {
   const headers = { "content-type": "text/plain", "streamkeeper-answer": "a:0:0" }
-  const { response } = await ask([() => new Response("half", { headers }), replaced("Replaced.")])
+  const { response } = await ask([() => new Response("whole", { headers }), replaced("Replaced.")])
+  assert.equal(await response.text(), "whole")
+})
+
+test("NDJSON that ends normally after the last line of a replaced answer fails", async () => {
+  const headers = { "content-type": "application/x-ndjson", "streamkeeper-answer": "a:0:0" }
+  const line = '{"type":"abort","reason":"replaced"}\n'
+  const { response } = await ask([() => new Response(line, { headers }), replaced("Replaced.")])
   await assert.rejects(response.text(), { code: "replaced" })
 })
 

@@ -38,9 +38,9 @@ const RULES = {
     return tokensOf(ours).length >= tokensOf({ text }).length
   },
 
-  "an answer that is complete with fetch has no error"({ kind, events }, ours, plain) {
-    // Nothing shows whether a replaced answer was whole. Plain text must assume that it was not.
-    if (ours.error?.code === "replaced" && (kind === "text" || events.some(({ does }) => does === "stall"))) return true
+  "an answer that is complete with fetch has no error"({ events }, ours, plain) {
+    // A continuation may find the answer replaced while its end is in a stalled connection.
+    if (ours.error?.code === "replaced" && events.some(({ does }) => does === "stall")) return true
     return !isWhole(plain) || !isToldOfFailure(ours)
   },
 
@@ -57,9 +57,9 @@ const RULES = {
     return count + Boolean(ours.error && !mayBreak) <= 1
   },
 
-  "half an answer never looks complete"({ kind, tokens, fate, options, events, proxy, omitsRequest }, ours) {
+  "half an answer never looks complete"({ kind, tokens, fate, options, events, proxy, omitsRequest }, ours, plain) {
     // An exact body cannot show its end. If it cannot be checked either, it counts as with fetch.
-    const isGone = fate === "replace" && (events.length > 1 || proxy.idleMs) && (kind !== "text" || options.lastEvent)
+    const isGone = fate === "replace" && (events.length > 1 || proxy.idleMs || (kind === "text" && !plain.error))
     if ((options.exact && ours.network.hasRefused) || ((options.exact || omitsRequest) && isGone)) return true
     return isToldOfFailure(ours) || (fate !== "throw" && tokensOf(ours).length === tokens.length)
   },
