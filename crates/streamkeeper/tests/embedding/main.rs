@@ -43,6 +43,8 @@ mod owners;
 mod permits;
 mod pipeline;
 mod policies;
+mod projection_histories;
+mod projection_waits;
 mod quarantine;
 mod read_live;
 mod reopening;

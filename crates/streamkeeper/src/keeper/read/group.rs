@@ -185,7 +185,8 @@ impl GroupFollower {
     }
 
     /// Adds a watched stream like [`add`](Self::add), but looks it up in its turn, so that a slow
-    /// stream delays no other. Renews no TTL. The group retries a failed lookup itself.
+    /// stream delays no other. Renews no TTL. The group retries a failed lookup itself. The result
+    /// of the lookup replaces the updates that are waiting for this stream.
     pub(super) fn add_in_turn(&mut self, name: &StreamName, from: ReadFrom) {
         self.joining.insert(name.clone(), from);
         self.turns.add(name);
@@ -365,10 +366,20 @@ impl GroupFollower {
     fn next_update(&mut self) -> Option<(StreamName, GroupUpdate)> {
         loop {
             let (name, update) = self.updates.pop_front()?;
-            let is_known = matches!(update, GroupUpdate::Appeared) && self.is_added(&name);
-            if !is_known {
+            if !self.is_outdated(&name, &update) {
                 return Some((name, update));
             }
+        }
+    }
+
+    /// Whether the stream was added after this update was queued, so that the update may be about
+    /// an earlier incarnation.
+    fn is_outdated(&self, name: &StreamName, update: &GroupUpdate) -> bool {
+        match update {
+            GroupUpdate::Appeared | GroupUpdate::Missing => self.is_added(name),
+            // A caller of `add` needs these, and receives them before any page of the new stream.
+            GroupUpdate::Deleted | GroupUpdate::Stale => self.joining.contains_key(name),
+            GroupUpdate::Page(_) | GroupUpdate::Trimmed(_) | GroupUpdate::Unavailable(_) => false,
         }
     }
 

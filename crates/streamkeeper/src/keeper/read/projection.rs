@@ -5,6 +5,10 @@
 //! group, and is retried from its stored offset after a backoff. So a commit whose reply was lost
 //! is not repeated, and the other streams continue meanwhile.
 //!
+//! A retry reads outside the group, so it can overtake a notice that waits there, such as the
+//! deletion of an earlier incarnation. Such notices are dropped while the stream is outside and when
+//! it returns. Only a lookup of the stored offset decides whether the stream must be forgotten.
+//!
 //! `task` schedules this work, `calls` calls the application, and `progress` lets it wait.
 
 mod calls;
@@ -84,7 +88,7 @@ pub trait Projection: Send + 'static {
 #[non_exhaustive]
 pub enum ProjectionError {
     /// Retention or a trim has dropped events that were not applied. The projection continues with
-    /// the earliest remaining one.
+    /// the earliest remaining one. Until that is applied, each start reports the gap again.
     #[error(transparent)]
     Trimmed(Trimmed),
     /// The stream is unavailable, or a message is not an [event](Projection::Event). The projection

@@ -67,6 +67,8 @@ impl Work {
                 Outcome::Joined(from, found)
             }
             Self::Check => {
+                // The report of its creation may have been ignored a moment ago.
+                Box::pin(keeper.settle(&name)).await;
                 Outcome::Checked(Box::pin(keeper.system.registry.is_readable(&name)).await)
             }
         };

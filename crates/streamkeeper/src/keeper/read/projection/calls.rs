@@ -1,10 +1,12 @@
-//! The calls of a projection's methods for one stream. Each problem is reported here.
+//! The calls of a projection's methods for one stream. Each problem is reported here, and each
+//! offset is passed on to the callers that wait for it.
 
 use std::time::Duration;
 
 use streamkeeper_protocol::stream::Trimmed;
 use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 
+use super::progress::ProgressSender;
 use super::{Outcome, Projection, ProjectionError};
 use crate::keeper::read::values::add_values;
 use crate::runtime::timers::timeout;
@@ -20,92 +22,102 @@ pub(super) enum Effect {
     Found(Offset),
     /// The events before this offset are applied.
     Applied(Offset),
-    /// The events before this offset were dropped.
-    Skipped(Offset),
     Forgotten,
     /// The stream must be retried from its stored offset.
     Failed,
     None,
 }
 
-/// Passes an update of the group to the projection. Fails only if its `report` does.
-pub(super) async fn handle<P: Projection>(
-    projection: &mut P,
-    name: &StreamName,
-    update: GroupUpdate,
-) -> Outcome<Effect> {
-    let attempt = match update {
-        // The group recovers from these two by itself.
-        GroupUpdate::Trimmed(earliest) => {
-            projection.report(name, ProjectionError::Trimmed(Trimmed { earliest }))?;
-            Ok(Effect::Skipped(earliest))
-        }
-        GroupUpdate::Unavailable(why) => {
-            projection.report(name, LoadError::from(ReadError::from(why)).into())?;
-            Ok(Effect::None)
-        }
-        GroupUpdate::Appeared => find(projection, name).await,
-        GroupUpdate::Page(page) => apply(projection, name, page).await,
-        GroupUpdate::Deleted | GroupUpdate::Missing => forget(projection, name).await,
-        GroupUpdate::Stale => begin_again(projection, name).await,
-    };
-    attempt.or_else(|problem| projection.report(name, problem).map(|()| Effect::Failed))
-}
-
-/// Repeats the step at a stream's stored offset, outside the group.
-pub(super) async fn retry<P: Projection>(
-    projection: &mut P,
-    keeper: &Streamkeeper,
-    name: &StreamName,
-) -> Outcome<Effect> {
-    let found = handle(projection, name, GroupUpdate::Appeared).await?;
-    let Effect::Found(offset) = found else { return Ok(found) };
-    let read = async {
-        let (_lease, live) = keeper.find_live(name).await?;
-        keeper.page(&live, ReadFrom::At(offset), GROUP_PAGE_BYTES).await
-    };
-    let update = match timeout(RETRY_READ_TIME, read).await {
-        Ok(Ok(page)) => GroupUpdate::Page(page),
-        Ok(Err(ReadError::NotFound | ReadError::Gone)) => GroupUpdate::Missing,
-        Ok(Err(ReadError::Stale(_))) => GroupUpdate::Stale,
-        // The group deals with trims and outages.
-        Ok(Err(_)) | Err(_) => return Ok(found),
-    };
-    handle(projection, name, update).await
-}
-
 type Attempt = Result<Effect, ProjectionError>;
 
-async fn find(projection: &mut impl Projection, name: &StreamName) -> Attempt {
-    // Unlike `ReadFrom::Start`, this offset makes the group report dropped events.
-    Ok(Effect::Found(projection.offset(name).await?.unwrap_or(Offset::ZERO)))
+/// An instance of a projection at work on one stream.
+pub(super) struct Calls<'a, P> {
+    pub(super) projection: &'a mut P,
+    pub(super) name: &'a StreamName,
+    pub(super) progress: &'a ProgressSender,
 }
 
-/// Applies the events of a page, up to the first message that is not an event.
-async fn apply(projection: &mut impl Projection, name: &StreamName, page: Page) -> Attempt {
-    let mut events = Vec::new();
-    let parsed = add_values(&mut events, &page);
-    let end = match &parsed {
-        Err(LoadError::Invalid { offset, .. }) => *offset,
-        _ => page.next_offset,
-    };
-    if end > page.start {
-        projection.apply(name, events, end).await?;
+impl<P: Projection> Calls<'_, P> {
+    /// Passes an update of the group to the projection. Fails only if its `report` does.
+    pub(super) async fn handle(&mut self, update: GroupUpdate) -> Outcome<Effect> {
+        let attempt = match update {
+            // The group recovers from these two by itself.
+            GroupUpdate::Trimmed(earliest) => {
+                self.report(ProjectionError::Trimmed(Trimmed { earliest }))?;
+                self.progress.advanced(self.name, earliest);
+                Ok(Effect::None)
+            }
+            GroupUpdate::Unavailable(why) => {
+                self.report(LoadError::from(ReadError::from(why)).into())?;
+                Ok(Effect::None)
+            }
+            GroupUpdate::Appeared => self.find().await,
+            GroupUpdate::Page(page) => self.apply(page).await,
+            GroupUpdate::Deleted | GroupUpdate::Missing => self.forget().await,
+            GroupUpdate::Stale => self.begin_again().await,
+        };
+        attempt.or_else(|problem| self.report(problem).map(|()| Effect::Failed))
     }
-    parsed?;
-    Ok(Effect::Applied(end))
-}
 
-async fn forget(projection: &mut impl Projection, name: &StreamName) -> Attempt {
-    projection.forget(name).await?;
-    Ok(Effect::Forgotten)
-}
+    /// Repeats the step at the stream's stored offset, outside the group.
+    pub(super) async fn retry(&mut self, keeper: &Streamkeeper) -> Outcome<Effect> {
+        let found = self.handle(GroupUpdate::Appeared).await?;
+        let Effect::Found(offset) = found else { return Ok(found) };
+        let name = self.name;
+        let read = async {
+            let (_lease, live) = keeper.find_live(name).await?;
+            keeper.page(&live, ReadFrom::At(offset), GROUP_PAGE_BYTES).await
+        };
+        let update = match timeout(RETRY_READ_TIME, read).await {
+            Ok(Ok(page)) => GroupUpdate::Page(page),
+            Ok(Err(ReadError::NotFound | ReadError::Gone)) => GroupUpdate::Missing,
+            Ok(Err(ReadError::Stale(_))) => GroupUpdate::Stale,
+            // The group deals with trims and outages.
+            Ok(Err(_)) | Err(_) => return Ok(found),
+        };
+        self.handle(update).await
+    }
 
-/// Projects a stream from its first event, because the stored offset is not valid in it.
-async fn begin_again(projection: &mut impl Projection, name: &StreamName) -> Attempt {
-    projection.forget(name).await?;
-    match projection.offset(name).await? {
-        Some(_) => Err(ProjectionError::Stale),
-        None => Ok(Effect::Found(Offset::ZERO)),
+    fn report(&mut self, problem: ProjectionError) -> Outcome {
+        self.projection.report(self.name, problem)
+    }
+
+    async fn find(&mut self) -> Attempt {
+        // Unlike `ReadFrom::Start`, this offset makes the group report dropped events.
+        let offset = self.projection.offset(self.name).await?.unwrap_or(Offset::ZERO);
+        self.progress.replace(self.name, Some(offset));
+        Ok(Effect::Found(offset))
+    }
+
+    /// Applies the events of a page, up to the first message that is not an event.
+    async fn apply(&mut self, page: Page) -> Attempt {
+        let mut events = Vec::new();
+        let parsed = add_values(&mut events, &page);
+        let end = match &parsed {
+            Err(LoadError::Invalid { offset, .. }) => *offset,
+            _ => page.next_offset,
+        };
+        if end > page.start {
+            self.projection.apply(self.name, events, end).await?;
+            self.progress.advanced(self.name, end);
+        }
+        parsed?;
+        Ok(Effect::Applied(end))
+    }
+
+    async fn forget(&mut self) -> Attempt {
+        self.projection.forget(self.name).await?;
+        self.progress.replace(self.name, None);
+        Ok(Effect::Forgotten)
+    }
+
+    /// Projects the stream from its first event, because the stored offset is not valid in it.
+    async fn begin_again(&mut self) -> Attempt {
+        self.projection.forget(self.name).await?;
+        if self.projection.offset(self.name).await?.is_some() {
+            return Err(ProjectionError::Stale);
+        }
+        self.progress.replace(self.name, Some(Offset::ZERO));
+        Ok(Effect::Found(Offset::ZERO))
     }
 }

@@ -1,12 +1,15 @@
 //! Waiting until a projection has applied a stream's events up to an offset.
 
-use std::collections::HashMap;
+mod offsets;
+
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
+use self::offsets::{Offsets, WaiterId};
 use crate::runtime::timers;
 use crate::stream::Live;
 use crate::{IntoStreamName, ReadError, Streamkeeper};
@@ -14,8 +17,12 @@ use crate::{IntoStreamName, ReadError, Streamkeeper};
 /// The pause before a waiting caller looks at an unavailable stream again.
 const UNAVAILABLE_PAUSE: Duration = Duration::from_millis(100);
 
-/// The offset up to which each stream is projected. It may belong to a deleted stream of that name.
-type Offsets = HashMap<StreamName, Offset>;
+#[derive(Debug, Default)]
+struct Shared {
+    offsets: Mutex<Offsets>,
+    /// Tells the task that a caller waits for a stream whose offset is unknown.
+    wanted: Notify,
+}
 
 /// The progress of a projection, from [`Streamkeeper::projection_with_progress`]. It remains valid
 /// across restarts of the projection. Cheap to clone.
@@ -23,7 +30,9 @@ type Offsets = HashMap<StreamName, Offset>;
 pub struct ProjectionProgress {
     keeper: Streamkeeper,
     prefix: Arc<str>,
-    offsets: watch::Receiver<Offsets>,
+    shared: Arc<Shared>,
+    /// Carries no values. It is closed when the projection has ended for good.
+    task: watch::Receiver<()>,
 }
 
 /// The reason why [`ProjectionProgress::reached`] failed.
@@ -74,10 +83,11 @@ impl ProjectionProgress {
     }
 
     async fn wait(&self, name: &StreamName, offset: Offset) -> Result<(), ProgressError> {
-        let mut offsets = self.offsets.clone();
+        let waiter = Waiter::new(&self.shared, name, offset);
+        let mut task = self.task.clone();
         let end = &self.keeper.system.runtime.closing_for_good;
         loop {
-            let applied = offsets.borrow_and_update().get(name).copied().unwrap_or(Offset::ZERO);
+            let applied = self.shared.offsets.lock().get(name).unwrap_or(Offset::ZERO);
             let live = match self.keeper.find_live(name).await {
                 Ok((_, live)) => live,
                 Err(ReadError::Unavailable(why)) if why.is_end() => {
@@ -93,12 +103,38 @@ impl ProjectionProgress {
             if applied >= offset && check_incarnation(&live, applied).is_ok() {
                 return Ok(());
             }
+            if self.shared.offsets.lock().want_if_unknown(name) {
+                self.shared.wanted.notify_one();
+            }
             tokio::select! {
                 biased;
-                changed = offsets.changed() => changed.map_err(|_| ProgressError::Ended)?,
+                () = waiter.wake_up.notified() => {}
+                _ = task.changed() => return Err(ProgressError::Ended),
                 () = end.begun() => return Err(ProgressError::Ended),
             }
         }
+    }
+}
+
+/// A caller of `reached`, registered until it is dropped.
+struct Waiter<'a> {
+    shared: &'a Shared,
+    name: &'a StreamName,
+    id: WaiterId,
+    wake_up: Arc<Notify>,
+}
+
+impl<'a> Waiter<'a> {
+    fn new(shared: &'a Shared, name: &'a StreamName, offset: Offset) -> Self {
+        let wake_up = Arc::new(Notify::new());
+        let id = shared.offsets.lock().add_waiter(name, offset, wake_up.clone());
+        Self { shared, name, id, wake_up }
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.shared.offsets.lock().remove_waiter(self.name, self.id);
     }
 }
 
@@ -112,28 +148,45 @@ fn check_incarnation(live: &Live, offset: Offset) -> Result<(), ReadError> {
 
 /// The side of the projection's task. Waiting ends once all clones are dropped.
 #[derive(Clone)]
-pub(super) struct ProgressSender(watch::Sender<Offsets>);
+pub(super) struct ProgressSender {
+    shared: Arc<Shared>,
+    handles: watch::Sender<()>,
+}
 
 impl ProgressSender {
     pub(super) fn new(keeper: &Streamkeeper, prefix: &str) -> (Self, ProjectionProgress) {
-        let (sender, offsets) = watch::channel(Offsets::new());
-        let progress =
-            ProjectionProgress { keeper: keeper.clone(), prefix: prefix.into(), offsets };
-        (Self(sender), progress)
+        let shared = Arc::<Shared>::default();
+        let (handles, task) = watch::channel(());
+        let sender = Self { shared: shared.clone(), handles };
+        (sender, ProjectionProgress { keeper: keeper.clone(), prefix: prefix.into(), shared, task })
     }
 
     /// Forgets all offsets at a start, because the projection's state may have been in memory.
     pub(super) fn reset(&self) {
-        self.0.send_replace(Offsets::new());
+        self.shared.offsets.lock().clear();
     }
 
-    pub(super) fn set(&self, name: &StreamName, offset: Offset) {
-        if !self.0.is_closed() {
-            self.0.send_modify(|offsets| _ = offsets.insert(name.clone(), offset));
+    /// Records that the events before `offset` are applied or reported as trimmed.
+    pub(super) fn advanced(&self, name: &StreamName, offset: Offset) {
+        if !self.handles.is_closed() {
+            self.shared.offsets.lock().advance(name, offset);
         }
     }
 
-    pub(super) fn remove(&self, name: &StreamName) {
-        self.0.send_modify(|offsets| _ = offsets.remove(name));
+    /// Records the offset that the projection has stored, or that it has forgotten the stream.
+    pub(super) fn replace(&self, name: &StreamName, offset: Option<Offset>) {
+        if offset.is_none() || !self.handles.is_closed() {
+            self.shared.offsets.lock().replace(name, offset);
+        }
+    }
+
+    /// Waits until a caller needs the stored offset of a stream. Cancel safe.
+    pub(super) async fn next_wanted(&self) -> StreamName {
+        loop {
+            if let Some(name) = self.shared.offsets.lock().take_wanted() {
+                return name;
+            }
+            self.shared.wanted.notified().await;
+        }
     }
 }

@@ -15,7 +15,7 @@ use streamkeeper_protocol::{ReadFrom, StreamName};
 use streamkeeper_supervisor::TaskContext;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::calls::{self, Effect};
+use super::calls::{Calls, Effect};
 use super::progress::ProgressSender;
 use super::{Outcome, Projection};
 use crate::keeper::read::retries::Retries;
@@ -127,6 +127,12 @@ impl<P: Projection> Projector<P> {
                 () = context.drain_requested() => break,
                 Some(finished) = self.calls.next() => self.finish(finished?),
                 name = retry_is_due, if may_retry => self.begin(name, None),
+                // The offset may be reached already, so its caller need not wait for other streams.
+                name = self.progress.next_wanted(), if !self.idle.is_empty() => {
+                    if !self.is_outside_group(&name) {
+                        self.begin(name, Some(GroupUpdate::Appeared));
+                    }
+                }
                 update = self.group.next(), if !self.idle.is_empty() => match update {
                     // The retry or the return to the group finds out what has happened.
                     Some((name, _)) if self.is_outside_group(&name) => {}
@@ -165,11 +171,13 @@ impl<P: Projection> Projector<P> {
             self.taken_out.insert(name.clone());
         }
         let keeper = self.keeper.clone();
+        let progress = self.progress.clone();
         let calls = async move {
             let start = Instant::now();
+            let mut calls = Calls { projection: &mut instance, name: &name, progress: &progress };
             let effect = match update {
-                Some(update) => calls::handle(&mut instance, &name, update).await?,
-                None => calls::retry(&mut instance, &keeper, &name).await?,
+                Some(update) => calls.handle(update).await?,
+                None => calls.retry(&keeper).await?,
             };
             Ok(Finished { instance, name, effect, duration: start.elapsed() })
         };
@@ -183,20 +191,14 @@ impl<P: Projection> Projector<P> {
             self.earliest_retry = Instant::now() + duration.min(LISTENER_BACKOFF.max);
         }
         match effect {
-            Effect::Found(offset) => {
-                self.progress.set(&name, offset);
-                self.group.add_in_turn(&name, ReadFrom::At(offset));
-            }
+            Effect::Found(offset) => self.group.add_in_turn(&name, ReadFrom::At(offset)),
             Effect::Applied(offset) => {
-                self.progress.set(&name, offset);
                 self.retries.forget(&name);
                 if was_taken_out {
                     self.group.add_in_turn(&name, ReadFrom::At(offset));
                 }
             }
-            Effect::Skipped(offset) => self.progress.set(&name, offset),
             Effect::Forgotten => {
-                self.progress.remove(&name);
                 self.retries.forget(&name);
                 if was_taken_out {
                     // The stream may have been created again meanwhile.
