@@ -77,6 +77,18 @@ pub(crate) async fn create_or_replace(path: PathBuf, line: String) -> Result<(),
     .await
 }
 
+/// Removes a file, without waiting for the disk.
+pub(crate) async fn remove(path: PathBuf) -> Result<(), BoxError> {
+    in_turn(path, |path| fs::remove_file(path).map_err(|error| on(path, error))).await
+}
+
+/// Returns the path of a neighbouring file with a longer name.
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.file_name().map_or_else(OsString::new, OsString::from);
+    name.push(suffix);
+    path.with_file_name(name)
+}
+
 fn unwritable(path: &Path, error: &io::Error) -> BoxError {
     on(path, format!("cannot write: {error}"))
 }
@@ -86,9 +98,7 @@ pub(crate) fn on(path: &Path, what: impl Display) -> BoxError {
 }
 
 fn write(path: &Path, line: &str) -> io::Result<()> {
-    let mut name = path.file_name().map_or_else(OsString::new, OsString::from);
-    name.push(".new");
-    let new = path.with_file_name(name);
+    let new = with_suffix(path, ".new");
     let mut file = File::create(&new)?;
     writeln!(file, "{line}")?;
     file.sync_all()?;

@@ -9,6 +9,7 @@
 //! | send any bytes | [`Request`] and [`Connection`] |
 //! | send to a server that may end | [`Client`] |
 //! | wait | [`within`], [`eventually`], [`until`] |
+//! | read the log of code in the same process | [`Log`] |
 //! | find tools, seeds and ports, or skip a test | [`rig`] |
 //!
 //! `streamkeeper-testkit-embedded` adds what runs in the test's own process.
@@ -23,6 +24,7 @@ pub mod client;
 pub mod connection;
 pub mod events;
 pub mod link;
+mod log;
 mod platform;
 pub mod proxy;
 pub mod reader;
@@ -43,6 +45,7 @@ pub mod waiting;
 pub use client::Client;
 pub use connection::Connection;
 pub use events::{Control, Event, EventReader};
+pub use log::Log;
 pub use receiver::Receiver;
 pub use request::Request;
 pub use response::Response;

@@ -1,8 +1,16 @@
 //! The interface that users of a consumer implement.
 
+use std::sync::Arc;
+
 use crate::consumer::offsets::OffsetError;
 use crate::transport::BoxError;
-use crate::{DataBatch, ReadError, StreamOffset};
+use crate::{DataBatch, ReadError, Stream, StreamOffset};
+
+tokio::task_local! {
+    /// The URL of the stream whose batch has failed, during the call of `stored_offset`. Only the
+    /// default of that method may warn: from another one, `None` means that nothing is stored yet.
+    static FAILED_STREAM: Arc<str>;
+}
 
 /// A handler for the batches of a stream.
 ///
@@ -54,12 +62,22 @@ pub trait BatchHandler: Send + 'static {
     /// Returns the offset that the handler has stored with its result, and changes nothing.
     ///
     /// Called after each error of the handler. A commit may succeed although its reply is lost.
-    /// If this offset has changed, the consumer continues there. Otherwise, and by default, it
-    /// repeats the batch.
+    /// If this offset has changed, the consumer continues there. Otherwise it repeats the batch.
+    ///
+    /// The default returns `None`, and logs a warning for each batch that is repeated unchecked.
     fn stored_offset(
         &mut self,
     ) -> impl Future<Output = Result<Option<StreamOffset>, Self::Error>> + Send {
-        async { Ok(None) }
+        async {
+            if let Ok(stream) = FAILED_STREAM.try_with(Arc::clone) {
+                tracing::warn!(
+                    stream = &*stream,
+                    "consumer repeats a failed batch, which may have taken effect; if the handler \
+                     stores its offset, return it from `BatchHandler::stored_offset`"
+                );
+            }
+            Ok(None)
+        }
     }
 
     /// Handles a batch. The offset only advances if this returns `Ok`.
@@ -80,7 +98,7 @@ pub trait BatchHandler: Send + 'static {
 
     /// Called before the consumer skips the messages between two offsets, which retention has
     /// removed. It does so with [`skip_ahead`](crate::ConsumerBuilder::skip_ahead), and if it
-    /// has not finished the messages that it found at its start from `-1` or `last(n)`.
+    /// has not handled the first batch of a start from `-1`, `last(n)` or `back(n)`.
     fn handle_gap(
         &mut self,
         from: &StreamOffset,
@@ -96,6 +114,14 @@ pub trait BatchHandler: Send + 'static {
         let decision = error.default_decision();
         async move { decision }
     }
+}
+
+/// Calls [`BatchHandler::stored_offset`] to find out whether a failed batch must be repeated.
+pub(super) async fn offset_after_failed_batch<H: BatchHandler>(
+    handler: &mut H,
+    stream: &Stream,
+) -> Result<Option<StreamOffset>, H::Error> {
+    FAILED_STREAM.scope(stream.url.clone(), handler.stored_offset()).await
 }
 
 /// The decision after an error.

@@ -3,6 +3,7 @@
 mod file;
 mod stream;
 
+use std::future::ready;
 use std::sync::Arc;
 
 pub use file::FileOffsets;
@@ -41,6 +42,22 @@ pub trait OffsetStore: Send + Sync + 'static {
 
     /// Stores an offset. It must be durable when this returns.
     fn save(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>>;
+
+    /// Stores the offset at which a consumer has found its first messages, before it handles them.
+    /// Default: [`save`](Self::save).
+    ///
+    /// If these messages are trimmed, the consumer [continues](crate::BatchHandler::handle_gap). To
+    /// let it do so after a restart too, store a flag with the offset, clear the flag in `save`,
+    /// and return it from [`is_at_start`](Self::is_at_start). The stores of this crate do that.
+    fn save_start(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
+        self.save(offset)
+    }
+
+    /// Whether the last offset was stored by [`save_start`](Self::save_start). Called only after
+    /// the loaded offset turned out to be trimmed. Default: `false`.
+    fn is_at_start(&self) -> BoxFuture<'_, Result<bool, BoxError>> {
+        ready(Ok(false)).boxed()
+    }
 }
 
 impl<S: OffsetStore + ?Sized> OffsetStore for Arc<S> {
@@ -50,6 +67,14 @@ impl<S: OffsetStore + ?Sized> OffsetStore for Arc<S> {
 
     fn save(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
         (**self).save(offset)
+    }
+
+    fn save_start(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
+        (**self).save_start(offset)
+    }
+
+    fn is_at_start(&self) -> BoxFuture<'_, Result<bool, BoxError>> {
+        (**self).is_at_start()
     }
 }
 
@@ -84,16 +109,30 @@ pub struct OffsetError {
 /// # }
 /// ```
 #[derive(Debug, Default)]
-pub struct MemoryOffsets(Mutex<Option<StreamOffset>>);
+pub struct MemoryOffsets(Mutex<Stored>);
+
+#[derive(Debug, Default)]
+struct Stored {
+    offset: Option<StreamOffset>,
+    is_start: bool,
+}
 
 impl OffsetStore for MemoryOffsets {
     fn load(&self) -> BoxFuture<'_, Result<Option<StreamOffset>, BoxError>> {
-        let offset = self.0.lock().clone();
-        async move { Ok(offset) }.boxed()
+        ready(Ok(self.0.lock().offset.clone())).boxed()
     }
 
     fn save(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
-        *self.0.lock() = Some(offset);
-        async { Ok(()) }.boxed()
+        *self.0.lock() = Stored { offset: Some(offset), is_start: false };
+        ready(Ok(())).boxed()
+    }
+
+    fn save_start(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
+        *self.0.lock() = Stored { offset: Some(offset), is_start: true };
+        ready(Ok(())).boxed()
+    }
+
+    fn is_at_start(&self) -> BoxFuture<'_, Result<bool, BoxError>> {
+        ready(Ok(self.0.lock().is_start)).boxed()
     }
 }

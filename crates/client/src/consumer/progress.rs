@@ -10,9 +10,7 @@ pub(super) struct Progress {
     is_unsaved: bool,
     /// Whether a read has found the stream, so that `position` is no longer relative.
     has_found_stream: bool,
-    /// Whether `position` is the start of a first batch that the consumer chose itself, because it
-    /// was asked for whatever messages the stream had.
-    is_at_chosen_start: bool,
+    origin: Origin,
     /// The end of the last handled batch.
     handled: Option<StreamOffset>,
     /// The last offset that the handler has returned.
@@ -20,12 +18,28 @@ pub(super) struct Progress {
     question: Question,
 }
 
+/// The kind of a position, which decides whether a trim ends the consumer.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The consumer was asked for whatever messages the stream had, and has handled none. It
+    /// continues after a trim, because a consumer that started now would begin there too.
+    ChosenStart,
+    /// The position was loaded. The offset store knows whether it is a chosen start.
+    Stored,
+    /// The caller expects all messages from this position.
+    #[default]
+    Fixed,
+}
+
 /// The method of the handler that must return its offset before the consumer continues.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Question {
     #[default]
     Init,
-    StoredOffset,
+    StoredOffset {
+        /// Whether the failed call was that of a batch, which is repeated unless it was stored.
+        after_batch: bool,
+    },
     None,
 }
 
@@ -54,8 +68,12 @@ impl Progress {
     /// Notes an error of the handler, which may have stored its result nevertheless.
     pub(super) fn handler_failed(&mut self) {
         if self.question == Question::None {
-            self.question = Question::StoredOffset;
+            self.question = Question::StoredOffset { after_batch: false };
         }
+    }
+
+    pub(super) fn batch_failed(&mut self) {
+        self.question = Question::StoredOffset { after_batch: true };
     }
 
     /// Takes the answer to the question. An unchanged offset is ignored, because a handler may
@@ -65,13 +83,14 @@ impl Progress {
         if own.is_some() && own != self.own_offset {
             self.position.clone_from(&own);
             self.own_offset = own;
-            self.is_at_chosen_start = false;
+            self.origin = Origin::Fixed;
         }
     }
 
     /// Sets the position from the offset store or the builder.
-    pub(super) fn start_at(&mut self, position: StreamOffset) {
+    pub(super) fn start_at(&mut self, position: StreamOffset, origin: Origin) {
         self.position = Some(position);
+        self.origin = origin;
     }
 
     /// Sets a position that must be stored.
@@ -81,7 +100,7 @@ impl Progress {
     }
 
     pub(super) fn handled_until(&mut self, end: StreamOffset) {
-        self.is_at_chosen_start = false;
+        self.origin = Origin::Fixed;
         self.handled = Some(end.clone());
         self.move_to(end);
     }
@@ -94,15 +113,18 @@ impl Progress {
             return self.move_to(batch.next_offset.clone());
         }
         if let Some(start) = batch.start_offset.as_ref().or(batch.earliest_offset.as_ref()) {
-            self.is_at_chosen_start = true;
+            self.origin = Origin::ChosenStart;
             self.move_to(start.clone());
         }
     }
 
-    /// Whether the consumer continues after a trim even without `skip_ahead`: it has handled
-    /// nothing, and a consumer that started now would begin after the trim too.
-    pub(super) fn may_start_later(&self) -> bool {
-        self.is_at_chosen_start
+    pub(super) fn origin(&self) -> Origin {
+        self.origin
+    }
+
+    /// Takes the offset store's answer to whether the loaded position is a chosen start.
+    pub(super) fn stored_is_start(&mut self, is_start: bool) {
+        self.origin = if is_start { Origin::ChosenStart } else { Origin::Fixed };
     }
 
     /// Whether the position does not come from an existing stream. If it does, a missing stream was

@@ -11,8 +11,9 @@ use futures::StreamExt;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::handler::offset_after_failed_batch;
 use super::offsets::OffsetError;
-use super::progress::{Progress, Question};
+use super::progress::{Origin, Progress, Question};
 use super::{BatchHandler, ConsumerError, ConsumerExit, OffsetStore, OnError};
 use crate::retry::Backoff;
 use crate::transport::BoxError;
@@ -122,8 +123,9 @@ impl<H: BatchHandler> Run<H> {
                 Err(Interruption::Error(ConsumerError::Read(error))) => error,
                 ended => return ended,
             };
+            let may_skip = matches!(error, ReadError::Gone { .. }) && self.may_skip().await?;
             match error {
-                ReadError::Gone { offset, earliest, .. } if self.may_skip() => {
+                ReadError::Gone { offset, earliest, .. } if may_skip => {
                     tracing::warn!(stream = self.options.stream.url(), %earliest, "data was removed, skipping ahead");
                     self.handler.handle_gap(&offset, &earliest).await.map_err(handler_error)?;
                     self.progress.move_to(earliest);
@@ -139,8 +141,16 @@ impl<H: BatchHandler> Run<H> {
         }
     }
 
-    fn may_skip(&self) -> bool {
-        self.options.skip_ahead || self.progress.may_start_later()
+    /// Whether the consumer continues after a trim.
+    async fn may_skip(&mut self) -> Result<bool, Interruption> {
+        if self.options.skip_ahead {
+            return Ok(true);
+        }
+        if self.progress.origin() == Origin::Stored {
+            let is_start = self.stop.interrupts(self.options.offsets.is_at_start()).await?;
+            self.progress.stored_is_start(is_start.map_err(not_loaded)?);
+        }
+        Ok(self.progress.origin() == Origin::ChosenStart)
     }
 
     fn may_wait_for_stream(&self) -> bool {
@@ -152,7 +162,10 @@ impl<H: BatchHandler> Run<H> {
     async fn position(&mut self) -> Result<StreamOffset, Interruption> {
         let own = match self.progress.question() {
             Question::Init => self.handler.init().await,
-            Question::StoredOffset => self.handler.stored_offset().await,
+            Question::StoredOffset { after_batch: true } => {
+                offset_after_failed_batch(&mut self.handler, &self.options.stream).await
+            }
+            Question::StoredOffset { after_batch: false } => self.handler.stored_offset().await,
             Question::None => Ok(None),
         };
         self.progress.own_offset_is(own.map_err(handler_error)?);
@@ -160,9 +173,10 @@ impl<H: BatchHandler> Run<H> {
             return Ok(position);
         }
         let stored = self.stop.interrupts(self.options.offsets.load()).await?;
-        let stored = stored.map_err(|source| OffsetError { operation: "loaded", source })?;
+        let stored = stored.map_err(not_loaded)?;
+        let origin = if stored.is_some() { Origin::Stored } else { Origin::Fixed };
         let position = stored.unwrap_or_else(|| self.options.from.clone());
-        self.progress.start_at(position.clone());
+        self.progress.start_at(position.clone(), origin);
         Ok(position)
     }
 
@@ -180,7 +194,10 @@ impl<H: BatchHandler> Run<H> {
 
     async fn handle(&mut self, batch: &DataBatch) -> Result<(), Interruption> {
         if !batch.data.is_empty() {
-            self.handler.handle_batch(batch).await.map_err(handler_error)?;
+            if let Err(error) = self.handler.handle_batch(batch).await {
+                self.progress.batch_failed();
+                return Err(handler_error(error).into());
+            }
             self.progress.handled_until(batch.next_offset.clone());
             self.backoff.reset();
             self.save().await?;
@@ -199,7 +216,11 @@ impl<H: BatchHandler> Run<H> {
             self.stop.wait().await;
             sleep(LAST_SAVE_TIME).await;
         };
-        let saving = hurry::on(self.stop.0.clone(), self.options.offsets.save(offset));
+        let saving = match self.progress.origin() {
+            Origin::ChosenStart => self.options.offsets.save_start(offset),
+            Origin::Stored | Origin::Fixed => self.options.offsets.save(offset),
+        };
+        let saving = hurry::on(self.stop.0.clone(), saving);
         let saved = tokio::select! {
             biased;
             saved = saving => saved,
@@ -209,6 +230,10 @@ impl<H: BatchHandler> Run<H> {
         self.progress.saved();
         Ok(())
     }
+}
+
+fn not_loaded(source: BoxError) -> OffsetError {
+    OffsetError { operation: "loaded", source }
 }
 
 fn handler_error(error: impl Into<BoxError>) -> ConsumerError {

@@ -86,19 +86,19 @@ async fn a_handler_that_always_returns_its_first_offset_is_not_sent_back_to_it()
 }
 
 #[tokio::test]
-async fn a_trim_before_the_first_batch_is_finished_ends_the_consumer() {
+async fn an_invalid_first_batch_ends_the_consumer_until_it_is_trimmed() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "application/json").await;
-    stream.append("[1,\"two\",3]").await.unwrap();
+    stream.append("[1,\"two\",3]").close().await.unwrap();
     let offsets = Arc::new(MemoryOffsets::default());
-    let run = || within("the end", consumer(&stream).offsets(offsets.clone()).run(forward().0));
-    let exit = run().await;
+    let run = |handler| within("the end", consumer(&stream).offsets(offsets.clone()).run(handler));
+    let exit = run(forward().0).await;
     assert!(matches!(exit, ConsumerExit::Failed(ConsumerError::Handler(_))), "{exit:?}");
 
     stream.trim(StreamOffset::last(1)).await.unwrap();
-    let exit = run().await;
-    let ConsumerExit::Failed(ConsumerError::Read(error)) = exit else { panic!("{exit:?}") };
-    assert!(matches!(error, ReadError::Gone { .. }), "{error}");
+    let (handler, mut numbers) = forward();
+    assert!(matches!(run(handler).await, ConsumerExit::EndOfStream { .. }));
+    assert_eq!([numbers.recv().await, numbers.recv().await], [Some(3), None]);
 }
 
 #[tokio::test]

@@ -12,9 +12,8 @@ use streamkeeper::supervisor::{ExitReason, StandardPolicy};
 use streamkeeper::{
     EVENT_BACKLOG, Events, Streamkeeper, SupervisionEvent, SupervisionEvent as Event, SystemConfig,
 };
+use streamkeeper_testkit::Log;
 use tokio::time::timeout;
-use tracing::field::{Field, Visit};
-use tracing::span;
 
 use crate::kit::*;
 
@@ -158,33 +157,27 @@ async fn a_lagging_listener_receives_the_number_of_missed_events() {
 #[test]
 fn the_log_and_the_counters_agree_with_the_events() {
     let counters = Counters::default();
-    let log = Log::default();
-    // With a single subscriber, `tracing` caches the interest in an event on the thread that first
-    // emits it. Other tests run in parallel without a subscriber, so a second one is needed.
-    let _another = tracing::Dispatch::new(Log::default());
+    let log = Log::of_this_thread();
     // A single-threaded runtime, so that all its work is counted on this thread.
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-    let received = tracing::subscriber::with_default(log.clone(), || {
-        metrics::with_local_recorder(&counters, || {
-            runtime.block_on(async {
-                let storage = Scripted::new();
-                let limits = SystemConfig::default().dormant_after(Duration::from_secs(4));
-                let policy = StandardPolicy::transient().intensity(1, Duration::from_secs(60));
-                let builder =
-                    Streamkeeper::builder().shared_storage(storage.clone()).config(limits);
-                let keeper = builder.policy(policy).start().await.unwrap();
-                let mut events = keeper.events();
-                let s = name("s");
-                keeper.create(&s, stream()).await.unwrap();
-                tokio::time::sleep(Duration::from_secs(20)).await;
-                storage.script(|_| Fault::Panic);
-                for _ in 0..2 {
-                    assert!(keeper.append(&s, message("x")).await.is_err());
-                    settle().await;
-                }
-                drain(&mut events).await
-            })
+    let received = metrics::with_local_recorder(&counters, || {
+        runtime.block_on(async {
+            let storage = Scripted::new();
+            let limits = SystemConfig::default().dormant_after(Duration::from_secs(4));
+            let policy = StandardPolicy::transient().intensity(1, Duration::from_secs(60));
+            let builder = Streamkeeper::builder().shared_storage(storage.clone()).config(limits);
+            let keeper = builder.policy(policy).start().await.unwrap();
+            let mut events = keeper.events();
+            let s = name("s");
+            keeper.create(&s, stream()).await.unwrap();
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            storage.script(|_| Fault::Panic);
+            for _ in 0..2 {
+                assert!(keeper.append(&s, message("x")).await.is_err());
+                settle().await;
+            }
+            drain(&mut events).await
         })
     });
     let expected = [
@@ -210,7 +203,7 @@ fn the_log_and_the_counters_agree_with_the_events() {
     for once in ["dormant_total", "woken_total"] {
         assert_eq!(count(once), Some(1), "{once}");
     }
-    let logged = log.0.lock().clone();
+    let logged = log.messages();
     let of_streams: Vec<&str> =
         logged.iter().map(String::as_str).filter(|line| line.starts_with("stream ")).collect();
     assert_eq!(of_streams.len(), expected.len(), "{logged:?}");
@@ -253,35 +246,4 @@ impl metrics::Recorder for Counters {
     fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
         Histogram::noop()
     }
-}
-
-/// The messages of the log.
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<String>>>);
-
-impl Visit for Log {
-    fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
-        if field.name() == "message" {
-            self.0.lock().push(format!("{value:?}"));
-        }
-    }
-}
-
-impl tracing::Subscriber for Log {
-    fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
-        metadata.target().starts_with("streamkeeper")
-    }
-
-    fn event(&self, event: &tracing::Event<'_>) {
-        event.record(&mut self.clone());
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-    fn enter(&self, _: &span::Id) {}
-    fn exit(&self, _: &span::Id) {}
 }

@@ -11,7 +11,8 @@ use crate::{StreamOffset, file};
 
 /// Stores the offset in a file. The file is replaced atomically, so it survives a crash.
 ///
-/// Two consumers must not share a file.
+/// Two consumers must not share a file. Until the first batch is handled, there can be a second
+/// file, whose name ends in `.streamkeeper-start`.
 ///
 /// ```
 /// use streamkeeper_client::consumer::{FileOffsets, OffsetStore};
@@ -34,6 +35,12 @@ impl FileOffsets {
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self(path.into())
     }
+
+    /// The file with a copy of the start offset. Releases before 0.1.7 would refuse a second line
+    /// in the main file.
+    fn start_path(&self) -> PathBuf {
+        file::with_suffix(&self.0, ".streamkeeper-start")
+    }
 }
 
 impl OffsetStore for FileOffsets {
@@ -47,7 +54,29 @@ impl OffsetStore for FileOffsets {
     }
 
     fn save(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
-        file::create_or_replace(self.0.clone(), offset.to_string()).boxed()
+        async move {
+            file::create_or_replace(self.0.clone(), offset.to_string()).await?;
+            // A copy that remains has no effect, because it differs from the new offset.
+            _ = file::remove(self.start_path()).await;
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn save_start(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
+        async move {
+            file::create_or_replace(self.start_path(), offset.to_string()).await?;
+            file::replace(self.0.clone(), offset.to_string()).await
+        }
+        .boxed()
+    }
+
+    fn is_at_start(&self) -> BoxFuture<'_, Result<bool, BoxError>> {
+        async move {
+            let start = file::read(self.start_path()).await?;
+            Ok(start.is_some() && start == file::read(self.0.clone()).await?)
+        }
+        .boxed()
     }
 }
 

@@ -7,6 +7,9 @@ use super::OffsetStore;
 use crate::transport::BoxError;
 use crate::{AppendError, Live, Stream, StreamOffset};
 
+/// The line before an offset from [`OffsetStore::save_start`].
+const START: &str = "start";
+
 /// Stores the offset as the last line of a `text/plain` stream, which is created if necessary.
 ///
 /// Loading reads the whole stream, so give it a retention limit if the server supports one.
@@ -37,42 +40,54 @@ impl StreamOffsets {
     pub fn new(stream: Stream) -> Self {
         Self(stream.with_content_type("text/plain"))
     }
+
+    /// Returns the last two whole lines, the later one first.
+    async fn last_lines(&self) -> Result<Vec<String>, BoxError> {
+        let mut end = Vec::new();
+        let mut pages = self.0.follow(StreamOffset::beginning(), Live::CatchUp).skip_ahead();
+        while let Some(page) = pages.next().await {
+            end.extend_from_slice(&page?.data);
+            let before_both = memchr::memrchr_iter(b'\n', &end).nth(2);
+            end.drain(..before_both.map_or(0, |at| at + 1));
+        }
+        // An incomplete line counts only if it is the only one.
+        end.truncate(memchr::memrchr(b'\n', &end).map_or(end.len(), |at| at + 1));
+        Ok(String::from_utf8(end)?.lines().rev().map(str::to_owned).collect())
+    }
+
+    async fn append(&self, lines: String) -> Result<(), BoxError> {
+        // Writing an offset twice is harmless.
+        let append = || self.0.append(lines.clone()).repeat();
+        match append().await {
+            // The stream does not exist yet.
+            Err(AppendError::NotFound { .. }) => {
+                self.0.create().content_type("text/plain").ensure().await?;
+                append().content_type("text/plain").await?;
+            }
+            appended => drop(appended?),
+        }
+        Ok(())
+    }
 }
 
 impl OffsetStore for StreamOffsets {
     fn load(&self) -> BoxFuture<'_, Result<Option<StreamOffset>, BoxError>> {
         async move {
             self.0.create().content_type("text/plain").ensure().await?;
-            let mut last = Vec::new();
-            let mut pages = self.0.follow(StreamOffset::beginning(), Live::CatchUp).skip_ahead();
-            while let Some(page) = pages.next().await {
-                last.extend_from_slice(&page?.data);
-                // The last line may be incomplete; use the last whole one.
-                let whole =
-                    last.len() - last.rsplit(|byte| *byte == b'\n').next().map_or(0, <[u8]>::len);
-                let begin = last[..whole.saturating_sub(1)].iter().rposition(|byte| *byte == b'\n');
-                last.drain(..begin.map_or(0, |at| at + 1));
-            }
-            let text = String::from_utf8(last)?;
-            Ok(text.lines().next().map(StreamOffset::from))
+            Ok(self.last_lines().await?.into_iter().next().map(StreamOffset::from))
         }
         .boxed()
     }
 
     fn save(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
-        async move {
-            // Writing an offset twice is harmless.
-            let append = || self.0.append(format!("{offset}\n")).repeat();
-            match append().await {
-                // The stream does not exist yet.
-                Err(AppendError::NotFound { .. }) => {
-                    self.0.create().content_type("text/plain").ensure().await?;
-                    append().content_type("text/plain").await?;
-                }
-                appended => drop(appended?),
-            }
-            Ok(())
-        }
-        .boxed()
+        self.append(format!("{offset}\n")).boxed()
+    }
+
+    fn save_start(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
+        self.append(format!("{START}\n{offset}\n")).boxed()
+    }
+
+    fn is_at_start(&self) -> BoxFuture<'_, Result<bool, BoxError>> {
+        async move { Ok(self.last_lines().await?.get(1).is_some_and(|line| line == START)) }.boxed()
     }
 }
