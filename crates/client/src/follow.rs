@@ -122,7 +122,8 @@ impl Follow {
     }
 
     /// Continues at the earliest data if retention has removed the requested data, instead of
-    /// ending with [`ReadError::Gone`]. The removed data is skipped.
+    /// ending with [`ReadError::Gone`]. The removed data is skipped. Call it before the first
+    /// poll.
     pub fn skip_ahead(mut self) -> Self {
         if let State::New(Some(follower)) = &mut self.state {
             follower.skip_ahead = true;

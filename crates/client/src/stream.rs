@@ -55,6 +55,8 @@ pub struct Stream {
     pub(crate) url: Arc<str>,
     extra: Arc<[(HeaderName, Value)]>,
     parameters: Arc<[(String, Value)]>,
+    /// The content type that the caller has given this handle.
+    given_type: Option<Arc<str>>,
     /// The content type of the stream, if known. Appends need it.
     content_type: Arc<Mutex<Option<Arc<str>>>>,
     /// The incarnation to which writes are bound.
@@ -74,10 +76,16 @@ impl Stream {
     fn new(client: Client, path: &str) -> Self {
         let path = path.trim_start_matches('/');
         let url = format!("{}/{}", client.url(), utf8_percent_encode(path, PATH)).into();
-        let content_type = Arc::default();
-        let extra = Arc::default();
-        let parameters = Arc::default();
-        Self { client, path: path.into(), url, extra, parameters, content_type, incarnation: None }
+        Self {
+            client,
+            path: path.into(),
+            url,
+            extra: Arc::default(),
+            parameters: Arc::default(),
+            given_type: None,
+            content_type: Arc::default(),
+            incarnation: None,
+        }
     }
 
     /// The URL of the stream.
@@ -123,11 +131,12 @@ impl Stream {
         self
     }
 
-    /// Returns a handle with a known content type. This saves a request before the first append.
+    /// Returns a handle with a known content type. [`create`](Self::create) uses it, and the first
+    /// append need not request it.
     #[must_use]
     pub fn with_content_type(self, content_type: &str) -> Self {
-        *self.content_type.lock() = Some(content_type.into());
-        self
+        self.learn_content_type(Some(content_type));
+        Self { given_type: Some(content_type.into()), ..self }
     }
 
     /// Creates the stream, or confirms that it exists with the same configuration (PROTOCOL.md
@@ -138,7 +147,8 @@ impl Stream {
 
     /// Creates a stream at `path` that starts with this stream's data (PROTOCOL.md section 4.2).
     ///
-    /// Without a fork offset it contains all of the data.
+    /// Without a fork offset it contains all of the data. The request has this handle's headers and
+    /// parameters, so the server refuses to fork a handle with `where`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -156,7 +166,10 @@ impl Stream {
     /// # }
     /// ```
     pub fn fork(&self, path: &str) -> Create {
-        Create::new(self.client.stream(path)).fork_from(self)
+        let mut fork = self.client.stream(path);
+        fork.extra = self.extra.clone();
+        fork.parameters = self.parameters.clone();
+        fork.create().fork_from(self)
     }
 
     /// Appends data (PROTOCOL.md section 5.2). For a JSON stream, the data is one JSON value; the

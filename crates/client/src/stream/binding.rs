@@ -11,7 +11,7 @@ use crate::{RequestError, StreamError};
 impl Stream {
     /// Returns a handle for the stream that has this name now. After that stream is deleted and
     /// created again, appends, closing, trims, erasures, deletion and [`head`](Self::head) fail
-    /// with `Replaced` and change nothing. Reads and `create` still use the name only.
+    /// with `Replaced` and change nothing. Reads, `create` and `fork` use the name only.
     ///
     /// With a server that reports no [`incarnation`](Self::incarnation), the handle is not bound.
     ///

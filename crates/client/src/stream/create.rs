@@ -16,6 +16,9 @@ use crate::{CreateError, RequestError, StreamOffset};
 
 const CONTENT_TYPE: &str = "content-type";
 
+/// The content type of a stream that is created without one.
+const BYTES: &str = "application/octet-stream";
+
 /// Retention limits: the server removes messages beyond them from the beginning of a stream. An
 /// extension: other servers ignore it.
 ///
@@ -111,8 +114,10 @@ impl Create {
         self
     }
 
-    /// The content type. Default: the server's, `application/octet-stream`; of a fork, its
-    /// source's.
+    /// The content type. Default: that of [the handle](Stream::with_content_type), or else
+    /// `application/octet-stream`. A fork has the type of its source.
+    ///
+    /// Without this call, an existing stream of `application/octet-stream` is confirmed too.
     pub fn content_type(self, content_type: impl Into<String>) -> Self {
         self.with(CONTENT_TYPE, Some(content_type.into()))
     }
@@ -181,16 +186,14 @@ impl Create {
     /// A stream of another content type exists, or the request failed.
     pub async fn ensure(self) -> Result<Created, CreateError> {
         let stream = self.stream.clone();
-        let wanted = self.headers.get(CONTENT_TYPE).cloned();
+        let wanted = self.headers.get(CONTENT_TYPE).map_or(BYTES, String::as_str);
+        let accepted = [Some(essence(wanted)), self.type_of_handle().map(essence)];
         let conflict = match self.await {
             Err(error @ CreateError::Conflict { .. }) => error,
             done => return done,
         };
-        let essence =
-            |text: &str| text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-        let wanted = wanted.as_deref().unwrap_or("application/octet-stream");
         match stream.head().await {
-            Ok(found) if essence(&found.content_type) == essence(wanted) => Ok(Created {
+            Ok(found) if accepted.contains(&Some(essence(&found.content_type))) => Ok(Created {
                 created: false,
                 content_type: found.content_type,
                 next_offset: Some(found.next_offset),
@@ -207,15 +210,33 @@ impl Create {
         Ok(call)
     }
 
+    /// The content type of the handle, unless the request has one, or inherits one as a fork.
+    fn type_of_handle(&self) -> Option<&str> {
+        let has_type = self.headers.contains_key(CONTENT_TYPE)
+            || self.headers.contains_key(header_name::STREAM_FORKED_FROM);
+        self.stream.given_type.as_deref().filter(|_| !has_type)
+    }
+
     async fn send(self) -> Result<Created, CreateError> {
+        let Some(content_type) = self.type_of_handle() else { return self.put().await };
+        match self.clone().content_type(content_type).put().await {
+            // Before 0.1.7, the same call created the stream without a content type.
+            Err(conflict @ CreateError::Conflict { .. }) => match self.put().await {
+                Err(CreateError::Conflict { .. }) => Err(conflict),
+                result => result,
+            },
+            result => result,
+        }
+    }
+
+    async fn put(&self) -> Result<Created, CreateError> {
         let call = self.call()?;
         let response = self.stream.client.execute(&call).await?;
         if !response.status.is_success() {
             let forks = self.headers.contains_key(header_name::STREAM_FORKED_FROM);
             return Err(CreateError::from_response(call.context(), &response, forks));
         }
-        let sent =
-            self.headers.get(CONTENT_TYPE).map_or("application/octet-stream", String::as_str);
+        let sent = self.headers.get(CONTENT_TYPE).map_or(BYTES, String::as_str);
         let content_type = response.header(CONTENT_TYPE).unwrap_or(sent).to_owned();
         self.stream.learn_content_type(Some(&content_type));
         Ok(Created {
@@ -234,6 +255,11 @@ impl IntoFuture for Create {
     fn into_future(self) -> Self::IntoFuture {
         self.send().boxed()
     }
+}
+
+/// A content type without its parameters, in lower case.
+fn essence(content_type: &str) -> String {
+    content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
 /// Rounds up, because a stream must not expire early.

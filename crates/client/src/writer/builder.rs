@@ -43,6 +43,8 @@ pub struct WriterBuilder {
     options: Options,
     /// Whether the epoch was chosen. Otherwise the writer claims one.
     has_epoch: bool,
+    /// The value of `auto_claim`, if it was called.
+    auto_claim: Option<bool>,
 }
 
 impl WriterBuilder {
@@ -60,7 +62,7 @@ impl WriterBuilder {
             on_send: None,
             on_error: None,
         };
-        Self { options, has_epoch: false }
+        Self { options, has_epoch: false, auto_claim: None }
     }
 
     pub(super) fn temporary(stream: Stream) -> Self {
@@ -87,9 +89,9 @@ impl WriterBuilder {
     }
 
     /// If the server knows this epoch or a higher one, takes the one above it. Default: on without
-    /// an [`epoch`](Self::epoch), off with one.
+    /// an [`epoch`](Self::epoch), off with one. If you turn it off without one, the epoch is 0.
     pub fn auto_claim(mut self, claim: bool) -> Self {
-        self.options.auto_claim = claim;
+        self.auto_claim = Some(claim);
         self
     }
 
@@ -232,7 +234,7 @@ impl WriterBuilder {
         positive("max_item_bytes", self.options.max_item_bytes)?;
         positive("max_in_flight", self.options.limits.max_in_flight)?;
         positive("max_unacknowledged_bytes", self.options.max_unacknowledged_bytes)?;
-        let auto_claim = self.options.auto_claim || !self.has_epoch;
+        let auto_claim = self.auto_claim.unwrap_or(!self.has_epoch);
         Ok(Options { auto_claim, ..self.options })
     }
 }

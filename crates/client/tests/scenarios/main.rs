@@ -4,12 +4,14 @@
 #![allow(clippy::unwrap_used, reason = "a failed test panics with the reason")]
 
 mod appending_many;
+mod consumer_recovery;
 mod consuming;
 mod credentials;
 #[cfg(feature = "tower")]
 mod embedded;
 mod epochs;
 mod following;
+mod handles;
 mod kit;
 mod listing;
 mod piping;

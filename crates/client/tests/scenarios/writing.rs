@@ -172,6 +172,19 @@ async fn a_claim_raises_the_epoch() {
 }
 
 #[tokio::test]
+async fn a_writer_that_may_not_claim_an_epoch_fences_no_other() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    stream.append("1").producer("w", 7, 0).await.unwrap();
+    let writer = stream.writer("w").auto_claim(false).start().unwrap();
+    writer.append("2").await.unwrap();
+    let error = writer.flush().await.unwrap_err();
+    let stale = matches!(&error, WriterError::Failed { error: AppendError::StaleEpoch { .. }, .. });
+    assert!(stale, "{error}");
+    stream.append("3").producer("w", 7, 1).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_writer_of_a_stream_that_is_closed_or_missing_says_so() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "text/plain").await;

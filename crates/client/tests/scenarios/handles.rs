@@ -1,0 +1,72 @@
+//! The settings of a stream's handle apply to its calls.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use http::header::AUTHORIZATION;
+use streamkeeper_client::{CreateError, Value};
+
+use crate::kit::Bench;
+
+const JSON: &str = "application/json";
+const BYTES: &str = "application/octet-stream";
+
+#[tokio::test]
+async fn a_stream_is_created_with_the_content_type_of_its_handle() {
+    let bench = Bench::start().await;
+    let stream = bench.client.stream("/my-app/events").with_content_type(JSON);
+    assert_eq!(stream.create().await.unwrap().content_type, JSON);
+    for item in [1, 2] {
+        stream.append_json(&item).unwrap().await.unwrap();
+    }
+    assert_eq!(stream.read_json::<u32>("-1").await.unwrap().items, [1, 2]);
+    assert!(!stream.create().await.unwrap().created);
+
+    let other = bench.client.stream("other").with_content_type(JSON);
+    let created = other.create().content_type("text/plain").await.unwrap();
+    assert_eq!(created.content_type, "text/plain");
+    let fork = bench.client.stream("fork").with_content_type(JSON);
+    assert_eq!(fork.create().fork_from(&other).await.unwrap().content_type, "text/plain");
+}
+
+#[tokio::test]
+async fn a_content_type_that_a_handle_has_only_learned_is_not_used_for_the_next_stream() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", JSON).await;
+    stream.append("1").await.unwrap();
+    stream.delete().await.unwrap();
+    assert_eq!(stream.create().await.unwrap().content_type, BYTES);
+}
+
+#[tokio::test]
+async fn a_typed_handle_confirms_a_stream_of_bytes_but_not_one_of_another_type() {
+    let bench = Bench::start().await;
+    let bytes = bench.stream("bytes", BYTES).await.with_content_type(JSON);
+    assert_eq!(bytes.create().await.unwrap().content_type, BYTES);
+    let text = bench.stream("text", "text/plain").await.with_content_type(JSON);
+    assert!(matches!(text.create().await, Err(CreateError::Conflict { .. })));
+
+    // A limit that these streams do not have.
+    let json = bench.stream("json", JSON).await.with_content_type(JSON);
+    for (stream, is_accepted) in [(bytes, true), (json, true), (text, false)] {
+        let ensured = stream.create().max_bytes(100).ensure().await;
+        assert_eq!(ensured.is_ok(), is_accepted, "{stream:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_fork_is_requested_with_the_headers_and_parameters_of_its_source() {
+    let bench = Bench::start().await;
+    let asked = Arc::new(AtomicUsize::new(0));
+    let count = asked.clone();
+    let token = Value::computed(move || {
+        count.fetch_add(1, Ordering::Relaxed);
+        async { Ok("Bearer secret".to_owned()) }
+    });
+    let source = bench.stream("source", JSON).await.with_header(AUTHORIZATION, token);
+    source.clone().with_parameter("tenant", "acme").fork("fork").await.unwrap();
+    assert_eq!(asked.load(Ordering::Relaxed), 1);
+    assert!(bench.proxy.lines("PUT")[0].contains("/fork?tenant=acme"));
+    let refused = source.with_parameter("where", "n=1").fork("filtered").await.unwrap_err();
+    assert!(refused.to_string().contains("where"), "{refused}");
+}
