@@ -12,6 +12,7 @@ pub(crate) mod derived;
 mod durations;
 pub mod file;
 pub(crate) mod file_changes;
+mod given;
 pub mod limits;
 pub mod listen;
 pub mod live_appends;

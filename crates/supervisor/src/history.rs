@@ -8,7 +8,10 @@ use rand::rngs::StdRng;
 use tokio::time::Instant;
 
 use crate::panics::panic_message;
-use crate::{ExitReason, Incident, Intensity, LONGEST_WAIT, RestartPolicy, RestartWindow, Verdict};
+use crate::{
+    ChildRef, ExitReason, Incident, Intensity, LONGEST_WAIT, RestartPolicy, RestartWindow, TaskRef,
+    Verdict,
+};
 
 /// Number of restarts within a period that are counted, unless the policy allows more. Each takes
 /// 16 bytes.
@@ -21,6 +24,8 @@ pub(crate) struct History {
     started: Option<Duration>,
     /// Whether the supervisor has killed the current incarnation on request.
     kill_requested: bool,
+    /// Whether the last incarnation has asked for short delays.
+    fits_delays: bool,
     pub(crate) restarts: u64,
     pub(crate) last_exit: Option<ExitReason>,
 }
@@ -32,13 +37,15 @@ impl History {
             consecutive: 0,
             started: None,
             kill_requested: false,
+            fits_delays: false,
             restarts: 0,
             last_exit: None,
         }
     }
 
     /// Records that the child is up.
-    pub(crate) fn started(&mut self, now: Duration) {
+    pub(crate) fn started(&mut self, child: &ChildRef, now: Duration) {
+        self.fits_delays = child.task().is_some_and(TaskRef::fits_restart_delays);
         self.started = Some(now);
         self.kill_requested = false;
     }
@@ -84,7 +91,7 @@ impl History {
         let counts = self.exit_counts();
         self.kill_requested = false;
         let incident = Incident {
-            fits_delays: false,
+            fits_delays: self.fits_delays,
             child,
             exit,
             restarts_in_period: if counts { self.window.count(now) } else { 0 },

@@ -7,9 +7,8 @@ use streamkeeper::protocol::stream::RetentionRules;
 use streamkeeper::{Builder, Streamkeeper, SystemConfig};
 use streamkeeper_http::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
 
-use crate::config::memory;
-use crate::config::restart_rule::{self, PrefixPolicy};
 use crate::config::{AuthConfig, Cache, ServerConfig};
+use crate::config::{memory, restart_rule};
 
 /// The longest that a live read takes if its client reads, jitter included.
 pub(crate) fn longest_live(config: &ServerConfig) -> Duration {
@@ -21,8 +20,10 @@ pub(crate) fn longest_live(config: &ServerConfig) -> Duration {
 pub(crate) fn system_builder(config: &ServerConfig, rules: &RetentionRules) -> Builder {
     let mut builder = Streamkeeper::builder().config(system_config(config));
     let policies = restart_rule::resolve(&config.routes.restart_policy);
-    for PrefixPolicy { prefix, policy, quarantine_time } in policies {
-        builder = builder.policy_for(&prefix, policy).quarantine_time_for(&prefix, quarantine_time);
+    for resolved in policies {
+        builder = builder
+            .policy_for(&resolved.prefix, resolved.policy())
+            .quarantine_time_for(&resolved.prefix, resolved.quarantine_time);
     }
     rules.iter().cloned().fold(builder, Builder::retention_rule)
 }
@@ -30,7 +31,7 @@ pub(crate) fn system_builder(config: &ServerConfig, rules: &RetentionRules) -> B
 /// Replaces the restart policies of a running stream system.
 pub(crate) fn set_restart_policies(keeper: &Streamkeeper, config: &ServerConfig) {
     let policies = restart_rule::resolve(&config.routes.restart_policy).into_iter();
-    let policies = policies.map(|it| (it.prefix, it.policy, it.quarantine_time));
+    let policies = policies.map(|it| (it.prefix.clone(), it.policy(), it.quarantine_time));
     keeper.set_prefix_policies(policies.collect());
 }
 

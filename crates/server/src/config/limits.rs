@@ -155,7 +155,8 @@ pub struct LimitConfig {
 
     /// If more streams than this are active, idle ones become dormant before --dormant-after.
     ///
-    /// With the default, streams that are used every few seconds may exceed it, within --memory.
+    /// If you omit this setting, streams that are used every few seconds may exceed the default, as
+    /// far as --memory allows. A value that you give also limits them, even if it is 10000.
     #[arg(
         long,
         default_value = "10000",

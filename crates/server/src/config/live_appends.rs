@@ -15,7 +15,8 @@ use super::variable::variables;
 pub struct LiveAppendConfig {
     /// Maximum number of open live appends. More fail with 503. `0`: no limit.
     ///
-    /// A live append (`Stream-Append: live`) stores its messages as they arrive.
+    /// A live append (`Stream-Append: live`) stores its messages as they arrive. If you omit this
+    /// setting, fewer are admitted while --memory is nearly used up.
     #[arg(
         long,
         default_value = "10000",

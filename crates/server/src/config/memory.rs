@@ -2,7 +2,7 @@
 
 mod guard;
 
-use streamkeeper::{REQUEST_OVERHEAD, Streamkeeper, SystemConfig};
+use streamkeeper::{REQUEST_OVERHEAD, Streamkeeper};
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_storage::Storage;
 
@@ -71,15 +71,10 @@ fn fit(config: &ServerConfig, memory: u64) -> ServerConfig {
     config
 }
 
-/// Maximum number of busy streams that keep their actors. Only the default of
-/// `--max-awake-streams` gives way to them: an operator who sets another value may rely on it.
+/// Maximum number of busy streams that keep their actors.
 pub(crate) fn max_busy_streams(config: &ServerConfig) -> usize {
-    let limits = &config.limits;
-    if limits.max_awake_streams == SystemConfig::default().awake_streams {
-        streams_within(limits.memory.unwrap_or(ASSUMED_MEMORY))
-    } else {
-        limits.max_awake_streams
-    }
+    let fitting = streams_within(config.limits.memory.unwrap_or(ASSUMED_MEMORY));
+    config.given_awake_streams().unwrap_or(fitting)
 }
 
 /// Number of active streams that fit into their part of the memory.

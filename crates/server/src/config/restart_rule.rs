@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use streamkeeper::SystemConfig;
-use streamkeeper::supervisor::{OnExhausted, RestartPolicy, StandardPolicy};
+use streamkeeper::supervisor::{ExactDelays, OnExhausted, RestartPolicy, StandardPolicy};
 
 use super::path::bare;
 use super::prefix::{Mistake, Prefixed};
@@ -61,8 +62,17 @@ pub struct InvalidRestartRule {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct PrefixPolicy {
     pub(crate) prefix: String,
-    pub(crate) policy: StandardPolicy,
+    policy: StandardPolicy,
+    /// Whether a rule has given `max-delay`, which then applies as it is.
+    has_max_delay: bool,
     pub(crate) quarantine_time: Duration,
+}
+
+impl PrefixPolicy {
+    pub(crate) fn policy(&self) -> Arc<dyn RestartPolicy> {
+        let policy = self.policy.clone();
+        if self.has_max_delay { Arc::new(ExactDelays::new(policy)) } else { Arc::new(policy) }
+    }
 }
 
 /// Returns the policy of each prefix that has a rule. Rules with longer prefixes override those
@@ -75,6 +85,7 @@ pub(crate) fn resolve(rules: &[RestartRule]) -> Vec<PrefixPolicy> {
         let mut resolved = PrefixPolicy {
             prefix: prefix.to_owned(),
             policy: StandardPolicy::transient(),
+            has_max_delay: false,
             quarantine_time: SystemConfig::default().quarantine_time,
         };
         for rule in rules.iter().filter(|rule| prefix.starts_with(&rule.prefix)) {
@@ -89,8 +100,9 @@ impl RestartRule {
     /// Returns a sentence for each prefix whose delays keep its limit from being reached. A server
     /// accepts such rules, and logs a warning.
     pub fn warnings(rules: &[Self]) -> Vec<String> {
-        let warning = |PrefixPolicy { prefix, policy, .. }| {
-            Some(format!("--restart-policy for {}*: {}", prefix.escape_debug(), policy.warning()?))
+        let warning = |resolved: PrefixPolicy| {
+            let warning = resolved.policy().warning()?;
+            Some(format!("--restart-policy for {}*: {warning}", resolved.prefix.escape_debug()))
         };
         resolve(rules).into_iter().filter_map(warning).collect()
     }
@@ -109,10 +121,7 @@ impl RestartRule {
             backoff.initial = backoff.initial.min(max_delay);
         }
         *on_exhausted = self.then.unwrap_or(*on_exhausted);
-        if self.max_delay.is_some() {
-            // Records the choice, so that it applies even if it equals the default.
-            resolved.policy = resolved.policy.clone().backoff(resolved.policy.backoff);
-        }
+        resolved.has_max_delay |= self.max_delay.is_some();
         resolved.quarantine_time = self.quarantine.unwrap_or(resolved.quarantine_time);
     }
 
@@ -175,8 +184,8 @@ mod tests {
     fn policies(list: &str) -> Vec<String> {
         let rules: Vec<RestartRule> =
             list.split(' ').map(|rule| rule.parse().expect(rule)).collect();
-        let describe = |PrefixPolicy { prefix, policy, quarantine_time }| {
-            format!("{prefix}: {}; {quarantine_time:?}", policy.describe())
+        let describe = |it: PrefixPolicy| {
+            format!("{}: {}; {:?}", it.prefix, it.policy().describe(), it.quarantine_time)
         };
         resolve(&rules).into_iter().map(describe).collect()
     }
@@ -215,6 +224,18 @@ mod tests {
             [
                 ": 5 restarts in 60s with delays of 120s to 120s, then quarantine; 60s",
                 "a: 5 restarts in 60s without delay, then quarantine; 60s"
+            ]
+        );
+    }
+
+    #[test]
+    fn a_given_maximum_applies_whatever_its_value_and_is_inherited() {
+        assert_eq!(
+            policies("max-delay=30s:a/ restarts=7:a/b/ delay=0s:c/"),
+            [
+                "a/: 5 restarts in 60s with delays of 0ns to 30s, then quarantine; 60s",
+                "a/b/: 7 restarts in 60s with delays of 0ns to 30s, then quarantine; 60s",
+                "c/: 5 restarts in 60s, then quarantine; 60s",
             ]
         );
     }

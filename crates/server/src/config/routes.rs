@@ -6,6 +6,7 @@ use clap::Args;
 use streamkeeper_auth::AccessGrant;
 use streamkeeper_http::HttpConfig;
 
+use super::given::GivenSettings;
 use super::path::bare;
 use super::variable::variables;
 use super::{RestartRule, RetentionRuleList, value};
@@ -70,8 +71,11 @@ pub struct RouteConfig {
     /// Reaction to a crash of a stream's actor, such as `restarts=100,then=escalate:orders/`.
     ///
     /// Without a prefix, a policy applies to all streams. The settings and their defaults:
-    /// restarts=5, period=60s, delay=0s, max-delay=30s, then=quarantine (or escalate, or stop),
-    /// quarantine=60s (0s: until it is released).
+    /// restarts=5, period=60s, delay=0s, then=quarantine (or escalate, or stop), quarantine=60s
+    /// (0s: until it is released).
+    ///
+    /// The delay doubles with each restart, up to the setting max-delay. If you omit that, the
+    /// delays fit into the period and remain below 500ms, or below 30s if you raise delay.
     ///
     /// May be repeated, or be a list with spaces.
     // Not in `OperationConfig`, for the same reason as `jwt_grant`.
@@ -92,6 +96,10 @@ pub struct RouteConfig {
     // Not in `OperationConfig`, for the same reason as `jwt_grant`.
     #[arg(long, value_name = "SETTINGS:PREFIX")]
     pub retention_rule: Vec<RetentionRuleList>,
+
+    // Not in `ServerConfig`, for the same reason as `jwt_grant`.
+    #[arg(skip)]
+    pub(super) given: GivenSettings,
 }
 
 impl RouteConfig {

@@ -6,6 +6,7 @@ use clap::{ArgMatches, Args, Command};
 
 use super::ServerConfig;
 use super::file::{ConfigFile, flags};
+use super::given::GivenSettings;
 use super::sources::Sources;
 
 /// A configuration, and the text of each flag, given or default.
@@ -19,7 +20,8 @@ pub struct Settings {
 
 impl Settings {
     /// Combines a configuration with the arguments from which it was parsed.
-    pub fn new(config: ServerConfig, matches: &ArgMatches) -> Self {
+    pub fn new(mut config: ServerConfig, matches: &ArgMatches) -> Self {
+        config.routes.given = GivenSettings::of(matches, &ConfigFile::default());
         let command = ServerConfig::augment_args(Command::new("streamkeeper"));
         let values = flags(&command).filter_map(|flag| {
             let texts = matches.get_raw(flag.get_id().as_str()).into_iter().flatten();
@@ -34,7 +36,9 @@ impl Settings {
     #[doc(hidden)]
     pub fn with_file(config: ServerConfig, matches: &ArgMatches, file: &ConfigFile) -> Self {
         let sources = Sources::of(&config, matches, file);
-        Self { sources, ..Self::new(config, matches) }
+        let mut settings = Self { sources, ..Self::new(config, matches) };
+        settings.config.routes.given = GivenSettings::of(matches, file);
+        settings
     }
 
     /// A sentence for each value that another source hides, or that is easily misunderstood.
@@ -45,8 +49,13 @@ impl Settings {
 
     /// The names of the flags with different values.
     pub(crate) fn differences(&self, other: &Self) -> Vec<String> {
-        let differs = |name: &&String| self.values.get(*name) != other.values.get(*name);
+        let differs = |name: &&String| self.setting(name) != other.setting(name);
         self.values.keys().filter(differs).cloned().collect()
+    }
+
+    /// The texts of a flag, and whether they were given, if that makes a difference.
+    fn setting(&self, name: &str) -> (Option<&Vec<String>>, bool) {
+        (self.values.get(name), self.config.routes.given.contains(name))
     }
 
     /// Replaces the value of a flag by that of other settings.

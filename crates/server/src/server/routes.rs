@@ -38,7 +38,7 @@ pub(super) struct ClientRoutes {
     pub(super) added: Router,
     /// The paths below which streams live, longest first.
     base_paths: Vec<String>,
-    /// Whether the base paths are those of the default.
+    /// Whether `--base-path` is omitted.
     has_default_paths: bool,
     has_pages: bool,
     has_credentials: bool,
@@ -53,7 +53,7 @@ impl ClientRoutes {
         backend: &Backend,
     ) -> Self {
         let mut base_paths = config.routes.base_path.clone();
-        let has_default_paths = base_paths == DEFAULT_BASE_PATHS;
+        let has_default_paths = !config.has_given_base_paths();
         base_paths.sort_by_key(|path| Reverse(path.len()));
         base_paths.dedup();
         let has = |wanted: &str| base_paths.iter().any(|path| path == wanted);

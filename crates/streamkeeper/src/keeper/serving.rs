@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use streamkeeper_protocol::{ProducerId, ReadFrom, StreamName};
 use streamkeeper_storage::Revision;
-use streamkeeper_supervisor::StandardPolicy;
+use streamkeeper_supervisor::RestartPolicy;
 
 use crate::{PageReader, ReadError, Streamkeeper};
 
@@ -129,7 +129,7 @@ impl Streamkeeper {
     /// Replaces the restart policies and the quarantine times of all prefixes, for the reload of a
     /// server. They apply from each stream's next crash.
     #[doc(hidden)]
-    pub fn set_prefix_policies(&self, by_prefix: Vec<(String, StandardPolicy, Duration)>) {
+    pub fn set_prefix_policies(&self, by_prefix: Vec<(String, impl RestartPolicy, Duration)>) {
         self.system.registry.set_prefix_policies(by_prefix);
     }
 

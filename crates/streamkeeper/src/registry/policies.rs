@@ -70,7 +70,10 @@ fn for_streams(prefix: &str, policy: impl RestartPolicy) -> Arc<dyn RestartPolic
 
 impl Registry {
     /// Replaces the policies and the quarantine times of all prefixes.
-    pub(crate) fn set_prefix_policies(&self, by_prefix: Vec<(String, StandardPolicy, Duration)>) {
+    pub(crate) fn set_prefix_policies(
+        &self,
+        by_prefix: Vec<(String, impl RestartPolicy, Duration)>,
+    ) {
         let mut policies = self.policies.write();
         policies.by_prefix = PrefixMap::default();
         policies.quarantine_times = PrefixMap::default();

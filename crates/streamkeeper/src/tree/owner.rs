@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use ractor::ActorCell;
 use streamkeeper_supervisor::{
-    ChildFailure, ChildSpec, ChildStartError, ExitReason, FittedDelays, NoObserver, Shutdown,
-    StandardPolicy, Supervisor, SupervisorFlags, TaskContext,
+    ChildFailure, ChildSpec, ChildStartError, ExitReason, NoObserver, Shutdown, StandardPolicy,
+    Supervisor, SupervisorFlags, TaskContext,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -89,15 +89,17 @@ impl Starter {
 
     /// Returns the spec of a child that starts a run at each of its own starts.
     pub(crate) fn into_child_spec(self, id: String) -> ChildSpec {
-        let policy = FittedDelays::new(StandardPolicy::permanent());
-        let spec = ChildSpec::with_parent(id, policy, move |supervisor| {
+        let spec = ChildSpec::with_parent(id, StandardPolicy::permanent(), move |supervisor| {
             let starter = self.clone();
             async move {
                 let run = starter.start().await.map_err(|error| match error {
                     StartError::Tree(error) => error,
                     error => ChildStartError::failed(error),
                 })?;
-                Ok(supervisor.spawn(|context| run.into_child(context))?.into())
+                let task = supervisor.spawn(|context| run.into_child(context))?;
+                // All streams are unavailable until the restart.
+                task.fit_restart_delays();
+                Ok(task.into())
             }
         });
         spec.shutdown(SHUTDOWN)

@@ -8,8 +8,8 @@ use futures::{FutureExt, StreamExt};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use streamkeeper::storage_log::{LogOptions, LogStorage};
 use streamkeeper::supervisor::{
-    ChildSpec, ExitReason, NoObserver, OnExhausted, StandardPolicy, Strategy, Supervisor,
-    SupervisorFlags,
+    ChildSpec, ExactDelays, ExitReason, NoObserver, OnExhausted, RestartPolicy, StandardPolicy,
+    Strategy, Supervisor, SupervisorFlags,
 };
 use streamkeeper::{Builder, ReadFrom, StartError, Streamkeeper, Unavailable, Update};
 use streamkeeper_testkit::{DEADLINE, spawn};
@@ -155,5 +155,27 @@ async fn each_end_of_a_parent_answers_the_accepted_appends() {
         assert!(appends.await.iter().all(Result::is_ok));
         assert_eq!(keeper.stopped().await, ExitReason::Shutdown);
         assert_eq!(storage.state("s").unwrap().tail, 25);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_system_with_a_higher_restart_limit_returns_at_once_unless_its_delays_are_exact() {
+    let tolerant = StandardPolicy::permanent().intensity(100, Duration::from_secs(60));
+    let policies: [(Arc<dyn RestartPolicy>, bool); 2] =
+        [(Arc::new(tolerant.clone()), true), (Arc::new(ExactDelays::new(tolerant)), false)];
+    for (policy, is_prompt) in policies {
+        let (mut child, keeper) = fragile().child_spec("streams");
+        child.policy = policy;
+        let _supervisor = supervise(vec![child]).await;
+        keeper.create("s", stream()).await.unwrap();
+        let mut outages = 0;
+        for _ in 0..12 {
+            keeper.append("s", message("x")).await.unwrap();
+            assert!(keeper.kill("s"));
+            sleep(Duration::from_millis(100)).await;
+            outages += usize::from(keeper.health().is_err());
+            sleep(Duration::from_secs(40)).await;
+        }
+        assert_eq!(outages == 0, is_prompt, "{outages}");
     }
 }

@@ -149,7 +149,7 @@ impl<K: Key> Children<K> {
         };
         match result {
             Ok(up) => {
-                child.history.started(self.began.elapsed());
+                child.history.started(&up, self.began.elapsed());
                 child.phase = Phase::Running { child: up.clone() };
                 self.keys.insert(up.id(), key.clone());
                 self.troubled.clear(key);

@@ -53,6 +53,8 @@ struct TaskCell {
     task: AtomicWaker,
     killed: AtomicBool,
     ended: AtomicBool,
+    /// See [`TaskRef::fit_restart_delays`].
+    fits_delays: AtomicBool,
     end: Notify,
     abort: OnceLock<AbortHandle>,
 }
@@ -68,9 +70,22 @@ impl TaskRef {
             task: AtomicWaker::new(),
             killed: AtomicBool::new(false),
             ended: AtomicBool::new(false),
+            fits_delays: AtomicBool::new(false),
             end: Notify::new(),
             abort: OnceLock::new(),
         }))
+    }
+
+    /// Makes the supervisor treat this child's policy as if it were wrapped in
+    /// [`FittedDelays`](crate::FittedDelays), even if the application has replaced that policy.
+    /// Call it in the child's start function.
+    #[doc(hidden)]
+    pub fn fit_restart_delays(&self) {
+        self.0.fits_delays.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn fits_restart_delays(&self) -> bool {
+        self.0.fits_delays.load(Ordering::Relaxed)
     }
 
     /// Spawns the task. `report` is called exactly once, after `work` was dropped: with its output,

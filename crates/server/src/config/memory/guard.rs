@@ -10,7 +10,7 @@ use http::Request;
 use http_body::Body;
 use parking_lot::Mutex;
 use streamkeeper::Unavailable;
-use streamkeeper_http::{HttpConfig, Operation, Problem, StreamService};
+use streamkeeper_http::{Operation, Problem, StreamService};
 use tokio::time::Instant;
 
 use crate::config::{ServerConfig, StorageKind};
@@ -52,10 +52,10 @@ impl MemoryGuard {
             limit = with_messages.min(available.unwrap_or(u64::MAX)).max(limit);
         }
         let assured = (limit / ASSURED_BYTES) as usize;
-        let live_appends = match config.live_appends.max_live_appends {
-            most if most == HttpConfig::default().max_live_appends => assured,
-            0 => usize::MAX,
-            most => most.max(assured),
+        let live_appends = match config.given_live_appends() {
+            None => assured,
+            Some(0) => usize::MAX,
+            Some(most) => most.max(assured),
         };
         let live_readers = config.limits.max_live_readers.max(assured);
         let connections = config.connections.max_connections;

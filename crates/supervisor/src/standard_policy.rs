@@ -1,0 +1,319 @@
+//! The built-in restart policy, and the wrappers that decide about its delays.
+
+use std::time::Duration;
+
+use crate::{Backoff, Incident, Intensity, Restart, RestartPolicy, Verdict};
+
+/// The default delays of all allowed restarts together take at most the period divided by this.
+const DELAY_DIVISOR: u32 = 10;
+/// Lower bound of the longest default delay. It keeps a child that cannot start from spinning.
+const MIN_DELAY_LIMIT: Duration = Duration::from_millis(1);
+/// Upper bound of the longest default delay. Callers can wait that long instead of failing.
+const MAX_DELAY_LIMIT: Duration = Duration::from_millis(500);
+
+/// The reaction to a child that exceeds its intensity.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum OnExhausted {
+    /// [`Verdict::Quarantine`].
+    Quarantine,
+    /// [`Verdict::Escalate`], as in OTP.
+    Escalate,
+    /// [`Verdict::Stop`].
+    Stop,
+}
+
+/// The built-in policy: a restart type, an intensity and a backoff.
+///
+/// The delay grows with each [consecutive](Incident::consecutive) restart, by default up to 30 s.
+/// So a child with a high limit can outlast an outage of something that it needs. If its callers
+/// wait for each restart, use [`FittedDelays`] instead.
+///
+/// If the delays of a backoff that you have set do not fit into the period, the limit cannot stop a
+/// child that keeps crashing, and [`warning`](RestartPolicy::warning) says so.
+#[derive(Debug, Clone, PartialEq)]
+pub struct StandardPolicy {
+    /// Selects the exits that cause a restart.
+    pub restart: Restart,
+    /// The restart limit, counted for each child on its own.
+    pub intensity: Intensity,
+    /// The wait before each restart.
+    pub backoff: Backoff,
+    /// The reaction when the limit is exceeded.
+    pub on_exhausted: OnExhausted,
+}
+
+impl StandardPolicy {
+    /// Always restarts; five restarts a minute, then quarantine.
+    pub fn permanent() -> Self {
+        Self::new(Restart::Permanent)
+    }
+
+    /// Restarts after an abnormal exit; five restarts a minute, then quarantine.
+    pub fn transient() -> Self {
+        Self::new(Restart::Transient)
+    }
+
+    /// Never restarts.
+    pub fn temporary() -> Self {
+        Self::new(Restart::Temporary)
+    }
+
+    /// Replaces the intensity.
+    pub fn intensity(self, max_restarts: u32, period: Duration) -> Self {
+        Self { intensity: Intensity::new(max_restarts, period), ..self }
+    }
+
+    /// Replaces the backoff.
+    pub fn backoff(self, backoff: Backoff) -> Self {
+        Self { backoff, ..self }
+    }
+
+    /// Replaces the reaction to a child that exceeds its intensity.
+    pub fn on_exhausted(self, on_exhausted: OnExhausted) -> Self {
+        Self { on_exhausted, ..self }
+    }
+
+    /// Callers can write this struct completely, so it cannot have a field that says whether its
+    /// delays may be shortened. [`ExactDelays`] says so for the one backoff where that is open.
+    fn delays(&self) -> Delays {
+        if self.backoff == Backoff::default() { Delays::Adjustable } else { Delays::Exact }
+    }
+
+    fn new(restart: Restart) -> Self {
+        Self {
+            restart,
+            intensity: Intensity::default(),
+            backoff: Backoff::default(),
+            on_exhausted: OnExhausted::Quarantine,
+        }
+    }
+
+    /// Whether exact delays leave no time for the allowed restarts.
+    fn exceeds_period(&self, delays: Delays) -> bool {
+        let Intensity { max_restarts, period } = self.intensity;
+        delays == Delays::Exact && !self.backoff.fits(max_restarts, period)
+    }
+
+    fn delay(&self, incident: &Incident<'_>, delays: Delays) -> Duration {
+        if !incident.fits_delays || self.exceeds_period(delays) {
+            return self.backoff.delay(incident.consecutive, incident.chance);
+        }
+        let mut backoff = self.backoff;
+        if delays == Delays::Adjustable {
+            let Intensity { max_restarts, period } = self.intensity;
+            let limit = period / DELAY_DIVISOR / max_restarts.max(1);
+            backoff.max = limit.clamp(MIN_DELAY_LIMIT, MAX_DELAY_LIMIT);
+        }
+        backoff.delay(incident.consecutive.min(incident.restarts_in_period), incident.chance)
+    }
+
+    fn verdict(&self, incident: &Incident<'_>, delays: Delays) -> Verdict {
+        if !self.restart.should_restart(incident.exit) {
+            return Verdict::Stop;
+        }
+        if incident.restarts_in_period >= self.intensity.max_restarts {
+            return match self.on_exhausted {
+                OnExhausted::Quarantine => Verdict::Quarantine,
+                OnExhausted::Escalate => Verdict::Escalate,
+                OnExhausted::Stop => Verdict::Stop,
+            };
+        }
+        Verdict::Restart { after: self.delay(incident, delays) }
+    }
+
+    fn description(&self, delays: Delays) -> String {
+        if self.restart == Restart::Temporary {
+            return "never restarted".to_owned();
+        }
+        let delays = match self.backoff {
+            _ if delays == Delays::Adjustable => String::new(),
+            Backoff { max: Duration::ZERO, .. } => " without delay".to_owned(),
+            Backoff { initial, max, .. } => format!(" with delays of {initial:?} to {max:?}"),
+        };
+        let then = match self.on_exhausted {
+            OnExhausted::Quarantine => "quarantine",
+            OnExhausted::Escalate => "escalate",
+            OnExhausted::Stop => "stop",
+        };
+        format!("{}{delays}, then {then}", self.intensity)
+    }
+
+    fn warning_about(&self, delays: Delays) -> Option<String> {
+        (self.restart != Restart::Temporary && self.exceeds_period(delays)).then(|| {
+            format!(
+                "the limit of `{}` may never be reached, because these delays add up to more than \
+                 the period; shorten the delays, allow fewer restarts, or lengthen the period",
+                self.description(delays)
+            )
+        })
+    }
+}
+
+impl RestartPolicy for StandardPolicy {
+    fn decide(&self, incident: &Incident<'_>) -> Verdict {
+        self.verdict(incident, self.delays())
+    }
+
+    fn intensity(&self) -> Intensity {
+        self.intensity
+    }
+
+    /// Names the delays only if they differ from the default.
+    fn describe(&self) -> String {
+        self.description(self.delays())
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.warning_about(self.delays())
+    }
+}
+
+/// Says whether [`FittedDelays`] may shorten the backoff of a policy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Delays {
+    Adjustable,
+    Exact,
+}
+
+/// A [`StandardPolicy`] whose backoff is never shortened, even for a stream or within
+/// [`FittedDelays`]. You need it only for `Backoff::default()`, because no other is shortened.
+///
+/// ```
+/// use streamkeeper_supervisor::{ExactDelays, RestartPolicy, StandardPolicy};
+///
+/// let policy = ExactDelays::new(StandardPolicy::transient());
+/// assert_eq!(policy.describe(), "5 restarts in 60s with delays of 0ns to 30s, then quarantine");
+/// ```
+#[derive(Debug, Clone)]
+pub struct ExactDelays(StandardPolicy);
+
+impl ExactDelays {
+    /// Wraps a policy.
+    pub fn new(policy: StandardPolicy) -> Self {
+        Self(policy)
+    }
+}
+
+impl RestartPolicy for ExactDelays {
+    fn decide(&self, incident: &Incident<'_>) -> Verdict {
+        self.0.verdict(incident, Delays::Exact)
+    }
+
+    fn intensity(&self) -> Intensity {
+        self.0.intensity
+    }
+
+    fn describe(&self) -> String {
+        self.0.description(Delays::Exact)
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.0.warning_about(Delays::Exact)
+    }
+}
+
+/// A policy whose default delays are shortened, for a child whose callers wait for each restart.
+///
+/// It changes the delays of a [`StandardPolicy`], also if your own policy delegates to one. They
+/// grow only with the restarts within the period. If the backoff is `Backoff::default()`, none
+/// exceeds a tenth of the period divided by the allowed restarts, or 500 ms. So a child that keeps
+/// crashing reaches its limit within seconds.
+///
+/// ```
+/// use std::time::Duration;
+/// use streamkeeper_supervisor::{ChildSpec, FittedDelays, StandardPolicy};
+///
+/// // No delay is longer than 60 ms.
+/// let policy = StandardPolicy::permanent().intensity(100, Duration::from_secs(60));
+/// let child = ChildSpec::task("cache", FittedDelays::new(policy), |_| async { Ok(()) });
+/// ```
+#[derive(Debug, Clone)]
+pub struct FittedDelays<P>(P);
+
+impl<P: RestartPolicy> FittedDelays<P> {
+    /// Wraps a policy.
+    pub fn new(policy: P) -> Self {
+        Self(policy)
+    }
+}
+
+impl<P: RestartPolicy> RestartPolicy for FittedDelays<P> {
+    fn decide(&self, incident: &Incident<'_>) -> Verdict {
+        self.0.decide(&Incident { fits_delays: true, ..*incident })
+    }
+
+    fn intensity(&self) -> Intensity {
+        self.0.intensity()
+    }
+
+    fn describe(&self) -> String {
+        self.0.describe()
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.0.warning()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ExitReason;
+
+    const AT_ONCE: Verdict = Verdict::Restart { after: Duration::ZERO };
+
+    #[test]
+    fn the_table_of_policy_and_exit() {
+        let normal = ExitReason::Normal;
+        let panicked = ExitReason::Panicked("x".into());
+        let table = [
+            (StandardPolicy::permanent(), &normal, AT_ONCE),
+            (StandardPolicy::permanent(), &panicked, AT_ONCE),
+            (StandardPolicy::transient(), &normal, Verdict::Stop),
+            (StandardPolicy::transient(), &ExitReason::Shutdown, Verdict::Stop),
+            (StandardPolicy::transient(), &panicked, AT_ONCE),
+            (StandardPolicy::transient(), &ExitReason::Killed, AT_ONCE),
+            (StandardPolicy::temporary(), &normal, Verdict::Stop),
+            (StandardPolicy::temporary(), &panicked, Verdict::Stop),
+        ];
+        for (policy, exit, verdict) in table {
+            assert_eq!(policy.decide(&Incident::first("c", exit)), verdict, "{policy:?} {exit}");
+        }
+    }
+
+    #[test]
+    fn past_the_intensity_the_end_is_what_was_configured() {
+        let ends = [
+            (OnExhausted::Quarantine, Verdict::Quarantine),
+            (OnExhausted::Escalate, Verdict::Escalate),
+            (OnExhausted::Stop, Verdict::Stop),
+        ];
+        for (end, verdict) in ends {
+            let policy = StandardPolicy::transient().on_exhausted(end);
+            let mut incident = Incident::first("c", &ExitReason::Killed);
+            incident.restarts_in_period = 4;
+            assert!(matches!(policy.decide(&incident), Verdict::Restart { .. }));
+            incident.restarts_in_period = 5;
+            assert_eq!(policy.decide(&incident), verdict);
+            // A normal exit causes no restart, so it cannot exceed the limit.
+            incident.exit = &ExitReason::Normal;
+            assert_eq!(policy.decide(&incident), Verdict::Stop);
+        }
+    }
+
+    #[test]
+    fn only_fitted_default_delays_are_shortened() {
+        let policy = StandardPolicy::permanent().intensity(100, Duration::from_secs(60));
+        assert_eq!(policy.clone().backoff(Backoff::default()), policy);
+        let exact = ExactDelays::new(policy.clone());
+        let after = |millis| Verdict::Restart { after: Duration::from_millis(millis) };
+        let mut incident = Incident::first("c", &ExitReason::Killed);
+        incident.consecutive = 12;
+        for (in_period, fitted) in [(3, 40), (12, 60)] {
+            incident.restarts_in_period = in_period;
+            assert_eq!(policy.decide(&incident), after(20_480));
+            assert_eq!(FittedDelays::new(policy.clone()).decide(&incident), after(fitted));
+            assert_eq!(FittedDelays::new(exact.clone()).decide(&incident), after(20_480));
+        }
+    }
+}
