@@ -1,33 +1,38 @@
 //! The Durable Streams protocol over HTTP, as one tower [`Service`](tower::Service) in front of a
 //! [`Streamkeeper`].
 //!
-//! A router serves the streams below wherever it is nested, in an app with any state:
+//! [`StreamService`] serves the streams below wherever it is nested, in an app with any state. Your
+//! own routes can return our errors as a [`Problem`], which has the right status and headers:
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use axum::Router;
-//! use axum::routing::get;
-//! use streamkeeper::Streamkeeper;
-//! use streamkeeper_http::HttpConfig;
+//! use axum::extract::State;
+//! use axum::routing::post;
+//! use streamkeeper::prelude::*;
+//! use streamkeeper_http::{HttpConfig, Problem, StreamService};
 //!
-//! #[derive(Clone)]
-//! struct AppState;
+//! async fn order(State(keeper): State<Streamkeeper>, body: String) -> Result<(), Problem> {
+//!     keeper.append("orders", AppendRequest::json(body)).await?;
+//!     Ok(())
+//! }
 //!
 //! let keeper = Streamkeeper::builder().start().await?;
+//! keeper.create("orders", CreateRequest::json()).await?;
 //! let app: Router = Router::new()
-//!     .route("/", get(|| async { "the rest of the app" }))
-//!     .nest("/v1/stream", streamkeeper_http::router(keeper, HttpConfig::default()))
-//!     .with_state(AppState);
+//!     .route("/orders", post(order))
+//!     .nest_service("/v1/stream", StreamService::new(keeper.clone(), HttpConfig::default()))
+//!     .with_state(keeper);
 //! # let _ = app;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! [`StreamService`] is what the router wraps. [`serve_until`] serves an application and ends in
-//! time.
+//! [`serve_until`] serves an application and ends in time. [`router`] returns the service as a
+//! `Router`, but axum's `nest` does not pass `/v1/stream/` with its last slash to it.
 //!
-//! The router allows every request. There are three ways to restrict them:
+//! The service allows every request. There are three ways to restrict them:
 //!
 //! * An axum layer of your own that checks paths. It needs
 //!   [`HttpConfig::confined`](HttpConfig#structfield.confined), because some requests name streams

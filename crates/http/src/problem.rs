@@ -6,6 +6,7 @@
 //! for humans and may change.
 
 mod response;
+mod values;
 
 use std::borrow::Cow;
 
@@ -34,7 +35,8 @@ const INVALID_TOKEN: HeaderValue = HeaderValue::from_static("Bearer error=\"inva
 const INSUFFICIENT_SCOPE: HeaderValue =
     HeaderValue::from_static("Bearer error=\"insufficient_scope\"");
 
-/// An error response.
+/// An error response. The errors of the stream system convert to it, so a route of your own can
+/// return `Result<_, Problem>` and use `?`.
 #[derive(Debug, Clone)]
 pub struct Problem {
     pub(crate) status: StatusCode,

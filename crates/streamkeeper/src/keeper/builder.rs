@@ -131,7 +131,8 @@ impl Builder {
     /// ```
     ///
     /// The directory is locked until the system ends: see [`Streamkeeper::shutdown`]. If it is in
-    /// use, the start waits for it for 2 s. To set options, pass a
+    /// use, the start waits for it for 2 s. The log reserves 96 MiB of disk space, even without
+    /// streams. To change that or other options, pass a
     /// [`LogStorage`](crate::storage_log::LogStorage) to [`storage`](Self::storage).
     #[cfg(feature = "log")]
     pub fn log(self, dir: impl AsRef<Path>) -> Self {
