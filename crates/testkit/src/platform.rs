@@ -78,38 +78,72 @@ pub fn longest_send_queue(port: u16) -> Option<u64> {
 }
 
 /// Calls `start`, and forbids netlink sockets to the processes that it starts, as
-/// `RestrictAddressFamilies` of systemd does.
+/// `RestrictAddressFamilies` of systemd does. The portable forms never use netlink.
 ///
 /// # Panics
 ///
 /// The system does not filter calls, or `start` panics.
-#[cfg(all(target_os = "linux", not(streamkeeper_portable)))]
 pub fn without_netlink<T: Send>(start: impl FnOnce() -> T + Send) -> T {
+    filtered(Filter::RefuseNetlink, start)
+}
+
+/// Calls `start`. The processes that it starts are killed when they choose the congestion control
+/// of a socket, which shows that call whatever the system's default is. Needs Linux.
+///
+/// # Panics
+///
+/// As [`without_netlink`].
+pub fn killed_by_congestion_control<T: Send>(start: impl FnOnce() -> T + Send) -> T {
+    // The signal would leave a core file.
+    _ = rlimit::Resource::CORE.set(0, 0);
+    filtered(Filter::KillAtCongestionControl, start)
+}
+
+/// A filter of system calls.
+#[derive(Clone, Copy)]
+enum Filter {
+    RefuseNetlink,
+    KillAtCongestionControl,
+}
+
+#[cfg(any(not(target_os = "linux"), streamkeeper_portable))]
+fn filtered<T: Send>(_: Filter, start: impl FnOnce() -> T + Send) -> T {
+    start()
+}
+
+#[cfg(all(target_os = "linux", not(streamkeeper_portable)))]
+fn filtered<T: Send>(filter: Filter, start: impl FnOnce() -> T + Send) -> T {
     // A filter stays with its thread for good.
     let confined = || {
-        forbid_netlink().expect("a filter of system calls");
+        apply(filter).expect("a filter of system calls");
         start()
     };
     std::thread::scope(|scope| scope.spawn(confined).join()).expect("the start does not panic")
 }
 
-/// Calls `start`. The portable forms never use netlink.
-#[cfg(any(not(target_os = "linux"), streamkeeper_portable))]
-pub fn without_netlink<T: Send>(start: impl FnOnce() -> T + Send) -> T {
-    start()
-}
-
 #[cfg(all(target_os = "linux", not(streamkeeper_portable)))]
-fn forbid_netlink() -> seccompiler::Result<()> {
+fn apply(filter: Filter) -> seccompiler::Result<()> {
     use seccompiler::{
         BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
         SeccompRule,
     };
-    let family = libc::AF_NETLINK as u64;
-    let is_netlink = SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, family)?;
-    let calls = [(libc::SYS_socket, vec![SeccompRule::new(vec![is_netlink])?])];
-    let refuse = SeccompAction::Errno(libc::EAFNOSUPPORT as u32);
+    let argument = |index, value: i32| {
+        SeccompCondition::new(index, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, value as u64)
+    };
+    let (call, arguments, action) = match filter {
+        Filter::RefuseNetlink => (
+            libc::SYS_socket,
+            vec![argument(0, libc::AF_NETLINK)?],
+            SeccompAction::Errno(libc::EAFNOSUPPORT as u32),
+        ),
+        Filter::KillAtCongestionControl => (
+            libc::SYS_setsockopt,
+            vec![argument(1, libc::IPPROTO_TCP)?, argument(2, libc::TCP_CONGESTION)?],
+            SeccompAction::KillProcess,
+        ),
+    };
+    let calls = [(call, vec![SeccompRule::new(arguments)?])];
     let processor = std::env::consts::ARCH.try_into()?;
-    let filter = SeccompFilter::new(calls.into(), SeccompAction::Allow, refuse, processor)?;
+    let filter = SeccompFilter::new(calls.into(), SeccompAction::Allow, action, processor)?;
     seccompiler::apply_filter(&BpfProgram::try_from(filter)?)
 }

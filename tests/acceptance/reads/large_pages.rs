@@ -1,10 +1,13 @@
 //! Pages larger than one read: complete, with bounded memory, and from one moment.
 
+use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::stream::offset;
-use streamkeeper_testkit::{Connection, OffsetToken, Request, Server, Stream};
+use streamkeeper_testkit::{
+    Client, Connection, OffsetToken, Request, Server, Stream, binary, eventually, rig,
+};
 use streamkeeper_testkit_embedded::Setup;
 
 /// Appends numbered lines of about 100 KB, and returns all of them.
@@ -32,6 +35,28 @@ async fn a_page_of_many_pieces_is_whole() {
     let from = offset(line * 7 + 5);
     let read = stream.read(&format!("offset={from}")).await.expect(200);
     assert!(read.text() == all[line * 7..]);
+}
+
+/// The test of `unpace_loopback` checks that the choice is Reno.
+#[tokio::test]
+async fn only_a_large_page_changes_the_congestion_control_of_a_local_client() {
+    if !rig::require_linux("congestion controls") {
+        return;
+    }
+    let data = rig::fast_tempdir().unwrap();
+    // The filter is for the server, so cargo must have built it before.
+    binary::path().unwrap();
+    let start = || Server::start(&["--data-dir", data.path().to_str().unwrap(), "--tail-cache=0"]);
+    let mut server = rig::killed_by_congestion_control(start).unwrap();
+    let stream = Stream::create(server.address(), "text/plain").await;
+    let small = fill(&stream, 9).await;
+    assert!(stream.read("").await.expect(200).text() == small);
+
+    fill(&stream, 9).await;
+    let large = Client::new(server.address()).send(&stream.get("")).await;
+    assert!(large.is_err(), "the server has kept the system's congestion control");
+    eventually("the server's end", async || server.exit_status().unwrap().is_some()).await;
+    assert!(server.exit_status().unwrap().unwrap().signal().is_some());
 }
 
 #[tokio::test]

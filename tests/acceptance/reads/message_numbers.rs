@@ -4,7 +4,8 @@ use std::process::Command;
 
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, SMALL_PAGES, Shared};
 use streamkeeper_testkit::stream::{answer, offset};
-use streamkeeper_testkit::{Request, Response, Server, Stream, binary};
+use streamkeeper_testkit::{Request, Response, Server, Stream, binary, eventually};
+use streamkeeper_testkit_embedded::Setup;
 
 const NEXT: &str = "stream-next-message";
 const EARLIEST: &str = "stream-earliest-message";
@@ -72,23 +73,24 @@ async fn a_number_after_the_end_waits_at_the_end() {
             (Some("no-store"), page.header("etag").is_none())
         );
     }
+}
+
+#[tokio::test]
+async fn a_long_poll_from_a_number_after_the_end_receives_the_next_message() {
+    let server = Setup::default().start().await;
+    let waiters = || server.keeper.processes(None, 10).streams.iter().any(|it| it.waiters > 0);
     for (number, cached) in
-        [(10, "public, max-age=60, stale-while-revalidate=300"), (999_999, "no-store")]
+        [(10, "public, max-age=60, stale-while-revalidate=300"), (99, "no-store")]
     {
-        let stream = ten(&server).await;
+        let stream = Stream::create(server.address, "application/json").await;
+        stream.append("[0,1,2,3,4,5,6,7,8,9]").await;
+        eventually("no earlier reader", async || !waiters()).await;
         let waiting = stream.long_poll(&format!("message:{number}")).await;
-        // An append may overtake the read, which then waits at the new end.
-        let mut appended = 10;
-        while !waiting.is_finished() {
-            stream.append(appended.to_string()).await;
-            appended += 1;
-        }
+        // An append that overtakes the read would move the end at which it waits.
+        eventually("a waiting reader", async || waiters()).await;
+        stream.append("10").await;
         let news = answer(waiting).await.expect(200);
-        let messages: Vec<u64> = serde_json::from_str(&news.text()).unwrap();
-        let first = if number == 10 { 10 } else { messages[0].max(10) };
-        let next: u64 = news.header(NEXT).unwrap().parse().unwrap();
-        assert!(first < next, "from {number}");
-        assert_eq!(messages, Vec::from_iter(first..next), "from {number}");
+        assert_eq!((news.text().as_str(), news.header(NEXT)), ("[10]", Some("11")));
         assert_eq!(news.header("cache-control"), Some(cached), "from {number}");
     }
 }
