@@ -55,20 +55,19 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 #[cfg(test)]
 mod tests {
-    use streamkeeper::supervisor::StandardPolicy;
-
-    use super::*;
+    use std::error::Error;
 
     /// The example of the README.
     #[tokio::test]
     async fn an_append_waits_for_the_restart() -> Result<(), Box<dyn Error>> {
+        use std::time::Duration;
+        use streamkeeper::{prelude::*, supervisor::StandardPolicy};
+
         let tolerant = StandardPolicy::transient().intensity(100, Duration::from_secs(60));
         let keeper = Streamkeeper::builder().policy_for("orders/", tolerant).start().await?;
         keeper.create("orders/1", CreateRequest::text().body("paid")).await?;
-
         keeper.kill("orders/1");
-        // Waits for the restart, and succeeds.
-        keeper.append("orders/1", AppendRequest::text("shipped")).await?;
+        keeper.append("orders/1", AppendRequest::text("shipped")).await?; // waits for the restart
 
         let page = keeper.read("orders/1", ReadFrom::Start, 1 << 20).await?;
         assert_eq!(page.payloads(), ["paid", "shipped"]);
