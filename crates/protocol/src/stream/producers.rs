@@ -195,7 +195,7 @@ impl Producers {
     pub fn update(&mut self, newer: &Self) {
         self.epochs = newer.epochs.clone().or(self.epochs.take());
         for (id, state, last_seen) in newer.by_id() {
-            self.known.get_or_insert_default().insert(id, state, last_seen);
+            self.record(id, state, last_seen);
         }
     }
 
@@ -214,10 +214,14 @@ impl Producers {
     /// Applies an append of a producer to its state.
     pub(super) fn accept(&mut self, producer: &Producer, at: Timestamp) {
         let accepted = ProducerState { epoch: producer.epoch, last_seq: producer.seq };
+        self.record(&producer.id, accepted, at);
+    }
+
+    fn record(&mut self, id: &ProducerId, state: ProducerState, at: Timestamp) {
         let known = self.known.get_or_insert_default();
         // Unlike the clock, this time never moves back: it proves which epochs are not forgotten.
-        let seen = known.by_id.get(&producer.id).map_or(at, |(_, seen)| at.max(*seen));
-        known.insert(&producer.id, accepted, seen);
+        let seen = known.by_id.get(id).map_or(at, |(_, seen)| at.max(*seen));
+        known.insert(id, state, seen);
     }
 }
 
