@@ -54,6 +54,7 @@ pub(super) fn start<P: Projection, Open: Fn() -> Outcome<P> + Send + Sync + 'sta
             taken_out: HashSet::new(),
             retries: Retries::default(),
             earliest_retry: Instant::now(),
+            was_lookup: false,
         };
         projector.run(context).await
     })
@@ -101,6 +102,9 @@ struct Projector<P> {
     /// A single instance pauses its retries for as long as the last retry or failure took, so that
     /// healthy streams have half of its time.
     earliest_retry: Instant,
+    /// Whether the latest work was a lookup for a waiting caller. The group's update then goes
+    /// first, so that callers cannot keep events from being applied.
+    was_lookup: bool,
 }
 
 /// The result of an update or a retry.
@@ -116,6 +120,8 @@ impl<P: Projection> Projector<P> {
         loop {
             // Of several instances, retries leave one for new events.
             let may_retry = self.idle.len() > usize::from(self.has_several);
+            let has_idle = !self.idle.is_empty();
+            let was_lookup = self.was_lookup;
             let retry_is_due = async {
                 if Instant::now() < self.earliest_retry {
                     sleep_until(self.earliest_retry).await;
@@ -128,12 +134,8 @@ impl<P: Projection> Projector<P> {
                 Some(finished) = self.calls.next() => self.finish(finished?),
                 name = retry_is_due, if may_retry => self.begin(name, None),
                 // The offset may be reached already, so its caller need not wait for other streams.
-                name = self.progress.next_wanted(), if !self.idle.is_empty() => {
-                    if !self.is_outside_group(&name) {
-                        self.begin(name, Some(GroupUpdate::Appeared));
-                    }
-                }
-                update = self.group.next(), if !self.idle.is_empty() => match update {
+                name = self.progress.next_wanted(), if has_idle && !was_lookup => self.look_up(name),
+                update = self.group.next(), if has_idle => match update {
                     // The retry or the return to the group finds out what has happened.
                     Some((name, _)) if self.is_outside_group(&name) => {}
                     // Only the closure is new. It would be reported after each return to the group.
@@ -143,6 +145,7 @@ impl<P: Projection> Projector<P> {
                     Some((name, update)) => self.begin(name, Some(update)),
                     None => break,
                 },
+                name = self.progress.next_wanted(), if has_idle => self.look_up(name),
             }
             // Neither memory nor a blocking database ever waits, and a kill needs an await point.
             tokio::task::coop::consume_budget().await;
@@ -157,9 +160,18 @@ impl<P: Projection> Projector<P> {
         self.taken_out.contains(name) || self.retries.is_waiting(name)
     }
 
+    /// Asks for the stored offset of a stream that a caller waits for.
+    fn look_up(&mut self, name: StreamName) {
+        if !self.is_outside_group(&name) {
+            self.begin(name, Some(GroupUpdate::Appeared));
+            self.was_lookup = true;
+        }
+    }
+
     /// Gives an idle instance an update, or else the retry of a stream.
     fn begin(&mut self, name: StreamName, update: Option<GroupUpdate>) {
         let mut instance = self.idle.pop().expect("work is taken only for an idle instance");
+        self.was_lookup = false;
         let takes_out = match &update {
             // These are only reported, and the group continues by itself.
             Some(GroupUpdate::Trimmed(_) | GroupUpdate::Unavailable(_)) => false,
