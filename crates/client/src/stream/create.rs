@@ -163,7 +163,7 @@ impl Create {
         self
     }
 
-    /// Begins with the data of `source`, a stream of the same server.
+    /// Begins with all data of `source`, a stream of the same server. Only its URL is used.
     pub fn fork_from(self, source: &Stream) -> Self {
         self.with(header_name::STREAM_FORKED_FROM, Some(source.url_path()))
     }

@@ -75,7 +75,7 @@ pub struct RouteConfig {
     /// (0s: until it is released).
     ///
     /// The delay doubles with each restart, up to the setting max-delay. If you omit that, the
-    /// delays fit into the period and remain below 500ms, or below 30s if you raise delay.
+    /// delays fit into the period and remain below 500ms. If you only raise delay, they grow to 30s.
     ///
     /// May be repeated, or be a list with spaces.
     // Not in `OperationConfig`, for the same reason as `jwt_grant`.
