@@ -43,7 +43,8 @@ async fn only_a_large_page_changes_the_congestion_control_of_a_local_client() {
     if !rig::require_linux("congestion controls") {
         return;
     }
-    let data = rig::fast_tempdir().unwrap();
+    // The server sends no pages from a file system in memory, which /tmp may be.
+    let data = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     // The filter is for the server, so cargo must have built it before.
     binary::path().unwrap();
     let start = || Server::start(&["--data-dir", data.path().to_str().unwrap(), "--tail-cache=0"]);
