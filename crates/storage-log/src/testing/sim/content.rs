@@ -74,9 +74,13 @@ impl Content {
         self.pending.len()
     }
 
-    /// The memory of both copies of the bytes.
+    /// The memory of both copies of the bytes, and of the changes that are not synced.
     pub(super) fn memory(&self) -> usize {
-        self.durable.capacity() + self.cached.capacity()
+        let written = self.pending.iter().map(|change| match change {
+            Change::Write { bytes, .. } => bytes.capacity(),
+            Change::SetLen(_) => 0,
+        });
+        self.durable.capacity() + self.cached.capacity() + written.sum::<usize>()
     }
 
     /// Disk space of the file in bytes.
