@@ -4,8 +4,12 @@
 //!
 //! All commands of a document run in one shell, so variables, functions and streams carry over. The
 //! printed lines must be found in the real output, in order; the real output may have more lines,
-//! and `...` in the document stands for any. Values that differ from run to run are masked on both
-//! sides.
+//! and `...` in the document stands for any lines, or for any part of a line. Values that differ from
+//! run to run are masked on both sides.
+//!
+//! The test does what a reader does without being told. It waits for a server that a command has
+//! started in the background, interrupts a command whose output ends with `^C`, and finally stops
+//! whatever still runs.
 
 use std::fs;
 use std::path::Path;
@@ -25,10 +29,30 @@ const OWN_PORTS: [&str; 2] = [":4438", ":4440"];
 /// Separates the outputs of two commands.
 const MARK: &str = "\u{1e}";
 
+/// The line that a terminal shows for Ctrl-C.
+const INTERRUPT: &str = "^C";
+
+/// Runs before the commands of a document.
+const PRELUDE: &str = r#"exec 2>&1
+trap 'kill $(jobs -p) 2>/dev/null; wait' EXIT
+await_port() { for _ in {1..300}; do (: <"/dev/tcp/127.0.0.1/${1#:}") 2>/dev/null && return; sleep 0.1; done; }
+"#;
+
 /// A command of a document and its documented output.
 pub(crate) struct Step {
     command: String,
     expected: Vec<String>,
+}
+
+impl Step {
+    /// The command with its waits.
+    fn script(&self) -> String {
+        if self.expected.last().is_some_and(|line| line == INTERRUPT) {
+            return format!("{} & sleep 2; kill $!; wait $!\n", self.command);
+        }
+        let server = Regex::new(r"(?m)--listen 127\.0\.0\.1(:\d+) .*&$").expect("a pattern");
+        format!("{}\n", server.replace_all(&self.command, "$0\nawait_port $1"))
+    }
 }
 
 /// The differences between a document and the real output of its commands.
@@ -82,14 +106,13 @@ fn run(dir: &Path, steps: &[Step], authority: &str) -> Vec<String> {
     // Like on a terminal, where curl shows no progress for small responses.
     fs::write(dir.join(".curlrc"), "silent\nshow-error\n").expect("it is written");
     let mark = format!("printf '{MARK}'\n");
-    let script: String =
-        steps.iter().flat_map(|step| [step.command.as_str(), "\n", &mark]).collect();
+    let script: String = steps.iter().map(|step| step.script() + &mark).collect();
     let ports = OWN_PORTS.map(|port| (port, format!(":{}", rig::port())));
     let script = ports.iter().fold(script, |script, (port, free)| script.replace(port, free));
     let programs = binary::path().expect("the binary is built").parent().expect("its folder");
     let path = std::env::var("PATH").unwrap_or_default();
     let shell = Command::new("bash")
-        .args(["-c", &format!("exec 2>&1\n{}", script.replace(WRITTEN, authority))])
+        .args(["-c", &format!("{PRELUDE}{}", script.replace(WRITTEN, authority))])
         .current_dir(dir)
         .env("CURL_HOME", dir)
         .env("PATH", format!("{}:{path}", programs.display()))
@@ -108,8 +131,9 @@ fn difference(step: &Step, output: &str) -> Option<String> {
     let said = step.expected.iter().map(|line| mask(line)).collect::<Vec<_>>();
     let done = output.lines().map(mask).collect::<Vec<_>>();
     let mut rest = done.iter();
-    let mut said_lines = said.iter().filter(|line| !line.is_empty() && *line != "...");
-    let missing = said_lines.find(|line| !rest.any(|real| real == *line));
+    let mut said_lines =
+        said.iter().filter(|line| !["", "...", INTERRUPT].contains(&line.as_str()));
+    let missing = said_lines.find(|line| !rest.any(|real| shows(line, real)));
     let failed = output.contains(r#""status":"#)
         && !step.expected.iter().any(|line| line == "...")
         && !said.concat().contains(r#""status":"#);
@@ -119,6 +143,12 @@ fn difference(step: &Step, output: &str) -> Option<String> {
         (None, false) => return None,
     };
     Some(format!("`{}` {why}; it prints:\n{output}", step.command))
+}
+
+/// Whether a line of a document shows a real line, in which `...` stands for any text.
+fn shows(said: &str, real: &str) -> bool {
+    let parts: Vec<_> = said.split("...").map(regex::escape).collect();
+    Regex::new(&format!("^{}$", parts.join(".*"))).expect("a pattern").is_match(real)
 }
 
 /// Replaces the parts that differ from run to run.
