@@ -2,6 +2,9 @@
 //!
 //! Errors name the object and the next step. Requests that may succeed later are repeated by the
 //! store's client, as its [`RetryConfig`] says.
+//!
+//! A failed part of a large upload is tried up to 10 times, with 45 s of pauses in total, before
+//! the whole file is sent again. `backup` and `restore` retry other requests for 30 s.
 
 mod client;
 mod directory;

@@ -45,6 +45,12 @@
 //!   which proves the same.
 //! * A forwarded write is bound to the term of its shard (`binding`), so that a paused node
 //!   does not run it late.
+//! * While JetStream elects a leader for the heartbeats, no node is declared dead.
+//! * A fork belongs to the shard of its own name, and reads inherited data from JetStream. If the
+//!   source's owner is down, existing forks keep working, and only new ones wait.
+//! * If readers request more uncached data than the network can carry, they queue, and further
+//!   readers may receive 503 `overloaded`. `HEAD`, reads of streams up to 256 KiB, and the first
+//!   append to a dormant stream skip this queue. A stalled reader does not delay others.
 
 mod binding;
 mod commands;

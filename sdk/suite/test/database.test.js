@@ -1,4 +1,5 @@
 // FastAPI and Django with a login from PostgreSQL, under gunicorn. Only the long form runs this.
+// Chats run beside 50 idle tabs, after a restart of the database, and in recycled workers.
 
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"

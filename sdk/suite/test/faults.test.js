@@ -1,5 +1,6 @@
 // Behind a faulty proxy, each answer is exact, or ends with an error that the application also
-// gets.
+// gets. The faults are resets, broken TLS records, redirects, HTML pages, and lost, cut or delayed
+// responses. They also run with `runAhead`, and with clients that are cut at each event.
 
 import assert from "node:assert/strict"
 import { after, before, describe, test } from "node:test"

@@ -1,5 +1,7 @@
 //! A batch is the same as its single requests. Random operations go singly to one server and in
 //! batches to another, with a key, while actors are killed. Results and contents must be equal.
+//!
+//! `STREAMKEEPER_BATCH_SEEDS` sets the number of runs.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

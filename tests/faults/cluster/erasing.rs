@@ -1,6 +1,9 @@
 //! `Stream-Erase` in a cluster: readers on all nodes, interruptions, and the files of NATS.
 //!
 //! With `STREAMKEEPER_LONG=1`, a test also stops a NATS server, and waits for the Raft logs.
+//!
+//! The bytes also remain in the shard's Raft log. NATS truncates that every two to three minutes,
+//! but skips a log below 2 MiB if a write is in flight.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

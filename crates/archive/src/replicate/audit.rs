@@ -1,4 +1,8 @@
 //! Audits: the server checks that its newest state can be restored, and repairs it from the disk.
+//!
+//! An audit lists the compacted segments, and reads all other objects. It also reads up to 256 MiB
+//! of the segments that it has not read within the restore window. At a shutdown, the server spends
+//! up to 3 s listing objects, and replaces missing ones.
 
 use std::collections::HashMap;
 

@@ -1,7 +1,9 @@
 //! The body of a forwarded request, which may have to be sent again to the next owner.
 //!
 //! A small body is sent at once, and a copy is kept. Any other body waits until the owner has
-//! accepted the request (`Expect: 100-continue`), so that its memory need not be kept.
+//! accepted the request (`Expect: 100-continue`), so that its memory need not be kept. If a proxy
+//! between the nodes sends `100 Continue` itself, such a write can fail with 503 `no_owner` during
+//! a handover.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 //! All figures for the size of streams agree with what can be read, after random forks, trims and
 //! deletions.
+//!
+//! `STREAMKEEPER_SIZE_SEEDS` sets the number of runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Generated histories of a machine. The test knows the true time, and checks the age of each
 //! stream from both sides after every start.
+//!
+//! `STREAMKEEPER_CLOCK_HISTORIES` sets the number of histories.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
