@@ -74,7 +74,7 @@ impl Node {
         self.state(|state, now| {
             // The format may change while this node is paused.
             if let Some(reason) = unreadable.filter(|_| state.refuse_data(now)) {
-                tracing::error!("this node serves no shards any more: {reason}");
+                tracing::error!("this node stops serving its shards: {reason}");
             }
             state.roster.versions = versions;
             state.roster.rules = rules;

@@ -73,8 +73,8 @@ impl StandardPolicy {
         Self { on_exhausted, ..self }
     }
 
-    /// Callers can write this struct completely, so it cannot have a field that says whether its
-    /// delays may be shortened. [`ExactDelays`] says so for the one backoff where that is open.
+    /// Only the default backoff may be shortened. A field cannot record the caller's choice,
+    /// because callers construct this struct with literals. They use [`ExactDelays`] instead.
     fn delays(&self) -> Delays {
         if self.backoff == Backoff::default() { Delays::Adjustable } else { Delays::Exact }
     }

@@ -74,7 +74,9 @@ async fn accepted(url: &str, response: Response<TransportBody>) -> Result<Transp
     if status == StatusCode::NOT_FOUND {
         let hint =
             "use the address of --admin-listen, which the server prints after `operators at`";
-        return Err(Failure::general(format!("{url}: no backup is offered here; {hint}")));
+        return Err(Failure::general(format!(
+            "{url}: this address does not serve backups; {hint}"
+        )));
     }
     let text = body.try_collect::<Vec<Bytes>>().await.unwrap_or_default().concat();
     let text = String::from_utf8_lossy(&text);

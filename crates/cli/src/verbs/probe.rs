@@ -18,11 +18,11 @@ use crate::remote::explain::cause;
 use crate::remote::trust::Trust;
 use crate::terminal::exit::Failure;
 
-/// The only reason for which a restart is the remedy. After `storage_gone`, a restart would begin
-/// an empty log, and after `storage_fenced` it could take the archive from its new owner.
+/// The only reason for unreadiness that a restart can fix. After `storage_gone`, a restart would
+/// begin an empty log, and after `storage_fenced` it could take the archive from its new owner.
 const NEEDS_RESTART: &str = "storage_failed";
 
-/// Reasons of a server that still serves reads, so that its clients should reach it.
+/// Reasons for unreadiness with which a server still serves reads, so clients should reach it.
 const STILL_SERVING: [&str; 4] = [NEEDS_RESTART, "storage_full", "storage_shortage", "overloaded"];
 
 /// Time limit for the response. Kubernetes must allow more, because its own timeout is a failure.
@@ -94,7 +94,8 @@ async fn reasons(url: &str) -> Result<Vec<Reason>, Failure> {
     let request = Request::get(url).body(Bytes::new()).map_err(Failure::usage)?;
     let response = Trust::default().transport(url)?.send(request).await.map_err(failed)?;
     let chunks: Vec<Bytes> = response.into_body().try_collect().await.map_err(failed)?;
-    let report: HealthReport = serde_json::from_slice(&chunks.concat())
-        .map_err(|error| Failure::general(format!("this is no health report: {error}")))?;
+    let report: HealthReport = serde_json::from_slice(&chunks.concat()).map_err(|error| {
+        Failure::general(format!("the response is not a health report: {error}"))
+    })?;
     Ok(report.reasons)
 }

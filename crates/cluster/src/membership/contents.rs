@@ -82,7 +82,7 @@ impl Contents {
         let subject = header(message, "Nats-Subject");
         let key = subject.strip_prefix("$KV.").and_then(|rest| rest.strip_prefix(bucket));
         let Some(key) = key.and_then(|key| key.strip_prefix('.')) else { return };
-        // Only markers of deletions have an operation.
+        // Only the marker of a deleted key has the header `KV-Operation`.
         let is_there = header(message, "KV-Operation").is_empty();
         if !is_there {
             self.markers.push(revision(message));

@@ -1,5 +1,5 @@
-//! The notes of the servers that share a storage. They are shared values, because a stream would
-//! belong to one node.
+//! The notes of a cluster. They are stored as shared values instead of streams, because a stream
+//! would belong to one node.
 
 use std::sync::Arc;
 

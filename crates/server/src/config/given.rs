@@ -1,4 +1,5 @@
-//! The settings whose omission means more than their default value.
+//! Records which settings were given explicitly. Three settings behave differently when they are
+//! omitted than when they are set to their default value.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ const AWAKE_STREAMS: &str = "max-awake-streams";
 const LIVE_APPENDS: &str = "max-live-appends";
 const BASE_PATH: &str = "base-path";
 
-/// Those of these settings that a flag, a variable or the configuration file has given.
+/// The names of those three settings that a flag, a variable or the configuration file has set.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct GivenSettings(BTreeSet<&'static str>);
 
@@ -50,7 +51,8 @@ impl ServerConfig {
         self.is_given(BASE_PATH, &self.routes.base_path, &DEFAULT_BASE_PATHS)
     }
 
-    /// A program can also assign a public field. Nothing records that but the changed value.
+    /// Whether a setting was given. An embedding program can also assign its public field, which
+    /// shows only as a value other than the default.
     fn is_given<T>(&self, flag: &str, value: impl PartialEq<T>, initial: T) -> bool {
         self.routes.given.contains(flag) || value != initial
     }

@@ -19,7 +19,7 @@ const RULES: &str = "retention-rule";
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RuleSource {
-    /// The command line, or a program. Also if there are no rules.
+    /// The command line or an embedding program. Also used if there are no rules.
     #[default]
     Flags,
     /// The environment.
@@ -28,7 +28,7 @@ pub enum RuleSource {
     File(String),
 }
 
-/// The circumstances in which a configuration has given its rules.
+/// The source of a configuration's retention rules, and the rules that this source overrides.
 #[derive(Debug, Clone, Default)]
 pub struct RuleOrigin {
     /// The source of the rules.
@@ -56,8 +56,8 @@ impl RuleOrigin {
     }
 }
 
-/// The facts about the sources of a configuration. The default is that of a program, whose values
-/// are all deliberate.
+/// The origin of a configuration's rules, and warnings about its values. The default is for an
+/// embedding program, whose values are all deliberate.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Sources {
     pub(crate) rules: RuleOrigin,

@@ -51,12 +51,12 @@ struct Anchor {
     step_back: Option<StepBack>,
 }
 
-/// The steps back that a reboot may still undo.
+/// The steps back of the machine's clock, which a later reboot may still reverse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct StepBack {
-    /// The time before the last one.
+    /// The time that the clock showed just before the last of these steps.
     from: i64,
-    /// Their length; `None` if a reboot has hidden a part of it.
+    /// Their total length; `None` if it is unknown, because one of them happened across a reboot.
     length: Option<i64>,
 }
 
@@ -79,7 +79,7 @@ impl Anchor {
     /// Compares the clock of this process with that of its successor, which starts `now`.
     fn compare(&self, boot_id: &str, since_boot: Duration, now: Timestamp) -> ClockStart {
         let is_rebooted = self.boot_id != boot_id;
-        // After a reboot, this is only a lower bound.
+        // The time that the old clock would show now. After a reboot, only a lower bound is known.
         let continued = if is_rebooted {
             Timestamp::from_millis(self.seen)
         } else {
@@ -126,8 +126,8 @@ impl Anchor {
 /// The clock at the start of a server, compared with that of the previous one.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ClockStart {
-    /// The start of the previous server, and the earliest time that its clock can show now. `None`
-    /// if the time in between counts as downtime.
+    /// The start time of the previous server, and the earliest time that its clock would show now.
+    /// `None` if all the time between the two servers counts as downtime.
     pub(crate) previous: Option<(Timestamp, Timestamp)>,
     step_back: Option<StepBack>,
 }
@@ -155,8 +155,8 @@ impl AnchorFile {
         Some(Self { dir: dir.to_owned(), boot_id, step_back: start.step_back, written: None })
     }
 
-    /// Writes the file, unless it is correct. The previous one remains until the system has stored
-    /// what it has learned from it.
+    /// Writes the file, unless it is still correct. The previous server's file is replaced only
+    /// after the system has stored the steps that it reveals.
     pub(crate) async fn update(&mut self, keeper: &Streamkeeper) {
         let Some(began) = keeper.clock_status().began else { return };
         let since_boot =
@@ -180,7 +180,7 @@ impl AnchorFile {
         let dir = self.dir.clone();
         match tokio::task::spawn_blocking(move || anchor.write(&dir).map(|()| anchor)).await {
             Ok(Ok(anchor)) => self.written = Some(anchor),
-            outcome => tracing::debug!(?outcome, "time since boot not saved; retrying"),
+            outcome => tracing::debug!(?outcome, "cannot write the clock file; retrying"),
         }
     }
 }

@@ -24,9 +24,9 @@ pub(crate) enum RuleQuestion {
     Preview { rule: String, after: Option<String> },
     /// The same for rules that replace all present ones. Nodes of 0.1.5 answer with `null`.
     PreviewReplacement { rule: String, after: Option<String> },
-    /// Answered with those of the prefixes below which the node has no stream.
+    /// Asks which of these prefixes match none of the node's streams.
     WithoutStreams(BTreeSet<String>),
-    /// Answered with the limits by the owner of the stream, and with `null` by all other nodes.
+    /// Asks for the limits of a stream. Its owner returns them, and all other nodes return `null`.
     Limits(StreamName),
 }
 

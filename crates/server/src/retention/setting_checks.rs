@@ -70,9 +70,7 @@ impl PrefixSettings {
         }
         let unmatched = self.0.iter().filter(|(_, prefix)| empty.contains(prefix));
         let warning = |(setting, _): &(String, String)| {
-            format!(
-                "{setting} matches no existing stream; a prefix is the plain beginning of names"
-            )
+            format!("{setting} matches no existing stream; a prefix is literal text, not a pattern")
         };
         Some(unmatched.map(warning).collect())
     }

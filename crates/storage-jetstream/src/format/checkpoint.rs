@@ -27,7 +27,7 @@ pub(crate) struct Entry {
     pub(crate) places: Places,
     /// Its encoded state without producers, if the owner knows it.
     pub(crate) outline: Option<Arc<[u8]>>,
-    /// The sequence number of its places for forks, or 0.
+    /// The sequence number of the message that lists its places for forks; 0 if there is none.
     pub(crate) for_forks: u64,
     /// The sequence numbers of replaced messages, each followed by that of its copy.
     pub(crate) copies: Vec<u64>,
@@ -38,7 +38,8 @@ pub(crate) struct Entry {
 /// The end of a checkpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
-    /// The sequence number from which on a message may be missing in the entries.
+    /// The sequence number at which the checkpoint was begun. The entries include all earlier
+    /// messages, but may lack later ones.
     pub(crate) begin: u64,
     /// The keys of the journal, the current one last.
     pub(crate) keys: Vec<u64>,

@@ -165,8 +165,8 @@ impl Places {
         self.iter().any(|place| !place.is_group())
     }
 
-    /// Adds the places of earlier groups, unless the list or one of its pages has them. A page that
-    /// was stored after a group counts as having it.
+    /// Inserts the places of earlier groups. Skips groups that are in the list already, and those
+    /// before the last index page, which are assumed to be in a page.
     pub(crate) fn insert(&mut self, mut groups: Vec<Place>) {
         let mut list: Vec<Place> = self.iter().collect();
         let pages = list.iter().filter(|place| !place.is_group());
@@ -178,8 +178,8 @@ impl Places {
         *self = list.into_iter().collect();
     }
 
-    /// Replaces consecutive places by others. Returns `false` if they are not in the list. Unless
-    /// the list grows, the later places cost no time.
+    /// Replaces consecutive places by others. Returns `false` if they are not in the list. The
+    /// places after them are moved only if the list grows.
     pub(crate) fn replace(&mut self, old: &[Place], new: impl IntoIterator<Item = Place>) -> bool {
         let Some(first) = old.first() else { return false };
         let old = old.iter().copied().collect::<Self>().bytes;

@@ -51,7 +51,7 @@ pub(crate) struct ScanRequest<'a> {
     /// One of these servers, which must be among those that are read.
     pub(crate) required: Option<&'a String>,
     pub(crate) part: Part<'a>,
-    /// The sequence number that each server must reach. It is read to its end in any case.
+    /// The sequence number that each server must reach. Later messages are read too.
     pub(crate) until: u64,
 }
 
@@ -221,15 +221,16 @@ impl Replica {
     /// a new consumer does not exist yet.
     async fn fetch(&mut self) -> Result<bool, ScanError> {
         let batch = self.consumer.fetch().max_messages(BATCH).messages().await;
-        let mut batch = batch.map_err(|error| self.failed(format!("cannot be asked: {error}")))?;
+        let mut batch =
+            batch.map_err(|error| self.failed(format!("cannot be queried: {error}")))?;
         loop {
             let next = timeout(SILENCE, batch.next()).await;
             let next =
-                next.map_err(|_| self.failed(format!("stops after message {}", self.last)))?;
+                next.map_err(|_| self.failed(format!("went silent after message {}", self.last)))?;
             let Some(Ok(next)) = next else { return Ok(next.is_none()) };
             let info = next.info().map_err(|error| self.failed(error))?;
             if info.consumer_sequence != self.count + 1 {
-                return Err(self.failed("has sent messages that did not arrive"));
+                return Err(self.failed("sent messages that were lost in transit"));
             }
             self.count += 1;
             self.last = info.stream_sequence;

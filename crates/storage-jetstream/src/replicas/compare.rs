@@ -38,7 +38,7 @@ pub(super) async fn differences(client: &Client, name: &str) -> Result<Vec<Strin
     let Some((first, end)) = suspected.keys().next().zip(suspected.values().next_back()) else {
         return Ok(Vec::new());
     };
-    // A replica that only lags has the messages after this time.
+    // Give a replica that merely lags the time to catch up.
     sleep(MAX_SILENCE).await;
     let mut counts: BTreeMap<Vec<String>, u64> = BTreeMap::new();
     for gap in scan(*first..=end.last, Some(&suspected)).await?.into_values() {

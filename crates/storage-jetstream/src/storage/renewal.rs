@@ -1,7 +1,8 @@
-//! Renews the announcement and the journal's key of a shard, so that its beginning advances.
+//! Replaces a shard's announcement and journal key by newer ones, if they are its oldest messages.
 //!
-//! NATS counts all deleted messages after the first one of a shard. Beyond a million, it stops
-//! saving its index, and reads all files after a crash. Only a living stream may cause that.
+//! NATS tracks every deleted message that follows the oldest remaining one. Beyond a million, it
+//! stops saving its index, and reads all files after a crash. An old message of an existing stream
+//! can cause that, but our own bookkeeping should not.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,12 +21,13 @@ use crate::write::queue::Request;
 
 /// Interval at which the shards are checked.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Number of deleted messages after the first one from which on it is renewed.
+/// Number of deleted messages in a shard at which its oldest message is renewed.
 const MAX_DELETED: u64 = 20_000;
 
 /// Renews as long as it is polled.
 pub(super) async fn run(node: Arc<Node>) {
-    // For each shard, the first message if it belongs to a stream. NATS reads a file to show it.
+    // For each shard, the sequence number of its oldest message, if that belongs to a stream and so
+    // cannot be renewed. Remembering it saves NATS from reading a file at each check.
     let mut needed = vec![0; node.shards.len()];
     loop {
         sleep(INTERVAL).await;
@@ -89,7 +91,8 @@ impl Node {
             return Ok(());
         }
         if latest.sequence == message.sequence {
-            // The writer finds it in the place of its next batch, as it would find a late one.
+            // This is the current announcement, so repeat it before deleting it. The writer handles
+            // the copy like an announcement that has arrived late.
             let node = String::from_utf8_lossy(&message.payload);
             source
                 .announce(shard, &token, &node, latest.sequence, Some(term))
@@ -99,11 +102,13 @@ impl Node {
         source.delete(shard, vec![message.sequence], Deletion::Plain).await
     }
 
-    /// Overwrites a key, because a later erasure would no longer find it.
+    /// Removes a key of the journal by overwriting it. A plain deletion would leave its bytes on
+    /// disk, where a later erasure could not reach them.
     async fn remove_key(&self, shard: u32, sequence: u64) -> Result<(), StorageError> {
         let streams = &self.streams;
         let Some(queue) = self.owned(shard).map(|owned| owned.queue.clone()) else { return Ok(()) };
-        // An absent server would keep the key. It is not this job's failure.
+        // A NATS server that is down would keep its copy of the key. Try again later, without
+        // reporting a failure.
         if expect_replicas(&streams.source, shard).await.is_err() {
             return Ok(());
         }

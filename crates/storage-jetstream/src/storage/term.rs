@@ -72,7 +72,7 @@ impl JetStreamStorage {
         let node = self.node.clone();
         task::run(writer.run(), move |ended| {
             let why = match ended {
-                Ok(Ok(())) => "another node has announced itself".to_owned(),
+                Ok(Ok(())) => "another node has claimed it".to_owned(),
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "its writer has panicked".to_owned(),
             };

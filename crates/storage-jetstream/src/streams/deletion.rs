@@ -86,7 +86,8 @@ impl Source {
 
     /// Whether the shard has `deny_delete`, or the user lacks the permission to delete messages.
     pub(crate) async fn denies_deletions(&self, shard: u32) -> Result<bool, StorageError> {
-        // A leader refuses an invalid request at once. Without the permission, it never arrives.
+        // Send an invalid request as a probe. The leader refuses it at once, but NATS drops it
+        // unanswered if the user lacks the permission.
         for _ in 0..2 {
             if self.info(shard).await?.config.deny_delete {
                 return Ok(true);
@@ -131,8 +132,8 @@ impl Source {
         before: u64,
     ) -> Result<(), StorageError> {
         self.purge(shard, subject, before).await?;
-        // A purge reads all files from the one in which NATS believes the subject to begin. This
-        // one removes nothing, but makes each replica correct that belief.
+        // A purge reads every file from the first one that NATS has recorded for the subject, and
+        // does not update that record. A purge with `keep` removes nothing, but updates it.
         self.request_purge(shard, &json!({ "filter": subject, "keep": i64::MAX })).await
     }
 

@@ -6,7 +6,7 @@ use crate::format::places::{Place, Places};
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
     pub(crate) places: Places,
-    /// The message from which other nodes read the places, for the stream's forks; or 0.
+    /// The sequence number of the message that lists the places for forks on other nodes, or 0.
     for_forks: u64,
     /// Messages that are no longer needed, but that the last checkpoint may refer to.
     pub(crate) unused: Vec<u64>,

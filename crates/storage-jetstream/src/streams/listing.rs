@@ -1,9 +1,9 @@
 //! The content of a shard: its last checkpoint, with the headers of all later messages applied.
 //! Pure: the caller reads them.
 //!
-//! A later message never means less than its absence: the end of a stream stays in the shard until
-//! a checkpoint includes it. So the messages of several replicas can simply be united. Only
-//! releases before 0.1.6 remove an end earlier, see [`purged`](super::purged).
+//! A missing message never has a meaning, because the message that ends a stream remains in the
+//! shard until a checkpoint includes it. So the messages of several replicas can simply be
+//! combined. Only releases before 0.1.6 remove that message earlier, see [`purged`](super::purged).
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -44,7 +44,7 @@ pub(crate) struct Listing {
     /// All streams that have messages, ended ones included.
     pub(crate) streams: HashMap<StreamId, Arc<Incarnation>>,
     pub(crate) checkpoint: StoredCheckpoint,
-    /// Whether it begins with a checkpoint that lists no purged stream as living.
+    /// Whether it begins with a checkpoint that is known to list no purged stream as existing.
     pub(crate) is_verified: bool,
     /// The summary of the checkpoint, with the later keys added.
     pub(crate) summary: Summary,
@@ -60,7 +60,8 @@ pub(crate) struct Listing {
     pub(crate) incomplete: Vec<u64>,
     /// The parts of the group that is being read, with their sizes.
     parts: Vec<(u64, u64)>,
-    /// Messages that may precede the first remaining group of their stream.
+    /// The messages with places for forks. They are applied at the end, because they may precede
+    /// the first remaining group of their stream.
     for_forks: Vec<(Option<StreamId>, u64)>,
     replacements: Vec<(StreamId, Replaced, RangeInclusive<u64>, Place)>,
 }
@@ -122,7 +123,7 @@ impl Listing {
         }
         let Some((_, Some(id))) = parse_subject(subject) else { return };
         if id.as_uuid().is_nil() {
-            // This message has only taken a sequence number.
+            // This message only occupies a sequence number, and belongs to no stream.
             return self.garbage.push(last);
         }
         if is_known(id) {
@@ -162,7 +163,8 @@ impl Listing {
         }
     }
 
-    /// Ends each incarnation whose name a later one has taken. Its own end may be purged or lost.
+    /// Where two incarnations have the same name, ends the older one. The message that has ended it
+    /// may have been purged or lost.
     pub(crate) fn end_superseded(&self) {
         let first = |it: &Incarnation| it.layout().places.iter().next().map(|it| it.sequence);
         let mut latest: HashMap<&StreamName, &Incarnation> =

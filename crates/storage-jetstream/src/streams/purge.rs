@@ -79,8 +79,8 @@ pub(super) async fn purge_garbage(
     source.advance(shard, &source.names.checkpoint(shard), floor).await
 }
 
-/// Purges a message if the earlier ones of its subject are unneeded too. Any other one goes with
-/// its stream, or with the checkpoints.
+/// Purges a message, if it makes all earlier messages of its subject unnecessary too. Other
+/// messages remain until their stream or the checkpoints are purged.
 async fn purge_message(streams: &Streams, shard: u32, sequence: u64) -> Result<(), StorageError> {
     let Some(message) = streams.source.at_leader(shard, sequence).await? else { return Ok(()) };
     match Label::of(&message.headers).map(|label| label.kind) {

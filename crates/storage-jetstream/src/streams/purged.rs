@@ -27,8 +27,9 @@ const SCANNED_SUBJECTS: usize = 160;
 /// Streams that may be purged, by their subjects.
 type Suspects = HashMap<String, Arc<Incarnation>>;
 
-/// Whether a purge explains that a stream has only so many messages. After the purge, 0.1.6 may
-/// have written its records from the journal, as a group without a state.
+/// Whether a stream with this number of remaining messages may have been purged. That is so with
+/// none, and with a single group without a state, which 0.1.6 may have written from the journal
+/// after the purge.
 fn looks_purged(incarnation: &Incarnation, messages: u64) -> bool {
     let held = incarnation.held();
     messages == 0
@@ -38,8 +39,8 @@ fn looks_purged(incarnation: &Incarnation, messages: u64) -> bool {
 impl Lister<'_> {
     /// Ends the purged streams of a listing.
     pub(super) async fn end_purged(&self, listing: &Listing) -> Result<(), Failure> {
-        // An owner has read the state of a stream with an outline. If its messages are gone, they
-        // are lost.
+        // A stream with an outline existed when an owner read its state. If its messages are
+        // missing, that is damage and not a purge.
         let is_suspect = |it: &&Arc<Incarnation>| !it.has_ended() && it.held().outline.is_none();
         let with_subject =
             |it: &Arc<Incarnation>| (self.source.names.subject(self.shard, it.id), it.clone());

@@ -32,8 +32,8 @@ pub(super) enum Work {
 /// The messages that this node may have to remove.
 #[derive(Debug, Default)]
 pub(crate) struct Sweeper {
-    /// The shards that this node owns. A sequence number means nothing after the term: the shard
-    /// may be lost and created again.
+    /// The queue of each shard that this node owns. A queue ends with its term, because the shard
+    /// may then be created again, and reuse its sequence numbers.
     shards: Mutex<BTreeMap<u32, ShardQueue>>,
     added: Notify,
 }
@@ -55,13 +55,13 @@ struct ShardQueue {
 
 #[derive(Debug, Default)]
 struct Pending {
-    /// Each stream once, however often it is truncated while deletions wait or fail.
+    /// The streams to sweep. Each is queued only once, however often it is truncated meanwhile.
     streams: BTreeMap<StreamId, Arc<Incarnation>>,
     garbage: BTreeSet<u64>,
 }
 
 impl Pending {
-    /// Adds work again. A stream from a later takeover of its shard stays.
+    /// Queues work again. If a later takeover has queued the same stream, that entry remains.
     fn resume(&mut self, work: Work) {
         match work {
             Work::Stream(it) => drop(self.streams.entry(it.id).or_insert(it)),
@@ -85,12 +85,12 @@ impl Sweeper {
         self.shards.lock().contains_key(&shard)
     }
 
-    /// Has a stream swept.
+    /// Queues a stream, so that its unneeded groups are removed.
     pub(crate) fn add(&self, stream: Arc<Incarnation>) {
         self.change(stream.shard, |queue| drop(queue.due.streams.insert(stream.id, stream)));
     }
 
-    /// Has messages removed that are no longer needed.
+    /// Queues messages for removal.
     pub(crate) fn discard(&self, shard: u32, garbage: Vec<u64>) {
         self.change(shard, |queue| queue.due.garbage.extend(garbage));
     }
@@ -107,7 +107,7 @@ impl Sweeper {
         self.shards.lock().get(&shard).is_some_and(|queue| queue.purges)
     }
 
-    /// Returns whether that is a change.
+    /// Sets whether purges replace deletions in a shard. Returns whether the setting has changed.
     pub(super) fn set_purges(&self, shard: u32, purges: bool) -> bool {
         let mut shards = self.shards.lock();
         shards.get_mut(&shard).is_some_and(|it| std::mem::replace(&mut it.purges, purges) != purges)
@@ -152,18 +152,18 @@ impl Sweeper {
         }
     }
 
-    /// Records that work is complete, or waits among the failed work.
+    /// Takes garbage off the queue, once it is removed or has been postponed.
     pub(super) fn done(&self, shard: u32, work: &Work) {
         let Work::Garbage(messages) = work else { return };
         self.change(shard, |queue| messages.iter().for_each(|it| _ = queue.due.garbage.remove(it)));
     }
 
-    /// Has work continued in the next round.
+    /// Queues unfinished work for the next round.
     pub(super) fn resume(&self, shard: u32, work: Work) {
         self.change(shard, |queue| queue.due.resume(work));
     }
 
-    /// Has work repeated after a pause.
+    /// Queues failed work for a retry after a pause.
     pub(super) fn postpone(&self, shard: u32, work: Work, error: StorageError) {
         self.change(shard, |queue| {
             if let Work::Garbage(messages) = &work {

@@ -25,8 +25,8 @@ use crate::streams::listing::{Listing, StoredCheckpoint};
 /// its own size.
 const MIN_TAIL_BYTES: u64 = 8 << 20;
 const TAIL_FACTOR: u64 = 16;
-/// If messages wait for their deletion, it is also due after this time, and a further second for so
-/// many bytes of its size.
+/// If messages can be deleted only after a checkpoint, one is also due when the last one is
+/// `MIN_AGE` old. Each `BYTES_PER_SECOND` of the last one's size add a second to that.
 const MIN_AGE: Duration = Duration::from_secs(5);
 const BYTES_PER_SECOND: u64 = 4 << 10;
 /// Pause after JetStream has refused a message of a checkpoint. Each attempt delays commits.
@@ -57,7 +57,7 @@ pub(crate) struct Checkpoints {
 #[derive(Default)]
 struct Draft {
     begin: u64,
-    /// The cost of the messages before its begin.
+    /// The cost of reading the messages between the stored checkpoint and `begin`.
     covered_cost: u64,
     /// The streams that are not listed yet, and how many of them have no places left to fold.
     unlisted: Vec<Arc<Incarnation>>,
@@ -96,11 +96,13 @@ pub(crate) enum Step {
     },
 }
 
-/// The limits of a step, and what the summary needs from others.
+/// The input for one step of a checkpoint: the time, the limits on what the step may write, and a
+/// function that supplies the data for the checkpoint's summary.
 pub(crate) struct StepContext<F> {
     pub(crate) now: Instant,
-    /// 0 for a shard that must have no index pages.
+    /// Maximum number of index pages; 0 for a shard that must have none.
     pub(crate) max_pages: usize,
+    /// Maximum size of one message of the body.
     pub(crate) max_bytes: usize,
     /// Returns the keys of the journal, and the discarded messages that are not deleted yet.
     pub(crate) pending: F,

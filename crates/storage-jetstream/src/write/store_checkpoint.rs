@@ -49,8 +49,8 @@ impl Writer {
         outcome
     }
 
-    /// A message of the journal follows the begin, so that a new owner finds the journal's floor
-    /// among the later messages.
+    /// Begins a checkpoint, and writes an empty journal message with the journal's floor. A new
+    /// owner reads only the messages from here on, and must find the floor among them.
     async fn begin_checkpoint(&mut self, writing: &mut Writing) -> Result<(), Failure> {
         let begin = self.last + 1;
         if self.journal.last() > 0 {
@@ -107,7 +107,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Has all that was needed only before a checkpoint removed.
+    /// Queues the messages for removal that a completed checkpoint has made unnecessary.
     fn free(&self, Completed { first, garbage, paged }: Completed) {
         let sweeper = &self.streams.sweeper;
         if paged.is_empty() {

@@ -30,7 +30,7 @@ pub struct ClockOptions {
     /// The notes of a cluster. Default: those in the storage.
     pub shared: Option<Arc<dyn Notes>>,
     /// The [start](ClockStatus::began) of the previous process, and the earliest time that its
-    /// clock can show now.
+    /// clock would show now.
     pub previous: Option<(Timestamp, Timestamp)>,
 }
 
@@ -44,8 +44,8 @@ pub struct ClockStatus {
     pub doubts: Vec<ClockDoubt>,
     /// The times before and after a recent step back, while stored times are still in the future.
     pub step_back: Option<(Timestamp, Timestamp)>,
-    /// The time at which all ages have begun again because the note was unreadable, if that is
-    /// recent, or the note is not replaced yet.
+    /// If the note was unreadable, the time from which all ages count instead. It is set while that
+    /// time is recent, or the note is not replaced yet.
     pub ages_began: Option<Timestamp>,
     /// The number of steps by which stored times are corrected.
     pub corrections: usize,
@@ -61,7 +61,8 @@ pub(crate) struct Corrections {
     timeline: RwLock<Timeline>,
     /// Most systems never have a step, and need not share the lock between their cores.
     has_steps: AtomicBool,
-    /// The latest stored time that was in the future without an explanation, and is not noted yet.
+    /// The latest stored time that lay in the future although no known step explains it. It waits
+    /// here until it is added to the note.
     found: RwLock<Option<i64>>,
 }
 
@@ -86,7 +87,7 @@ impl Corrections {
         name: &StreamName,
         state: Option<StreamState>,
     ) -> Option<StreamState> {
-        // A note is loaded before the steps that would explain its own times.
+        // Do not correct the times of a note's own stream. It is loaded before the steps are known.
         let clock = self.clock.get().filter(|_| !is_note(name.as_str()));
         let Some(clock) = clock else { return state };
         let mut state = state?;
@@ -256,7 +257,8 @@ impl Runtime {
         } else if let Some(latest) = corrections.found() {
             note.wanted.find(latest, self.clock.now().as_millis());
             self.publish(note);
-            // A time that is found meanwhile is found again at its next load.
+            // This may drop a time that was found meanwhile. The next load of its stream finds it
+            // again.
             *corrections.found.write() = None;
         }
         let now = self.clock.now();

@@ -24,15 +24,16 @@ pub(super) const MIN_STEP: i64 = 2_000;
 
 pub(super) const DAY: i64 = 24 * 60 * 60 * 1000;
 
-/// Time for which the step of a cluster's node applies beyond its last note. Other nodes take its
-/// streams over without knowing when it has ended.
+/// Time for which a node's step continues to apply after the node has last noted it. The nodes that
+/// take over its streams do not know exactly when it has ended.
 const LEASE: i64 = 60_000;
 
-/// Bounds of the time by which a process announces its stored times in advance.
+/// Bounds of how far ahead a process notes the latest time that it may store.
 const MIN_LEAD: i64 = 10_000;
 const MAX_LEAD: i64 = 60 * 60 * 1000;
 
-/// Maximum number of steps. Beyond it, the smallest of the older half joins its successor.
+/// Maximum number of steps. Beyond it, the smallest step in the older half is merged into the next
+/// one.
 const MAX_STEPS: usize = 64;
 
 /// The size of the step that stands for an unreadable note. It exceeds every real one.
@@ -43,8 +44,8 @@ const UNKNOWN: i64 = i64::MAX / 2;
 pub(super) struct Process {
     /// The time of its start, which identifies it.
     pub(super) began: i64,
-    /// Whether it is a node of a cluster. The steps of nodes do not follow each other, so one that
-    /// goes back undoes nothing, and is not noted.
+    /// Whether it is a node of a cluster. Nodes run side by side, so one node's step back does not
+    /// cancel another's step forward. Their steps back are therefore not noted.
     pub(super) is_shared: bool,
 }
 
@@ -55,7 +56,7 @@ pub(super) struct Step {
     process: i64,
     /// The lead of the new clock over the old one.
     pub(super) millis: i64,
-    /// The end of the old clock, by the new one.
+    /// The time on the new clock at which the old clock was last used.
     pub(super) until: i64,
     /// Whether the process may still be running, so that `until` is only the time of this note.
     is_open: bool,
@@ -65,7 +66,7 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// The end of the old clock, by itself.
+    /// The time on the old clock at which it was last used.
     pub(super) fn before(&self) -> i64 {
         self.until.saturating_sub(self.millis)
     }
@@ -95,8 +96,8 @@ impl Steps {
         Self(vec![Step { millis: UNKNOWN, until: now, ..Step::default() }])
     }
 
-    /// Continues in a new process. `previous` is the start of an earlier one, and the earliest time
-    /// that its clock can show now.
+    /// Closes the step of the previous process, at the start of a new one. `previous` contains the
+    /// start time of an earlier process, and the earliest time that its clock would show now.
     pub(super) fn start(&mut self, process: Process, previous: Option<(i64, i64)>) {
         let now = process.began;
         if process.is_shared {
@@ -116,8 +117,8 @@ impl Steps {
             let reached = noted.reached;
             self.add(Step { process: earlier, millis, until: now, is_open: false, reached });
         }
-        // A long downtime may hide a step that has undone most of a step back. The newest data
-        // would then seem oldest.
+        // After a step back, a long downtime may really be the step forward that corrects it. Mark
+        // the stored times as possibly recent, or the newest data would seem the oldest.
         if let Some(latest) = self.0.iter().map(Step::latest).max()
             && previous.is_none()
             && gap > DAY
@@ -127,15 +128,18 @@ impl Steps {
         }
     }
 
-    /// The sum of the steps since a process, which are known if a later one has started too.
+    /// The sum of all noted steps since the process that started at `began`. It is 0 unless that
+    /// process has a step of its own.
     fn sum_since(&self, began: i64) -> i64 {
         self.0.iter().skip_while(|step| step.process != began).map(|step| step.millis).sum()
     }
 
-    /// Notes the lead of the machine's clock over a running process, unless the note is current.
+    /// Records by how much the machine's clock is ahead of a running process (`lag`), unless the
+    /// note is still accurate.
     ///
-    /// While earlier clocks have stored times in its future, the process also announces how far its
-    /// own times go. Otherwise a successor could mistake them for those older ones.
+    /// After a step back, earlier processes have stored times that lie in the future. This process
+    /// then also records the latest time that it may store, so that its successor can tell the two
+    /// kinds of time apart.
     pub(super) fn note(&mut self, process: Process, now: i64, lag: i64) {
         let Process { began, is_shared } = process;
         let is_own = |step: &Step| step.process == began && (step.is_open || is_shared);
@@ -143,7 +147,7 @@ impl Steps {
         let went_back = !is_shared && (lag <= -MIN_STEP || self.0.iter().any(is_ahead));
         let millis = if lag < MIN_STEP { 0 } else { lag };
         let is_needed = millis > 0 || went_back;
-        // The lead grows, so that a long run needs few writes.
+        // Reserve more time in advance as the process ages, so that a long run needs few writes.
         let lead = if is_shared { LEASE } else { ((now - began) / 4).clamp(MIN_LEAD, MAX_LEAD) };
         let is_current = |noted: &Step| {
             // The lag shrinks while the process adjusts its clock.
@@ -161,14 +165,14 @@ impl Steps {
         self.add(Step { process: began, millis, until, is_open: !is_shared, reached });
     }
 
-    /// Notes that stored times up to `latest` exist already.
+    /// Records that times up to `latest` are already stored, although they lie in the future.
     pub(super) fn find(&mut self, latest: i64, now: i64) {
         let open = self.0.pop_if(|step| step.is_open);
         self.add(Step { until: now, reached: Some(latest), ..Step::default() });
         self.0.extend(open);
     }
 
-    /// The steps between the stored times of others and the clock of a process.
+    /// The steps that lead from the clocks of other processes to the clock of this one.
     pub(super) fn before(&self, process: Process, now: i64) -> Vec<Step> {
         let mut steps = self.0.clone();
         steps.retain(|step| !step.is_open);
@@ -192,23 +196,25 @@ impl Steps {
         }
     }
 
-    /// The step whose removal keeps data for the shortest additional time, with that time. The
-    /// newer half is left out, because running processes replace their steps.
+    /// Finds the step that is best merged into the next one. Returns the time by which the merge
+    /// would keep data longer, and the step's index. Only the older half is searched, because
+    /// running processes still replace their steps.
     fn least_needed(&self) -> Option<(i64, usize)> {
         let error = |index: usize| {
             let step = &self.0[index];
             let ahead = step.latest().saturating_sub(self.0[index + 1].latest()).max(0);
             (step.millis.saturating_abs().saturating_add(ahead), index)
         };
-        // The times of the next clock must remain in the range that the two then share.
+        // Merge two periods only if the second begins no earlier than the first. Otherwise some of
+        // its times would lie outside the merged period.
         let is_in_order =
             |index: &usize| *index == 0 || self.0[index - 1].until <= self.0[*index].until;
         (0..(self.0.len() - 1) / 2).filter(is_in_order).map(error).min()
     }
 }
 
-/// Shortens the step of a cluster's node by as much as it ends after `limit`. The clock has gone
-/// back by that much since, so the data seems younger already.
+/// Moves the end of a node's step back to `limit`, and reduces the step by the same amount. The
+/// clock has gone back that far since, which already makes the data seem younger.
 fn end_by(step: &mut Step, limit: i64) {
     let back = step.until.saturating_sub(limit).max(0);
     step.millis = step.millis.saturating_sub(back).max(0);

@@ -22,11 +22,11 @@ use super::steps::{DAY, MIN_STEP, Step};
 /// The time between two steps.
 #[derive(Debug, Clone, Copy)]
 struct Period {
-    /// The first time of its clock.
+    /// The time on its own clock at which it began.
     from: i64,
     /// The step that has ended it.
     step: Step,
-    /// The lead of the present clock over its clock; 0 if it has none.
+    /// The amount by which the present clock is ahead of this period's clock; 0 if it is not ahead.
     shift: i64,
     /// Its end, by the present clock.
     end: i64,
@@ -65,7 +65,7 @@ impl Timeline {
         self.periods.is_empty()
     }
 
-    /// The number of steps that have a size.
+    /// The number of steps whose size is not zero.
     pub(super) fn steps(&self) -> usize {
         self.periods.iter().filter(|period| period.step.millis != 0).count()
     }
@@ -78,13 +78,14 @@ impl Timeline {
         let found = appends.filter_map(|time| self.correct(time, now, true)).max();
         // Reads shortly after a stored use are not recorded, and may belong to any later period.
         let found = found.max(self.correct(&mut state.touched_at, now, false));
-        // An append does not replace a use that is in the future.
+        // Count the last append as a use. It was not recorded as one if the stored use was later.
         state.touch(state.appended_at);
         found
     }
 
-    /// Corrects a stored time, and returns it if it is in the future without an explanation. Unless
-    /// it `is_exact`, it also stands for earlier times.
+    /// Converts a stored time to the present clock. Returns the original if it lies in the future
+    /// and no period contains it. Without `is_exact`, the time may also belong to a period that
+    /// does not contain it.
     pub(super) fn correct(&self, time: &mut Timestamp, now: i64, is_exact: bool) -> Option<i64> {
         let stored = time.as_millis();
         let is_future = stored > now.saturating_add(MIN_STEP);
@@ -94,7 +95,8 @@ impl Timeline {
             (true, false) => now,
             (true, true) => i64::MIN,
         };
-        // Without a period of its own, a time is from before a step back that nobody has seen.
+        // A time that no period contains may precede an unnoticed step back, so any period whose
+        // clock was behind may have stored it.
         let can_have_stored = |period: &&Period| {
             period.contains(stored) || (period.shift > 0 && !(is_known && is_exact))
         };

@@ -156,7 +156,8 @@ impl Summary {
             let mut route = Some(first.clone());
             while let Some(current) = route {
                 let mut page: RulePreview = admin.get(&current).await?;
-                // The effect on a stream depends only on its rule, so that rule's group decides.
+                // A stream follows only one rule. Count it for the group with that rule, or for the
+                // first group if it has none.
                 page.streams.retain(|stream| match self.rules.of(&stream.name) {
                     Some(rule) => group.get(rule.prefix()).is_some(),
                     None => index == 0,

@@ -17,8 +17,8 @@ use super::memory::{Lost, Memory};
 /// Time limit for reading or storing the note. It is tried again at the next check.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Bounds of the interval at which the remaining times of protections are stored. In between it is
-/// an eighth of the running time, so a process that is killed loses little of a short run.
+/// Bounds of the interval at which the remaining times of protections are stored. Within them, the
+/// interval is an eighth of the uptime, so a kill forgets only a small part of a short run.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
@@ -48,7 +48,7 @@ struct Stored {
 struct GuardState {
     memory: Memory,
     origin: RuleOrigin,
-    /// The time up to which the protections have been shortened.
+    /// The last time at which elapsed time was subtracted from the protections.
     counted: Instant,
 }
 
@@ -145,7 +145,7 @@ impl RuleGuard {
         let is_due = match &stored.memory {
             Ok(before) if stored.at.elapsed() < interval => before.timeless() != memory.timeless(),
             Ok(before) => *before != memory,
-            // Unlike a damaged note, this one may still be read.
+            // The note was unreadable but is not damaged, so read it again instead of replacing it.
             Err(error) if memory.is_unknown() && !matches!(error, StorageError::Corrupt(_)) => {
                 stored.memory = within_limit(notes.load(RULES_NOTE)).await;
                 return stored.memory.iter().for_each(|stored| self.learn(stored, keeper));
@@ -185,7 +185,7 @@ impl RuleGuard {
         if memory.lost.is_empty() {
             return Vec::new();
         }
-        // A program that has replaced the rules has ended all protections itself.
+        // If an embedding program has replaced the rules, no protection is in effect any more.
         let is_replaced = !memory.in_effect().iter().eq(&keeper.retention().rules());
         let ended = memory.lost.extract_if(.., |lost| is_replaced || is_over(lost));
         let ended: Vec<RetentionRule> = ended.map(|lost| lost.rule().clone()).collect();
@@ -216,8 +216,8 @@ impl GuardState {
     }
 }
 
-/// Writes the note if that `is_due`. In a cluster, keeps the rules of other nodes, and also writes
-/// if another node has dropped a rule that this one still has.
+/// Writes the note if `is_due`. In a cluster, the note keeps the rules of other nodes. It is then
+/// also written if it lacks one of this node's rules.
 async fn write(
     notes: &Arc<dyn Notes>,
     memory: &Memory,

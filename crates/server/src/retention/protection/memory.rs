@@ -21,8 +21,8 @@ const HOUR: u64 = 60 * 60;
 pub(super) struct Memory {
     source: RuleSource,
     rules: Vec<Written>,
-    /// The hidden source that also has a rule for a prefix. A flag that repeats a rule of the file
-    /// must not take away its protection.
+    /// For the prefix of a rule, the overridden source that also has a rule for it. If a flag
+    /// repeats a rule of the file, the rule must remain protected against the loss of that file.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     also_in: BTreeMap<String, RuleSource>,
     pub(super) lost: Vec<Lost>,
@@ -35,7 +35,7 @@ pub struct Lost {
     rule: Written,
     /// The running time until the protection ends.
     pub(super) left: Duration,
-    /// Whether this stands for all rules of an unreadable note.
+    /// Whether this is a placeholder that keeps all data, because the stored rules are unreadable.
     pub(super) is_assumed: bool,
 }
 
@@ -125,8 +125,8 @@ impl Memory {
         let configured = self.configured();
         let holds = self.protecting().map(Lost::rule).filter(|rule| rule.replaces_own_limits);
         let holds: RetentionRules = holds.cloned().collect();
-        // The limits of a rule below a lost hold are deliberate. That it would also end the hold
-        // for its streams is easily overlooked.
+        // A hold is a rule that suspends the streams' own limits. If one is lost, a rule with a
+        // longer prefix keeps its limits, but also continues the hold for its streams.
         let continue_hold = |rule: &RetentionRule| match holds.covering(rule.prefix()) {
             Some(_) => rule.clone().suspend_own_limits(),
             None => rule.clone(),
@@ -191,7 +191,8 @@ impl Memory {
     /// Returns the memory after a start or a reload with these rules.
     pub(super) fn next(&self, rules: &RetentionRules, origin: &RuleOrigin) -> Self {
         let before = self.configured();
-        // A new rule for the same prefix is the operator's decision, unless it hides the lost one.
+        // A lost rule remains lost until it is restored, or the operator gives its prefix a new
+        // rule. A new rule that only overrides another source's rule does not count.
         let is_undecided = |lost: &RetentionRule| {
             let prefix = lost.prefix();
             let successor = rules.get(prefix);
@@ -204,7 +205,8 @@ impl Memory {
         let also_in = self.next_also_in(rules, origin);
         let mut next = Self { source, rules: written, also_in, lost: lost.cloned().collect() };
         for rule in before.iter().filter(|rule| self.is_accident(rule, rules, origin)) {
-            // An exemption that is lost with its rule has no effect, until that rule returns.
+            // Also remember an exemption whose general rule is lost too. It is needed again if only
+            // the general rule returns.
             if rules.protection(rule).is_some() || is_exemption(rule, &before) {
                 next.add(Lost::new(rule.clone()));
             }
@@ -212,8 +214,8 @@ impl Memory {
         next
     }
 
-    /// The hidden sources of these rules. One that has disappeared, perhaps by accident, remains
-    /// while the rules come from the source that had hidden it.
+    /// Computes `also_in` for the new rules. An overridden source that has disappeared remains
+    /// listed, for as long as the rules come from the same source as before.
     fn next_also_in(
         &self,
         rules: &RetentionRules,
@@ -227,7 +229,8 @@ impl Memory {
             .collect()
     }
 
-    /// Replaces the assumption of an [unknown](Self::unknown) memory by the stored one.
+    /// Returns the memory once the `stored` one has become readable, in place of the placeholder of
+    /// an [unknown](Self::unknown) memory.
     pub(super) fn knowing(&self, stored: &Self, origin: &RuleOrigin) -> Self {
         let mut next = stored.next(&self.configured(), origin);
         self.lost.iter().filter(|lost| !lost.is_assumed).for_each(|lost| next.add(lost.clone()));
@@ -255,8 +258,9 @@ impl Memory {
             (&self.source, &origin.source),
             (RuleSource::File(old), RuleSource::File(new)) if old != new
         );
-        // Other limits for the same prefix are deliberate, as on a full disk. That they also end a
-        // hold is easily overlooked. And a file that limits an exempt prefix may be the wrong file.
+        // A new rule for the same prefix is deliberate, for example to free a full disk. Two cases
+        // still count as accidents: the rule ends a hold, which is easily overlooked, or another
+        // file limits an exempt prefix, and so may be the wrong file.
         let is_deliberate = rules.get(rule.prefix()).is_some_and(|new| {
             let ends_hold = rule.replaces_own_limits && !new.replaces_own_limits;
             let ends_exemption = is_other_file && !rule.has_limits() && new.has_limits();
@@ -266,8 +270,8 @@ impl Memory {
     }
 }
 
-/// Whether a note with the `stored` rule need not have `other` too. It has room for one rule for
-/// each prefix, and prefers a hold.
+/// Whether the `stored` rule makes it unnecessary to store `other`. A note has only one rule for
+/// each prefix, and prefers one that suspends the streams' own limits.
 fn stands_for(stored: &RetentionRule, other: &RetentionRule) -> bool {
     stored.prefix() == other.prefix() && (stored.replaces_own_limits || !other.replaces_own_limits)
 }

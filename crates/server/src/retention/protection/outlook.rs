@@ -38,9 +38,9 @@ pub(crate) struct Protections {
 #[derive(Debug, Serialize)]
 pub(crate) struct Protection {
     rule: String,
-    /// The end by the machine's clock, if the server keeps running.
+    /// The time at which the protection ends by the machine's clock, if the server keeps running.
     until: String,
-    /// A warning with both, and with the data that would be removed.
+    /// A warning that names the rule, that time, and the data that would be removed.
     pub(crate) detail: String,
     /// The warning without names, for visitors without a credential.
     #[serde(skip)]

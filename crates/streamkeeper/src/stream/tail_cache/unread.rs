@@ -35,7 +35,7 @@ impl Unread {
 
     /// Adds the next messages; `false` if the budget has no memory to spare.
     pub(super) fn add(&mut self, batch: &Batch) -> bool {
-        // A batch of one message stores no length, which takes about a byte here.
+        // The buffer stores each message's length in about a byte, which a batch of one omits.
         let memory = batch.memory() + 1;
         if memory > self.room {
             let more = (self.lengths.total() / 2).max(GROWTH_BYTES).max(memory);

@@ -12,13 +12,14 @@ use crate::keeper::read::values::add_values;
 use crate::runtime::timers::timeout;
 use crate::{GROUP_PAGE_BYTES, GroupUpdate, LoadError, Page, ReadError, Streamkeeper};
 
-/// The time that a retry waits for its page. The group can wait longer without delaying others.
+/// Time for which a retry waits for its page. After that it leaves the read to the group, which can
+/// wait without delaying other streams.
 const RETRY_READ_TIME: Duration = Duration::from_millis(50);
 
 /// The effect of the calls on their stream.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Effect {
-    /// The stream continues at this offset, which it has yet to validate.
+    /// The projection has stored this offset. The group has not checked it against the stream yet.
     Found(Offset),
     /// The events before this offset are applied.
     Applied(Offset),

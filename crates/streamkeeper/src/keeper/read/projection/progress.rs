@@ -146,7 +146,8 @@ fn check_incarnation(live: &Live, offset: Offset) -> Result<(), ReadError> {
     }
 }
 
-/// The side of the projection's task. Waiting ends once all clones are dropped.
+/// The handle with which the projection's task reports its progress. Waiting callers fail once all
+/// clones are dropped.
 #[derive(Clone)]
 pub(super) struct ProgressSender {
     shared: Arc<Shared>,

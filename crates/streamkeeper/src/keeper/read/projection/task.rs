@@ -1,8 +1,8 @@
 //! The task of a projection: opens its instances, and gives them the group's updates and the
 //! retries.
 //!
-//! A stream is with at most one instance. While others can work beside that one, the stream is not
-//! in the group, which would otherwise return its next page.
+//! At most one instance works on a stream at a time. If there are several instances, the stream
+//! leaves the group meanwhile. Otherwise the group would give its next page to another one.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -118,7 +118,7 @@ struct Finished<P> {
 impl<P: Projection> Projector<P> {
     async fn run(mut self, context: TaskContext) -> Outcome {
         loop {
-            // Of several instances, retries leave one for new events.
+            // With several instances, retries must leave one of them free for new events.
             let may_retry = self.idle.len() > usize::from(self.has_several);
             let has_idle = !self.idle.is_empty();
             let was_lookup = self.was_lookup;
@@ -136,9 +136,11 @@ impl<P: Projection> Projector<P> {
                 // The offset may be reached already, so its caller need not wait for other streams.
                 name = self.progress.next_wanted(), if has_idle && !was_lookup => self.look_up(name),
                 update = self.group.next(), if has_idle => match update {
-                    // The retry or the return to the group finds out what has happened.
+                    // Ignore this update. The stream is checked again when it is retried or rejoins
+                    // the group.
                     Some((name, _)) if self.is_outside_group(&name) => {}
-                    // Only the closure is new. It would be reported after each return to the group.
+                    // An empty page only says that the stream is closed. Skip it, or the stream
+                    // would be handled again each time that it rejoins the group.
                     Some((name, GroupUpdate::Page(page))) if page.chunks.is_empty() => {
                         self.retries.forget(&name);
                     }
@@ -147,7 +149,8 @@ impl<P: Projection> Projector<P> {
                 },
                 name = self.progress.next_wanted(), if has_idle => self.look_up(name),
             }
-            // Neither memory nor a blocking database ever waits, and a kill needs an await point.
+            // Yield now and then. With streams in memory and a blocking database, this loop never
+            // waits, and a task can be killed only at an await point.
             tokio::task::coop::consume_budget().await;
         }
         while let Some(finished) = self.calls.next().await {
