@@ -50,6 +50,10 @@ enum Action {
         admin: AdminFlags,
     },
     /// Show what rules would remove now, if they were added to the server's rules
+    ///
+    /// Several rules are previewed together. With --config, the preview includes the effect of
+    /// rules that the file no longer contains. Data that forks share is reported separately,
+    /// because it remains on the disk while any stream can read it.
     Preview(Preview),
     /// Stop keeping the data of rules that the configuration has lost
     ///

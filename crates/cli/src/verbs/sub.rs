@@ -58,8 +58,16 @@ enum Action {
     /// STREAM_START_OFFSET and STREAM_NEXT_OFFSET the offsets before and after the data. If the
     /// command exits with 0, the data is acknowledged. Otherwise other streams continue, and the
     /// command runs again after 1 s to 60 s, here or at another worker. It then receives the data
-    /// from the same start offset, including newer data. Ctrl-C and SIGTERM end the command and its
-    /// child processes, and release its work.
+    /// from the same start offset, including newer data.
+    ///
+    /// At Ctrl-C or SIGTERM, the worker sends SIGTERM to the command and its child processes, kills
+    /// them after 5 s, and releases the work without acknowledging it. They are killed at once if
+    /// the worker dies or loses its lease, and so are the children of a failed command. The
+    /// background processes of a successful command continue, even after the worker has ended.
+    ///
+    /// The command runs in its own process group, so it cannot read from the terminal. It also
+    /// continues if you suspend the worker with Ctrl-Z or SIGSTOP. Once the lease ends, another
+    /// worker can then run the same job at the same time.
     Work {
         /// Name of the subscription
         id: String,
