@@ -99,6 +99,31 @@ pub struct Range {
 /// [`load_without_producers`](Self::load_without_producers), and one that intercepts `read` also
 /// [`find_in_files`](Self::find_in_files). One that changes names or messages must not implement
 /// `wrapped`.
+///
+/// If a log's wrapper implements neither `wrapped` nor `close`, the directory is released only when
+/// the wrapper is dropped. Running calls prevent that drop, and a shutdown waits only 1 s for them.
+///
+/// # Errors
+///
+/// Most errors of `commit` never reach the restart policy of a stream:
+///
+/// | error | the write | the stream |
+/// |---|---|---|
+/// | `Full`, `TooLarge` | fails | continues |
+/// | `NotReady`, `Conflict` | fails | refuses writes, loads its state again with growing delays, and resumes |
+/// | `Unavailable` | has an unknown outcome | the same |
+/// | `Fenced` | fails | ends, because another node owns it |
+/// | `Corrupt`, `NotFound` | fails | crashes, and its policy decides |
+///
+/// The same applies to errors of `load` when a stream reloads or restarts. If `load` fails at the
+/// first start of a stream, only that call fails. An error of any other method fails only its call.
+/// The system's events report an outage of a stream as `Degraded`, and its end as `Resumed`.
+///
+/// # Panics
+///
+/// A panic never reaches the task of the application. In `commit`, and in `load` at a restart, it
+/// is a crash of that stream. Elsewhere the call fails with a retryable error, or omits an optional
+/// result, such as the statistics.
 #[async_trait]
 pub trait Storage: Send + Sync + 'static {
     /// The backend that this one wraps, see [wrappers](#wrappers). Default: none.

@@ -102,6 +102,9 @@ impl Streamkeeper {
     /// deletions and reads, any other stream does not exist. So a late write cannot reach a stream
     /// that was created under the same name after a deletion.
     ///
+    /// Once the stream is deleted, these calls fail with `NotFound`. The binding has no effect on
+    /// `create`. A live append is always bound.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -277,6 +280,9 @@ impl Streamkeeper {
     /// Before it returns, the system releases its storage, so that another system can open the same
     /// directory. This may take 30 s beyond the deadline. Handles that are left then fail with
     /// [`Unavailable::ShuttingDown`]. A [shared](Builder::shared_storage) storage stays open.
+    ///
+    /// If the system has failed, or if its supervisor, parent or runtime has ended, calls fail with
+    /// [`Unavailable::Stopped`] instead.
     ///
     /// If the call is dropped, the shutdown continues in the background;
     /// [`stopped`](Self::stopped) waits for it. Of several calls, the first sets the deadline, and

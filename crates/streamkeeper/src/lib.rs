@@ -113,6 +113,10 @@
 //!
 //! With memory storage, all deadlines and ages follow tokio's paused time (feature `test-util`).
 //!
+//! To skip days, `tokio::time::advance` is much faster than `sleep`. Check an expiry with `exists`
+//! or `metadata`, which do not renew a TTL. Do not pause time with [`Builder::log`]: tokio's clock
+//! jumps while the log waits for the disk, so timeouts and TTLs end early.
+//!
 //! ```
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {

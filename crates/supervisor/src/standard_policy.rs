@@ -30,6 +30,7 @@ pub enum OnExhausted {
 ///
 /// If the delays of a backoff that you have set do not fit into the period, the limit cannot stop a
 /// child that keeps crashing, and [`warning`](RestartPolicy::warning) says so.
+/// The delay then keeps growing until the child survives a whole period.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StandardPolicy {
     /// Selects the exits that cause a restart.
@@ -218,6 +219,8 @@ impl RestartPolicy for ExactDelays {
 /// grow only with the restarts within the period. If the backoff is `Backoff::default()`, none
 /// exceeds a tenth of the period divided by the allowed restarts, or 500 ms. So a child that keeps
 /// crashing reaches its limit within seconds.
+///
+/// For 100 restarts in 60 s, the longest delay is 60 ms. It is never shortened below 1 ms.
 ///
 /// ```
 /// use std::time::Duration;

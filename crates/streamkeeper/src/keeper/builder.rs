@@ -165,6 +165,13 @@ impl Builder {
     /// [`NotGranted`](crate::protocol::stream::CreateRejection::NotGranted). If a storage contains
     /// streams that the prefixes assign to another one, the start fails with
     /// [`StartError::HiddenStreams`].
+    ///
+    /// That error names up to 20 streams. To find them, the first start lists all names in the
+    /// storages of this method.
+    ///
+    /// Lists, expiry, retention, subscriptions and the shutdown cover all storages. `health` fails
+    /// if any storage cannot write, but the streams in the others keep working. Erasing needs
+    /// support from the stream's storage, and `erase_deleted_by_prefix` from all storages.
     pub fn storage_for(self, prefix: &str, storage: impl Storage) -> Self {
         self.shared_storage_for(prefix, Arc::new(storage))
     }
@@ -230,6 +237,9 @@ impl Builder {
     ///
     /// The policy gets the stream's name as the incident's child. It is asked about crashes only: a
     /// stream that was deleted or has expired is not restarted.
+    ///
+    /// The default delays of a stream are shortened under any policy, as by `FittedDelays`. To
+    /// prevent that, wrap the policy in `ExactDelays`.
     ///
     /// [`StandardPolicy::transient`]: streamkeeper_supervisor::StandardPolicy::transient
     pub fn policy(mut self, policy: impl RestartPolicy) -> Self {
@@ -366,6 +376,16 @@ impl Builder {
     /// system has [stopped](Streamkeeper::stopped), and is [flushed](Storage::flush) whenever the
     /// supervisor stops the child. The child is permanent, and its streams have 5 s to answer their
     /// requests when it is stopped. A [`parent`](Self::parent) is ignored.
+    ///
+    /// The supervisor's report omits streams that miss this deadline. To learn their names, call
+    /// [`Streamkeeper::shutdown`] afterwards. A spec and its clones run one system at a time, so a
+    /// second start waits until the first system has ended. At a restart, waiting live appends
+    /// fail, and HTTP readers reconnect. Meanwhile, checks for a stream's existence may still
+    /// succeed.
+    ///
+    /// The child's policy and the supervisor's intensity each allow 5 restarts in 60 s by default,
+    /// and the supervisor ends when either is exceeded. To allow more, raise both: set the field
+    /// `policy` of the spec, and `SupervisorFlags::intensity`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

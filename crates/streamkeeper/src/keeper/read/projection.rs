@@ -37,6 +37,12 @@ type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 /// If `offset`, `apply` or `forget` fails, the error is [reported](Self::report), and that stream
 /// continues at its stored offset after a [backoff](crate::LISTENER_BACKOFF). A kill drops the
 /// running call at its next await point.
+///
+/// The other streams continue meanwhile. If a message is not an `Event`, the events before it are
+/// applied, and the stream is retried there.
+///
+/// A transaction in `spawn_blocking` can outlive a kill. Let `offset` wait for it, for example
+/// through a connection behind a mutex.
 pub trait Projection: Send + 'static {
     /// The type of the streams' messages.
     type Event: DeserializeOwned + Send;
@@ -60,6 +66,10 @@ pub trait Projection: Send + 'static {
     /// projected from its first event.
     ///
     /// The default removes nothing, so such a stream is reported as [`ProjectionError::Stale`].
+    ///
+    /// A projection cannot list your rows. So it misses a stream that is deleted while the child is
+    /// not running, or shortly before it stops, and a stream that a restore has lost completely. It
+    /// calls this method only when that name is used again.
     fn forget(&mut self, name: &StreamName) -> impl Future<Output = Outcome> + Send {
         let _ = name;
         async { Ok(()) }
@@ -78,6 +88,10 @@ pub trait Projection: Send + 'static {
     /// If `open` returns connections to the same state, you can ask for several. They work on
     /// different streams at once, and retries never occupy the last one. All run in one task, so
     /// their calls must not block the thread.
+    ///
+    /// With one instance, each slow stream can delay the others once. After that, a new event waits
+    /// for at most one retry. To avoid these waits, choose more instances than there are slow
+    /// streams.
     fn instances(&self) -> usize {
         1
     }

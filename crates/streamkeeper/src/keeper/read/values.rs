@@ -47,6 +47,10 @@ impl Streamkeeper {
     /// Loads the whole history of a JSON stream into memory, and skips erased messages. Renews the
     /// stream's TTL. Cancel safe.
     ///
+    /// JSON cannot represent NaN or infinity, so serde writes `null`. `load::<f64>` skips such a
+    /// message as if it were erased, and a field with that value is an error. Check floats before
+    /// you append them.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -15,6 +15,8 @@ use crate::{IntoStreamName, Streamkeeper};
 ///
 /// The next update is sent only after this one was [taken](Self::take) or dropped. So a slow actor
 /// has at most one update of a subscription in its mailbox, and the rest remains in the stream.
+///
+/// An update contains at most 256 KiB of messages, unless a single one is larger.
 #[derive(Debug)]
 pub struct PendingUpdate {
     update: Update,
@@ -56,6 +58,9 @@ impl Streamkeeper {
     /// call this in `pre_start`. To continue after a restart of the actor, save the
     /// [`offset`](crate::Message::offset) of each message that it has processed, and pass the last
     /// one as `from`.
+    ///
+    /// If `from` is an offset, a missing stream counts as deleted. The actor must be on the same
+    /// node as the system.
     ///
     /// ```
     /// use streamkeeper::prelude::*;
