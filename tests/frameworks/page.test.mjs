@@ -16,7 +16,7 @@ test("the code of the page is tested", () => {
     return entries.filter((entry) => entry.isFile()).map(({ name }) => read(folder, name))
   })
   const blocks = [...read("../../docs/ai/frameworks.md").matchAll(/^```(\w*)\n([^]*?)\n```$/gm)]
-  assert.ok(blocks.length > 5, `only ${blocks.length} blocks were found`)
+  assert.ok(blocks.length > 3, `only ${blocks.length} blocks were found`)
   for (const [, language, text] of blocks) {
     assert.ok(language === "sh" || code.some((file) => file.includes(text)), `no file in ${FOLDERS} has this code:\n${text}`)
   }

@@ -21,8 +21,8 @@ export interface ConnectOptions {
 }
 
 /**
- * `paused`: the tab is hidden. `refused`: the application does not serve the chat, for example
- * after a logout.
+ * `paused`: the tab is hidden, and no run that it has started is in progress. `refused`: the
+ * application does not serve the chat, for example after a logout.
  */
 export type ChatConnection = "connecting" | "live" | "reconnecting" | "paused" | "refused"
 
@@ -82,7 +82,11 @@ export interface ChatClient<Message> extends ChatFollower<Message> {
   continue<Answer = CallAnswer>(this: void, answers?: Answer[], body?: object): Promise<void>
 }
 
-/** A client for the route of one chat. The default format is `aiSdk`. */
+/**
+ * A client for the route of one chat. The default format is `aiSdk`.
+ *
+ * In that format, you ask with `ask({ parts: [{ type: "text", text: "Hi" }] })`.
+ */
 export function connectChat<Message = PartsMessage>(
   url: string | URL,
   options?: ConnectOptions & { format?: ChatFormat<Message> },
@@ -127,5 +131,14 @@ export interface FollowingTransport extends ChatFollower<PartsMessage> {
   reconnectToStream(): Promise<null>
 }
 
-/** A transport of the AI SDK for the route of one chat. It makes no request until it is used. */
+/**
+ * A transport of the AI SDK for the route of one chat. It makes no request until it is used.
+ *
+ * Only the tab that has started a turn shows a tool's incomplete `input`. If a browser's tool
+ * returns after the next message has closed its call, the result is not stored: the tab reports
+ * `stale`, and shows the call as interrupted.
+ *
+ * The SDK's `experimental_queue` waits only for runs of its own tab. A queued question is refused
+ * with `busy` during another tab's run, or if you call `experimental_sendQueuedMessageNow`.
+ */
 export function chatTransport(url: string | URL, options?: ConnectOptions): FollowingTransport

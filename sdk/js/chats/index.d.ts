@@ -54,6 +54,22 @@ export interface ChatsOptions<Message> extends Pick<AnswersOptions, Shared> {
    * Called after the end of a run is stored, by the worker that has stored it, and for a run whose
    * chat is deleted. It is missed if that worker dies first, and may be repeated, so write its
    * result under the key `run`.
+   *
+   * It is also missed if it throws, if the server's confirmation of the ending arrives too late, or
+   * if the chat is deleted before a dead worker's run has ended. After a worker's death, it is
+   * delayed until a tab, a turn or `load` opens the chat.
+   *
+   * It is repeated in these cases:
+   * - A user stops an answer that waits for the browser. The ending changes from `done` to
+   *   `stopped`.
+   * - Two workers store the same ending at once, and the response to one of them is lost.
+   * - A stop closes the run while metadata is on its way. The worker that calls the model then
+   *   reports the complete `metadata`. The two calls may arrive in either order.
+   * - The chat is deleted just as the run ends. One of the calls has the ending `lost`.
+   * - You restore a backup that was made before the run ended.
+   *
+   * If the chat is deleted during a run, the hook receives `lost`, the run's `metadata`, and no
+   * `message`.
    */
   onEnd?: (end: ChatEnd<Message>) => unknown
 }
@@ -64,7 +80,7 @@ export interface ChatIds {
   readonly name: string[]
   /** The id of this call of the model. */
   readonly run: string
-  /** The id of the answer's message. Its continuations share it. */
+  /** The id of the answer's message. Continuations share it. It overrides any `messageId`. */
   readonly reply: string
 }
 
@@ -97,7 +113,10 @@ export interface Erasure {
   doubtful?: string[]
 }
 
-/** A response refuses a turn. `message` is stored in place of a new or edited question. */
+/**
+ * A response refuses a turn. `message` is stored in place of a new or edited question, and keeps
+ * the question's id.
+ */
 export type Admission<Message> = Response | { message: Message } | void
 
 /** The chat of an error, and its run if there is one. */
@@ -118,7 +137,12 @@ export interface ChatRun<Message> extends ChatTurn<Message> {
   readonly signal: AbortSignal
 }
 
-/** The events of an answer, or a response of server-sent events or of text. */
+/**
+ * The events of an answer, or a response of server-sent events or of text.
+ *
+ * An event that does not fit the format is stored anyway, and reported to `onError`. If no event
+ * fits, the run ends as `failed`.
+ */
 export type ChatEvents = ReadableStream<unknown> | AsyncIterable<unknown> | Response
 
 /** Calls the model. It runs at most once for each turn. */
@@ -175,15 +199,30 @@ export interface Chats<Message> {
   write(this: void, job: ChatJob, answer: ChatAnswer<Message>): Promise<ChatEnding | null>
   /** The messages, with the answer that is being written. */
   load(this: void, name: ChatName): Promise<Message[]>
-  /** The chats of an owner, such as `["users", user]`, newest first. */
+  /**
+   * The chats of an owner, such as `["users", user]`, newest first.
+   *
+   * The list does not show which chats are running.
+   */
   list(this: void, owner: ChatName, options?: ListOptions): Promise<ChatPage>
   /** Stops the newest answer. Resolves to whether it is stopped. */
   stop(this: void, name: ChatName): Promise<boolean>
-  /** Deletes a chat, aborts its model and empties its tabs. */
+  /**
+   * Deletes a chat, aborts its model and empties its tabs.
+   *
+   * A stream that has the name and the content type of a chat's stream, but not its content,
+   * remains and is reported to `onError`. If `NAME/history` has other records or another content
+   * type, the call rejects with `refused` and changes nothing.
+   */
   delete(this: void, name: ChatName): Promise<void>
   /**
    * Removes one message, and erases it from the disk. Resolves to whether the chat had it. Rejects
    * with `busy` during a run.
+   *
+   * It rewrites the history in one request, which also erases the old versions of edited and
+   * regenerated messages. If the chat exceeds the server's `--max-body`, the rewrite starts at the
+   * removed message, so old versions of others may remain. If even that does not fit, the call
+   * fails with status 413.
    */
   remove(this: void, name: ChatName, id: string): Promise<boolean>
   /**
@@ -194,6 +233,9 @@ export interface Chats<Message> {
   /**
    * Sets a title that later turns do not change. `null` returns to the start of the first question.
    * Resolves to whether the chat exists.
+   *
+   * A title has up to 200 characters. The default is the first 80 characters of the first question,
+   * or the name of its file if it contains nothing else.
    */
   rename(this: void, name: ChatName, title: string | null): Promise<boolean>
   /**
@@ -201,6 +243,18 @@ export interface Chats<Message> {
    * set as by `rename`. Messages whose id the chat contains or has contained are skipped. If all
    * are, a listed chat keeps its time and title. Resolves to the number of added messages. Rejects
    * with `busy` during a run.
+   *
+   * Ids are text, and must differ. A browser can edit or regenerate a question only if its id has 1
+   * to 128 visible ASCII characters. A message without an id is added or skipped together with the
+   * one before it, and at least one message needs an id.
+   *
+   * Messages need a role and the form of the chat's format. An answer may have no parts. If one
+   * message is malformed, the error names its index, and nothing is added. This can affect messages
+   * that `keep` has saved, because it does not check them. With your own format, only roles and ids
+   * are checked, and `question` is not called.
+   *
+   * All members are stored, so check messages that come from a user. Open tool calls are closed,
+   * both in these messages and in the one before them. A call without messages creates no chat.
    */
   add(
     this: void,

@@ -55,6 +55,8 @@ class Chats:
     Create it once for each process, because it caches histories. The parts of a name before the
     last one are its owner. All operations raise `AnswerError`.
 
+    The options `format`, `ttl`, `exact`, `keep_alive` and `on_end` of `answers` are ignored.
+
     Args:
         answers: The server, the key and the timeouts. Default: `Answers()`, which reads
             `STREAM_URL`.
@@ -70,7 +72,7 @@ class Chats:
             `on_error` of `answers`, which receives only the error.
         on_end: Runs after the end of a run is stored, in the worker that has stored it, and for a
             run whose chat is deleted. It is missed if that worker dies first, and may be repeated.
-            It may be `async`.
+            It may be `async`; otherwise it runs in a thread.
     """
 
     def __init__(
@@ -210,6 +212,11 @@ class Chats:
         """Removes one message, and erases it from the disk. Returns whether the chat had it.
 
         Raises the `ChatError` `busy` during a run.
+
+        It rewrites the history in one request, which also erases the old versions of edited and
+        regenerated messages. If the chat exceeds the server's `--max-body`, the rewrite starts at
+        the removed message, so old versions of others may remain. If even that does not fit, the
+        call fails with status 413.
         """
         require(isinstance(id, str), "remove takes the name of a chat and the id of a message")
         return await manage.remove(self._address(name), id)
@@ -242,6 +249,18 @@ class Chats:
         A `title` is set as by `rename`. Messages whose id the chat contains or has contained are
         skipped. If all are, a listed chat keeps its time and title. Returns the number of added
         messages. Raises `ChatError` for an invalid message, and `busy` during a run.
+
+        Ids are text, and must differ. A browser can edit or regenerate a question only if its id
+        has 1 to 128 visible ASCII characters. A message without an id is added or skipped together
+        with the one before it, and at least one message needs an id.
+
+        Messages need a role and the form of the chat's format. An answer may have no parts. If one
+        message is malformed, the error names its index, and nothing is added. This can affect
+        messages that `keep` has saved, because it does not check them. With your own format, only
+        roles and ids are checked, and `question` is not called.
+
+        All members are stored, so check messages that come from a user. Open tool calls are closed,
+        both in these messages and in the one before them. A call without messages creates no chat.
         """
         try:
             copy = json.loads(serialize(messages))

@@ -44,9 +44,31 @@ async def langgraph_answer(
     The stored answer equals the graph's final messages after the history, even if other text has
     streamed before. The message's metadata contains the `usage` of this run's model calls.
 
+    * If the graph changes, removes, trims or summarizes messages of the answer, the chat does the
+      same, even to tool calls that have run. Changes of the earlier history are ignored.
+    * The text of a call whose result stays out of `messages` is shown until the next change of the
+      state. But if the graph adds no AI message, and keeps streamed text in another member of its
+      state, that text is stored.
+    * The text of a call with the tag `nostream` appears when the run ends, if `messages` still
+      contains it.
+    * Parallel nodes have separate texts, and the messages of a subgraph appear when it ends.
+    * A tool call with a repeated or missing id receives a new one, also in the graph.
+
+    If a change reaches a tool call or an earlier step, the asking tab leaves the AI SDK's request
+    and follows the answer as other tabs do. The SDK then calls `onFinish` early, with `isAbort`.
+
+    `messages` may have another reducer than `add_messages`, such as `operator.add`. The history
+    then arrives as message objects if the annotation names their class, as `list[AnyMessage]` does,
+    and as dictionaries otherwise.
+
     A tool asks with `interrupt({"toolCallId": id})`, which returns whether the user has approved.
     Only that needs a checkpointer. After a denial, the model sees the denial and the user's reason
     instead of the tool's result.
+
+    Any other interrupt fails the answer. So does one inside a subgraph, because the chat has not
+    received that call yet, and one in a task with two calls, because LangGraph reports only a
+    task's first interrupt. A breakpoint such as `interrupt_before` ends the answer, and the graph
+    does not resume.
 
     Args:
         turn: The argument of `answer`.

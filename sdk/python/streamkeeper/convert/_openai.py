@@ -52,6 +52,10 @@ async def openai_answer(
     provider refuses a prompt, the call is repeated without the files of earlier questions, and then
     also without the provider's own members in earlier answers.
 
+    A refusal has the status 400, 413, 415 or 422, and is logged as a warning. The provider's own
+    members are Gemini's `extra_content` and DeepSeek's `reasoning_content`. The chat stores them in
+    the provider metadata of the answer's parts, which pages receive but do not show.
+
     Args:
         turn: The argument of `answer`.
         call_model: Takes the prompt, and returns `client.chat.completions.create(stream=True)` of

@@ -29,6 +29,9 @@ def to_openai(
     whose type is not in `media_types` becomes a note with its name. Reasoning parts, sources, data
     and the model's files are left out. The `reasoning_content` and `extra_content` that
     `openai_answer` has stored return to their places.
+
+    A PDF file needs a `data:` URL. A question without content, or a removed question before a tool
+    call, becomes a note that the user has written nothing.
     """
     prompt: list[Any] = []
     for message in convert_messages(messages, media_types):
