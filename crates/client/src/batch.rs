@@ -126,6 +126,7 @@ impl DataBatch {
     ///
     /// An erased message is `null` or `0`, padded with spaces to its former length. Without padding
     /// it looks like an appended `null` or `0`, and is skipped only if it is not a valid `T`.
+    /// So an erased `7` is read as the number 0.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

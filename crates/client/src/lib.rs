@@ -13,6 +13,26 @@
 //! You need the other readers only for special forms, such as one long-poll
 //! ([`Stream::read_or_wait`]) or an `AsyncRead` ([`Stream::read_raw`]).
 //!
+//! # Errors and retries
+//!
+//! On an error, `is_retryable()` reports whether a retry can help, and `outcome_unknown()` whether
+//! the request may have been executed. The client retries a plain append only if it cannot have
+//! been executed, and a producer's append also after an unknown outcome. By default, it gives up
+//! after two minutes.
+//!
+//! # Features
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `json`, `gzip`, `tls-rustls` | typed items, compressed pages and HTTPS; on by default |
+//! | `tower` | `Client::embedded`, for streams in the same process |
+//! | `webhooks` | the verification of signed webhook deliveries |
+//! | `ractor` | a [`Consumer`] or a [`Writer`] under a supervisor |
+//!
+//! `tls-rustls` enables the feature `rustls-no-provider` of `reqwest` in your whole program. If you
+//! use `reqwest` without its default features, your own `reqwest::Client::new()` then panics until
+//! you install a crypto provider: `rustls::crypto::ring::default_provider().install_default()`.
+//!
 //! # Write
 //!
 //! A [`Stream`] creates, appends, closes, forks and deletes. Retries never write data twice. A

@@ -13,6 +13,11 @@ use crate::random::Random;
 /// beyond [`max_elapsed`](Self::max_elapsed): the last retry starts at that limit. A request
 /// fails at once if `Retry-After` alone exceeds the limit.
 ///
+/// A stop does not wait for the next retry. A writer's `close` and `detach` retry once without a
+/// delay, unless the server has sent `Retry-After`. The shutdown of a supervised writer, and the
+/// last save of a stopped consumer, retry every 250 ms. If such a request has no response after a
+/// second, they send it again beside the first, provided that this is safe.
+///
 /// ```
 /// use std::time::Duration;
 /// use streamkeeper_client::RetryPolicy;
@@ -84,7 +89,8 @@ impl RetryPolicy {
         self
     }
 
-    /// Time after the first failure within which retries may start. Default: 2 minutes.
+    /// Time after the first failure within which retries may start. `None` sets no limit. Default:
+    /// 2 minutes.
     #[must_use]
     pub fn max_elapsed(mut self, elapsed: Option<Duration>) -> Self {
         self.max_elapsed = elapsed;

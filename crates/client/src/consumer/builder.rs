@@ -61,6 +61,11 @@ impl ConsumerBuilder {
     ///
     /// The consumer stores the offset to which `now` or [`StreamOffset::last`] leads before it
     /// calls the handler, so a restart continues there.
+    ///
+    /// It also does so for `-1`, if the server reports where the stream begins. While it waits for
+    /// a missing stream, it stores `-1` in place of `now` or `last(n)`.
+    ///
+    /// An offset from the handler's `init` takes precedence, and then one from the offset store.
     pub fn from(mut self, offset: impl Into<StreamOffset>) -> Self {
         self.0.from = offset.into();
         self

@@ -110,6 +110,8 @@ pub trait BatchHandler: Send + 'static {
 
     /// Called after an error. By default the consumer tries again, unless that cannot help: the
     /// stream is gone, access is denied, or the handler has failed with `InvalidItems`.
+    ///
+    /// If the offset could not be stored, only the save is repeated, not the batch.
     fn handle_error(&mut self, error: &ConsumerError) -> impl Future<Output = OnError> + Send {
         let decision = error.default_decision();
         async move { decision }

@@ -63,6 +63,8 @@ impl Stream {
     ///
     /// The live append is [bound](Self::bind) to the stream that has the name when it begins.
     ///
+    /// After a lost connection, the stream may contain more data than the error reports as stored.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -20,6 +20,9 @@ impl Client {
     /// request is retried like an append, but failed appends in its response are not. Not cancel
     /// safe: a call that is dropped may still be done.
     ///
+    /// After an unknown outcome, the request is retried only if every append is safe to repeat. If
+    /// an append has failed and `is_retryable()` is true, send it again, in the original order.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -14,6 +14,13 @@ impl Stream {
     /// with `Replaced` and change nothing. Reads, `create` and `fork` use the name only.
     ///
     /// With a server that reports no [`incarnation`](Self::incarnation), the handle is not bound.
+    /// A write can then reach the new stream. If a `Writer` notices that, it fails with
+    /// `StaleEpoch`, `Replaced` or `SequenceGap`.
+    ///
+    /// On an unbound handle, `close`, `trim`, `erase` and `delete` bind themselves for their
+    /// retries. Binding takes one `HEAD` request, so if your credential may not read, they are not
+    /// retried after an unknown outcome. An `append` never binds itself: with `producer` or
+    /// `repeat`, its retry can reach the new stream.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

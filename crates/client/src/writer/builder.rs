@@ -81,6 +81,9 @@ impl WriterBuilder {
     /// cannot write; [`epoch_from`](Self::epoch_from) does that. A writer with an epoch that
     /// another one has used fails with [`AppendError::StaleEpoch`](crate::AppendError::StaleEpoch).
     ///
+    /// A reuse can go unnoticed if the earlier writer sent only one batch, and the first response
+    /// to the new writer is lost.
+    ///
     /// Default: the epoch after the last one that the server knows of the producer. The writer asks
     /// for it with its first batch, which takes one more request.
     pub fn epoch(mut self, epoch: u64) -> Self {
@@ -111,6 +114,9 @@ impl WriterBuilder {
 
     /// Maximum size of an item. [`Writer::append`] rejects a larger one, and the writer continues.
     /// If the server refuses an item instead, the writer fails. Default: no limit.
+    ///
+    /// The client does not know the size limit of your server or proxy. If items may reach it,
+    /// choose two bytes less than that limit.
     pub fn max_item_bytes(mut self, bytes: usize) -> Self {
         self.options.max_item_bytes = bytes;
         self
@@ -178,6 +184,9 @@ impl WriterBuilder {
     /// [`RetryPolicy`](crate::RetryPolicy) has. After a restart it continues with the unconfirmed
     /// items, and stores each once. While the child is down, the handle accepts items up to
     /// [`max_unacknowledged_bytes`](Self::max_unacknowledged_bytes).
+    ///
+    /// The first `append` waits for the stream's content type, unless you have set it with
+    /// `with_content_type`. The items are in memory, so a crash of the process loses them.
     ///
     /// At a shutdown, the child sends its items for up to 5 s. The remaining ones fail with
     /// [`WriterError::SupervisorEnded`] once all clones of the child spec are dropped. If the
