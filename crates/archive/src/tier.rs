@@ -3,6 +3,11 @@
 //! Such a segment leaves a stub on the disk. [`Tier`] is the file system of the log, and opens a
 //! stub as the whole segment. So reading and merging need not know where the messages are. A failed
 //! request is an I/O error, which the log reports as temporary, never as damage.
+//!
+//! A read fails with 503 if it waits longer than 10 s, or if `--archive-reads` others are waiting.
+//! Erasing, retention, forks and subscriptions fail in the same way if they need offloaded
+//! messages. `--archive-restore` downloads the newest segments, up to `--local-bytes`, and creates
+//! stubs for the rest.
 
 mod file;
 mod pieces;

@@ -43,6 +43,10 @@ use crate::terminal::notes::{counted, note};
 /// If TARGET is an object storage URL, only new data is uploaded. Use `restore` to create a data
 /// directory from it. Credentials come from the environment, such as AWS_ACCESS_KEY_ID.
 ///
+/// Files that compaction has rewritten are uploaded again, and the uploads of an interrupted backup
+/// are reused. The command refuses a prefix that holds another server's data, or newer data than
+/// the source. From an admin listener, it first downloads all data to TMPDIR.
+///
 /// To back up over HTTP, use the address of --admin-listen, such as http://127.0.0.1:4438.
 ///
 /// To back up a cluster, use nats://HOST. The result is also a data directory. To restore a cluster

@@ -24,6 +24,9 @@ use crate::terminal::notes::{counted, note};
 /// check` does. You can then start a server with --data-dir DIR.
 ///
 /// If the restore is interrupted, run it again. It continues with the files in DIR.partial.
+///
+/// If the old server archives more data after the restore, restore again to include it. If the
+/// restore point needs a damaged object, the command fails, and never falls back to an older one.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     /// URL of the archive or the backups, such as s3://BUCKET/PREFIX

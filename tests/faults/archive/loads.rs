@@ -1,5 +1,5 @@
 //! The requests and the bytes that typical loads cause, with the default settings. The figures are
-//! printed; `docs/reference/archive.md` has those of a longer run.
+//! printed; `crates/archive/README.md` has those of a longer run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

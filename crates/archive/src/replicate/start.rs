@@ -85,7 +85,7 @@ pub enum ArchiveRefusal {
     Expired,
 }
 
-/// Decides how a server starts. `docs/reference/archive.md` shows this as a table.
+/// Decides how a server starts. `docs/operations/object-storage.md` shows this as a table.
 pub(super) fn decide(
     local: Local,
     remote: Remote,
