@@ -35,9 +35,14 @@ pub(crate) struct ClusterCommand {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show the nodes and their shards
+    /// Show the nodes and their shards. A dead node appears as `silent`
     Status,
     /// Check the nodes and JetStream for problems. The exit status is 1 if there are any
+    ///
+    /// It finds silent nodes, lost shards, and shards without an owner or a JetStream leader. It
+    /// also finds NATS servers that lag or are outdated, damaged replicas, corrupt streams, and an
+    /// incomplete import. Finally, it reports nodes that cannot free space, or whose retention
+    /// rules or clocks differ.
     Doctor,
     /// Move all shards of a node to the others, and wait until they have moved
     Drain {

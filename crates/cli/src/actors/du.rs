@@ -19,10 +19,16 @@ const TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Sizes are those of the messages, without the overhead of the storage. No stream is woken. In a
 /// cluster, the figures cover all nodes. One row sums up the entries beyond --limit.
 ///
+/// Data that forks share counts once, for their source, and a deleted source is listed until its
+/// last fork is gone. A folded table can need less than its size. Counting renews no TTL. It takes
+/// longer in a cluster, which reads the states of dormant streams from JetStream.
+///
 /// The server needs --admin-listen.
 #[derive(Debug, Args)]
 pub(crate) struct Du {
     /// Only streams whose name begins with this text, such as logs/
+    ///
+    /// `logs/`, `/logs/` and `logs/*` are the same prefix.
     #[arg(default_value = "", hide_default_value = true)]
     prefix: String,
 
