@@ -61,6 +61,8 @@ impl ActorCommand {
 /// No data is lost. For a stream the kill counts as a crash, and its restart policy decides what
 /// follows. Any other node is restarted by its supervisor, without counting towards a limit.
 ///
+/// The exit status is 4 if no actor is running.
+///
 /// The server needs --admin-listen and --admin-actions.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("target").required(true)))]
@@ -92,6 +94,8 @@ impl Kill {
 }
 
 /// End the quarantine of a stream, and restart its actor now
+///
+/// The exit status is 4 if the stream is not quarantined.
 ///
 /// The server needs --admin-listen and --admin-actions.
 #[derive(Debug, Args)]

@@ -24,6 +24,9 @@ const RECONNECT: Duration = Duration::from_secs(1);
 /// The events are starts, crashes, restarts and quarantines of streams, and restarts of the other
 /// nodes of the supervision tree. With --output json, each event is one line.
 ///
+/// If the server disconnects -f, the command reconnects, and misses the events in between. If the
+/// server stops, the exit status is 6.
+///
 /// The server needs --admin-listen.
 #[derive(Debug, Args)]
 pub(crate) struct Events {

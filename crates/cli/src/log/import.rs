@@ -30,12 +30,20 @@ use crate::terminal::notes::{counted, note};
 /// not changed. The whole file is checked before anything is written. It needs an export of a URL,
 /// or of a directory without forks.
 ///
+/// If the connection is lost, repeat the command. Input from a pipe needs room for a copy in
+/// TMPDIR.
+///
 /// An import into nats://HOST fills an empty cluster whose nodes are stopped, and keeps offsets,
 /// producers, forks and subscriptions. No node starts until it is complete; repeat it if it was
-/// interrupted. It needs an export of a directory or of a cluster.
+/// interrupted. It needs an export of a directory or of a cluster, without damaged streams. A
+/// repeated import starts over, with the first attempt's number of shards.
 ///
 /// With --replace, existing streams are deleted only after the server has accepted a trial copy of
 /// each replacement. Streams with forks are not replaced.
+///
+/// The check for forks needs read permission, and a Streamkeeper server of 0.1.2 or later. The
+/// trial copy of NAME is NAME/streamkeeper-import.tmp. It needs disk space, and subscriptions and
+/// readers of a prefix may see it.
 ///
 /// The import refuses a file that is truncated, damaged, or in a newer format.
 #[derive(Debug, Args)]

@@ -14,6 +14,8 @@ use crate::terminal::exit::Failure;
 const NAME: &str = "streamkeeper-ping";
 
 /// Check whether the server responds, and measure the response time
+///
+/// If the server requires credentials, the token needs the grant read:streamkeeper-ping.
 #[derive(Debug, Args)]
 pub(crate) struct Ping {
     /// Server, such as localhost:4437. Default: that of --url and its variables

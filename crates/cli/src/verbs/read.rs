@@ -20,6 +20,15 @@ use crate::terminal::notes::note;
 /// each line of a text stream, is an object: {"offset":"...","data":...}. Pass that offset to
 /// --from to continue after the message.
 ///
+/// Binary data has the member `base64` instead of `data`. The offset of a line can point inside a
+/// message, which other clients then receive whole. With --fold, only the last change of each
+/// response has an offset.
+///
+/// With --where, -n counts the matching messages, but --from now-5 counts all messages.
+///
+/// Other servers may lack our extensions. A position must then be an offset, -1 or now, and data
+/// beyond --until may be printed. For --where, the command then downloads the whole stream.
+///
 /// The last offset is printed to standard error, even after a failure.
 #[derive(Debug, Args)]
 pub(crate) struct Read {

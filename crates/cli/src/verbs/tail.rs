@@ -20,6 +20,13 @@ use crate::terminal::notes::for_shell;
 /// With several streams, each line begins with the name of its stream, and --output json adds the
 /// name as `stream`.
 ///
+/// If you name the streams, -f ends when all of them are closed. --where skips streams that are not
+/// JSON. If a stream is missing or unreadable, the command without -f prints the others and then
+/// fails. After a failure or Ctrl-C, it prints one `next offset` for all streams.
+///
+/// With a server other than Streamkeeper, each stream needs its own connection, and a prefix cannot
+/// be followed.
+///
 /// Each message of a JSON stream is one line. A server that cannot count messages backwards
 /// (`relative-offsets` in Stream-Extensions) sends the whole stream, or the data after --from.
 #[derive(Debug, Args)]
