@@ -8,6 +8,16 @@
 //! ```
 //!
 //! From `write/append.rs` on, an entry takes the same path as a single request.
+//!
+//! The response waits for all entries, so most waits of an entry are limited:
+//!
+//! * It waits 1 s for its stream to start or restart, or 5 s if it was already queued when the
+//!   actor crashed. It then fails with 503 `restarting`.
+//! * It waits 1 s for a node to take over its stream, and then fails with 503 `no_owner`.
+//! * It waits `--cluster-lease` for a silent node, and then fails with 503 `outcome_unknown`.
+//! * It waits 2 s for the recount of a full quota, and then fails with 507 `quota_exceeded`.
+//! * It waits 10 s for JetStream, and then fails with 503 `storage_unavailable`. A write to a disk
+//!   has no limit.
 
 mod convert;
 mod entries;

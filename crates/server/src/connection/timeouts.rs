@@ -28,15 +28,15 @@ pub(super) enum CloseReason {
     HeaderTimeout,
     /// There was no request for too long.
     KeepAlive,
-    /// The client does not receive the data.
+    /// The client reads more slowly than `--min-rate`.
     WriteTimeout,
-    /// The client does not receive one response of an HTTP/2 connection.
+    /// An HTTP/2 client has not read one of its responses for `--write-timeout`.
     StreamStalled,
     /// An HTTP/2 client neither answers a ping nor receives the data before it.
     PingTimeout,
-    /// A live read has exceeded the maximum duration.
+    /// A live read has reached its time limit, and the client does not read the remaining data.
     LiveTooLong,
-    /// The connection did not follow the order to finish.
+    /// The connection did not follow the order to finish within 5 s.
     Unfinished,
 }
 
