@@ -26,8 +26,8 @@ use crate::terminal::notes::note;
 ///
 /// With --where, -n counts the matching messages, but --from now-5 counts all messages.
 ///
-/// Other servers may lack our extensions. A position must then be an offset, -1 or now, and data
-/// beyond --until may be printed. For --where, the command then downloads the whole stream.
+/// Other servers may lack our extensions. A position must then be an offset, -1 or now. The command
+/// may then print data beyond --until, and downloads the whole stream for a filter.
 ///
 /// The last offset is printed to standard error, even after a failure.
 #[derive(Debug, Args)]
