@@ -27,12 +27,12 @@ const ACCEPTED_BYTES: u64 = 4 << 10;
 
 /// Closes the sending side, and keeps the socket for as long as the client needs it. The timeouts
 /// of an idle connection apply.
-pub(super) async fn close(mut socket: WatchedSocket, activity: &Activity) {
+pub(super) async fn close(socket: &mut WatchedSocket, activity: &Activity) {
     let is_live = matches!(*activity.state(), ConnectionState::BodyUnread);
     let mut closing = pin!(async {
         // The client may have disconnected already.
         _ = socket.shutdown().await;
-        discard_input(&mut socket, activity, is_live).await;
+        discard_input(socket, activity, is_live).await;
         // The system gives up a closed socket after some minutes, even if its client is reading.
         while has_unsent(activity) {
             sleep(LINGER).await;

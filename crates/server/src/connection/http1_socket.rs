@@ -19,6 +19,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::socket::{ClientSide, WatchedSocket};
 use super::state::ConnectionState;
+use super::unread::Unread;
 
 /// Time without traffic after which the client is checked, and the time between two checks.
 const TIMEOUT: Duration = Duration::from_millis(250);
@@ -29,6 +30,11 @@ const FIRST_BYTE: &[u8; 1] = b"H";
 /// A socket, or TLS on top of one.
 pub(super) trait ByteStream: AsyncRead + AsyncWrite + Unpin {
     fn socket(&mut self) -> &mut WatchedSocket;
+
+    /// Waits for input, its end or an error. The next read returns it.
+    fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        WatchedSocket::poll_input(self.socket(), context)
+    }
 
     /// See [`WatchedSocket::poll_client_side`].
     fn poll_client(&mut self, context: &mut Context<'_>) -> Poll<ClientSide> {
@@ -42,9 +48,13 @@ impl ByteStream for WatchedSocket {
     }
 }
 
-impl ByteStream for TlsStream<WatchedSocket> {
+impl ByteStream for Box<TlsStream<WatchedSocket>> {
     fn socket(&mut self) -> &mut WatchedSocket {
         self.get_mut().0
+    }
+
+    fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        Pin::new(self).poll_fill_buf(context).map(drop)
     }
 
     fn poll_client(&mut self, context: &mut Context<'_>) -> Poll<ClientSide> {
@@ -61,8 +71,10 @@ impl ByteStream for TlsStream<WatchedSocket> {
 }
 
 /// A stream whose flush fails if the client of a read has left.
-pub(super) struct Http1Socket<S = WatchedSocket> {
+pub(super) struct Http1Socket<S> {
     pub(super) stream: S,
+    /// Input that the last hyper connection has read but not used.
+    pub(super) unread: Unread,
     /// Time of the last read or write.
     used: Instant,
     /// Wakes the task for the next check, if the socket will not.
@@ -73,7 +85,18 @@ pub(super) struct Http1Socket<S = WatchedSocket> {
 
 impl<S: ByteStream> Http1Socket<S> {
     pub(super) fn new(stream: S) -> Self {
-        Self { stream, used: Instant::now(), timer: None, is_ahead: false }
+        Self {
+            stream,
+            unread: Unread::default(),
+            used: Instant::now(),
+            timer: None,
+            is_ahead: false,
+        }
+    }
+
+    /// See [`ByteStream::poll_input`].
+    pub(super) fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if self.unread.is_empty() { self.stream.poll_input(context) } else { Poll::Ready(()) }
     }
 
     /// Applies the rules of this module. Everything that was written before must be flushed.
@@ -107,9 +130,11 @@ impl<S: ByteStream> AsyncRead for Http1Socket<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
+        if !self.unread.read(buffer) {
+            ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        }
         self.used = Instant::now();
-        Poll::Ready(read)
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -127,6 +152,7 @@ impl<S: ByteStream> AsyncWrite for Http1Socket<S> {
         context: &mut Context<'_>,
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.stream.socket().activity().begin_write();
         if std::mem::take(&mut self.is_ahead) {
             debug_assert!(pieces[0].starts_with(FIRST_BYTE));
             return Poll::Ready(Ok(FIRST_BYTE.len()));
@@ -142,7 +168,7 @@ impl<S: ByteStream> AsyncWrite for Http1Socket<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_flush(context))?;
-        self.stream.socket().activity().state().flushed();
+        self.stream.socket().activity().flushed();
         Poll::Ready(self.check_client(context))
     }
 
