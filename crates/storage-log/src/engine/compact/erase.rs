@@ -153,8 +153,9 @@ impl Engine {
                 if erasure.kept > 0 && slot.compacted.is_empty() {
                     return Some(current);
                 }
-                let mut records = slot.journal.iter().rev();
-                records.find(|at| erasure.touches(at.first, at.end())).map(|at| at.segment)
+                let mut groups = slot.journal.groups_from(0).iter().rev();
+                let last = groups.find(|group| erasure.touches(group.first().first, group.end()));
+                last.map(|group| group.first().segment)
             })
         };
         let last = erasures.streams.iter().filter_map(last_segment).max();

@@ -1,40 +1,20 @@
 //! The in-memory data of one stream: its state and the location of its messages.
 
 mod encoding;
+mod journal_index;
 
 use std::ops::Range;
 
 use streamkeeper_protocol::stream::{Numbered, Producers, Record, StreamState};
 use streamkeeper_storage::StorageError;
 
+pub(crate) use self::journal_index::{Group, JournalIndex, JournalRef, LARGE_BYTES};
 use crate::codec::{self, Extent};
 use crate::files::compacted::{CompactedState, Cover, Run};
-
-/// A journal record of this size in bytes is read alone. If it does not fit into a page as a whole,
-/// it is left for the next one.
-pub(crate) const LARGE_BYTES: u64 = 64 * 1024;
 
 /// The distance between the numbers that a replay notes for a compacted state grows up to this many
 /// times [`LARGE_BYTES`], because each record changes all of them.
 const REPLAYED_STEPS: u64 = 16;
-
-/// The location of a record with messages that is still in the journal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct JournalRef {
-    pub(crate) first: u64,
-    /// The size of the messages. It is less than the `length` of their frame.
-    pub(crate) size: u32,
-    pub(crate) segment: u64,
-    pub(crate) offset: u64,
-    pub(crate) length: u32,
-}
-
-impl JournalRef {
-    /// The position after the messages.
-    pub(crate) fn end(&self) -> u64 {
-        self.first + u64::from(self.size)
-    }
-}
 
 /// The in-memory data of a stream that is active.
 ///
@@ -53,7 +33,7 @@ pub(crate) struct Slot {
     /// Kept positions that no fork can read, as far as is known. Sorted.
     pub(crate) unread: Vec<Range<u64>>,
     /// The records of its latest messages in the journal, in order.
-    pub(crate) journal: Vec<JournalRef>,
+    pub(crate) journal: JournalIndex,
     /// Some boundaries between these messages, with their numbers.
     pub(crate) numbers: Vec<Numbered>,
     /// The reason why the stream is not served: durable data is unreadable.
@@ -89,7 +69,7 @@ impl Slot {
             compacted: Vec::new(),
             entries: Vec::new(),
             unread: Vec::new(),
-            journal: Vec::new(),
+            journal: JournalIndex::default(),
             numbers: Vec::new(),
             corrupt: None,
             ended: false,
@@ -99,12 +79,6 @@ impl Slot {
     /// Adds the location of the next messages in the journal, if there are any.
     pub(crate) fn push_journal_ref(&mut self, reference: Option<JournalRef>) {
         self.note_number(reference.as_ref());
-        if self.journal.len() == self.journal.capacity() && reference.is_some() {
-            // Many streams never have a second record, and doubling would cost a token more than
-            // its bytes.
-            let length = self.journal.len();
-            self.journal.reserve_exact(if length == 0 { 1 } else { 7.max(length / 4) });
-        }
         self.journal.extend(reference);
     }
 
@@ -135,11 +109,10 @@ impl Slot {
 
     /// Drops the records of compacted segments, and the numbers between them.
     pub(crate) fn drop_journal_refs(&mut self, is_compacted: impl Fn(u64) -> bool) {
-        self.journal.retain(|record| !is_compacted(record.segment));
+        self.journal.drop_segments(is_compacted);
         let first = self.journal.first().map_or(u64::MAX, |record| record.first);
         self.numbers.retain(|number| number.position >= first);
         // Otherwise an active stream would keep the memory of its largest backlog.
-        self.journal.shrink_to_fit();
         self.numbers.shrink_to_fit();
     }
 
@@ -292,8 +265,7 @@ impl Slot {
 
     /// Forgets the locations of the messages before the earliest kept position.
     fn truncate(&mut self, kept: u64) {
-        let journal = self.journal.partition_point(|record| record.end() <= kept);
-        self.journal.drain(..journal);
+        self.journal.truncate(kept);
         let compacted = self.compacted.partition_point(|(_, run)| run.end <= kept);
         self.compacted.drain(..compacted);
     }
@@ -333,8 +305,8 @@ mod tests {
         }
         for (compacted, left) in [(0, 100), (1, 0)] {
             slot.drop_journal_refs(|segment| segment == compacted);
-            assert_eq!((slot.journal.len(), slot.numbers.len()), (left, left));
-            assert_eq!((slot.journal.capacity(), slot.numbers.capacity()), (left, left));
+            assert_eq!(slot.journal.records().count(), left);
+            assert_eq!((slot.numbers.len(), slot.numbers.capacity()), (left, left));
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicBool;
 use streamkeeper_storage::{Chunk, FilePart, StorageError};
 
 use crate::engine::Engine;
-use crate::engine::index::slot::{JournalRef, LARGE_BYTES, Slot};
+use crate::engine::index::slot::{Group, JournalRef, LARGE_BYTES, Slot};
 use crate::env::NoWait;
 use crate::files::compacted::{CompactedReader, Run, Source};
 use crate::files::journal::Segment;
@@ -82,8 +82,9 @@ impl Engine {
         }
         let mut at = range.from;
         let mut count = locations.len();
-        let mut next = slot.journal.partition_point(|record| record.end() <= at);
-        while let Some(record) = slot.journal.get(next) {
+        while let [group, later @ ..] = slot.journal.groups_from(at)
+            && let Some(record) = group.records().find(|record| record.end() > at)
+        {
             let size = record.end() - record.first.max(at);
             let is_left = bytes > 0 && size >= LARGE_BYTES && bytes + size > range.max_bytes;
             let enough = bytes > range.max_bytes || count >= MAX_LOCATIONS || is_left;
@@ -92,48 +93,50 @@ impl Engine {
             }
             let segment = segments.get(&record.segment).ok_or_else(missing)?.clone();
             let location = match seeking {
-                Seeking::Messages => {
-                    self.locate_in_journal(segment, &slot.journal, next, range.until)
-                }
-                Seeking::Files => Location::Journal(segment, vec![*record], false),
+                Seeking::Messages => self.locate_in_group(
+                    segment,
+                    group,
+                    later.is_empty(),
+                    record.first..range.until,
+                ),
+                Seeking::Files => Location::Journal(segment, vec![record], false),
             };
             let end = location.end();
             bytes += end - record.first.max(at);
             count += location.records();
             at = end;
-            next += slot.journal[next..].partition_point(|record| record.end() <= at);
             locations.push(location);
         }
         Ok((locations, tail))
     }
 
-    /// The location of a record and of the others that are read and cached together with it.
-    fn locate_in_journal(
+    /// The location of the `wanted` positions of a group. They begin with a record.
+    fn locate_in_group(
         &self,
         segment: Segment,
-        journal: &[JournalRef],
-        at: usize,
-        until: u64,
+        group: &Group,
+        is_growing: bool,
+        wanted: Range<u64>,
     ) -> Location {
-        let mut group = group_of(journal, at);
-        let is_growing = group.end == journal.len();
-        let wanted = journal[group.clone()].partition_point(|record| record.first < until);
-        if wanted <= FIRST_RECORDS {
-            group.end = group.start + wanted;
-        }
-        let first = &journal[group.start];
-        let last = &journal[group.end - 1];
+        let first = group.first();
+        let early_end =
+            group.records().take(FIRST_RECORDS).find(|record| record.end() >= wanted.end);
+        let end = early_end.map_or(group.end(), |record| record.end());
+        let records_from = |from| {
+            let records = group.records().skip_while(|record| record.first < from);
+            records.take_while(|record| record.first < end).collect()
+        };
         let cached = self.cache.get(Source::Journal(first.segment), first.offset);
         // The cached chunk may lack newer records. The group is read again once it has doubled in
         // size, or is complete.
         let cached = cached.filter(|cached| {
-            cached.end() >= last.end()
-                || (is_growing && 2 * (cached.end() - first.first) > last.end() - first.first)
+            cached.end() >= end
+                || (is_growing && 2 * (cached.end() - first.first) > end - first.first)
         });
         match cached {
-            Some(chunk) if chunk.end() > journal[at].first => Location::Cached(chunk),
-            Some(_) => Location::Journal(segment, journal[at..group.end].to_vec(), false),
-            None => Location::Journal(segment, journal[group].to_vec(), true),
+            Some(chunk) if chunk.end() > wanted.start => Location::Cached(chunk),
+            Some(_) => Location::Journal(segment, records_from(wanted.start), false),
+            None => Location::Journal(segment, records_from(first.first), true),
         }
     }
 }
@@ -157,25 +160,6 @@ impl Location {
     }
 }
 
-/// The records that are read and cached together with one: those whose messages begin in the same
-/// 64 KiB of the stream and that are in the same segment. A large record, which can only be the
-/// last of them, is read alone.
-fn group_of(journal: &[JournalRef], at: usize) -> Range<usize> {
-    let JournalRef { first, segment, .. } = journal[at];
-    let block = |record: &JournalRef| record.first / LARGE_BYTES;
-    let begin = journal
-        .partition_point(|record| block(record) < first / LARGE_BYTES || record.segment < segment);
-    let end = journal.partition_point(|record| {
-        block(record) <= first / LARGE_BYTES && record.segment <= segment
-    });
-    let last = &journal[end - 1];
-    match u64::from(last.size) >= LARGE_BYTES {
-        true if at == end - 1 => at..end,
-        true => begin..end - 1,
-        false => begin..end,
-    }
-}
-
 /// Makes reads of these locations fail instead of waiting for the disk. The returned flag is set if
 /// one did.
 pub(crate) fn do_not_wait(locations: &mut [Location]) -> Arc<AtomicBool> {
@@ -188,42 +172,4 @@ pub(crate) fn do_not_wait(locations: &mut [Location]) -> Arc<AtomicBool> {
         }
     }
     would_wait
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Creates records of these sizes, two in each segment.
-    fn journal(sizes: &[u64]) -> Vec<JournalRef> {
-        let mut end = 0;
-        let record = |(i, size): (usize, &u64)| {
-            end += size;
-            let first = end - size;
-            let segment = i as u64 / 2;
-            JournalRef { first, size: *size as u32, segment, offset: 100 * i as u64, length: 9 }
-        };
-        sizes.iter().enumerate().map(record).collect()
-    }
-
-    #[test]
-    fn a_group_is_the_same_whichever_of_its_records_is_asked_for() {
-        let small = LARGE_BYTES / 4;
-        let large = 3 * LARGE_BYTES;
-        for (sizes, groups) in [
-            (vec![small; 9], vec![0..2, 2..4, 4..6, 6..8, 8..9]),
-            (vec![1, large, 1, 1], vec![0..1, 1..2, 2..4]),
-            (vec![large, large, large], vec![0..1, 1..2, 2..3]),
-            (vec![small, LARGE_BYTES - 1, 1, 1], vec![0..2, 2..4]),
-            (vec![LARGE_BYTES - 1, 2, 2, 2], vec![0..2, 2..4]),
-            (vec![LARGE_BYTES - 1, 1, 2, 2], vec![0..2, 2..4]),
-        ] {
-            let journal = journal(&sizes);
-            for group in groups {
-                for at in group.clone() {
-                    assert_eq!(group_of(&journal, at), group, "{at} of {sizes:?}");
-                }
-            }
-        }
-    }
 }

@@ -34,8 +34,8 @@ impl Slot {
             w.varint(u64::from(run.size));
             w.varint(run.index);
         }
-        w.varint(self.journal.len() as u64);
-        for record in &self.journal {
+        w.varint(self.journal.records().count() as u64);
+        for record in self.journal.records() {
             w.varint(record.segment);
             w.varint(record.first);
             w.varint(u64::from(record.size));
@@ -181,7 +181,7 @@ mod tests {
             slot.compacted = vec![(cover, run), (cover, run)];
             slot.entries = vec![(cover, u32::MAX)];
             slot.unread = vec![7..1 << 40; state.len() % 3];
-            slot.journal = vec![record];
+            slot.journal.extend([record]);
             slot.numbers = vec![Numbered::new(9, 1 << 40); state.len() % 2];
             let compacted = CompactedState { offset: 1 << 40, size: 1 << 30, checksum: u32::MAX };
             for corrupt in [None, Some("bit rot".to_owned())] {
