@@ -114,7 +114,8 @@ impl Connection {
             renderer: Renderer::new(api, projection),
             lease: Lease::new(api, &target.authorization),
             is_behind: false,
-            queue: VecDeque::new(),
+            // A reader at the tail never has more.
+            queue: VecDeque::with_capacity(1),
             wanted: None,
             spare: None,
             permit: None,

@@ -118,12 +118,16 @@ impl Events {
         };
         let is_up_to_date = page.up_to_date && text.position() == page.next_offset;
         let control = self.control(to, text.position(), is_up_to_date, page.closed);
-        // All readers at the tail get the same chunk, which is encoded only once.
+        // All readers at the tail get the same chunk, and share its encoding.
         let shared = page.chunks.first().filter(|_| is_clean && page.chunks.len() == 1);
         let encode = |chunk: &Chunk| encoding.event(&[chunk.batch.payload().clone()]);
         if let Some(shared) = shared.filter(|_| page.size() <= MAX_JOINED_BYTES) {
             let joined = |chunk: &Chunk| control_event_after(&encode(chunk), &control);
-            to.send(shared.encoded(Some(control), joined));
+            if shared.is_first_reader() {
+                to.send(joined(&shared.chunk));
+            } else {
+                to.send(shared.encoded(Some(control), joined));
+            }
         } else {
             let data = match (shared, cut.unwrap_or_else(|| page.stored())) {
                 (Some(shared), _) => shared.encoded(None, encode),

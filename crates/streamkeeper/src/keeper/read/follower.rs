@@ -171,7 +171,7 @@ impl Streamkeeper {
             content_type: live.config.content_type.clone(),
             feed: Feed::Detached,
             while_suspended,
-            first: Some(first),
+            first: Some(Box::new(first)),
             ended: false,
         };
         follower.attach(source, live).await?;
@@ -228,7 +228,8 @@ pub struct Follower {
     content_type: streamkeeper_protocol::ContentType,
     feed: Feed,
     while_suspended: WhileSuspended,
-    first: Option<Page>,
+    /// Boxed, because a follower that waits no longer has it.
+    first: Option<Box<Page>>,
     ended: bool,
 }
 
@@ -258,7 +259,7 @@ impl Follower {
     /// [`Unavailable::Stopped`] when the system fails. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<Page>, ReadError> {
         if let Some(first) = self.first.take() {
-            return Ok(self.deliver(first));
+            return Ok(self.deliver(*first));
         }
         loop {
             if self.ended {
@@ -317,11 +318,16 @@ impl Follower {
             Feed::Actor(views) => Ok(Some(views.latest())),
             Feed::Stored(view, suspension) if !suspension.has_changed() => Ok(Some(view.clone())),
             Feed::Stored(..) | Feed::Detached => {
-                let (source, live) = self.keeper.find_live(&self.name).await?;
-                self.attach(source, live).await?;
+                // Boxed, because the future of every follower stays in memory.
+                Box::pin(self.attach_again()).await?;
                 Ok(None)
             }
         }
+    }
+
+    async fn attach_again(&mut self) -> Result<(), ReadError> {
+        let (source, live) = self.keeper.find_live(&self.name).await?;
+        Ok(self.attach(source, live).await?)
     }
 
     /// Waits for a new view, the end of the feed or the end of live reads.
