@@ -491,8 +491,10 @@ async fn a_reader_continues_after_a_restart_of_the_server() {
     for (query, last) in [("offset=now".to_owned(), &*id), (format!("offset={id}"), "")] {
         let mut reader = Reader::open(server.address(), &query, last).await;
         let texts = reader.updates().await;
-        let texts: Vec<&str> =
+        let mut texts: Vec<&str> =
             texts.iter().map(|update| update["text"].as_str().unwrap()).collect();
+        // Different streams have no order.
+        texts.sort_unstable();
         assert_eq!(texts, ["a3", "b2", "n1"]);
     }
 }
