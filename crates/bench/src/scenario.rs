@@ -3,6 +3,7 @@
 mod answers;
 mod append;
 mod attack;
+mod connections;
 mod create;
 mod entries;
 mod fan_out;

@@ -1,7 +1,6 @@
 //! The cost of authentication and TLS: the same appends to servers that differ only in this, in
 //! alternating rounds.
 
-mod credentials;
 mod nginx;
 
 use std::io;
@@ -16,8 +15,8 @@ use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use self::credentials::Credentials;
 use crate::cli::Security;
+use crate::credentials::Credentials;
 use crate::http::{Connection, SMALL_BUFFER, request};
 use crate::listening::Listening;
 use crate::load::{Meter, Sample, Window};

@@ -5,6 +5,7 @@ use std::io;
 
 use super::append::{self, Body};
 use super::attack::{self, Attack};
+use super::connections::{self, Waiting};
 use super::settings::Settings;
 use super::{
     answers, create, entries, fan_out, full, get, history, idle_memory, memory, mixed, reload,
@@ -65,6 +66,7 @@ pub(super) enum Kind {
     Mixed,
     Memory,
     IdleMemory,
+    Connections(Waiting),
     History,
     Subscriptions,
     FullSubscription,
@@ -115,6 +117,7 @@ impl Scenario {
             Kind::Mixed => mixed::run(server, settings).await,
             Kind::Memory => memory::run(server, settings).await,
             Kind::IdleMemory => idle_memory::run(server, settings).await,
+            Kind::Connections(waiting) => connections::run(server, waiting).await,
             Kind::History => history::run(server, settings).await,
             Kind::Subscriptions => subscriptions::run(server, settings).await,
             Kind::FullSubscription => full::subscription(server, settings).await,

@@ -2,6 +2,7 @@
 
 use super::append::Body;
 use super::attack::Attack;
+use super::connections::Waiting;
 use super::kind::{Kind, Scenario, Unit};
 use super::setup::LARGE_BYTES;
 
@@ -163,6 +164,24 @@ pub(crate) const ALL: &[Scenario] = &[
         about: "resident memory after appends, a replay, live readers and a pause",
         unit: Unit::Bytes,
         kind: Kind::IdleMemory,
+    },
+    Scenario {
+        name: "memory-keep-alive",
+        about: "memory of a connection between two requests",
+        unit: Unit::Bytes,
+        kind: Kind::Connections(Waiting::KeepAlive),
+    },
+    Scenario {
+        name: "memory-tls",
+        about: "memory of an SSE reader that waits, over HTTP/1.1 with TLS",
+        unit: Unit::Bytes,
+        kind: Kind::Connections(Waiting::Tls),
+    },
+    Scenario {
+        name: "memory-http2",
+        about: "the same over its own HTTP/2 connection, as in a browser",
+        unit: Unit::Bytes,
+        kind: Kind::Connections(Waiting::Http2),
     },
     Scenario {
         name: "history",

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::net::SocketAddr;
 
-use super::credentials::Credentials;
+use crate::credentials::Credentials;
 use crate::listening::Listening;
 use crate::pinning::Pinning;
 use crate::target::free_address;

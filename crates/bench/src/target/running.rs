@@ -86,6 +86,16 @@ impl Running {
         self.child.id()
     }
 
+    /// Starts a second server of the same target with further flags. Only ours knows the flags, so
+    /// a failure counts as [`io::ErrorKind::Unsupported`].
+    pub(crate) fn another_with(&self, flags: &[String]) -> io::Result<Self> {
+        let mut target = self.target.clone();
+        target.command.extend_from_slice(flags);
+        target
+            .start(&self.pinning)
+            .map_err(|error| io::Error::new(io::ErrorKind::Unsupported, error))
+    }
+
     /// Returns the server's data directory.
     pub(crate) fn data(&self) -> PathBuf {
         self.directory.data()

@@ -22,18 +22,18 @@ const AUDIENCE: &str = "bench";
 const EXPIRY: u64 = 4_102_444_800;
 
 /// One credential of each kind, with its files.
-pub(super) struct Credentials {
+pub(crate) struct Credentials {
     /// The secret of an API key.
-    pub(super) key: String,
+    pub(crate) key: String,
     /// An access token.
-    pub(super) token: String,
+    pub(crate) token: String,
     certificate: CertificateDer<'static>,
     dir: TempDir,
 }
 
 impl Credentials {
     /// Generates the credentials; the API key with the server's own command.
-    pub(super) fn new(binary: &Path) -> io::Result<Self> {
+    pub(crate) fn new(binary: &Path) -> io::Result<Self> {
         let dir = tempfile::tempdir()?;
         let created = Command::new(binary)
             .args(["key", "create", "--grant", "*:*", "--keys"])
@@ -58,7 +58,7 @@ impl Credentials {
         Ok(Self { key, token, certificate: cert.der().clone(), dir })
     }
 
-    pub(super) fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
@@ -66,22 +66,22 @@ impl Credentials {
         format!("{flag}={}", self.file(file).display())
     }
 
-    pub(super) fn key_flags(&self) -> Vec<String> {
+    pub(crate) fn key_flags(&self) -> Vec<String> {
         vec![self.flag("--keys", "keys.json")]
     }
 
-    pub(super) fn token_flags(&self) -> Vec<String> {
+    pub(crate) fn token_flags(&self) -> Vec<String> {
         let issuer = format!("--jwt-issuer={ISSUER}");
         let audience = format!("--jwt-audience={AUDIENCE}");
         vec![issuer, audience, self.flag("--jwks", "jwks.json")]
     }
 
-    pub(super) fn tls_flags(&self) -> Vec<String> {
+    pub(crate) fn tls_flags(&self) -> Vec<String> {
         vec![self.flag("--tls-cert", "cert.pem"), self.flag("--tls-key", "key.pem")]
     }
 
     /// Returns the TLS configuration of a client that trusts the certificate.
-    pub(super) fn client(&self) -> ClientConfig {
+    pub(crate) fn client(&self) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates([self.certificate.clone()]);
         ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()
