@@ -106,7 +106,10 @@ impl Client {
         on_progress: impl FnMut(EraseProgress),
     ) -> Result<(), RequestError> {
         if let Some(warning) = self.erase_deleted_by_prefix(prefix, on_progress).await?.warning {
-            tracing::warn!(?warning, "the erasure may have missed its streams");
+            tracing::warn!(
+                ?warning,
+                "the prefix looks like a pattern, so the streams that you meant may not be erased"
+            );
         }
         Ok(())
     }
