@@ -1,5 +1,6 @@
 """Follows a script on one connection, and records what a client sees."""
 
+import contextlib
 import itertools
 import random
 import re
@@ -60,10 +61,9 @@ class Connection:
                 self.end = b"<no handshake>"
 
     def send(self, data):
-        try:
+        # The responses show if the server has closed the connection.
+        with contextlib.suppress(OSError):
             self.socket.sendall(data)
-        except OSError:
-            pass  # The responses show that the server has closed the connection.
 
     def receive(self, heads=None):
         """Reads until this many heads have arrived, or else to the end."""

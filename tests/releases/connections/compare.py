@@ -1,4 +1,4 @@
-"""Sends the same bytes to two servers, cut at any place and with pauses, and compares the responses,
+"""Sends the same bytes to two servers, cut at any place and with pauses. Compares the responses,
 the stored data and the time of closing. It needs Linux, for the addresses of 127.0.0.0/8.
 
     python3 tests/releases/connections/compare.py OLD_BINARY NEW_BINARY [EXCHANGES]
@@ -107,7 +107,8 @@ def observe(binary, setting, seeds):
 def differences(binaries, setting, seeds):
     with ThreadPoolExecutor(2) as pool:
         old, new = pool.map(lambda binary: observe(binary, setting, seeds), binaries)
-    return {seed: (a, b) for seed, a, b in zip(seeds, old, new) if not a.is_like(b)}
+    results = zip(seeds, old, new, strict=True)
+    return {seed: (a, b) for seed, a, b in results if not a.is_like(b)}
 
 
 def describe(seed, setting, old, new):
