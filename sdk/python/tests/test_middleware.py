@@ -198,7 +198,7 @@ def test_a_joined_response_has_the_headers_of_the_first_one(server, order):
     assert (b"data: 1" in tabs[1].raw, site.errors) == (True, [])
 
 
-@pytest.mark.parametrize("order", ["ours cors", "cors ours"])
+@pytest.mark.parametrize("order", ["ours cors", "cors ours", "ours http cors", "ours cors http"])
 def test_a_question_that_is_stopped_before_its_response_has_cors_headers(server, order):
     async def respond(_):
         await site.answers.stop(site.name)

@@ -33,7 +33,7 @@ class Echo:
 
         `may_wait` is false after the application has returned, because its tasks have ended.
         """
-        if self._inner_send:
+        if self._inner_send and not self._start.done():
             # Middleware that fails must not cost the client its answer.
             with suppress(Exception):
                 await asyncio.wait_for(self._send(self._inner_send, status, headers), _ECHO_SECONDS)

@@ -16,7 +16,7 @@ from ..._client.errors import AnswerError
 from ..._client.tasks import spawn
 from .. import running
 from ..application import release_request
-from ..events import Ending
+from ..events import CONTENT_TYPE, Ending
 from ..framing import kind_of
 from ..interrupt import Interrupt
 from ..keep import KeptAnswer, Question
@@ -216,12 +216,18 @@ class Exchange:
         """Cancels a handler that still has no response, and a framework that ignores disconnects,
         like Django 4.
         """
-        if (
-            self._kept
-            and not self._is_complete
-            and not (self._responder and self._inbox.has_reported)
-        ):
+        if not self._kept or self._is_complete or (self._responder and self._inbox.has_reported):
+            return
+        if self._responder or self._echo:
             self._running.fire()
+        else:
+            self._echo = Echo(self._inner_send)
+            spawn(self._cancel_after(self._echo))
+
+    async def _cancel_after(self, echo: Echo) -> None:
+        """An `@app.middleware` passes an echo on only while the handler runs."""
+        await echo.start(200, {"content-type": CONTENT_TYPE}, may_wait=True)
+        self._running.fire()
 
     def _close_sources(self) -> None:
         sources = self._sources
@@ -337,7 +343,7 @@ class Exchange:
         if start:
             await self._serve(reader, start, reader.live_headers)
             return
-        self._echo = Echo(self._inner_send)
+        self._echo = self._echo or Echo(self._inner_send)
         start = await self._echo.start(200, reader.headers, may_wait=False)
         await self._serve(reader, start, reader.headers)
 
