@@ -112,7 +112,7 @@ function resumableFetch(resumeUrl, options = {}) {
     if (!answer || !response.body) return response
     if (call === calls) resumable.answer = answer
 
-    /** @type {import("./continuation.js").Connect} */
+    /** @type {import("./connection.js").Connect} */
     function connect(position, signal) {
       const own = new Headers(headers)
       for (const name of ["content-type", "content-length"]) own.delete(name)

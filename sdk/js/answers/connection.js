@@ -1,11 +1,11 @@
 // @ts-check
-// One of the responses from which `resumableFetch` assembles a body. Each one counts its own
-// position, so several can be open at once.
+// One of the responses from which `resumableFetch` assembles a body.
 "use strict"
 
-const { HEADER, Position, checksum } = require("./position.js")
+const { HEADER, checksum } = require("./position.js")
+const { disconnected, incomplete } = require("./resume-error.js")
 
-/** @typedef {"head" | "data" | "end" | "error"} Step */
+/** @typedef {(position: string, signal: AbortSignal) => Promise<Response>} Connect */
 
 /** The comments of the package that only this client receives. */
 const MARKS = /^: streamkeeper (unstored|body \w+)\n/gm
@@ -15,60 +15,66 @@ const BODY_ENDS = /^: streamkeeper body ends$/m
 const UNFINISHED_JSON = /\{[^{}]*$/
 
 class Connection {
+  #position
   #type
-  #opened
+  #startCount
   #closed = new AbortController()
   #decoder = new TextDecoder("utf-8", { ignoreBOM: true })
   /** @type {ReadableStreamDefaultReader<Uint8Array> | undefined} */
   #reader
-  #isReading = false
-  #text = ""
   /** Characters that only made the application's server send the headers. */
-  #padding
-  #startCount
+  #padding = 0
   #hasBeginMark = false
-  /**
-   * The result of `read`, until the caller clears it.
-   * @type {Step | undefined}
-   */
-  step
-  /** @type {unknown} */
-  error
-  status = 0
-  /** The body of a response with status 410. */
-  explanation = ""
   /**
    * The fields of the header: the position, the code with which the body will break, and the sum of
    * the whole body.
    * @type {(string | undefined)[]}
    */
-  fields = []
+  #fields = []
+  isFirst = true
   /** The time at which the response began, if it continues the answer. */
   connectedAt = Infinity
+  /** Whether the body has had any text, which may be a heartbeat. */
+  hasText = false
+  /**
+   * The result of `read`, until the next call.
+   * @type {{ text?: string, isNormalEnd?: boolean } | undefined}
+   */
+  step
+  /**
+   * The reason why the connection has failed. A `ResumeError` shows that a repetition is useless.
+   * @type {unknown}
+   */
+  error = new Error("The connection is silent.")
+  /** Whether the name no longer has this answer. */
+  isGone = false
+  /** The body of the response that has reported that. */
+  explanation = ""
 
   /**
-   * @param {Position} start
+   * @param {import("./position.js").Position} position of the page. `take` advances it
    * @param {string} type the content type
-   * @param {Response | ((position: string, signal: AbortSignal) => Promise<Response>)} source
+   * @param {AbortSignal} ended closes the connection
    */
-  constructor(start, type, source) {
+  constructor(position, type, ended) {
+    this.#position = position
     this.#type = type
-    this.#startCount = start.count
-    this.hasEvents = type.startsWith("text/event-stream")
-    this.position = Object.assign(new Position(start.answer, type), start)
-    this.isFirst = typeof source !== "function"
-    this.#padding = this.isFirst ? 0 : 1
-    this.#opened = this.#open(source)
+    this.#startCount = position.count
+    ended.addEventListener("abort", () => this.close(), { signal: this.#closed.signal })
+  }
+
+  get isAccepted() {
+    return this.connectedAt < Infinity
   }
 
   get hasAdvanced() {
-    return this.position.count > this.#startCount
+    return this.#position.count > this.#startCount
   }
 
   /** Whether a body that has ended shows that a part is missing. */
   get isCut() {
-    const isShort = this.#hasEndMark === false || Number(this.fields[2]) > this.#total
-    return isShort || UNFINISHED_JSON.test(this.position.held)
+    const isShort = this.#hasEndMark === false || Number(this.#fields[2]) > this.#total
+    return isShort || UNFINISHED_JSON.test(this.#position.held)
   }
 
   /**
@@ -76,9 +82,18 @@ class Connection {
    * text have no last event that could report it.
    */
   get deliberateEnding() {
-    const [, ending, total = 0] = this.fields
-    const hasAll = !this.hasAdvanced && this.position.sum >= Number(total)
+    const [, ending, total = 0] = this.#fields
+    const hasAll = !this.hasAdvanced && this.#position.sum >= Number(total)
     return hasAll ? /** @type {import("./client").ResumeErrorCode} */ (ending) : undefined
+  }
+
+  /**
+   * Whether the header of this continuation shows that the page has the whole body. Version 0.1.6
+   * states no total, so each normal end counts there.
+   */
+  get confirmsEnd() {
+    const [, ending, total] = this.#fields
+    return total === undefined || (!ending && Number(total) === this.#total)
   }
 
   /**
@@ -86,99 +101,100 @@ class Connection {
    * @param {boolean} hasFinalEvent
    */
   isWhole(hasFinalEvent) {
-    return (this.#hasEndMark ?? hasFinalEvent) || (!this.isFirst && this.confirms(this))
-  }
-
-  /**
-   * Whether the header of this continuation shows that a body is whole. Version 0.1.6 states no
-   * total, so each normal end counts there.
-   * @param {Connection} ended
-   */
-  confirms(ended) {
-    const [, ending, total] = this.fields
-    return total === undefined || (!ending && Number(total) === ended.#total)
+    return (this.#hasEndMark ?? hasFinalEvent) || (!this.isFirst && this.confirmsEnd)
   }
 
   /** Whether the body has the mark of its end. It is undefined if the body has announced none. */
   get #hasEndMark() {
-    const { held } = this.position
+    const { held } = this.#position
     return this.#hasBeginMark || BODY_BEGINS.test(held) ? BODY_ENDS.test(held) : undefined
   }
 
   /** The sum of the body so far, including an unfinished unit. */
   get #total() {
-    return this.position.sum + checksum(this.position.held, this.#type)
+    return this.#position.sum + checksum(this.#position.held, this.#type)
+  }
+
+  /** @param {Response} response */
+  accept(response) {
+    this.#reader = response.body?.getReader()
+    this.connectedAt = Date.now()
   }
 
   /**
-   * Starts the next step, unless one is pending.
-   * @param {() => void} onStep
+   * Asks the resume route for a continuation. It never rejects, but sets `error`.
+   * @param {Connect} connect
    */
-  async read(onStep) {
-    if (this.#isReading || this.step) return
-    this.#isReading = true
-    this.step = await this.#next().catch((error) => {
+  async open(connect) {
+    this.isFirst = false
+    this.#padding = 1
+    const asked = String(this.#position)
+    try {
+      const response = await connect(asked, this.#closed.signal)
+      this.#fields = response.headers.get(HEADER)?.split(" ") ?? []
+      if (this.#fields[0] === asked) this.accept(response)
+      else this.error = await this.#refusal(response)
+    } catch (error) {
       this.error = error
-      return /** @type {Step} */ ("error")
-    })
-    this.#isReading = false
-    onStep()
+    }
+    // A `fetch` of the application may ignore the signal.
+    if (this.#closed.signal.aborted) this.close()
+  }
+
+  /** Waits for the next step. It never rejects, but sets `error`. */
+  async read() {
+    this.step = undefined
+    try {
+      const piece = await this.#reader?.read()
+      if (!piece || piece.done) this.step = { isNormalEnd: true }
+      else this.step = { text: this.#decoder.decode(piece.value, { stream: true }) }
+    } catch (error) {
+      this.error = error
+      this.step = {}
+    }
   }
 
   /**
-   * The whole units of the last step that the page lacks, or `undefined` if it has other text.
-   * @param {Position} page
+   * Advances the page's position, and returns the units that this text completes.
+   * @param {string} received
    */
-  take(page) {
-    const { position } = this
-    let text = this.#text
-    if (position.count < page.count) {
-      position.push(text, page.count)
-      if (position.count < page.count) return ""
-      text = position.held
-      position.held = ""
-    }
-    if (position.sum !== page.sum) return undefined
-    const whole = position.push(text)
-    this.#hasBeginMark ||= this.hasEvents && BODY_BEGINS.test(whole)
+  take(received) {
+    const text = received.slice(this.#padding)
+    if (received) this.#padding = 0
+    if (text) this.hasText = true
+    const whole = this.#position.push(text)
+    this.#hasBeginMark ||= hasEvents(this.#type) && BODY_BEGINS.test(whole)
     return whole
   }
 
   /** @param {string} text */
   withoutMarks(text) {
-    return this.hasEvents ? text.replace(MARKS, "") : text
+    return hasEvents(this.#type) ? text.replace(MARKS, "") : text
   }
 
   close() {
     this.#closed.abort()
-    this.#opened.then(() => this.#reader?.cancel()).catch(() => {})
+    this.#reader?.cancel().catch(() => {})
   }
 
-  /** @param {ConstructorParameters<typeof Connection>[2]} source */
-  async #open(source) {
-    const asked = String(this.position)
-    const response =
-      typeof source === "function" ? await source(asked, this.#closed.signal) : source
-    if (response.status === 410) this.explanation = await response.text()
-    else this.#reader = response.body?.getReader()
-    this.fields = response.headers.get(HEADER)?.split(" ") ?? []
-    if (this.fields[0] === asked) this.connectedAt = Date.now()
-    return response.status
-  }
-
-  /** @returns {Promise<Step>} */
-  async #next() {
-    if (!this.status) {
-      this.status = await this.#opened
-      return "head"
+  /** @param {Response} response */
+  async #refusal(response) {
+    const { status } = response
+    const [ending] = this.#fields
+    if (status === 410 && ending) {
+      this.explanation = await response.text()
+      this.isGone = true
+      return disconnected(ending, incomplete(ending))
     }
-    const piece = await this.#reader?.read()
-    if (!piece || piece.done) return "end"
-    const text = this.#decoder.decode(piece.value, { stream: true })
-    this.#text = text.slice(this.#padding)
-    if (text) this.#padding = 0
-    return "data"
+    const message = `The resume route did not continue the answer (status ${status}).`
+    if (status >= 500 || status === 408 || status === 429) return new Error(message)
+    if (status >= 400) return disconnected("refused", message)
+    // The response may be from a proxy, or from a worker of an earlier version.
+    return new Error(`${message} Pass the request to \`resume\`.`)
   }
 }
 
-module.exports = { Connection }
+/** @param {string} type */
+const hasEvents = (type) => type.startsWith("text/event-stream")
+
+module.exports = { Connection, hasEvents }

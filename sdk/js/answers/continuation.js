@@ -1,20 +1,18 @@
 // @ts-check
 // The body of one response of `resumableFetch`, from as many connections as it takes.
 //
-// A silent connection may be dead, or the model may be thinking. So it remains open beside its
-// replacement, and the page receives each unit from the connection that has it first. The oldest
-// connection is the one that `fetch` would have, and it is closed only at the end.
+// A silent connection may be dead, or the model may be thinking. So it remains open until the
+// headers of its replacement arrive, and is kept if it delivers first. The page never holds two
+// responses, because a browser has only six connections of HTTP/1.1 to the application.
 //
-// A proxy may end a broken body normally. So a normal end counts only if the body shows that it is
-// whole, or the resume route confirms that. If the route cannot tell, it counts as with `fetch`.
+// A proxy may end a broken body normally. So unless the body shows whether it is whole, one request
+// to the resume route checks its end. If that request fails, the end counts, as it does with `fetch`.
 "use strict"
 
 const { LONGEST_BACKOFF_MS, backoffMs, isHidden, onPresence } = require("../client/reconnect.js")
-const { Connection } = require("./connection.js")
+const { Connection, hasEvents } = require("./connection.js")
 const { Position } = require("./position.js")
-const { ResumeError, disconnected, unavailable } = require("./resume-error.js")
-
-/** @typedef {(position: string, signal: AbortSignal) => Promise<Response>} Connect */
+const { ResumeError, incomplete, unavailable } = require("./resume-error.js")
 
 /**
  * @typedef {object} Limits
@@ -26,8 +24,14 @@ const { ResumeError, disconnected, unavailable } = require("./resume-error.js")
 /** Time for a connection to show that it has survived a locked screen or a change of network. */
 const PROOF_MS = 1000
 
+/** Longest time for which the check of an end delays that end. */
+const CHECK_MS = 2000
+
 /** A connection that has lasted this long was no failure, even if the model was silent. */
 const LASTING_MS = 5000
+
+/** A longer timer would fire at once. */
+const LONGEST_TIMER_MS = 2 ** 31 - 1
 
 /** The comment before a last event of the package. The second form has no event before it. */
 const LAST_EVENT = /^: streamkeeper \w+\n/m
@@ -37,29 +41,18 @@ const ONLY_LAST_EVENT = /^(?::.*\n|\n)*: streamkeeper \w+\n/
 const FINAL_EVENT =
   /(^data: ?\[DONE\]|"(code|reason)":"(stopped|replaced)".*)\s*(id: .*\s*)?(?![^])/m
 
-/** @param {string} ending */
-const incomplete = (ending) => `The answer is incomplete (${ending}).`
-
 class Continuation {
   #type
   #connect
   #limits
   /** The position of the page. */
-  #page
-  /**
-   * The open connections, oldest first.
-   * @type {Connection[]}
-   */
-  #connections
+  #position
+  /** The connection that the page reads. */
+  #connection
+  /** Whether that connection has replaced one that was only silent. */
+  #followsSilence = false
   /** Aborted when the page has aborted, has cancelled, or has received the end. */
   #ended = new AbortController()
-  /** Ends the wait for a step. */
-  #wake = () => {}
-  /**
-   * The pause before the next attempt, if the last one has failed.
-   * @type {number | undefined}
-   */
-  #pauseMs
   #failures = 0
   #failingMs = 0
   #attemptedAt = 0
@@ -71,11 +64,6 @@ class Continuation {
    */
   #lastEventFrom
   /**
-   * A connection that has ended normally, until the resume route has checked that end.
-   * @type {Connection | undefined}
-   */
-  #unchecked
-  /**
    * The text after the last whole unit, once the body is complete.
    * @type {string | undefined}
    */
@@ -84,15 +72,16 @@ class Continuation {
   /**
    * @param {string} answer
    * @param {Response} first
-   * @param {Connect} connect
+   * @param {import("./connection.js").Connect} connect
    * @param {Limits} limits
    */
   constructor(answer, first, connect, limits) {
     this.#type = first.headers.get("content-type") ?? ""
     this.#connect = connect
     this.#limits = limits
-    this.#page = new Position(answer, this.#type)
-    this.#connections = [new Connection(this.#page, this.#type, first)]
+    this.#position = new Position(answer, this.#type)
+    this.#connection = new Connection(this.#position, this.#type, this.#ended.signal)
+    this.#connection.accept(first)
   }
 
   /**
@@ -102,17 +91,12 @@ class Continuation {
   body(signal) {
     const ended = this.#ended
     const encoder = new TextEncoder()
-    const leave = () => {
-      ended.abort()
-      this.#close(this.#connections)
-      this.#wake()
-    }
     onPresence(() => this.#forgetFailures(), ended.signal)
     return new ReadableStream({
       start(controller) {
         function abort() {
           controller.error(signal?.reason)
-          leave()
+          ended.abort()
         }
         signal?.addEventListener("abort", abort, { signal: ended.signal })
         if (signal?.aborted) abort()
@@ -126,188 +110,176 @@ class Continuation {
         } catch (error) {
           controller.error(error)
         }
-        leave()
+        ended.abort()
       },
-      cancel: leave,
+      cancel: () => ended.abort(),
     })
   }
 
   /** Resolves with the next text for the page. */
   async #next() {
-    for (;;) {
-      const connection = await this.#wait()
-      if (this.#ended.signal.aborted) return ""
-      const text = connection ? this.#onStep(connection) : this.#onTimeout()
-      if (text || this.#rest !== undefined) return text || this.#rest
+    while (this.#rest === undefined) {
+      const connection = this.#connection
+      const reading = connection.read()
+      await this.#wait(this.#silenceMs, PROOF_MS, reading)
+      if (!connection.step) await this.#reconnect(reading)
+      const { step } = connection
+      if (!step || connection !== this.#connection) continue
+      if (step.text === undefined) {
+        await this.#onEnd(step.isNormalEnd)
+        continue
+      }
+      const text = this.#onText(step.text)
+      if (text) return text
     }
+    return this.#rest
   }
 
-  /** Resolves with a connection that has a step, or without one when the time is up. */
-  async #wait() {
-    const ready = () => this.#connections.find(({ step }) => step)
-    const waiting = new AbortController()
-    /** @type {ReturnType<typeof setTimeout>[]} */
-    const timers = []
-    await new Promise((resolve) => {
-      const ms = this.#pauseMs ?? this.#limits.silenceMs
-      const presentMs = this.#pauseMs === undefined ? PROOF_MS : 0
-      // A connection that was closed meanwhile may report a step too.
-      this.#wake = () => (ready() || this.#ended.signal.aborted) && resolve(undefined)
-      for (const connection of this.#connections) connection.read(() => this.#wake())
-      if (ms < Infinity) timers.push(setTimeout(resolve, ms))
-      onPresence(() => isHidden() || timers.push(setTimeout(resolve, presentMs)), waiting.signal)
-      this.#wake()
-    })
-    timers.forEach(clearTimeout)
-    waiting.abort()
-    return ready()
+  /**
+   * A reader notices a dead writer only after `deadAfter`, which exceeds the usual limit. On some
+   * platforms, a reader cannot outlast its client. So a silence that continues gets more time.
+   */
+  get #silenceMs() {
+    const isStillSilent = this.#followsSilence && !this.#connection.hasText
+    return this.#limits.silenceMs * (isStillSilent ? 2 : 1)
   }
 
-  #onTimeout() {
-    const newest = this.#connections.at(-1)
-    if (!newest || newest.status) return this.#attempt()
-    this.#close([newest])
-    this.#fail(new Error("The connection is silent."))
-  }
-
-  /** @param {Connection} connection */
-  #onStep(connection) {
-    const { step } = connection
-    connection.step = undefined
-    if (step === "data") return this.#onData(connection)
-    if (step === "head") return this.#onHead(connection)
-    return this.#onEnd(connection, step === "end")
-  }
-
-  /** @param {Connection} connection */
-  #onHead(connection) {
-    if (connection.connectedAt === Infinity) return this.#onRefusal(connection)
-    this.#close(this.#connections.slice(1, -1))
-    const unchecked = this.#unchecked
-    this.#unchecked = undefined
-    if (unchecked && connection.confirms(unchecked)) this.#complete(unchecked)
-  }
-
-  /** @param {Connection} connection */
-  #onRefusal(connection) {
-    const { status, fields, explanation } = connection
-    const [ending] = fields
-    this.#close([connection])
-    if (status === 410 && ending) {
-      // The answer may have been whole, unless it ends with the package's last line.
-      if (explanation && FINAL_EVENT.test(this.#newest)) this.#unchecked = undefined
-      return this.#giveUp(disconnected(ending, incomplete(ending)))
-    }
-    const message = `The resume route did not continue the answer (status ${status}).`
-    if (status >= 500 || status === 408 || status === 429) return this.#fail(new Error(message))
-    if (status >= 400) return this.#fail(disconnected("refused", message), true)
-    // The response may be from a proxy, or from a worker of an earlier version.
-    this.#fail(new Error(`${message} Pass the request to \`resume\`.`), Boolean(this.#unchecked))
-  }
-
-  /** @param {Connection} connection */
-  #onData(connection) {
-    const page = this.#page
-    const text = connection.take(page)
-    if (text === undefined) return this.#onEnd(connection, false)
-    const { count, sum } = connection.position
-    if (count < page.count) return undefined
-    if (connection.hasEvents && LAST_EVENT.test(text)) {
+  /** @param {string} received */
+  #onText(received) {
+    const connection = this.#connection
+    const { count } = this.#position
+    const text = connection.take(received)
+    if (hasEvents(this.#type) && LAST_EVENT.test(text)) {
       this.#lastEventFrom ??= connection
       // A last event that is not stored has no position, so each continuation would repeat it.
-      if (this.#lastEventFrom !== connection && ONLY_LAST_EVENT.test(text)) return this.#complete()
+      if (this.#lastEventFrom !== connection && ONLY_LAST_EVENT.test(text)) return (this.#rest = "")
     }
-    if (count > page.count) {
-      this.#newest = text
-      this.#unchecked = undefined
-    }
-    Object.assign(page, { count, sum })
-    // This connection is alive, and needs no replacement.
-    this.#close(this.#connections.slice(this.#connections.indexOf(connection) + 1))
-    if (this.#hasWorked(connection)) this.#forgetFailures()
-    this.#pauseMs = undefined
+    if (this.#position.count > count) this.#newest = text
     return connection.withoutMarks(text)
   }
 
-  /**
-   * @param {Connection} connection
-   * @param {boolean} isNormal
-   */
-  #onEnd(connection, isNormal) {
-    const isNewest = connection === this.#connections.at(-1)
-    const isOldest = connection === this.#connections.find((each) => this.#isCurrent(each))
-    const hasWorked = connection.isFirst || this.#hasWorked(connection)
-    this.#close([connection])
-    if (this.#isCurrent(connection)) {
-      if (isNormal && connection.isWhole(this.#showsEnd)) return this.#complete(connection)
-      const ending = connection.deliberateEnding
-      if (ending) throw new ResumeError(ending, incomplete(ending))
-      // An older connection that is still open shows the end by itself.
-      if (isNormal && hasWorked && isOldest && !connection.isCut) this.#unchecked = connection
-    }
-    if (!isNewest) return undefined
-    if (!hasWorked) return this.#fail(connection.error)
-    this.#forgetFailures()
-    this.#attempt()
+  /** @param {boolean} [isNormal] */
+  async #onEnd(isNormal) {
+    const connection = this.#connection
+    connection.close()
+    if (isNormal && connection.isWhole(this.#showsEnd)) return this.#complete()
+    const ending = connection.deliberateEnding
+    if (ending) throw new ResumeError(ending, incomplete(ending))
+    // A body that was cut remains cut, until a continuation adds something to it.
+    const isStillCut = !connection.isFirst && !connection.hasAdvanced && !this.#followsSilence
+    return isNormal && !isStillCut && !connection.isCut ? this.#checkEnd() : this.#reconnect()
   }
 
-  #attempt() {
-    // The time of a suspended page does not count.
-    const longestMs = this.#limits.silenceMs + LONGEST_BACKOFF_MS
-    if (this.#failures) this.#failingMs += Math.min(Date.now() - this.#attemptedAt, longestMs)
+  async #checkEnd() {
+    const check = await this.#attempt(CHECK_MS)
+    if (check.isAccepted && !check.confirmsEnd) return this.#switchTo(check, false)
+    // An answer that is gone may have been whole, unless it ends with the package's last line.
+    if (check.explanation && FINAL_EVENT.test(this.#newest)) throw check.error
+    this.#complete()
+  }
+
+  /**
+   * Replaces the connection, or gives up.
+   * @param {Promise<void>} [reading] if the connection is still open. It is kept if this resolves
+   */
+  async #reconnect(reading) {
+    const old = this.#connection
+    const hasSpoken = () => Boolean(reading && old.step)
+    let failed = this.#hasWorked(old) ? undefined : old
+    if (!failed) this.#forgetFailures()
+    while (!hasSpoken()) {
+      if (failed) await this.#pause(failed, reading)
+      if (hasSpoken() || this.#rest !== undefined) return
+      const next = await this.#attempt(this.#limits.silenceMs, reading)
+      if (next.isAccepted && !hasSpoken()) return this.#switchTo(next, Boolean(reading))
+      next.close()
+      failed = next
+    }
+  }
+
+  /**
+   * Sends one request to the resume route, and waits for its headers.
+   * @param {number} ms
+   * @param {Promise<void>} [reading] ends the wait
+   */
+  async #attempt(ms, reading) {
+    this.#ended.signal.throwIfAborted()
     this.#attemptedAt = Date.now()
-    this.#pauseMs = undefined
-    this.#connections.push(new Connection(this.#page, this.#type, this.#connect))
+    const connection = new Connection(this.#position, this.#type, this.#ended.signal)
+    await this.#wait(ms, PROOF_MS, connection.open(this.#connect), reading)
+    return connection
   }
 
   /**
-   * Pauses after a failed attempt, or gives up.
-   * @param {unknown} cause
-   * @param {boolean} [isFinal] whether a repetition would get the same response
+   * @param {Connection} next
+   * @param {boolean} followsSilence
    */
-  #fail(cause, isFinal) {
+  #switchTo(next, followsSilence) {
+    this.#connection.close()
+    this.#connection = next
+    this.#followsSilence = followsSilence
+    // The continuation repeats an unfinished unit.
+    this.#position.held = ""
+  }
+
+  /**
+   * Waits after a failed attempt, or gives up.
+   * @param {Connection} failed
+   * @param {Promise<void>} [reading] ends the wait
+   */
+  async #pause({ error, isGone }, reading) {
     const { silenceMs, retryMs, patienceMs } = this.#limits
-    const isOpen = this.#connections.length > 0
-    const isSpent = isOpen ? this.#failingMs >= patienceMs : isFinal || this.#failingMs >= retryMs
-    if (isSpent && (isFinal || this.#unchecked || !isHidden()))
-      return this.#giveUp(cause instanceof ResumeError ? cause : unavailable(cause))
+    const isRefused = error instanceof ResumeError
+    const isSpent = this.#failingMs >= (reading ? patienceMs : retryMs)
+    if (isGone || (isRefused && (isSpent || !reading))) return this.#giveUp(error)
+    if (isSpent && !isHidden()) return this.#giveUp(unavailable(error))
     // A hidden page may have no network. It tries again when it is shown.
-    this.#pauseMs = isSpent ? Infinity : isFinal ? silenceMs : backoffMs(this.#failures)
+    const ms = isSpent ? Infinity : isRefused ? silenceMs : backoffMs(this.#failures)
     this.#failures++
+    await this.#wait(ms, 0, reading)
+    // The time of a suspended page does not count.
+    const elapsedMs = Math.min(Date.now() - this.#attemptedAt, silenceMs + LONGEST_BACKOFF_MS)
+    if (this.#failures) this.#failingMs += elapsedMs
   }
 
-  /** @param {ResumeError} error */
+  /**
+   * Resolves when one of the works has resolved, or after the time. Rejects if the page leaves.
+   *
+   * @param {number} ms
+   * @param {number} presentMs the time that remains when the page is shown or back online
+   * @param {(Promise<void> | undefined)[]} works
+   */
+  #wait(ms, presentMs, ...works) {
+    const { signal } = this.#ended
+    const waiting = new AbortController()
+    /** @type {ReturnType<typeof setTimeout>[]} */
+    const timers = []
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted()
+      signal.addEventListener("abort", () => reject(signal.reason), { signal: waiting.signal })
+      for (const work of works) work?.then(resolve)
+      if (ms <= LONGEST_TIMER_MS) timers.push(setTimeout(resolve, ms))
+      onPresence(() => isHidden() || timers.push(setTimeout(resolve, presentMs)), waiting.signal)
+    }).finally(() => {
+      timers.forEach(clearTimeout)
+      waiting.abort()
+    })
+  }
+
+  /** @param {unknown} error */
   #giveUp(error) {
-    if (!this.#unchecked && !this.#showsEnd) throw error
-    this.#complete(this.#unchecked)
+    if (!this.#showsEnd) throw error
+    this.#rest = ""
   }
 
-  /** @param {Connection} [connection] the one whose unfinished unit belongs to the body */
-  #complete(connection) {
-    this.#rest = connection?.withoutMarks(connection.position.held) ?? ""
-  }
-
-  /** @param {Connection[]} closed */
-  #close(closed) {
-    for (const connection of closed) {
-      connection.close()
-      if (this.#hasWorked(connection)) this.#forgetFailures()
-    }
-    this.#connections = this.#connections.filter((connection) => !closed.includes(connection))
+  #complete() {
+    this.#rest = this.#connection.withoutMarks(this.#position.held)
   }
 
   /** @param {Connection} connection */
-  #hasWorked({ hasAdvanced, connectedAt }) {
+  #hasWorked({ isFirst, hasAdvanced, connectedAt }) {
     const lastingMs = Math.min(LASTING_MS, this.#limits.silenceMs / 2)
-    return hasAdvanced || Date.now() - connectedAt >= lastingMs
-  }
-
-  /**
-   * Whether a connection has delivered the answer up to the page's position.
-   * @param {Connection} connection
-   */
-  #isCurrent({ connectedAt, position }) {
-    return connectedAt < Infinity && String(position) === String(this.#page)
+    return isFirst || hasAdvanced || Date.now() - connectedAt >= lastingMs
   }
 
   #forgetFailures() {
@@ -316,8 +288,7 @@ class Continuation {
 
   /** Whether the page has an event that ends the answer. */
   get #showsEnd() {
-    const hasEvents = this.#type.startsWith("text/event-stream")
-    return Boolean(this.#lastEventFrom) || (hasEvents && FINAL_EVENT.test(this.#newest))
+    return Boolean(this.#lastEventFrom) || (hasEvents(this.#type) && FINAL_EVENT.test(this.#newest))
   }
 }
 

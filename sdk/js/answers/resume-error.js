@@ -34,4 +34,7 @@ const disconnected = (code, reason, options) =>
 const unavailable = (cause) =>
   disconnected("unavailable", "The answer cannot be reached at the moment.", { cause })
 
-module.exports = { ResumeError, disconnected, unavailable }
+/** @param {string} ending */
+const incomplete = (ending) => `The answer is incomplete (${ending}).`
+
+module.exports = { ResumeError, disconnected, incomplete, unavailable }

@@ -142,9 +142,9 @@ test("wrong arguments are refused", () => {
     assert.throws(() => resumableFetch(...given), { code: "invalid_option" })
 })
 
-test("the module stays below 5 kB", () => {
+test("the module stays below 4.5 kB", () => {
   const { length } = gzipSync(readFileSync(new URL("../answers/client.mjs", import.meta.url)))
-  assert.ok(length < 5000, `${length} bytes`)
+  assert.ok(length < 4500, `${length} bytes`)
 })
 
 test("the mark of an exact last event is removed, but only from events", async () => {
@@ -171,6 +171,9 @@ for (const [title, check, expected] of [
   ["confirms it", reply("", "hang", "  549"), "data: 1\n\n"],
   ["has more", reply("data: 2\n\n", "close", "  1099"), WHOLE],
   ["runs version 0.1.6", reply("", "hang"), "data: 1\n\n"],
+  ["is unreachable", offline, "data: 1\n\n"],
+  ["has a bad gateway", status(502), "data: 1\n\n"],
+  ["does not respond", () => new Promise(() => {}), "data: 1\n\n"],
   ["refuses the token", status(401), "data: 1\n\n"],
   ["ignores the position", status(200), "data: 1\n\n"],
   ["no longer knows how the answer has ended", replaced(null), "data: 1\n\n"],
@@ -197,11 +200,27 @@ test("NDJSON that ends normally after the last line of a replaced answer fails",
   await assert.rejects(response.text(), { code: "replaced" })
 })
 
-test("the check of a normal end outlasts an outage, and a longer one is no error", async () => {
-  const brief = await ask([ONE, status(502), offline, reply("data: 2\n\n", "close", "  1099")])
-  assert.equal(await brief.response.text(), WHOLE)
-  const lasting = await ask([ONE, offline], { retryTimeout: 0.1 })
-  assert.equal(await lasting.response.text(), "data: 1\n\n")
+test("a body that its check has found incomplete is never taken for whole", async () => {
+  for (const fields of ["  open", "  1099"]) {
+    const script = [ONE, reply("", "close", fields), offline]
+    const { response } = await ask(script, { retryTimeout: 0.1 })
+    await assert.rejects(response.text(), { code: "unavailable" })
+  }
+})
+
+test("the replacement of a silent connection may end normally without further text", async () => {
+  const script = [reply("data: 1\n\n", "hang"), reply("", "close", "  open"), status(401)]
+  const { response } = await ask(script, { silenceTimeout: 0.05 })
+  assert.equal(await response.text(), "data: 1\n\n")
+})
+
+test("a silence that continues gets twice the time, so that a reader can notice a dead writer", async (context) => {
+  const delays = context.mock.method(globalThis, "setTimeout")
+  const script = [reply("data: 1\n\n", "hang"), reply("", "hang"), REST]
+  const { response } = await ask(script, { silenceTimeout: 0.05 })
+  assert.equal(await response.text(), WHOLE)
+  const limits = delays.mock.calls.map((call) => call.arguments[1])
+  assert.deepEqual([limits[0], Math.max(...limits), limits.at(-1)], [50, 100, 50])
 })
 
 test("a body that shows its end takes no further request", async () => {

@@ -19,11 +19,23 @@ const AT_ONCE = 500
 /** The default `deadAfter`, and the time for a reader to act on it. */
 const NOTICED_MS = 20_000 + 6000
 
+/** The longest wait for the check of an end, and the time that a reader may lag behind the writer. */
+const CHECKED_MS = 2000 + 1000
+
 const tokensOf = (page) => page.text.match(/<[^<>]*>/g) ?? []
 const lastEventsOf = (page) => page.text.match(/"type":"(abort|error)"|"own":/g) ?? []
 const isToldOfFailure = (page) => Boolean(page.error) || lastEventsOf(page).length > 0
 const isWhole = (page) => page.network.links[0]?.hasEndedWell && !isToldOfFailure(page)
 const UNFINISHED = { events: /(?<=^|\n\r?\n)(?![^]*\n\r?\n)[^]*$/, lines: /[^\n]*$/ }
+
+/** Whether a body that may be whole has ended normally, and a fault has hit the one check of its end. */
+function hasFailedCheck({ events }, { network, text }) {
+  const [last, previous] = network.links.filter(({ respondedAt }) => respondedAt < Infinity).reverse()
+  if (!last?.hasClosed || !(events.length || network.hasRefused)) return false
+  const isStillCut = previous?.releasedAt < last.respondedAt && !last.hasText
+  const checks = network.requests.filter((time) => time >= last.releasedAt)
+  return checks.length === 1 && !isStillCut && !/\{[^{}]*$/.test(text)
+}
 
 /** Each rule receives the history and both pages. It returns false if it is broken. */
 const RULES = {
@@ -44,6 +56,16 @@ const RULES = {
     return !isWhole(plain) || !isToldOfFailure(ours)
   },
 
+  "an answer that is complete with fetch ends as soon, after at most one check"({ events }, ours, plain) {
+    if (!isWhole(plain) || events.some(({ does }) => does === "stall")) return true
+    const checks = ours.network.requests.filter((time) => time > plain.network.links[0].releasedAt)
+    return ours.endedAt <= plain.endedAt + CHECKED_MS && checks.length <= 1
+  },
+
+  // Over HTTP/1.1, a browser has only six connections to the application.
+  "the page never holds two responses": (_, { network: { links } }) =>
+    links.every((older, number) => links.slice(number + 1).every((newer) => Math.min(older.releasedAt, newer.releasedAt) <= newer.respondedAt)),
+
   "the answer ends, and leaves no connection": (_, ours) => Boolean(ours.endedAt) && !ours.openLinks,
 
   "the page receives at most one error"({ kind, options, omitsRequest, events, proxy }, ours) {
@@ -60,17 +82,18 @@ const RULES = {
   "half an answer never looks complete"({ kind, tokens, fate, options, events, proxy, omitsRequest }, ours, plain) {
     // An exact body cannot show its end. If it cannot be checked either, it counts as with fetch.
     const isGone = fate === "replace" && (events.length > 1 || proxy.idleMs || (kind === "text" && !plain.error))
-    if ((options.exact && ours.network.hasRefused) || ((options.exact || omitsRequest) && isGone)) return true
+    if ((options.exact || omitsRequest) && (hasFailedCheck({ events }, ours) || isGone)) return true
     return isToldOfFailure(ours) || (fate !== "throw" && tokensOf(ours).length === tokens.length)
   },
 
-  "if the resume route can be reached, the page receives all stored text"({ tokens, fate }, ours) {
+  "if the resume route can be reached, the page receives all stored text"({ tokens, fate, events }, ours) {
     if (!ours.hasResponse || ours.network.hasRefused || (fate !== "done" && fate !== "throw")) return true
+    if (hasFailedCheck({ events }, ours)) return true
     return tokensOf(ours).length === tokens.length && isToldOfFailure(ours) === (fate === "throw")
   },
 
-  "an exact answer has the application's bytes"({ options, fate, steps }, ours) {
-    if (!options.exact || options.keepAlive || fate !== "done" || ours.error || ours.network.hasRefused) return true
+  "an exact answer has the application's bytes"({ options, fate, steps, events }, ours) {
+    if (!options.exact || options.keepAlive || fate !== "done" || ours.error || hasFailedCheck({ events }, ours)) return true
     return ours.text === steps.filter((step) => typeof step === "string").join("")
   },
 
@@ -90,7 +113,7 @@ const RULES = {
 
   "a healthy, steady answer takes one more request only if it is exact"({ events, steps, proxy, options, omitsRequest, fate }, ours) {
     if (events.length || proxy.idleMs || fate !== "done" || steps.some((step) => step > 2000)) return true
-    return ours.network.requests <= (options.exact || omitsRequest ? 2 : 1)
+    return ours.network.requests.length <= (options.exact || omitsRequest ? 2 : 1)
   },
 }
 
@@ -117,7 +140,7 @@ test(`resumableFetch is never worse than fetch, seed ${STREAMKEEPER_SEED}`, asyn
       for (const [rule, holds] of Object.entries(RULES)) if (!holds(history, ours, plain)) (broken[rule] ??= []).push(history.seed)
       if (STREAMKEEPER_HISTORY) context.diagnostic(JSON.stringify({ history, ours: describePage(ours), plain: describePage(plain) }))
       total.histories++
-      total.requests += ours.network.requests
+      total.requests += ours.network.requests.length
       total.rescued += tokensOf(ours).length > tokensOf(plain).length
     }
   }

@@ -18,6 +18,13 @@ class Link {
   isOpen = true
   /** Whether the page has received the worker's whole response. */
   hasEndedWell = false
+  /** The times at which the page has received the headers, and has lost or left the connection. */
+  respondedAt = Infinity
+  releasedAt = Infinity
+  /** Whether the page has seen a normal end, which may be a proxy's. */
+  hasClosed = false
+  /** Whether the worker has sent more than the LF that begins a continuation. */
+  hasText = false
   /** If set, the link ends in this way in the middle of the next piece, or in place of its end. */
   tearing
 
@@ -32,13 +39,17 @@ class Link {
   }
 
   head(status, headers) {
-    const start = (controller) => void (this.#controller = controller)
+    const start = (controller) => {
+      this.#controller = controller
+      this.respondedAt = now
+    }
     const cancel = () => this.abort()
     this.#deliver(() => this.#resolve(new Response(status === 204 ? null : new ReadableStream({ start, cancel }), { status, headers })))
   }
 
   data(bytes) {
     const piece = this.tearing ? bytes.subarray(0, bytes.length >> 1) : bytes
+    this.hasText ||= String(Buffer.from(piece)).trim() !== ""
     this.#deliver(() => this.#controller.enqueue(piece))
     if (this.tearing) this.cut(this.tearing)
   }
@@ -51,13 +62,16 @@ class Link {
   /** `close` ends the body normally. */
   cut(how) {
     this.#deliver(() => {
-      if (how === "close" && this.#controller) this.#controller.close()
-      else this.abort(new TypeError("network error"))
+      if (how !== "close" || !this.#controller) return this.abort(new TypeError("network error"))
+      this.#controller.close()
+      this.hasClosed = true
+      this.releasedAt = now
     })
     this.#disconnect()
   }
 
   abort(error) {
+    this.releasedAt = Math.min(this.releasedAt, now)
     this.#reject(error)
     this.#controller?.error(error)
     this.#delayed.length = 0
@@ -97,7 +111,8 @@ export class Network {
   #workers
   #call
   links = []
-  requests = 0
+  /** The time of each request. */
+  requests = []
   /** Whether a request has failed before it reached a worker. */
   hasRefused = false
   /** While they last, new requests fail: `offline`, `silent` or `bad gateway`. */
@@ -112,7 +127,7 @@ export class Network {
 
   fetch = async (url, { method, headers: given, signal }) => {
     const isQuestion = method === "POST"
-    const turn = this.requests++
+    const turn = this.requests.push(now) - 1
     const headers = Object.fromEntries(new Headers(given))
     await sleep(LATENCY_MS)
     signal?.throwIfAborted()
