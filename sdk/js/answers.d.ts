@@ -2,6 +2,8 @@
  * The name of an answer: a path such as `"chats/7"`, or its parts, such as `["users", user, chat]`.
  * Use the parts for text from outside: a part with a slash is refused, so it cannot name the answer
  * of another user.
+ *
+ * `keep` also refuses a name that a history or the run of a chat already uses.
  */
 export type AnswerName = string | readonly string[]
 
@@ -10,7 +12,11 @@ export type AnswerFormat = "ai-sdk" | "openai" | "anthropic" | "ag-ui" | "plain"
 
 /** Options of {@link createAnswers}. All times are in seconds. */
 export interface AnswersOptions {
-  /** Base URL of the streams. Default: `STREAM_URL`, or `http://localhost:4437/v1/stream`. */
+  /**
+   * Base URL of the streams. Default: `STREAM_URL`, or `http://localhost:4437/v1/stream`.
+   *
+   * Requests use the proxy and the certificate authority that you have configured for `fetch`.
+   */
   url?: string
   /**
    * API key or token, with the grants `create,append,close,read,delete`. Default: `STREAM_AUTH`.
@@ -24,30 +30,64 @@ export interface AnswersOptions {
    */
   format?: AnswerFormat | "ai-sdk-tools"
   /**
-   * Passes the application's bytes on unchanged, without ids and comments. Set it for NDJSON and
-   * plain text, too.
+   * Passes the application's bytes on unchanged, without ids and comments. They must be UTF-8.
+   * Readers receive whole events, whole lines of NDJSON, or the chunks of plain text.
+   *
+   * For NDJSON and plain text, set it in `createAnswers`, not only in `keep`. Otherwise a client
+   * that resumes before your code returns is told to expect server-sent events. For server-sent
+   * events, also set `format`. Otherwise a stop before your code returns breaks the readers'
+   * connections.
    */
   exact?: boolean
   /**
-   * Whether a reader sends its own heartbeats in a silence. Default: true, except for exact
-   * answers.
+   * Whether a reader receives data at least every 1.5 × `heartbeat` seconds, even while the server
+   * is down. Default: true, except for exact answers.
+   *
+   * Exact events then receive a comment and an empty line, NDJSON an empty line, and plain text
+   * nothing.
    */
   keepAlive?: boolean
   /**
    * Sends events to the asking client at once, and stores them every 100 ms. After a stop or a
    * crash, that client may have seen text that is not stored. Default: false.
+   *
+   * The end of the response, the last event and `onEnd` wait for storage. So do an error event,
+   * `[DONE]`, and the types `finish`, `message_stop` and `RUN_FINISHED`. From the first event that
+   * has your own id or a `sequence_number`, all events wait.
+   *
+   * While the server is down, the text keeps flowing until 1 MiB is waiting or `retryTimeout` has
+   * passed. If the asking client leaves, or leaves 1 MiB unread, events are stored as they arrive.
+   *
+   * A client that is ahead can reconnect to any worker. If text that it has seen was never stored,
+   * it receives an error event. After a stop, that event is `failed`, although `status` is
+   * `stopped`.
+   *
+   * The option does not apply to chats.
    */
   runAhead?: boolean
   /**
    * Returns the text that readers receive in place of the package's last event, such as
-   * `data: {...}\n\n`. Without a result, they receive the package's event.
+   * `data: {...}\n\n`. A normal end follows, also in NDJSON and plain text. If it returns nothing
+   * or throws, readers receive the package's event.
+   *
+   * It is called once for each reader, so set it in all workers.
    */
   lastEvent?: (code: Exclude<EndReason, "done">, message: string) => string | undefined
-  /** Least time between two appends of an answer, for platforms that count requests. Default: 0. */
+  /**
+   * Least time between two appends of an answer, capped at `heartbeat`. It saves requests, but
+   * delays each token and each `stop` by up to that time. Default: 0.
+   *
+   * Set it if appends cannot be batched: on Cloudflare Workers, with a credential for each user, or
+   * if the server has no batch route. Batching delays a token by up to 20 ms. It does not delay an
+   * answer's first event, or the first one after a pause of 100 ms.
+   */
   flushInterval?: number
   /**
-   * Runs once at each end, in the writer's process, before readers see the end. Its failure goes to
-   * `onError`.
+   * Runs once at each end, in the writer's process, before the readers' connections close. They may
+   * already have your final event, such as `[DONE]`. Its failure goes to `onError`, and does not
+   * change the answer's outcome.
+   *
+   * `stop` and the next question wait for it, for at most `endTimeout` plus 2 s.
    */
   onEnd?: (end: AnswerEnd) => unknown
   /** Time after which an answer ends although `onEnd` still runs. Default: 10. */
@@ -59,15 +99,25 @@ export interface AnswersOptions {
   /**
    * Time without an event or heartbeat after which readers end the answer as interrupted. Default:
    * 20.
+   *
+   * Readers measure this time, so it begins only when the answer has one. An outage of the server
+   * does not count. If a client of `resumableFetch` or `Last-Event-ID` reconnects, the time
+   * continues.
    */
   deadAfter?: number
-  /** Time for which a call waits for a server that is down, before it rejects. Default: 5. */
+  /**
+   * Time for which a call waits for a server that is down, before it rejects. If the server hangs,
+   * one attempt can take 20 s. Default: 5.
+   */
   startTimeout?: number
   /**
    * Time for which a running answer and its readers wait for a server that is down. Default: 60.
    */
   retryTimeout?: number
-  /** Gets the errors that occur after a response was returned. Default: `console.error`. */
+  /**
+   * Receives the errors that occur after a response was returned, and those of `save`. Default:
+   * `console.error`.
+   */
   onError?: (error: unknown) => void
   /**
    * Keeps a serverless function alive until a promise settles, such as `after` of Next.js. Servers
@@ -90,7 +140,12 @@ export interface Run {
   readonly save: (messages: readonly unknown[]) => Promise<void>
 }
 
-/** The reason of an end: `done`, or the code of the last event. */
+/**
+ * The reason of an end: `done`, or the code of the last event.
+ *
+ * If an answer is stopped or interrupted after an error event, `onEnd` receives that later reason,
+ * and `status` returns `failed`.
+ */
 export type EndReason =
   | "done"
   | "stopped"
@@ -123,7 +178,10 @@ export type ClientRequest =
  * function is not called.
  */
 export interface KeepOptions extends Pick<AnswersOptions, "onEnd" | "exact"> {
-  /** Joins the answer that has the event in its `Last-Event-ID`. */
+  /**
+   * Lets `resumableFetch` continue the response. Also joins the answer that has the event in the
+   * request's `Last-Event-ID`, as the client of TanStack AI needs when it repeats its POST.
+   */
   request?: ClientRequest
   /**
    * Names the question, in at most 1024 characters. Joins the answer with this key, unless that has
@@ -139,6 +197,9 @@ export interface ResumeOptions {
   /**
    * Responds with 204 for an answer that has ended as `done`. A function is called only for such an
    * answer.
+   *
+   * It applies only to a replay from the start, for which `useChat` would call `onToolCall` and
+   * `onData` again.
    */
   skipFinished?: boolean | (() => boolean | Promise<boolean>)
 }
@@ -164,6 +225,11 @@ export interface Answers {
    *
    * A function is called after a first write, so no model is asked while the server cannot be used.
    * A refusal, such as a 429, is returned as it is.
+   *
+   * If the question is stopped or interrupted before the function returns, an empty answer with
+   * that ending replaces the earlier one. A `resume` at that time waits for the outcome.
+   *
+   * While 1 MiB is waiting to be stored, the model is paused.
    */
   keep(
     this: void,
@@ -174,6 +240,10 @@ export interface Answers {
   /**
    * The answer from its start, and live until its end. With a request that has `Last-Event-ID` or
    * `starting_after`, it continues after that event. The status is 204 if there is nothing to send.
+   *
+   * If the answer does not contain that event, it is served from its start, unless the client may
+   * be ahead (`runAhead`). A client that has all of a finished answer receives 204, which stops an
+   * `EventSource`.
    */
   resume(
     this: void,
@@ -182,8 +252,8 @@ export interface Answers {
     options?: ResumeOptions,
   ): Promise<Response>
   /**
-   * Ends the answer for its model and all readers, in whichever process they are. The status is
-   * always 204.
+   * Ends the answer for its model and all readers, in whichever process they are. It does nothing
+   * if `keep` has not yet created the stream. The status is always 204.
    */
   stop(this: void, name: AnswerName, options?: StopOptions): Promise<Response>
   /** The messages that were saved last with {@link Run.save}, or none. They are not validated. */
@@ -231,6 +301,9 @@ export function pipe(response: Response | Promise<Response>, res: NodeResponse):
 /**
  * Signs the URL of a stream, so that a browser can use it without a key. Needs Node.js 20 or newer.
  *
+ * `sign(answers.url(name) + "?offset=-1&live=raw", key, 600)` lets a browser read an answer directly
+ * from the server. Such a browser does not reconnect, or notice if the worker dies.
+ *
  * @param key an API key that was created with `--sign`
  * @param expires seconds from now, or a date
  * @param method default: `GET`
@@ -257,6 +330,9 @@ export type AnswerErrorCode =
 /**
  * An error with a stable code. Its message has the URL of the stream, so it is for logs and not for
  * users.
+ *
+ * Each request whose outcome is unknown is retried, and stores nothing twice. The code `replaced`
+ * follows 20 attempts to take a name.
  */
 export class AnswerError extends Error {
   constructor(

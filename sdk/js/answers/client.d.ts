@@ -3,8 +3,9 @@ export interface ResumableFetchOptions {
   /** Sends each request, so it can add a fresh token. Default: the global `fetch`. */
   fetch?: typeof fetch
   /**
-   * Time without data after which a second connection is opened. It should be three times the
-   * application's `heartbeat`. Default: 15.
+   * Time without data after which a connection is replaced. It remains open until the headers of
+   * the new one arrive. If the silence continues, the new one gets twice the time. It should be
+   * three times the application's `heartbeat`. Default: 15.
    */
   silenceTimeout?: number
   /**
@@ -29,7 +30,11 @@ export type ResumableFetch = typeof fetch & {
  * Returns a `fetch` that continues a response of `keep` or `resume` when its connection breaks or
  * falls silent. It never repeats a request of the caller. Other responses pass unchanged.
  *
- * If a body ends without showing that it is whole, one request to the resume route checks it.
+ * If the first request breaks before its response begins, the call rejects, as `fetch` does.
+ *
+ * If a body ends without showing whether it is whole, one request to the resume route checks it.
+ * The body counts as complete if that request fails or takes more than 2 s, or if the answer has
+ * been replaced or deleted by then.
  *
  * @param resumeUrl the route that calls `resume` with its request. It receives the headers and
  *   credentials of the caller's request
@@ -54,7 +59,13 @@ export type ResumeErrorCode =
   | "lost"
   | "invalid_option"
 
-/** The error of a body that cannot be continued. It is a `TypeError`, like those of `fetch`. */
+/**
+ * The error of a body that cannot be continued. For `unavailable`, `cause` is the last failure.
+ *
+ * It is a `TypeError`, like those of `fetch`. `useChat` takes `unavailable`, `refused`, `replaced`
+ * and `lost` for network errors. With `resume: true`, it therefore resumes when the user returns to
+ * the tab.
+ */
 export class ResumeError extends TypeError {
   constructor(code: ResumeErrorCode, message: string, options?: { cause?: unknown })
   readonly code: ResumeErrorCode

@@ -43,6 +43,29 @@ const START_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # Failures
+///
+/// | event | result |
+/// |---|---|
+/// | the stream's actor restarts, or the storage is down for less than 60 s | the answer continues; nothing is lost or repeated |
+/// | you call `stop`, or `keep` with the same name | the model's stream is dropped at once; readers receive `stopped` or `replaced` |
+/// | the model fails or panics, or an event exceeds 8 MiB | readers receive the events so far, then `failed`. The cause is logged |
+/// | the model's stream ends with an unfinished event, or with text that is not an event | that text is dropped; readers receive `failed` |
+/// | you call `end_live_reads` | connected readers receive `unavailable` |
+/// | the stream is quarantined | the model's stream is dropped; connected readers receive `unavailable` |
+/// | you call `shutdown` | the answer ends as `interrupted` |
+/// | the process is killed | if streams are stored on disk, the next reader receives the text so far, then `interrupted` after 20 s |
+///
+/// # Limits
+///
+/// * If you serve the streams over HTTP, the npm and Python packages can resume and stop these
+///   answers. This type cannot resume or stop an answer that a package wrote.
+/// * Do not fork an answer. The next `keep` would delete the answer and then fail, because the fork
+///   reserves the name.
+/// * For other streamed data, such as a build log, use [`Streamkeeper::append_live`], which does
+///   not retry. After an error, compare the stream's end with `LiveAppend::next_offset` to see what
+///   was stored.
 #[derive(Debug, Clone)]
 pub struct Answers {
     keeper: Streamkeeper,

@@ -72,7 +72,8 @@ class Answers:
     """Resumable answers on one server. It holds no resources, and works in any event loop or
     thread.
 
-    All times are in seconds. All operations raise `AnswerError`.
+    All times are in seconds. All operations raise `AnswerError`. The options behave as in the npm
+    package, whose `answers.d.ts` describes the rare cases.
 
     Args:
         url: The base of the streams. Default: `STREAM_URL`, or `http://localhost:4437/v1/stream`.
@@ -87,17 +88,21 @@ class Answers:
         on_error: Receives errors that occur after a response has begun. Default: the logger
             `streamkeeper`.
         on_end: Runs at the end of each answer, before readers see it. A function that is not
-            `async` runs in a thread.
+            `async` runs in a thread, and calls `sync_text` and `sync_save`.
         end_timeout: How long the end waits for `on_end`, and a stop for a generator's cleanup.
         exact: Whether clients get the application's bytes, without ids or comments.
         keep_alive: Whether clients get heartbeats. Default: unless the answer is exact.
         flush_interval: The minimum time between two appends of an answer, capped at `heartbeat`.
+            Set it if each user has a credential, because appends are then not batched. Batching
+            delays a token by up to 12 ms.
         run_ahead: Whether the asking client receives events at once, while they are stored every
             100 ms. After a stop or a crash, that client may have seen text that is not stored.
+            It does not apply to the writers.
         last_event: Takes the code and the message of an ending. Returns the text that readers
             receive in place of the package's last event, or `None`.
         trust_env: Whether `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
-        tls: The settings for `https`, such as a client certificate.
+        tls: The settings for `https`, such as a client certificate. For a private certificate
+            authority, the variable `SSL_CERT_FILE` is enough.
     """
 
     def __init__(
@@ -168,10 +173,22 @@ class Answers:
 
         Call it after the access check. When the response begins, it stops and replaces an earlier
         answer of this name. It must be server-sent events, NDJSON or plain text; an error is passed
-        on and not kept. Needs `ResumableMiddleware`.
+        on and not kept. Needs `ResumableMiddleware`, and reads the rest of the request's body into
+        memory.
 
         A repeated question joins its answer: the handler is cancelled here, and the client gets
-        what `resume` sends.
+        what `resume` sends. A request with `Last-Event-ID` joins by itself, unless you set the ids
+        of your events. In Django, and if a middleware calls `keep`, a joined response passes only
+        the middleware around `ResumableMiddleware`, so put CORS there.
+
+        A stop cancels an asynchronous generator at once, and allows `end_timeout` for its cleanup.
+        A generator that blocks, or is a plain `def`, is closed at its next token. A handler that
+        has not begun its response half a second after a stop is cancelled, and its background
+        tasks do not run.
+
+        If NDJSON or plain text does not finish, its body raises `IncompleteAnswer`. The web server
+        logs that and breaks the connection. An `@app.middleware("http")` can turn that into a
+        normal end, which only `resumableFetch` notices.
 
         Args:
             key: Identifies the question. It joins an answer with this key, unless that has failed
@@ -264,7 +281,10 @@ class Answers:
         on_end: OnEnd | None = None,
         exact: bool | None = None,
     ) -> SyncWriter:
-        """Writes an answer without an event loop: `with answers.sync_writer(name) as answer`."""
+        """Writes an answer without an event loop: `with answers.sync_writer(name) as answer`.
+
+        It works in threads, after a fork and under gevent.
+        """
         return SyncWriter(Question(self._stream(name, on_end, exact), name), _checked(content_type))
 
     def sync_keep(
@@ -283,7 +303,7 @@ class Answers:
 
         `source` has the pieces of the body, and is read in a thread. It may be a function that
         takes a `SyncRun` and returns them. That is not called if the question joins an answer, and
-        its exception leaves the previous one.
+        its exception leaves the previous one. `content_type` selects NDJSON or plain text.
         """
         place = wsgi_position(request)
         stream = self._stream(name, on_end, exact, place)

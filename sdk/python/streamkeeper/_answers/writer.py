@@ -26,7 +26,7 @@ class Run:
 
     async def save(self, messages: Sequence[object]) -> None:
         """Makes these JSON values the history that `load` returns. Does nothing once the answer is
-        replaced.
+        replaced. Refuses `NaN`.
         """
         await self._kept.save(messages)
 
@@ -35,8 +35,8 @@ class Writer(Run):
     """Writes an answer inside `async with`.
 
     A stop cancels the block, even while it waits for a model, and the code after the block
-    continues. An exception ends the answer with an error event. If the answer cannot be stored, the
-    block raises `AnswerError`.
+    continues. An exception ends the answer with an error event. If the answer cannot be stored, or
+    `shutdown` interrupts it, the block raises `AnswerError`.
     """
 
     def __init__(self, question: Question, content_type: str = CONTENT_TYPE) -> None:
@@ -59,7 +59,7 @@ class Writer(Run):
         await self._kept.write(as_bytes(text))
 
     async def send(self, data: object) -> None:
-        """Adds an event, or a line of NDJSON, with this value as JSON."""
+        """Adds an event, or a line of NDJSON, with this value as JSON. `NaN` becomes `null`."""
         await self.write(as_event(data, self._content_type))
 
     async def __aexit__(

@@ -40,7 +40,7 @@ class ResumableMiddleware:
             gunicorn, it counts from the last accepted request.
         detach: Whether requests run in a task of their own. That task survives if the server
             cancels a kept request whose client has left. Default: only under Daphne and
-            `gunicorn -k asgi`.
+            `gunicorn -k asgi`. Set it if another server or an outer middleware does that too.
     """
 
     def __init__(

@@ -102,8 +102,8 @@ class SyncWriter(SyncRun):
     heartbeats.
 
     After a stop, the next `write`, `send` or `sleep` leaves the block, and the code after it
-    continues. An exception ends the answer with an error event. If the answer cannot be stored, the
-    block raises `AnswerError`.
+    continues. An exception ends the answer with an error event. If the answer cannot be stored, or
+    `shutdown` interrupts it, the block raises `AnswerError`.
     """
 
     def __init__(self, question: Question, content_type: str = CONTENT_TYPE) -> None:
