@@ -4,9 +4,11 @@ events.
 
 import asyncio
 import random
+import time
 
 import pytest
 
+import streamkeeper
 from kit import SEED, fetch, until
 from site_kit import events, silent_after
 
@@ -127,3 +129,14 @@ def test_text_of_another_charset_is_refused(site):
         site.ask(events([b"\xe9"], "text/plain; charset=latin-1")).status,
         site.resume().end().status,
     ) == (500, 204)
+
+
+def test_a_body_breaks_only_after_its_last_text_had_time_to_arrive(answers, name):
+    with answers.sync_writer(name, content_type="text/plain") as answer:
+        answer.write("half")
+        until(lambda: next(answers.sync_follow(name)) == b"half", "text")
+        answers.sync_stop(name)
+    started_at = time.monotonic()
+    with pytest.raises(streamkeeper.IncompleteAnswer):
+        list(answers.sync_follow(name))
+    assert time.monotonic() - started_at >= 0.1

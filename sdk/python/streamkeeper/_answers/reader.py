@@ -31,6 +31,9 @@ LIVE_HEADERS = {"cache-control": "no-cache, no-transform", "x-accel-buffering": 
 EMPTY_HEADERS = {"cache-control": "no-store"}
 """The headers of a 204, which says that there is nothing to serve at the moment."""
 
+_LINGER_SECONDS = 0.1
+"""Time for the last bytes to reach the client. Browsers drop what they hold when a body breaks."""
+
 
 class Reader:
     """One client's position in an answer. It holds one page at a time."""
@@ -229,6 +232,7 @@ class Reader:
         finally:
             keeper.cancel()
         if self.rendering.ending and self.rendering.may_be_text:
+            await asyncio.sleep(_LINGER_SECONDS)
             raise IncompleteAnswer(self.rendering.ending)
 
     def body(self) -> AsyncGenerator[bytes, None]:
