@@ -6,6 +6,8 @@ export interface ResumableFetchOptions {
    * Time without data after which a connection is replaced. It remains open until the headers of
    * the new one arrive. If the silence continues, the new one gets twice the time. It should be
    * three times the application's `heartbeat`. Default: 15.
+   *
+   * A new connection receives only stored text, even if the answer has the option `runAhead`.
    */
   silenceTimeout?: number
   /**

@@ -12,7 +12,8 @@ const MARKS = /^: streamkeeper (unstored|body \w+)\n/gm
 const BODY_BEGINS = /^: streamkeeper body begins$/m
 const BODY_ENDS = /^: streamkeeper body ends$/m
 
-const UNFINISHED_JSON = /\{[^{}]*$/
+/** The end of a text that stops inside JSON or a comment. */
+const UNFINISHED = /(\{[^{}]*|^:.*)(?![^])/m
 
 class Connection {
   #position
@@ -74,7 +75,7 @@ class Connection {
   /** Whether a body that has ended shows that a part is missing. */
   get isCut() {
     const isShort = this.#hasEndMark === false || Number(this.#fields[2]) > this.#total
-    return isShort || UNFINISHED_JSON.test(this.#position.held)
+    return isShort || UNFINISHED.test(this.#position.held)
   }
 
   /**

@@ -232,7 +232,11 @@ test("a body that shows its end takes no further request", async () => {
 })
 
 test("a body that shows that it was cut is never taken for whole", async () => {
-  for (const body of [": streamkeeper body begins\ndata: 1\n\n", 'data: {"text":"a']) {
+  for (const body of [
+    ": streamkeeper body begins\ndata: 1\n\n",
+    'data: {"text":"a',
+    ": streamkeeper uns",
+  ]) {
     const { response } = await ask([reply(body), status(401)])
     await assert.rejects(response.text(), { code: "refused" })
   }

@@ -22,6 +22,9 @@ const NOTICED_MS = 20_000 + 6000
 /** The longest wait for the check of an end, and the time that a reader may lag behind the writer. */
 const CHECKED_MS = 2000 + 1000
 
+/** The time for a question to reach its worker, and for a token to be stored. */
+const STORED_MS = 500
+
 const tokensOf = (page) => page.text.match(/<[^<>]*>/g) ?? []
 const lastEventsOf = (page) => page.text.match(/"type":"(abort|error)"|"own":/g) ?? []
 const isToldOfFailure = (page) => Boolean(page.error) || lastEventsOf(page).length > 0
@@ -37,17 +40,33 @@ function hasFailedCheck({ events }, { network, text }) {
   return checks.length === 1 && !isStillCut && !/\{[^{}]*$/.test(text)
 }
 
+/** The number of tokens that the model has written in good time before the answer was ended. */
+function countBeforeEnd({ steps, delayMs, events, fate }) {
+  const { at } = events.find(({ does }) => does === fate)
+  let time = delayMs + STORED_MS
+  let count = 0
+  for (const step of steps) {
+    if (typeof step === "number") time += step
+    else if (step.includes("<") && time < at) count++
+  }
+  return count
+}
+
 /** Each rule receives the history and both pages. It returns false if it is broken. */
 const RULES = {
   "the page receives each token once, and nothing foreign": ({ tokens }, ours) =>
     tokensOf(ours).every((token, number) => token === tokens[number]) && !/\ufffd|^: streamkeeper (unstored|body)/m.test(ours.text),
 
-  "the page receives all that it would with fetch"({ kind, fate, events }, ours, plain) {
+  "the page receives all that it would with fetch"(history, ours, plain) {
+    const { kind, fate, events, options } = history
     // A continuation may report the end of an answer while its last tokens are in a stalled connection.
     if (fate !== "done" && fate !== "throw" && events.some(({ does }) => does === "stall")) return true
     // Parsers drop the unfinished unit at the end of a body that was cut.
     const text = isWhole(plain) || kind === "text" ? plain.text : plain.text.replace(UNFINISHED[kind], "")
-    return tokensOf(ours).length >= tokensOf({ text }).length
+    // Only the first connection runs ahead. Its replacement lacks the tokens that are never stored.
+    const isReplaced = ours.network.links[0]?.releasedAt === ours.network.links[1]?.respondedAt
+    const stored = options.runAhead && isReplaced && fate !== "done" && fate !== "throw" ? countBeforeEnd(history) : Infinity
+    return tokensOf(ours).length >= Math.min(tokensOf({ text }).length, stored)
   },
 
   "an answer that is complete with fetch has no error"({ events }, ours, plain) {
