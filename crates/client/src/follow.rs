@@ -150,7 +150,7 @@ impl futures::Stream for Follow {
                     let batches = futures::stream::unfold(follower, |mut follower| async {
                         follower.next().await.map(|batch| (batch, follower))
                     });
-                    self.state = State::Running(batches.boxed());
+                    self.state = State::Running(batches.fuse().boxed());
                 }
             }
         }

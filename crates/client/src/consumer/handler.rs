@@ -98,7 +98,7 @@ pub trait BatchHandler: Send + 'static {
 
     /// Called before the consumer skips the messages between two offsets, which retention has
     /// removed. It does so with [`skip_ahead`](crate::ConsumerBuilder::skip_ahead), and if it
-    /// has not handled the first batch of a start from `-1`, `last(n)` or `back(n)`.
+    /// has handled none of the messages that it found at a start from `-1`, `last(n)` or `back(n)`.
     fn handle_gap(
         &mut self,
         from: &StreamOffset,

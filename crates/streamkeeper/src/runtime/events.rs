@@ -267,9 +267,9 @@ impl EventBus {
     pub(crate) fn listen(&self) -> Events {
         let listener =
             EventReceiver { receiver: self.sender.subscribe(), ended: self.ended.clone() };
-        Events(
-            unfold(listener, |mut events| async { Some((events.next().await?, events)) }).boxed(),
-        )
+        let events = unfold(listener, |mut events| async { Some((events.next().await?, events)) });
+        // Without `fuse`, a poll after the end would panic.
+        Events(events.fuse().boxed())
     }
 
     /// Ends the event streams of all listeners.

@@ -204,6 +204,7 @@ async fn a_guard_that_is_dropped_ends_the_system() {
     assert_eq!(follower.next().await.unwrap().map(|page| page.payloads()), None);
     // The event stream ends with the system.
     while events.next().await.is_some() {}
+    assert_eq!(events.next().await, None, "the observer polls again after the end");
     let refused = keeper.append("a", AppendRequest::text("x")).await.unwrap_err();
     assert!(matches!(refused, AppendError::Unavailable(Unavailable::ShuttingDown)), "{refused:?}");
 }

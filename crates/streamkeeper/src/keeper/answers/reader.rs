@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::stream::{self, BoxStream};
+use futures::stream::{self, BoxStream, StreamExt};
 use tokio::time::Instant;
 
 use super::ending::{Ending, first_data};
@@ -22,7 +22,7 @@ const REPLACEMENT_TIME: Duration = Duration::from_millis(500);
 pub type AnswerEvents = BoxStream<'static, Result<Bytes, Infallible>>;
 
 pub(super) fn events(answer: StoredAnswer) -> AnswerEvents {
-    Box::pin(stream::unfold(Some((answer, ReadFrom::Start, None)), |state| async move {
+    let events = stream::unfold(Some((answer, ReadFrom::Start, None)), |state| async move {
         let (answer, from, first) = state?;
         let page = match next_page(&answer, from).await {
             Ok(page) => page,
@@ -31,7 +31,8 @@ pub(super) fn events(answer: StoredAnswer) -> AnswerEvents {
         let events = page.raw().concat();
         let next = (answer, ReadFrom::At(page.next_offset), first.or_else(|| first_data(&events)));
         Some((Ok(events.into()), (!page.closed).then_some(next)))
-    }))
+    });
+    events.fuse().boxed()
 }
 
 /// Waits for events or the closure. Fails with the ending for a client that cannot get them.
