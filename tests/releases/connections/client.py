@@ -41,10 +41,6 @@ class Seen:
     # Seconds from the client's last step to the close.
     closed_after: float
 
-    def is_like(self, other):
-        is_as_prompt = abs(self.closed_after - other.closed_after) < 2
-        return (self.responses, self.stored) == (other.responses, other.stored) and is_as_prompt
-
 
 class Connection:
     def __init__(self, server, address):

@@ -11,6 +11,7 @@ process takes over the listening socket. STREAMKEEPER_SEED selects the scripts.
 import difflib
 import itertools
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -23,7 +24,7 @@ from pathlib import Path
 from subprocess import DEVNULL
 
 from client import CONNECTIONS, call, follow
-from scripts import GET, script
+from scripts import GET, script, stream_name
 
 # Connections that each server has at once.
 AT_ONCE = 60
@@ -50,7 +51,7 @@ class Server:
         self.config = Path(self.folder.name, "config.toml")
         self.config.write_text("")
         # Clients that wait for the signal must not time out before it.
-        keep_alive, header = ("15s", "15s") if signal_number else ("5s", "2s")
+        keep_alive, header = ("15s", "15s") if signal_number else ("6s", "3s")
         self.command = [binary, "--config", self.config, "--data-dir", f"{self.folder.name}/data"]
         self.command += ["--keep-alive", keep_alive, "--header-timeout", header]
         self.command += ["--shutdown-grace", "3s", "--shutdown-timeout", "20s"]
@@ -94,7 +95,7 @@ def observe(binary, setting, seeds):
     server = Server(binary, *setting, len(seeds))
 
     def exchange(seed):
-        return follow(server, script(seed, bool(server.signal_number)), seed, f"s{seed}")
+        return follow(server, script(seed, bool(server.signal_number)), seed, stream_name(seed))
 
     try:
         assert b" 404 " in call(server, GET.replace("@", "missing")), f"{binary} does not answer"
@@ -104,11 +105,27 @@ def observe(binary, setting, seeds):
         server.stop()
 
 
+def are_alike(old, new, steps):
+    """Whether a client sees the same, apart from two things that hyper remembered in 0.1.6."""
+    allowed = [old.responses]
+    # After a request with `Upgrade`, it ended TLS without `close_notify`.
+    if "Upgrade:" in str(steps):
+        allowed.append(old.responses.replace(b"<lost>", b"<closed>", 1))
+    # After a request of HTTP/1.0, it refused an unreadable head in that version.
+    refusal = rb"HTTP/1\.0 (4\d\d [ \w]+\r\n)(?=content-length: 0)"
+    allowed += [re.sub(refusal, rb"HTTP/1.1 \1connection: close\r\n", seen) for seen in allowed]
+    is_as_prompt = abs(old.closed_after - new.closed_after) < 2
+    return new.responses in allowed and new.stored == old.stored and is_as_prompt
+
+
 def differences(binaries, setting, seeds):
     with ThreadPoolExecutor(2) as pool:
         old, new = pool.map(lambda binary: observe(binary, setting, seeds), binaries)
-    results = zip(seeds, old, new, strict=True)
-    return {seed: (a, b) for seed, a, b in results if not a.is_like(b)}
+    found = {}
+    for seed, *seen in zip(seeds, old, new, strict=True):
+        if not are_alike(*seen, script(seed, bool(setting[2]))):
+            found[seed] = seen
+    return found
 
 
 def describe(seed, setting, old, new):

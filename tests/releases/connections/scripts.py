@@ -35,9 +35,18 @@ CROWD = "opens more connections than its address may have"
 SIGNAL = "waits until the server has received the signal of this round"
 
 
+def stream_name(seed):
+    return f"s{seed:020}"
+
+
+def size(body):
+    """The length of a body as it is sent."""
+    return len(body.replace("@", stream_name(0)))
+
+
 def request(method, path="@", headers="", body=""):
     has_length = method in ("PUT", "POST") and "chunked" not in headers
-    length = f"Content-Length: {len(body)}\r\n" if has_length else ""
+    length = f"Content-Length: {size(body)}\r\n" if has_length else ""
     head = f"Host: localhost\r\nContent-Type: text/plain\r\n{length}{headers}"
     return f"{method} /v1/stream/{path} HTTP/1.1\r\n{head}\r\n{body}"
 
@@ -130,7 +139,7 @@ def ending(rng):
     """Steps after which the server closes the connection, at once or after a timeout."""
     half = GET[: rng.randrange(1, len(GET))]
     refused = request("POST", "missing", "Expect: 100-continue\r\n", SMUGGLED)
-    unread = request("GET", headers=f"Content-Length: {len(SMUGGLED)}\r\n")
+    unread = request("GET", headers=f"Content-Length: {size(SMUGGLED)}\r\n")
     ambiguous = request("POST", headers=CHUNKED + "Content-Length: 3\r\n", body=chunk("a") + END)
     return rng.choice(
         [
