@@ -57,7 +57,7 @@ export async function ask(url) {
 export async function read({ worker, load, store, login }, { name, tokens }, onToken) {
   const url = `${worker?.url}/${name}/${tokens}`
   const response = await open(url, {
-    method: load === "write" && store !== "chats" ? "POST" : "GET",
+    method: load === "resume" || store === "chats" ? "GET" : "POST",
     headers: login && { Authorization: login(name) },
     signal: AbortSignal.timeout(Math.round((tokens / RATE) * 1000) + PATIENCE_MS),
     agent: false,

@@ -10,10 +10,11 @@ import { SHARED_CORE, deploy } from "./deployment.js"
 import { LANGUAGES, chart, medians, tables } from "./report.js"
 import { round } from "./round.js"
 import { SCENARIOS, comparisons } from "./scenarios.js"
+import { starts } from "./starts.js"
 
 /** @import { Case, Comparison } from "./scenarios.js" */
 
-const LOADS = { write: round, resume: round, alone: round, turns: longChat, tabs: idleTabs }
+const LOADS = { write: round, resume: round, alone: round, starts, turns: longChat, tabs: idleTabs }
 const USAGE = `Usage: sdk/bench/run [OPTION]... [SCENARIO]...
 
   --rounds N       rounds of each case; the table has their medians (3)

@@ -2,10 +2,10 @@
 
 /**
  * @typedef {object} Case
- * @property {"write" | "resume" | "alone" | "turns" | "tabs"} load the work of the worker; `alone`
- *   has none
+ * @property {"write" | "resume" | "alone" | "starts" | "turns" | "tabs"} load the work of the
+ *   worker; `alone` has none
  * @property {string} language
- * @property {number} count answers at the same time, or turns, or tabs
+ * @property {number} count answers at the same time, or starts in a second, or turns, or tabs
  * @property {"streamkeeper" | "chats" | "redis"} store
  * @property {"" | "ahead" | "tls" | "distant" | "tokens" | "cluster"} variant
  *
@@ -26,6 +26,11 @@ export const SCENARIOS = {
     about: "resume in another process, beside XREAD BLOCK",
     counts: USUAL,
     both: { load: "resume" },
+  },
+  starts: {
+    about: "answers of one token that start in each second, beside one XADD",
+    counts: MEDIUM,
+    both: { load: "starts" },
   },
   one: { about: "a single answer", counts: { node: [1], python: [1] } },
   tls: {
