@@ -61,6 +61,11 @@ class Connection:
         with contextlib.suppress(OSError):
             self.socket.sendall(data)
 
+    def half_close(self):
+        # Below TLS, whose `shutdown` would end the decryption too.
+        with contextlib.suppress(OSError):
+            socket.socket.shutdown(self.socket, socket.SHUT_WR)
+
     def receive(self, heads=None):
         """Reads until this many heads have arrived, or else to the end."""
         while not self.end and (heads is None or self.heads() < heads):
@@ -129,8 +134,7 @@ def follow(server, steps, seed, stream):
         elif isinstance(step, Elsewhere):
             beside += call(server, step.text.replace("@", stream))
         elif step == HALF_CLOSE and not connection.end:
-            # Below TLS, whose `shutdown` would end the decryption too.
-            socket.socket.shutdown(connection.socket, socket.SHUT_WR)
+            connection.half_close()
         elif step == CROWD:
             beside += crowd(server, address, GET.replace("@", stream))
         elif step == SIGNAL:
