@@ -49,11 +49,15 @@ async fn a_body_that_continues_after_its_response_is_never_taken_for_a_request()
     let length = inner.len();
     let sized = format!("POST /1 HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{inner}");
     let chunked = "POST /2 HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
-    let all = format!("{sized}{chunked}{length:x}\r\n{inner}\r\n0\r\n\r\n{LAST}");
-    for cut in 1..all.len() {
-        let socket = connect(ConnectionLimits::default()).await;
-        let (first, second) = all.split_at(cut);
-        assert_eq!(exchange(socket, &[first, second]).await, [1, 2, 4], "{first:?}");
+    let chunked = format!("{chunked}{length:x}\r\n{inner}\r\n0\r\n\r\n");
+    // Each is the first request of its connection, which is therefore not busy.
+    for (request, length) in [(sized, 1), (chunked, 2)] {
+        let all = request + LAST;
+        for cut in 1..all.len() {
+            let socket = connect(ConnectionLimits::default()).await;
+            let (first, second) = all.split_at(cut);
+            assert_eq!(exchange(socket, &[first, second]).await, [length, 4], "{first:?}");
+        }
     }
 }
 
