@@ -24,6 +24,9 @@ use crate::report::columns::{lines, number};
 const OPERATIONS: [&str; 6] = ["read", "fork", "trim", "erasure", "deletion", "expiry"];
 /// Time after which the owner has compacted the shard journal of the last appends.
 const SETTLE: Duration = Duration::from_secs(32);
+/// Time from a node's start until the stream of the expiry is due. Retention also runs right after
+/// a start, where the expiry would count as a part of the takeover.
+const EXPIRY: Duration = Duration::from_secs(5);
 /// Pause between two appends to the other stream.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -66,13 +69,15 @@ async fn measure(megabytes: usize, options: &cli::Shard) -> io::Result<Vec<(&'st
     let mut site = Site::start(options.servers).await?;
     eprintln!("filling a shard with {megabytes} MB in {} streams", options.streams);
     fill::fill(site.address(), megabytes, options.streams).await;
+    let filled = Instant::now();
     sleep(SETTLE).await;
     let mut costs = Vec::new();
     let mut takeovers = Vec::new();
     for operation in OPERATIONS {
-        let rule = format!("--retention-rule=delete-after=1s:{}", name_on(0, "expiry"));
-        let flags = [rule.as_str(), "--retention-interval=8s"];
         site.empty_caches()?;
+        let age = (filled.elapsed() + EXPIRY).as_secs();
+        let rule = format!("--retention-rule=delete-after={age}s:{}", name_on(0, "expiry"));
+        let flags = [rule.as_str(), "--retention-interval=8s"];
         let before = site.megabytes_read();
         site.start_node(if operation == "expiry" { &flags } else { &[] }).await?;
         takeovers.push(site.until_quiet().await - before);
