@@ -15,8 +15,11 @@ async fn a_thousand_subscribers_get_every_message_once() {
     for _ in 0..1000 {
         let mut reader = stream.sse("-1").await;
         reader.step().await.unwrap();
-        readers.push(spawn(async move { reader.to_end().await }));
+        readers.push(reader);
     }
+    // Only now, because a busy machine can take longer to open them than a read may wait.
+    let readers: Vec<_> =
+        readers.into_iter().map(|mut reader| spawn(async move { reader.to_end().await })).collect();
     let lines: Vec<String> = (0..30).map(|i| i.to_string()).collect();
     for line in &lines {
         stream.append(format!("{line}\n")).await;
