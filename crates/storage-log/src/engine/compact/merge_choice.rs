@@ -74,7 +74,7 @@ impl Engine {
     }
 
     /// The size in bytes up to which garbage is not worth a rewrite, and segments count as equal.
-    fn small_bytes(&self) -> u64 {
+    pub(crate) fn small_bytes(&self) -> u64 {
         (self.options.segment_bytes / SMALL_PART).min(MAX_SMALL_BYTES)
     }
 

@@ -43,7 +43,9 @@ impl LogSimulation {
         self.check_files();
         let engine = self.engine.as_ref().expect("the log is open");
         assert_eq!(engine.data_sizes(), Default::default());
-        assert!(self.segment_bytes() < 1000, "{} bytes remain", self.segment_bytes());
+        // A little garbage is not worth a rewrite.
+        let limit = 1000 + engine.small_bytes();
+        assert!(self.segment_bytes() < limit, "{} bytes remain", self.segment_bytes());
     }
 
     /// Recovers from a crash with the same options.
