@@ -21,8 +21,8 @@ pub(super) struct Progress {
 /// The kind of a position, which decides whether a trim ends the consumer.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// The consumer was asked for whatever messages the stream had, and has handled none. It
-    /// continues after a trim, because a consumer that started now would begin there too.
+    /// The consumer chose this start itself, and has not handled a message yet. If a trim removes
+    /// the position, the consumer continues after the removed messages, as a new one would.
     ChosenStart,
     /// The position was loaded. The offset store knows whether it is a chosen start.
     Stored,

@@ -71,7 +71,8 @@ pub(super) fn serve<T: ByteStream + 'static, S: Answer>(
     let mut parts = Parts { socket: Box::new(Http1Socket::new(stream)), service };
     async move {
         loop {
-            // Also after an order to end, hyper reads a request that has already arrived.
+            // Waits for input, or for the order to close. hyper runs in both cases, so that it
+            // answers a request that arrived just before that order.
             poll_fn(|context| unless_ended(activity, context, |it| parts.socket.poll_input(it)))
                 .await;
             let Some((returned, exit)) = run_hyper(builder, parts, activity).await else { return };

@@ -36,8 +36,8 @@ impl Layout {
         }
     }
 
-    /// Removes consecutive places whose groups are deleted. Returns `false` if a checkpoint has
-    /// folded them meanwhile.
+    /// Removes the consecutive index entries of deleted groups. If a checkpoint has meanwhile moved
+    /// those entries into an index page, removes nothing and returns `false`.
     pub(crate) fn remove(&mut self, places: &[Place]) -> bool {
         let is_removed = self.places.replace(places, []);
         let pages = places.iter().filter(|place| is_removed && !place.is_group());

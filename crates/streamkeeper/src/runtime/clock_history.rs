@@ -44,8 +44,8 @@ pub struct ClockStatus {
     pub doubts: Vec<ClockDoubt>,
     /// The times before and after a recent step back, while stored times are still in the future.
     pub step_back: Option<(Timestamp, Timestamp)>,
-    /// If the note was unreadable, the time from which all ages count instead. It is set while that
-    /// time is recent, or the note is not replaced yet.
+    /// The time from which all ages count again, because the stored clock history was unreadable.
+    /// It is reported for a day, and for longer if no new history has been stored.
     pub ages_began: Option<Timestamp>,
     /// The number of steps by which stored times are corrected.
     pub corrections: usize,

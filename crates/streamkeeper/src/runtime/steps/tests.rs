@@ -137,7 +137,7 @@ impl Machine {
             Event::Read(choice) => {
                 let moment = self.moment();
                 let index = choice % self.streams.len().max(1);
-                // A node does not record a use before the stored one.
+                // In a cluster, a read is recorded only if its time is after the last stored use.
                 let is_shared = self.process.is_shared;
                 let is_recorded = |stream: &&mut Stream| !is_shared || stream.state.touched_at < at;
                 if let Some(stream) = self.streams.get_mut(index).filter(is_recorded) {
