@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::subscriber::{self, DefaultGuard};
-use tracing::{Dispatch, Event, Metadata, Subscriber, span};
+use tracing::{Dispatch, Event, Level, Metadata, Subscriber, span};
 
 /// Collects messages until it is dropped.
 pub struct Log {
@@ -27,17 +27,31 @@ impl Log {
 
     /// The messages so far, without their fields.
     pub fn messages(&self) -> Vec<String> {
-        self.messages.0.lock().clone()
+        self.messages.0.lock().iter().map(|line| line.message.clone()).collect()
+    }
+
+    /// The warnings and errors so far, with their fields.
+    pub fn warnings(&self) -> Vec<String> {
+        let lines = self.messages.0.lock();
+        let warnings = lines.iter().filter(|line| line.level <= Level::WARN);
+        warnings.map(|line| format!("{} {}", line.message, line.fields.join(" "))).collect()
     }
 }
 
 #[derive(Clone, Default)]
-struct Messages(Arc<Mutex<Vec<String>>>);
+struct Messages(Arc<Mutex<Vec<Line>>>);
 
-impl Visit for Messages {
+struct Line {
+    level: Level,
+    message: String,
+    fields: Vec<String>,
+}
+
+impl Visit for Line {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        if field.name() == "message" {
-            self.0.lock().push(format!("{value:?}"));
+        match field.name() {
+            "message" => self.message = format!("{value:?}"),
+            name => self.fields.push(format!("{name}={value:?}")),
         }
     }
 }
@@ -48,7 +62,10 @@ impl Subscriber for Messages {
     }
 
     fn event(&self, event: &Event<'_>) {
-        event.record(&mut self.clone());
+        let level = *event.metadata().level();
+        let mut line = Line { level, message: String::new(), fields: Vec::new() };
+        event.record(&mut line);
+        self.0.lock().push(line);
     }
 
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
