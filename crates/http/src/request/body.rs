@@ -229,8 +229,8 @@ where
 
 /// Never completes if the body that has just ended was reset by its client.
 ///
-/// hyper reports an HTTP/2 reset with `NO_ERROR` as the end of the body, and behind the layers of
-/// an application the two look the same. But it drops a reset request as soon as that waits.
+/// An application may use a hyper before 1.13.1, which reports an HTTP/2 reset with `NO_ERROR` as
+/// the end of the body. But it drops a reset request as soon as that waits.
 pub(crate) async fn confirm_end() {
     streamkeeper_scheduling::yield_once().await;
 }

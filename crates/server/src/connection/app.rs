@@ -1,7 +1,5 @@
 //! Dispatches requests to the streams, the cluster or the other routes.
 
-mod request_body;
-
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -15,7 +13,6 @@ use hyper::body::Incoming;
 use streamkeeper_http::{ResponseFuture, StreamService};
 use tower::{Service, ServiceExt};
 
-use self::request_body::RequestBody;
 use crate::cluster::ClusterNode;
 use crate::config::memory::MemoryGuard;
 use crate::connection::Reconnect;
@@ -125,7 +122,6 @@ impl Shared {
 
     fn dispatch(&self, request: Request<Incoming>) -> ResponseFuture {
         let Shared { base_paths, node, routes, .. } = self;
-        let request = RequestBody::wrap(request);
         let path = request.uri().path();
         if let Some(node) = node.as_ref().filter(|node| node.is_internal(path, request.headers())) {
             let node = node.clone();
@@ -155,7 +151,7 @@ impl Shared {
 fn serve(
     base: &BasePath,
     node: Option<&Arc<dyn ClusterNode>>,
-    request: Request<RequestBody>,
+    request: Request<Incoming>,
 ) -> ResponseFuture {
     let streams = &base.streams;
     let may_be_page = matches!(base.shared_with, Some(SharedRoutes::Pages))
