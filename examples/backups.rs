@@ -124,6 +124,7 @@ mod tests {
     #[test]
     fn a_program_with_a_crypto_provider_can_create_its_own_http_client() {
         // Fails only if your program has installed a provider already.
+        #[allow(deprecated, reason = "ring has no post-quantum algorithms")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let http = reqwest::Client::new();
         assert!(http.get("http://127.0.0.1/").build().is_ok());

@@ -89,6 +89,7 @@ mod tests {
             return Ok(());
         }
         // Fails if another test has installed the same provider.
+        #[allow(deprecated, reason = "ring has no post-quantum algorithms")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let servers = NatsServers::start(1)?;
         let mut nodes = Vec::new();

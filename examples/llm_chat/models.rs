@@ -57,6 +57,7 @@ impl Model {
         let messages: Vec<Value> =
             turns.iter().map(|turn| json!({"role": turn.role, "content": turn.text})).collect();
         // Fails if it is installed already.
+        #[allow(deprecated, reason = "ring has no post-quantum algorithms")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let http = reqwest::Client::new();
         let request = match self {

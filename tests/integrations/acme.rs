@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::{Server, binary, spawn, until};
+use streamkeeper_tls::crypto_provider;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -71,7 +71,7 @@ impl Drop for Pebble {
 async fn get(address: SocketAddr, path: &str, root: &[u8]) -> Option<(Vec<u8>, String)> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(root).unwrap()).unwrap();
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap();
     let config = config.with_root_certificates(roots).with_no_client_auth();
     let socket = TcpStream::connect(address).await.ok()?;

@@ -11,6 +11,7 @@ pub fn certify(certificate: &str, key: &str) -> ClientConfig {
     std::fs::write(key, made.signing_key.serialize_pem()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
+    #[allow(deprecated, reason = "ring has no post-quantum algorithms")]
     let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap();
     config.with_root_certificates(roots).with_no_client_auth()

@@ -15,7 +15,7 @@ mod pem;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, Error, RootCertStore};
 
@@ -74,13 +74,20 @@ pub fn system_roots() -> RootCertStore {
     roots
 }
 
+/// The cryptography of all connections. It is that of `ring`, which our other crates need anyway.
+#[doc(hidden)]
+#[allow(deprecated, reason = "ring has no post-quantum algorithms")]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 /// A configuration for clients that trust `roots` and have no certificate.
 ///
 /// # Errors
 ///
 /// The cryptographic provider lacks the default versions of TLS.
 pub fn client_config(roots: RootCertStore) -> Result<ClientConfig, Error> {
-    let config = ClientConfig::builder_with_provider(default_provider().into())
+    let config = ClientConfig::builder_with_provider(crypto_provider().into())
         .with_safe_default_protocol_versions()?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }

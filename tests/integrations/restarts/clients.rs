@@ -7,9 +7,9 @@ use futures::future::{join, join_all};
 use futures::stream;
 use reqwest::{RequestBuilder, Response};
 use streamkeeper_testkit::Stream;
+use streamkeeper_tls::crypto_provider;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tokio_rustls::rustls::crypto::ring;
 
 /// Time between two appends to one stream.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -21,7 +21,7 @@ pub(super) fn message(number: usize) -> String {
 /// Appends and polls with one pool of connections.
 pub(super) async fn reqwest(urls: Vec<String>, stopped: watch::Receiver<bool>) {
     // It fails if another test has installed it.
-    drop(ring::default_provider().install_default());
+    drop(crypto_provider().install_default());
     let client = reqwest::Client::builder().no_proxy().retry(reqwest::retry::never());
     let client = client.build().unwrap();
     let write = async |url: &str| {

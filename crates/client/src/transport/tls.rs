@@ -14,6 +14,7 @@ pub(crate) fn config(options: &HttpOptions) -> Result<ClientConfig, InvalidOptio
     let invalid = |error: String| InvalidOption::new("root_certificate", error);
     let named = options.root_certificates.iter().map(|file| pem::certificates(file));
     let named = named.collect::<Result<Vec<_>, _>>().map_err(invalid)?.concat();
+    #[allow(deprecated, reason = "ring has no post-quantum algorithms")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()

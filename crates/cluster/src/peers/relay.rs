@@ -271,11 +271,11 @@ mod tests {
     use std::sync::Arc;
 
     use rcgen::{CertificateParams, KeyPair};
+    use streamkeeper_tls::crypto_provider;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
     use tokio_rustls::TlsAcceptor;
     use tokio_rustls::rustls::ServerConfig;
-    use tokio_rustls::rustls::crypto::ring::default_provider;
 
     use super::*;
 
@@ -307,7 +307,7 @@ mod tests {
         let key = KeyPair::generate().unwrap();
         let certificate = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
         let certificate = certificate.self_signed(&key).unwrap();
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+        let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let key = key.serialize_der().try_into().unwrap();
         let config = config.with_single_cert(vec![certificate.der().clone()], key).unwrap();

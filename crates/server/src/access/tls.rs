@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use parking_lot::RwLock;
+use streamkeeper_tls::crypto_provider;
 use streamkeeper_tls::{certificates, private_key, roots_in};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls;
-use tokio_rustls::rustls::crypto::ring::{Ticketer, default_provider};
+use tokio_rustls::rustls::crypto::ring::Ticketer;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 
@@ -163,7 +164,7 @@ fn read(
     source: &CertificateSource,
     client_ca: Option<&Path>,
 ) -> Result<rustls::ServerConfig, TlsError> {
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(crypto_provider());
     let builder = rustls::ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()?;
     let builder = match client_ca {

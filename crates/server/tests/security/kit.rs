@@ -14,9 +14,9 @@ use streamkeeper_auth::keys::LockedKeyFile;
 use streamkeeper_auth::{Grants, KeyEntry, Secret, signed_url};
 use streamkeeper_server::config::StorageKind;
 use streamkeeper_server::{Clock, Reload, Server, ServerConfig, SystemClock, Timestamp};
+use streamkeeper_tls::crypto_provider;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
-use tokio_rustls::rustls::crypto::ring;
 
 use crate::security::authority::Authority;
 
@@ -117,7 +117,7 @@ pub(crate) async fn start(keys: Keys, change: impl FnOnce(&mut ServerConfig)) ->
     let server = server.with_admin_routes(routes);
     let reload = server.reload();
     // The client needs a process-wide cryptography provider.
-    drop(ring::default_provider().install_default());
+    drop(crypto_provider().install_default());
     let (stop, stopped) = oneshot::channel::<()>();
     tokio::spawn(server.run(async { drop(stopped.await) }));
     let keys = Arc::new(keys);

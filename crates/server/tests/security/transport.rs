@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use streamkeeper_tls::crypto_provider;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
@@ -18,7 +18,7 @@ async fn connect(server: &Running, authority: &Authority, protocol: &[u8]) -> Tl
     let mut roots = RootCertStore::empty();
     let root = CertificateDer::from(authority::root(&authority.file("ca.pem")));
     roots.add(root).expect("a root");
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
     let config = config.with_safe_default_protocol_versions().expect("versions");
     let mut config = config.with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![protocol.to_vec()];
@@ -204,7 +204,7 @@ async fn a_client_that_leaves_a_live_read_is_noticed_through_tls() {
 async fn try_connect(socket: TcpStream, authority: &Authority) -> Option<TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(authority::root(&authority.file("ca.pem")))).expect("a root");
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
     let config = config.with_safe_default_protocol_versions().expect("versions");
     let config = config.with_root_certificates(roots).with_no_client_auth();
     let name = ServerName::try_from("localhost").expect("a name");

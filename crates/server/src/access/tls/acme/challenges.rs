@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use streamkeeper_tls::crypto_provider;
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::rustls::server::{ClientHello, ResolvesServerCert};
 use tokio_rustls::rustls::sign::CertifiedKey;
@@ -28,7 +28,7 @@ impl Challenges {
         let key = KeyPair::generate()?;
         let certificate = params.self_signed(&key)?;
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-        let key = default_provider().key_provider.load_private_key(key.into())?;
+        let key = crypto_provider().key_provider.load_private_key(key.into())?;
         // `CertifiedKey::from_der` rejects the extension that contains the answer.
         let certified = CertifiedKey::new(vec![certificate.der().clone()], key);
         self.answers.write().insert(name.to_owned(), Arc::new(certified));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use instant_acme::AccountCredentials;
 use streamkeeper_storage::durable;
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use streamkeeper_tls::crypto_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::CertifiedKey;
@@ -60,7 +60,7 @@ impl Files {
         let key = PrivateKeyDer::from_pem_slice(&pem).map_err(io::Error::other)?;
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
         let chain = chain.map_err(io::Error::other)?;
-        let certified = CertifiedKey::from_der(chain, key, &default_provider());
+        let certified = CertifiedKey::from_der(chain, key, &crypto_provider());
         Ok(Some(Arc::new(certified.map_err(io::Error::other)?)))
     }
 
