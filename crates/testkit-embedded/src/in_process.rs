@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use streamkeeper::supervisor::StandardPolicy;
 use streamkeeper::{Streamkeeper, SystemConfig};
 use streamkeeper_http::HttpConfig;
+use streamkeeper_testkit::DEADLINE;
 use streamkeeper_testkit::stream::MOUNT;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -35,8 +35,9 @@ impl Default for Setup {
     fn default() -> Self {
         let options = HttpConfig::default()
             .batch(true)
-            .long_poll_timeout(Duration::from_secs(40))
-            .sse_lifetime(Duration::from_secs(60));
+            .long_poll_timeout(10 * DEADLINE)
+            .sse_lifetime(10 * DEADLINE)
+            .body_timeout(10 * DEADLINE);
         let policy = StandardPolicy::transient();
         Self { options, config: SystemConfig::default(), policy, manual_clock: false }
     }

@@ -11,10 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use crate::DEADLINE;
 use crate::rig::{self, Signal};
-
-/// Maximum time for a server to report its address. Only a broken server comes near it.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Interval between checks whether a terminated server has exited.
 const EXIT_POLL: Duration = Duration::from_millis(20);
@@ -41,7 +39,7 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// The binary cannot be built or started, exits early, or prints no address for 30 s. The error
+    /// The binary cannot be built or started, exits early, or prints no address in time. The error
     /// contains the server's last output.
     pub fn start(args: &[&str]) -> io::Result<Self> {
         let mut command = Command::new(crate::binary::path()?);
@@ -99,12 +97,12 @@ impl Server {
         announced: &Receiver<String>,
         all_read: &Receiver<()>,
     ) -> io::Result<String> {
-        announced.recv_timeout(START_TIMEOUT).map_err(|error| {
+        announced.recv_timeout(DEADLINE).map_err(|error| {
             let what = match error {
                 RecvTimeoutError::Timeout => "did not say where it listens",
                 RecvTimeoutError::Disconnected => {
                     // The reason is on standard error, which may not have been read yet.
-                    let _ = all_read.recv_timeout(START_TIMEOUT);
+                    let _ = all_read.recv_timeout(DEADLINE);
                     "closed its output without listening"
                 }
             };

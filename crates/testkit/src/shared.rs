@@ -9,14 +9,24 @@ use parking_lot::Mutex;
 use crate::Server;
 
 /// Flags with long waits for live readers, so that an event ends them, not a timeout.
-pub const LONG_TIMEOUTS: &[&str] = &["--long-poll-timeout", "40s", "--sse-lifetime", "60s"];
+pub const LONG_TIMEOUTS: &[&str] = &["--long-poll-timeout", "10m", "--sse-lifetime", "10m"];
 
 /// Flags with short timeouts for live readers, and the smallest pages.
 pub const BRISK: &[&str] =
     &["--long-poll-timeout", "500ms", "--sse-lifetime", "2s", "--page-size", "1KiB"];
 
 /// Flags with small pages, and long waits for live readers.
-pub const SMALL_PAGES: &[&str] = &["--long-poll-timeout", "40s", "--page-size", "1KiB"];
+pub const SMALL_PAGES: &[&str] = &["--long-poll-timeout", "10m", "--page-size", "1KiB"];
+
+/// Timeouts whose defaults would end a wait within the [`DEADLINE`](crate::DEADLINE), and so hide
+/// that the expected event never came.
+const RAISED_TIMEOUTS: [&str; 5] = [
+    "--long-poll-timeout",
+    "--sse-lifetime",
+    "--header-timeout",
+    "--body-timeout",
+    "--write-timeout",
+];
 
 /// Running servers by their flags. Weak, so that a server ends with the last test that uses it.
 type Running = Mutex<Option<HashMap<&'static [&'static str], Weak<Server>>>>;
@@ -52,11 +62,19 @@ impl Shared {
     }
 }
 
-/// Starts a separate server, which keeps its streams in memory.
+/// Starts a separate server, which keeps its streams in memory. Timeouts that `flags` do not set
+/// are longer than any wait of a test.
 ///
 /// # Panics
 ///
 /// If the server cannot be built or started.
 pub fn start(flags: &[&str]) -> Server {
-    Server::start(&[&["--storage", "memory"], flags].concat()).expect("the server starts")
+    let mut all = vec!["--storage", "memory"];
+    for timeout in RAISED_TIMEOUTS {
+        if !flags.iter().any(|flag| flag.starts_with(timeout)) {
+            all.extend([timeout, "10m"]);
+        }
+    }
+    all.extend(flags);
+    Server::start(&all).expect("the server starts")
 }

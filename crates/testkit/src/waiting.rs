@@ -6,7 +6,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The deadline for anything that must happen. Only a bug should reach it.
-pub const DEADLINE: Duration = Duration::from_secs(15);
+///
+/// It exceeds several default timeouts of the server. If such a timeout could cause what a test
+/// waits for, the test must raise it.
+pub const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Waits for something that must happen.
 ///

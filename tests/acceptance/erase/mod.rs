@@ -16,7 +16,7 @@ use streamkeeper_testkit::stream::{answer, offset};
 use streamkeeper_testkit::{Request, Response, Server, Stream, rig};
 
 /// Flags that no other tests have: an erasure changes the entity tags of all streams of a server.
-const ERASING: &[&str] = &["--long-poll-timeout", "41s"];
+const ERASING: &[&str] = &["--long-poll-timeout", "11m"];
 
 async fn erase(stream: &Stream, messages: &str, query: &str) -> Response {
     let request = Request::new("PATCH", format!("{}?{query}", stream.path));

@@ -3,10 +3,11 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use streamkeeper_testkit::shared::start;
 use streamkeeper_testkit::stream::{answer, offset};
-use streamkeeper_testkit::{OffsetToken, Request, Response, Server, Stream, eventually};
+use streamkeeper_testkit::{OffsetToken, Request, Response, Server, Stream, eventually, until};
 
 const SOON: [&str; 2] = ["--retention-interval", "20ms"];
 
@@ -35,8 +36,10 @@ fn earliest(response: &Response) -> Option<OffsetToken> {
 
 async fn until_earliest(stream: &Stream, position: usize) {
     let expected = offset(position);
-    eventually(&format!("{expected} is the earliest offset"), async || {
-        earliest(&stream.head().await.expect(200)) == Some(expected.clone())
+    // Less than the default of `--retention-interval`.
+    let limit = Duration::from_secs(25);
+    until(limit, &format!("{expected} is the earliest offset"), async || {
+        earliest(&stream.head().await.expect(200)).filter(|earliest| *earliest == expected)
     })
     .await;
 }

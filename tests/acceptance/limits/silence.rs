@@ -13,13 +13,16 @@ use streamkeeper_testkit::{Connection, Stream, eventually, spawn, within};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-/// Short timeout for heads, long timeout for idle connections.
-const HASTY: &[&str] = &["--header-timeout", "2s", "--keep-alive", "60s"];
+/// Short timeout for heads. Nothing else ends a silent connection.
+const HASTY: &[&str] = &["--header-timeout=5s", "--keep-alive=10m", "--http2-ping-interval=10m"];
 
 /// Short timeout for idle connections, long timeout for heads.
-const FORGETFUL: &[&str] = &["--header-timeout", "60s", "--keep-alive", "2s"];
+const FORGETFUL: &[&str] = &["--header-timeout=10m", "--keep-alive=5s"];
+
+/// A pause in which these short timeouts pass, and the server notices that.
+const LONG_PAUSE: Duration = Duration::from_secs(8);
 
 /// Short timeout for writes to clients.
 const STRICT: &[&str] = &["--write-timeout", "500ms", "--sse-lifetime", "1s"];
@@ -34,6 +37,8 @@ async fn a_connection_that_never_makes_a_request_is_closed() {
     let server = Shared::with(HASTY);
     let preface = [PREFACE, SETTINGS].concat();
     let unfinished = [PREFACE, SETTINGS, HALF_HEADERS].concat();
+    let begun = Instant::now();
+    let mut connections = Vec::new();
     for bytes in [
         &b""[..],
         b"P",
@@ -45,8 +50,12 @@ async fn a_connection_that_never_makes_a_request_is_closed() {
     ] {
         let mut connection = Connection::open(server.address()).await;
         connection.write(bytes).await;
+        connections.push(connection);
+    }
+    for mut connection in connections {
         connection.until_end().await;
     }
+    assert!(begun.elapsed() < Duration::from_secs(30), "the default timeout has closed them");
 }
 
 #[tokio::test]
@@ -74,12 +83,10 @@ async fn an_idle_connection_outlives_the_time_for_heads() {
     let stream = Stream::create(server.address(), "text/plain").await;
     let mut connection = Connection::open(server.address()).await;
     connection.send(&stream.get("")).await.expect(200);
-    // The pause is longer than the timeout for heads, but must not end the connection.
-    sleep(Duration::from_secs(3)).await;
-    connection.send(&stream.get("")).await.expect(200);
     let (mut client, _connection) = http2_client(server.address(), None).await;
     assert_eq!(get(&mut client, &stream.path).await.status(), 200);
-    sleep(Duration::from_secs(3)).await;
+    sleep(LONG_PAUSE).await;
+    connection.send(&stream.get("")).await.expect(200);
     assert_eq!(get(&mut client, &stream.path).await.status(), 200);
 }
 
@@ -98,10 +105,10 @@ async fn an_idle_connection_is_closed_at_last() {
 
 #[tokio::test]
 async fn a_request_that_waits_is_no_idle_connection() {
-    let server = start(&[FORGETFUL, &["--long-poll-timeout", "30s"]].concat());
+    let server = Shared::with(FORGETFUL);
     let stream = Stream::create(server.address(), "text/plain").await;
     let poll = stream.long_poll("now").await;
-    sleep(Duration::from_secs(3)).await;
+    sleep(LONG_PAUSE).await;
     stream.append("news").await;
     assert_eq!(answer(poll).await.expect(200).text(), "news");
 }
@@ -148,7 +155,7 @@ async fn an_http_2_client_without_a_window_is_cut() {
 
 #[tokio::test]
 async fn live_reads_leave_streams_of_a_connection_to_others() {
-    let server = start(&["--http2-max-streams", "8", "--long-poll-timeout", "30s"]);
+    let server = start(&["--http2-max-streams", "8"]);
     let stream = Stream::create(server.address(), "text/plain").await;
     let (mut client, _connection) = http2_client(stream.address, None).await;
     let poll = format!("{}?offset=now&live=long-poll", stream.path);

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 
 const FLAGS: &[&str] =
-    &["--long-poll-timeout", "40s", "--sse-lifetime", "60s", "--shutdown-timeout", "4s"];
+    &["--long-poll-timeout", "10m", "--sse-lifetime", "10m", "--shutdown-timeout", "4s"];
 
 fn start() -> Server {
     shared::start(FLAGS)

@@ -7,8 +7,7 @@ use streamkeeper_testkit_embedded::Setup;
 
 const PUBLIC: &str = "public, max-age=60, stale-while-revalidate=300";
 const PRIVATE: &str = "private, max-age=60, stale-while-revalidate=300";
-const PRIVATE_PAGES: &[&str] =
-    &["--cache", "private", "--page-size", "1KiB", "--long-poll-timeout", "40s"];
+const PRIVATE_PAGES: &[&str] = &["--cache", "private", "--page-size", "1KiB"];
 
 fn caching(response: &Response) -> &str {
     response.header("cache-control").unwrap_or("nothing")

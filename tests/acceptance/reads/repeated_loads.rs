@@ -47,7 +47,7 @@ async fn every_change_of_the_stream_is_seen() {
 
 async fn load_after_changes(size: usize) {
     // Its own server: an erasure changes the entity tags of all streams.
-    let server = Shared::with(&["--long-poll-timeout", "42s"]);
+    let server = Shared::with(&["--long-poll-timeout", "12m"]);
     let stream = letters(&server, "abc", size).await;
     let patch = async |name, value| {
         stream.send(&Request::new("PATCH", &stream.path).header(name, value)).await.expect(200)

@@ -252,14 +252,24 @@ async fn the_limits_of_whole_bodies_do_not_end_a_live_one() {
 }
 
 #[tokio::test]
-async fn idle_writers_have_a_limit_of_their_own_and_so_has_their_number() {
-    let server = start(&["--live-append-idle", "300ms", "--max-live-appends", "1"]);
+async fn the_number_of_writers_is_limited() {
+    let server = start(&["--max-live-appends", "1"]);
     let stream = Stream::create(server.address(), EVENTS).await;
     let mut writer = Writer::post(&stream).await;
     writer.write("data: 1\n\n").await;
     becomes(&stream, "data: 1\n\n").await;
     let mut second = Writer::post(&stream).await;
     second.response().await.expect_problem(503, "too_many_live_appends");
+    writer.finish().await.expect(204);
+}
+
+#[tokio::test]
+async fn an_idle_writer_is_ended_and_frees_its_place() {
+    let server = start(&["--live-append-idle", "5s", "--max-live-appends", "1"]);
+    let stream = Stream::create(server.address(), EVENTS).await;
+    let mut writer = Writer::post(&stream).await;
+    writer.write("data: 1\n\n").await;
+    becomes(&stream, "data: 1\n\n").await;
     let response = writer.response().await.expect_problem(408, "body_timeout");
     assert_eq!(response.next_offset(), stream.tail().await);
     Writer::post(&stream).await.finish().await.expect(204);

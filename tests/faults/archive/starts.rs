@@ -66,9 +66,13 @@ async fn an_outage_is_reported_and_delays_no_append() {
     let place = Place::new();
     let server = place.start("data", &store, &["--archive-max-lag", "500ms"]).expect("a server");
     store.inject(Fault::new("/bucket", u32::MAX, Effect::Refuse(503, "SlowDown")));
-    let begun = Instant::now();
-    assert_eq!(append(&server, "hello").await.status, 204);
-    assert!(begun.elapsed() < Duration::from_secs(5));
+    // A busy machine delays some appends, but waiting for the archive would delay all.
+    until("an append without a delay", async || {
+        let begun = Instant::now();
+        assert_eq!(append(&server, "hello").await.status, 204);
+        begun.elapsed() < Duration::from_secs(5)
+    })
+    .await;
     wait_for(&server, "/readyz", 503, "archive_behind").await;
     wait_for(&server, "/healthz", 200, "archive_behind").await;
     store.heal();

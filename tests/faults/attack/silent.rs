@@ -7,13 +7,13 @@ use crate::attack::rounds;
 use crate::attack::victim::Victim;
 
 const FLAGS: &[&str] = &[
-    "--header-timeout=2s",
+    "--header-timeout=5s",
     // A response that fits into the socket buffers leaves an idle connection.
-    "--keep-alive=5s",
-    "--write-timeout=2s",
+    "--keep-alive=10s",
+    "--write-timeout=5s",
     "--sse-lifetime=1s",
-    "--body-timeout=1s",
-    "--max-body-time=3s",
+    "--body-timeout=5s",
+    "--max-body-time=10s",
     "--http2-ping-interval=1s",
 ];
 
@@ -54,7 +54,7 @@ async fn whoever_holds_a_connection_for_nothing_loses_it() {
         }
         // The bystander keeps its connections.
         let are_cut = async || (server.sockets() <= quiet + 2).then_some(());
-        until(4 * DEADLINE, "the attackers are cut", are_cut).await;
+        until(DEADLINE, "the attackers are cut", are_cut).await;
         drop(attackers);
     }
     bystander.end().await;

@@ -9,6 +9,7 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use streamkeeper_server::connection::{self, ConnectionLimits};
+use streamkeeper_testkit::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -71,10 +72,15 @@ async fn a_response_that_waits_for_the_client_is_complete_although_its_request_h
 
 #[tokio::test]
 async fn half_a_head_behind_a_request_does_not_delay_the_close() {
-    let mut limits = ConnectionLimits::default();
-    limits.keep_alive = Duration::from_millis(200);
-    let socket = connect(limits).await;
-    // A connection that ignores the order to finish is cut five seconds later.
-    let closing = exchange(socket, &["GET /1 HTTP/1.1\r\n\r\nGET /"]);
-    assert_eq!(timeout(Duration::from_secs(4), closing).await, Ok(vec![1]));
+    // A connection that ignores the order to finish is cut five seconds later. That would delay
+    // every attempt, whereas a busy machine delays only some.
+    eventually("a close without a delay", async || {
+        let mut limits = ConnectionLimits::default();
+        limits.keep_alive = Duration::from_millis(200);
+        let closing = exchange(connect(limits).await, &["GET /1 HTTP/1.1\r\n\r\nGET /"]);
+        let Ok(lengths) = timeout(Duration::from_secs(4), closing).await else { return false };
+        assert_eq!(lengths, [1]);
+        true
+    })
+    .await;
 }

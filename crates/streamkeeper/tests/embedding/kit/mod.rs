@@ -4,7 +4,7 @@ mod words;
 
 use std::time::Duration;
 
-pub(crate) use streamkeeper_testkit::eventually;
+use streamkeeper_testkit::until;
 pub(crate) use streamkeeper_testkit_embedded::TestClock;
 pub(crate) use streamkeeper_testkit_embedded::faulty::{
     CallFault, Fault, FaultyStorage as Scripted, kind, when,
@@ -18,3 +18,9 @@ pub(crate) const AGES: [Duration; 4] = [
     Duration::from_secs(50 * 86_400),
     Duration::from_secs(3653 * 86_400),
 ];
+
+/// Polls until the condition is true. Fails before the next check of retention, or dormancy, could
+/// make it true, which takes no real time with a paused clock.
+pub(crate) async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    until(Duration::from_secs(25), what, async || condition().await.then_some(())).await;
+}
