@@ -47,6 +47,7 @@ pub struct FaultyStorage {
     calls: CallScript,
     loads: Mutex<HashMap<StreamName, Loads>>,
     load_gate: tokio::sync::RwLock<()>,
+    read_bytes: AtomicU64,
     journal: Arc<Journal>,
     held: watch::Sender<()>,
 }
@@ -105,6 +106,7 @@ impl FaultyStorage {
             calls: Mutex::new(Box::new(|_| CallFault::None)),
             loads: Mutex::default(),
             load_gate: tokio::sync::RwLock::default(),
+            read_bytes: AtomicU64::new(0),
             journal: Arc::default(),
             held: watch::Sender::default(),
         })
@@ -213,6 +215,11 @@ impl FaultyStorage {
     /// Frees the counters of [`loads`](Self::loads), for tests that measure memory.
     pub fn forget_loads(&self) {
         self.loads.lock().clear();
+    }
+
+    /// Returns the number of bytes that reads have returned since the last call.
+    pub fn take_read_bytes(&self) -> u64 {
+        self.read_bytes.swap(0, Ordering::Relaxed)
     }
 
     /// Starts to record the commits of selected streams in the [`journal`](Self::journal).

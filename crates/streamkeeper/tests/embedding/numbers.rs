@@ -4,11 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use async_trait::async_trait;
-use streamkeeper::protocol::stream::{Numbered, StreamState};
-use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
-use streamkeeper::{CreateRequest, StreamId, StreamName};
-use streamkeeper::{MemoryStorage, NumberedOffset, ReadError, ReadFrom, Streamkeeper};
+use streamkeeper::{CreateRequest, NumberedOffset, ReadError, ReadFrom, Streamkeeper};
+use streamkeeper_testkit_embedded::faulty::Method;
 
 use crate::kit::*;
 
@@ -98,59 +95,9 @@ async fn a_storage_without_numbers_is_searched() {
     assert_eq!(keeper.find_message("missing", 0).await, Err(ReadError::NotFound));
 }
 
-/// Counts the searches and reads, and the bytes that are read.
-#[derive(Default)]
-struct Counting {
-    storage: MemoryStorage,
-    calls: AtomicU64,
-    bytes: AtomicU64,
-}
-
-#[async_trait]
-impl Storage for Counting {
-    async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
-        self.storage.load(name).await
-    }
-
-    fn commit(&self, entry: Entry) -> Commit {
-        self.storage.commit(entry)
-    }
-
-    async fn read(&self, range: Range) -> Result<Vec<Chunk>, StorageError> {
-        let chunks = self.storage.read(range).await?;
-        let bytes = chunks.iter().map(|chunk| chunk.batch.size()).sum();
-        self.calls.fetch_add(1, Ordering::Relaxed);
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Ok(chunks)
-    }
-
-    async fn numbered_before(
-        &self,
-        name: Option<&StreamName>,
-        id: StreamId,
-        position: u64,
-    ) -> Result<Option<Numbered>, StorageError> {
-        self.calls.fetch_add(1, Ordering::Relaxed);
-        self.storage.numbered_before(name, id, position).await
-    }
-
-    async fn list(
-        &self,
-        prefix: &str,
-        after: Option<&StreamName>,
-        limit: usize,
-    ) -> Result<Vec<StreamName>, StorageError> {
-        self.storage.list(prefix, after, limit).await
-    }
-
-    fn wrapped(&self) -> Option<&dyn Storage> {
-        Some(&self.storage)
-    }
-}
-
 #[tokio::test]
 async fn a_late_message_is_found_as_fast_as_an_early_one() {
-    let storage = Arc::new(Counting::default());
+    let storage = Scripted::new();
     let keeper = Streamkeeper::builder().shared_storage(storage.clone()).start().await.unwrap();
     keeper.create("long", CreateRequest::json()).await.unwrap();
     let count = 1_000_000;
@@ -159,12 +106,20 @@ async fn a_late_message_is_found_as_fast_as_an_early_one() {
         let request = streamkeeper::AppendRequest::json(body);
         keeper.append("long", request).await.unwrap();
     }
+    let counter = Arc::new(AtomicU64::new(0));
+    let counted = counter.clone();
+    storage.script_calls(move |method| {
+        if matches!(method, Method::Read(_) | Method::Async) {
+            counted.fetch_add(1, Ordering::Relaxed);
+        }
+        CallFault::None
+    });
     for number in [0, 10, count / 10, count / 2, count - 10_000] {
-        storage.calls.store(0, Ordering::Relaxed);
-        storage.bytes.store(0, Ordering::Relaxed);
+        counter.store(0, Ordering::Relaxed);
+        storage.take_read_bytes();
         let found = keeper.find_message("long", number).await.unwrap();
-        let calls = storage.calls.load(Ordering::Relaxed);
-        let bytes = storage.bytes.load(Ordering::Relaxed);
+        let calls = counter.load(Ordering::Relaxed);
+        let bytes = storage.take_read_bytes();
         assert!(calls <= 4 && bytes <= 128 << 10, "{number}: {calls} calls, {bytes} bytes");
         let page = keeper.read_messages("long", found, 1).await.unwrap();
         assert_eq!(page.messages[0].data, number.to_string());

@@ -2,6 +2,7 @@
 
 use std::ops;
 use std::panic::resume_unwind;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -145,7 +146,10 @@ impl Storage for FaultyStorage {
         if let Some(error) = self.settings.lock().read_error.clone() {
             return Err(error);
         }
-        self.backend(Method::Read(&range)).await?.read(range).await
+        let chunks = self.backend(Method::Read(&range)).await?.read(range).await?;
+        let bytes = chunks.iter().map(|chunk| chunk.batch.size()).sum();
+        self.read_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(chunks)
     }
 
     fn find_in_files(&self, range: &Range) -> Vec<FilePart> {
