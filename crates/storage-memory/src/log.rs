@@ -35,6 +35,11 @@ pub(super) struct Log {
 impl Log {
     /// Appends a chunk that begins at the end of the last one.
     pub(super) fn push(&mut self, chunk: Chunk) {
+        debug_assert!(
+            self.chunks.last().is_none_or(|last| last.end() <= chunk.position),
+            "chunks are sorted by position"
+        );
+        debug_assert_eq!(self.numbers.len(), self.chunks.len(), "each chunk has a number");
         let size = chunk.batch.size();
         self.numbers.push(self.messages);
         self.messages += chunk.batch.count();

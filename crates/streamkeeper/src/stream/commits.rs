@@ -121,6 +121,7 @@ impl Commits {
         self.queue.front()?;
         let outcome = self.completions.pop()?;
         let InFlight { effect, reply } = self.queue.pop_front()?;
+        debug_assert!(effect.is_some(), "an outcome belongs to a commit, not to a waiting reply");
         Some(SettledCommit { outcome, effect: effect.unwrap_or_default(), reply })
     }
 

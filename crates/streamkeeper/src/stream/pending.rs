@@ -77,6 +77,10 @@ impl PendingState {
             (_, Some(state)) => state.id,
             (_, None) => unreachable!("only a creation is decided without a stream"),
         };
+        debug_assert!(
+            self.get().is_none_or(|state| state.id == id),
+            "a stream ends before its successor is created"
+        );
         let follows = self.get().map_or(0, |state| state.version);
         Entry { name: name.clone(), id, follows, record }
     }

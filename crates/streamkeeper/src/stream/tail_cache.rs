@@ -112,6 +112,10 @@ impl TailCache {
         let shared = SharedChunk::counted(chunk, charge);
         let unlisted = {
             let mut cached = self.cached.lock();
+            debug_assert!(
+                cached.queue.back().is_none_or(|last| last.chunk.end() == shared.chunk.position),
+                "cached chunks are consecutive"
+            );
             cached.bytes += size;
             cached.history = cached.history.saturating_sub(1);
             let keeps_history = cached.history > 0;

@@ -92,6 +92,10 @@ impl View {
         state: Option<&StreamState>,
         incarnation: Option<&Arc<Incarnation>>,
     ) -> Arc<Self> {
+        debug_assert!(
+            state.zip(incarnation).is_none_or(|(state, incarnation)| state.id == incarnation.id),
+            "a view describes one incarnation"
+        );
         Arc::new(match state.zip(incarnation) {
             None => Self::Absent,
             Some((state, _)) if state.soft_deleted => Self::SoftDeleted,
@@ -114,6 +118,22 @@ impl View {
             Self::Live(live) => Some(live),
             Self::Absent | Self::SoftDeleted => None,
         }
+    }
+
+    /// Checks the invariants between two consecutive views. `added` has the new messages.
+    pub(super) fn assert_follows(&self, previous: &Self, added: Option<&Chunk>) {
+        let (Self::Live(old), Self::Live(new)) = (previous, self) else { return };
+        // A creation or a reload may replace the whole state.
+        if !Arc::ptr_eq(&old.incarnation, &new.incarnation) {
+            return;
+        }
+        let positions = added.map_or(old.tail..old.tail, |chunk| chunk.position..chunk.end());
+        let messages = added.map_or(0, |chunk| chunk.batch.count());
+        debug_assert_eq!(old.tail..new.tail, positions, "the tail moves by the new messages");
+        debug_assert_eq!(new.written, old.written + messages, "each message is counted once");
+        debug_assert!(new.earliest >= old.earliest, "removed messages do not return");
+        debug_assert!(new.earliest <= new.tail, "a removal ends at the tail");
+        debug_assert!(!old.closed || (new.closed && added.is_none()), "closing is final");
     }
 
     /// Whether the view has news for a reader of `id` that has everything before `position`.

@@ -86,11 +86,13 @@ impl Engine {
             }
             chunks.iter().try_for_each(|chunk| messages.add(chunk)).map_err(failed)?;
             let (runs, state) = writer.end_stream(id, &stream.name, &encoded).map_err(failed)?;
+            debug_assert!(runs.is_sorted_by(|a, b| a.end <= b.first), "runs do not overlap");
             all_runs.add(&runs, runs.iter().map(|run| needed_bytes(run, kept, &unread)).sum());
             let entry_bytes = entry_bytes(&stream.name, &encoded, &runs);
             let state = producers.map(|producers| (state, producers));
             parts.push(Part { id, runs, entry_bytes, state });
         }
+        debug_assert!(parts.is_sorted_by(|a, b| a.id < b.id), "a footer is sorted by stream id");
         let is_damaged =
             |cover| self.compacted.read().get(cover).is_some_and(CompactedSegment::is_damaged);
         if replaced.iter().any(|reader| is_damaged(&reader.cover)) {

@@ -275,6 +275,11 @@ impl Slot {
         let kept = self.kept();
         let needed = runs.iter().filter(|run| run.end > kept).map(|run| (cover, *run));
         self.compacted.splice(at..at, needed);
+        debug_assert!(
+            self.corrupt.is_some() || self.compacted.is_sorted_by_key(|(_, run)| run.end),
+            "runs are sorted by position: {:?}",
+            self.compacted
+        );
     }
 
     /// Whether a position lies between two messages of a gap, or inside of one.

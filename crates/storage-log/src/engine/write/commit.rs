@@ -82,6 +82,7 @@ impl Engine {
     }
 
     fn write(&self, batch: &mut Batch) -> bool {
+        debug_assert_eq!(batch.completers.len(), batch.staged.len(), "each commit is answered");
         let mut writing = self.journal.lock();
         let mut written = self.write_to(&mut writing, batch);
         if written == Err(StorageError::Full) && self.free_unneeded() {
@@ -391,10 +392,18 @@ impl Engine {
         let Some(stream) = stream else { return };
         // The index tables are never locked while a stream's lock is held.
         let ended = self.index.activate(stream, |slot| {
-            if slot.state().is_ok_and(|state| state.ends_with(&frame.record)) {
-                self.ledger.end(frame.id, slot);
-                return true;
+            if let Ok(state) = slot.state() {
+                debug_assert_eq!(frame.follows, state.version, "records are applied in order");
+                debug_assert_eq!(frame.position, state.tail, "a record begins at the tail");
+                if state.ends_with(&frame.record) {
+                    self.ledger.end(frame.id, slot);
+                    return true;
+                }
             }
+            debug_assert!(
+                slot.journal.groups_from(frame.position).is_empty(),
+                "the index has no record after the tail"
+            );
             slot.push_journal_ref(reference);
             self.ledger.apply(frame.id, slot, &frame.record);
             false

@@ -70,6 +70,9 @@ impl StreamActor {
             self.environment.host.fork_ended(*origin, id);
         }
         let Some(view) = effect.view else { return reply.send() };
+        if cfg!(debug_assertions) {
+            view.assert_follows(&self.readers.view(), effect.chunk.as_ref());
+        }
         if let (Some(chunk), View::Live(live)) = (effect.chunk, &*view) {
             live.remember(chunk);
         }

@@ -150,6 +150,7 @@ impl Group {
 
     /// Drops the records that end at or before a position, which must be before the group's end.
     fn truncate(&mut self, position: u64) {
+        debug_assert!(position < self.end, "a group keeps at least one record");
         let mut records = self.unpack();
         while records.next.is_some_and(|record| record.end() <= position) {
             records.next();
