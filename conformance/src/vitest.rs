@@ -18,7 +18,7 @@ use crate::report::Report;
 ///
 /// The packages cannot be installed, vitest does not run, or it fails for another reason than a
 /// failing test; the error holds its output.
-pub fn run(filter: &str, left_out: &[String], url: &str, report: &Path) -> io::Result<Report> {
+pub fn run(filter: &str, left_out: &[&str], url: &str, report: &Path) -> io::Result<Report> {
     node::install_in(crate::package_dir())?;
     remove(report)?;
     let names: String = left_out.iter().map(|name| format!("(?!{name}$)")).collect();

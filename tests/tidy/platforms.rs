@@ -16,11 +16,8 @@ const SYSTEM_SPECIFIC: &[&str] = &[
 ];
 
 /// Programs that measure speed and memory on Linux. Neither the product nor a test depends on them.
-const BENCHMARKS: &[&str] = &[
-    "crates/bench/src/process.rs",
-    "crates/client/examples/throughput.rs",
-    "crates/storage-log/examples/scale.rs",
-];
+const BENCHMARKS: &[&str] =
+    &["crates/bench/src/process.rs", "crates/client/examples/throughput.rs"];
 
 /// This file, which names what it searches.
 const RULE: &str = "tests/tidy/platforms.rs";

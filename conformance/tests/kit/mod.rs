@@ -4,13 +4,17 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use streamkeeper_conformance::gaps::{self, Expected};
-use streamkeeper_conformance::vitest;
+use streamkeeper_conformance::{verdict, vitest};
 use streamkeeper_testkit::Server;
 use streamkeeper_testkit::rig::{self, Tool};
 
 /// Time limit for the shutdown of an idle server.
 const SHUTDOWN: Duration = Duration::from_secs(10);
+
+/// Number of tests in the pinned suite.
+const SUITE_TESTS: usize = 338;
+/// Tests that give the server the address of another machine. They run only without a network.
+const ISOLATED: &[&str] = &["Reserved subscription APIs rejects unsafe webhook URLs"];
 
 pub(crate) const MEMORY: &[&str] = &["--storage", "memory"];
 /// Journal segments so small that most data of the suite is compacted while it runs.
@@ -59,10 +63,9 @@ pub(crate) fn run<Proxy>(
     let server = Server::start(&args).unwrap_or_else(|error| fail(error));
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(title).with_extension("json");
     let (url, between) = way(&server).unwrap_or_else(|error| fail(error));
-    let expected = Expected::read().unwrap_or_else(|error| fail(error));
     let (filter, left_out) = match tests {
         Tests::Suite if rig::is_isolated() => ("suite.test.mjs", &[][..]),
-        Tests::Suite => ("suite.test.mjs", &expected.isolated[..]),
+        Tests::Suite => ("suite.test.mjs", ISOLATED),
         Tests::Client => ("client/", &[][..]),
     };
     let report = vitest::run(filter, left_out, &url, &file).unwrap_or_else(|error| fail(error));
@@ -72,10 +75,8 @@ pub(crate) fn run<Proxy>(
         rig::skip("a test of the official suite needs tests/isolated");
     }
 
-    let problems = match tests {
-        Tests::Suite => expected.judge(&report),
-        Tests::Client => gaps::all_pass(&report),
-    };
+    let total = (tests == Tests::Suite).then_some(SUITE_TESTS);
+    let problems = verdict::problems(&report, total, left_out);
     let log = server.log();
     assert!(
         problems.is_empty(),
