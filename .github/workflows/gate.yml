@@ -1,31 +1,27 @@
-# Runs the gate on Linux and `cargo test` on macOS, for each pull request and for main.
+# Runs the gate on Linux and `cargo test` on macOS. Pull requests and main use a fixed seed, and each night a new one.
 name: gate
 on:
   pull_request:
   push:
     branches: [main]
+  schedule:
+    - cron: "43 2 * * *"
+  workflow_dispatch:
 permissions:
   contents: read
 concurrency:
-  group: gate-${{ github.ref }}
+  group: gate-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 jobs:
   gate:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    container:
-      image: rust:1.95-bookworm
-      # Tests make network namespaces, and mount small disks.
-      options: --init --privileged
-    steps:
-      - uses: actions/checkout@v6
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: apt-get update -qq && apt-get install -qq -y python3-pip python3-venv
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      - run: .ci/run
+    strategy:
+      fail-fast: false
+      matrix:
+        area: [quick, server, cluster, packages, delivery]
+    uses: ./.github/workflows/check.yml
+    with:
+      command: .ci/run ${{ matrix.area }}
+      cache: ${{ matrix.area }}
   macos:
     strategy:
       fail-fast: false

@@ -1,4 +1,4 @@
-# Checks what the gate omits: new advisories for our dependencies, and the tests of the last release.
+# Checks what the gate omits: new advisories for our dependencies, and all parts of .ci/long.
 name: weekly
 on:
   schedule:
@@ -28,22 +28,24 @@ jobs:
       - name: The Python package
         if: ${{ !cancelled() }}
         run: pipx run pip-audit sdk/python
-  released:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    container:
-      image: rust:1.95-bookworm
-      # Tests make network namespaces, and mount small disks.
-      options: --init --privileged
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          # The tests of the release come from the history.
-          fetch-depth: 0
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: apt-get update -qq && apt-get install -qq -y python3-pip python3-venv
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      - run: .ci/run tools build released
+  long:
+    strategy:
+      fail-fast: false
+      matrix:
+        part:
+          - quick
+          - server
+          - cluster
+          - packages
+          - delivery
+          - tools crates platforms
+          - tools newest
+          - tools client
+          - tools build released
+          - tools build upgrade connections
+          - tools assertions
+          - tools portable
+    uses: ./.github/workflows/check.yml
+    with:
+      command: .ci/long ${{ matrix.part }}
+      minutes: 360

@@ -11,7 +11,7 @@ use crate::tree::{folders, read, report, root, sources};
 fn after(word: &str) -> Vec<String> {
     let script = read(".ci/run");
     let commands = script.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let words: Vec<&str> = commands.flat_map(|line| line.split([' ', '(', ')'])).collect();
+    let words: Vec<&str> = commands.flat_map(|line| line.split([' ', '(', ')', ';'])).collect();
     words.windows(2).filter(|pair| pair[0] == word).map(|pair| pair[1].to_owned()).collect()
 }
 
@@ -45,6 +45,28 @@ fn the_gate_runs_the_unit_tests_that_cargo_test_leaves_out() {
         let has_tests = files.iter().any(|file| read(file).contains("#[cfg(test)]"));
         if is_left_out && has_tests && !named.contains(&name.as_str()) {
             wrong.push(format!("nothing runs the unit tests of `{name}`: add it to .ci/run"));
+        }
+    }
+    report(wrong);
+}
+
+#[test]
+fn a_workflow_runs_every_area_and_stage() {
+    let script = read(".ci/run");
+    let lines = || script.lines().map(str::trim);
+    let areas = lines().filter_map(|line| line.strip_prefix('[')?.split_once("]="));
+    let (areas, of_areas): (Vec<&str>, String) = areas.unzip();
+    assert!(script.contains(&format!("\nareas=({})", areas.join(" "))), "{areas:?}");
+    assert!(read(".github/workflows/gate.yml").contains(&format!("[{}]", areas.join(", "))));
+
+    let has = |text: &str, name: &str| text.split([' ', '\'', '\n']).any(|word| word == name);
+    let stages = lines().filter_map(|line| Some(line.strip_prefix("stage_")?.split_once("()")?.0));
+    let mut wrong = Vec::new();
+    for name in stages.filter(|stage| !has(&of_areas, stage)).chain(areas) {
+        for file in [".ci/long", ".github/workflows/weekly.yml"] {
+            if !has(&read(file), name) {
+                wrong.push(format!("{file} does not run `{name}`"));
+            }
         }
     }
     report(wrong);

@@ -1,8 +1,7 @@
 //! An adapter for the protocol's client conformance suite. It reads one JSON command per line from
 //! standard input, and writes one JSON result per line to standard output.
 //!
-//! With the suite of durable-streams/durable-streams (`packages/client-conformance-tests`):
-//! `tsx src/cli.ts --run target/debug/examples/conformance_adapter`
+//! `.ci/client-conformance` runs the suite with it.
 
 mod adapter;
 mod command;
