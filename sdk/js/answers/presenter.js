@@ -179,8 +179,9 @@ class Presenter {
     const ending = isEvent(block) ? endingOf(block) : undefined
     this.ending ??= ending
     if (ending && this.isClientAhead) return this.endUnstored()
-    // The text before it may never be stored, or the application's event may differ the next time.
-    // A continuation would then end with another error.
+    // This event gets the id `end`, so that a client which reconnects receives nothing more. With
+    // a numbered id it could receive a second, different ending: text that ran ahead may never be
+    // stored, and the application may build another last event.
     if (ending && (this.#isAhead || this.#ownLastEvent))
       return this.#marked(this.#last(ending, eventId(this.#id, END)))
     // A comment joins the next event: after an id, OpenAI's Python SDK takes the empty line of a
