@@ -68,6 +68,46 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: retention fails, so streams keep messages beyond their limits"
           description: "The observer's page Retention has the last failure."
+      - alert: StreamkeeperRetentionRuleLost
+        # The warning also covers rules that the server cannot read. Servers before 0.1.8 have only the first metric.
+        expr: streamkeeper_retention_rules_lost > 0 or on (instance) streamkeeper_warnings{code="retention_rule_lost"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: a retention rule is lost, and the data that it kept is deleted within a day"
+          description: "streamkeeper doctor names it. Restore the rule, or run streamkeeper retention release."
+      - alert: StreamkeeperClockStepped
+        # The warning also covers a step while the server was down.
+        expr: abs(streamkeeper_clock_lag_seconds) >= 60 or on (instance) streamkeeper_warnings{code="clock_stepped"} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: the machine's clock has jumped, so data may be deleted early or late"
+          description: "streamkeeper doctor says what to do, and by when."
+      - alert: StreamkeeperCertificateOrdersFail
+        # The delay between orders grows to a day. One failure is usually followed by a success.
+        expr: increase(streamkeeper_acme_failures_total[2d]) > 1.5
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: several ACME orders have failed in the last two days"
+          description: "The log has the reason, and says whether a certificate was issued since."
+      - alert: StreamkeeperWarning
+        # Every warning of /readyz, except those that another rule reports. The delay allows for a change that reaches
+        # the nodes of a cluster one by one.
+        expr: >-
+          streamkeeper_warnings{
+            code!~"archive_behind|archive_damaged|archive_stalled|storage_stalled|storage_stopped",
+            code!~"clock_stepped|disk_nearly_full|quarantined|retention_rule_lost"
+          } > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: /readyz warns with {{ $labels.code }}"
+          description: "streamkeeper doctor explains it."
   - name: streamkeeper-cluster
     rules:
       - alert: StreamkeeperShardsWithoutOwner

@@ -15,6 +15,9 @@ tests:
       - { series: 'streamkeeper_cluster_shards_without_owner', values: 0x39 4 }
       - { series: 'streamkeeper_archive_lag_seconds', values: 1x60 }
       - { series: 'streamkeeper_archive_read_failures_total', values: 3x60 }
+      - { series: 'streamkeeper_clock_lag_seconds', values: 2x60 }
+      - { series: 'streamkeeper_acme_failures_total', values: 0x20 1x40 }
+      - { series: 'streamkeeper_warnings{code="quotas_differ"}', values: 0x30 1x10 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
@@ -134,3 +137,31 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: [{ labels: '{alertname="StreamkeeperShardsMissing"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'streamkeeper_retention_rules_lost', values: 1x60 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="StreamkeeperRetentionRuleLost"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'streamkeeper_clock_lag_seconds', values: -61x60 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="StreamkeeperClockStepped"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'streamkeeper_acme_failures_total', values: 0 1 2x58 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="StreamkeeperCertificateOrdersFail"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'streamkeeper_warnings{code="reload_failed"}', values: 1x60 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="StreamkeeperWarning"}', value: 1 }]

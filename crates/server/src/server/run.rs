@@ -54,7 +54,7 @@ pub async fn run(
     server.listeners.traces =
         otlp.traces(if config.tls.is_on() { "https" } else { "http" }, &config.routes.base_path);
     let metrics = exposition.map(|exposition| {
-        let scraped = exposition.of(&config, server.health.backend.clone());
+        let scraped = exposition.of(server.health.clone());
         (exposition, scraped)
     });
     if let Some((_, scraped)) = &metrics {

@@ -52,7 +52,7 @@ pub const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Counter, Zero, "streamkeeper_appends_limited_total", "Appends beyond --max-append-rate"),
     (Counter, Labels(&["quota"]), "streamkeeper_quota_refusals_total", "Requests beyond --quota or --max-stream-bytes"),
     (Counter, Zero, "streamkeeper_connections_refused_total", "Connections beyond --max-connections, --max-connections-per-address or --max-connection-rate"),
-    (Counter, Labels(&["cause"]), "streamkeeper_connections_ended_total", "Connections closed because of a timeout or --min-rate"),
+    (Counter, Labels(&["cause"]), "streamkeeper_connections_ended_total", "Connections closed because of a timeout, --min-rate or an HTTP/2 flood guard"),
     (Counter, Zero, "streamkeeper_live_reads_refused_total", "Live reads beyond a reader limit"),
     (Counter, Zero, "streamkeeper_live_appends_refused_total", "Live appends beyond --max-live-appends"),
     (Counter, Zero, "streamkeeper_memory_refusals_total", "Connections and requests refused because --memory is nearly used up"),
@@ -116,6 +116,7 @@ pub const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Counter, Zero, "streamkeeper_trimmed_bytes_total", "Bytes of messages that trims have removed"),
     // Failures
     (Counter, Labels(&["reason"]), "streamkeeper_auth_failures_total", "Requests refused by authentication"),
+    (Gauge, Labels(&["code"]), "streamkeeper_warnings", "1 while `/readyz` has this warning"),
     (Counter, Zero, "streamkeeper_jwks_fetch_failures_total", "Failed fetches of --jwks"),
     (Counter, Zero, "streamkeeper_acme_failures_total", "Failed ACME orders"),
     (Counter, Zero, "streamkeeper_tls_failures_total", "Failed TLS handshakes"),
@@ -150,6 +151,7 @@ pub const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Gauge, Later, "streamkeeper_cluster_shards", "Shards of this node"),
     (Gauge, Later, "streamkeeper_cluster_shards_without_owner", "Shards that no node serves"),
     (Gauge, Later, "streamkeeper_cluster_shards_missing", "Shards whose stream JetStream has lost"),
+    (Gauge, Later, "streamkeeper_cluster_shards_degraded", "Shards with a replica that is unreachable or behind"),
     (Gauge, Later, "streamkeeper_cluster_journal_bytes", "Size of this node's shard journals, which a takeover would read; about 4 MiB each at most"),
     (Counter, Later, "streamkeeper_cluster_relayed_total", "Requests forwarded to another node"),
 ];

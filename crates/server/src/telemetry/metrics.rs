@@ -1,6 +1,6 @@
 //! The metrics of the process: `/metrics` for operators, and the export to a collector.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,13 +10,14 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
+use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use super::descriptions::describe;
 use super::disk::DiskSpace;
+use super::health::{Health, Reason};
 use super::otlp::Otlp;
 use crate::backend::Backend;
-use crate::config::ServerConfig;
 use crate::platform;
 
 /// Interval at which samples are moved into the histograms, even if nothing scrapes them.
@@ -68,9 +69,8 @@ impl Exposition {
     }
 
     /// Creates the source of the metrics that are only measured on request.
-    pub(crate) fn of(&self, config: &ServerConfig, backend: Backend) -> Arc<Scraped> {
-        let data_dir = config.storage.directory().map(Into::into);
-        Arc::new(Scraped { handle: self.handle.clone(), backend, data_dir })
+    pub(crate) fn of(&self, health: Health) -> Arc<Scraped> {
+        Arc::new(Scraped { handle: self.handle.clone(), health, warned: Mutex::default() })
     }
 
     /// Moves samples into the histograms. If there is a collector, also measures the server
@@ -96,9 +96,9 @@ fn buckets(name: &str) -> Vec<f64> {
 /// The metrics that are measured on request.
 pub(crate) struct Scraped {
     handle: PrometheusHandle,
-    backend: Backend,
-    /// The data directory, if the storage is on disk.
-    data_dir: Option<PathBuf>,
+    health: Health,
+    /// The codes of all warnings so far, so that their gauges return to 0.
+    warned: Mutex<BTreeSet<&'static str>>,
 }
 
 async fn scrape(State(state): State<Arc<Scraped>>) -> Response {
@@ -115,7 +115,7 @@ impl Scraped {
 
     #[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
     async fn measure(&self) {
-        let Backend { keeper, storage, protections, archive, node, .. } = &self.backend;
+        let Backend { keeper, storage, protections, archive, node, .. } = &self.health.backend;
         if let Some(archive) = archive {
             archive.measure();
         }
@@ -158,13 +158,23 @@ impl Scraped {
             metrics::gauge!("streamkeeper_cluster_shards_without_owner")
                 .set(cluster.without_owner.len() as f64);
         }
-        if let Some(dir) = self.data_dir.clone() {
-            // On a blocking thread, because a hanging file system must not delay the other metrics.
-            let found = tokio::task::spawn_blocking(move || DiskSpace::of(&dir)).await;
-            if let Ok(Some(DiskSpace { size, free })) = found {
-                metrics::gauge!("streamkeeper_disk_size_bytes").set(size as f64);
-                metrics::gauge!("streamkeeper_disk_free_bytes").set(free as f64);
-            }
+        // On a blocking thread, because both ask the file system, which may hang.
+        let health = self.health.clone();
+        let found = tokio::task::spawn_blocking(move || (health.disk_space(), health.warnings()));
+        let Ok((disk, warnings)) = found.await else { return };
+        if let Some(DiskSpace { size, free }) = disk {
+            metrics::gauge!("streamkeeper_disk_size_bytes").set(size as f64);
+            metrics::gauge!("streamkeeper_disk_free_bytes").set(free as f64);
+        }
+        self.record_warnings(&warnings);
+    }
+
+    fn record_warnings(&self, warnings: &[Reason]) {
+        let mut warned = self.warned.lock();
+        warned.extend(warnings.iter().map(|warning| warning.code));
+        for &code in warned.iter() {
+            let is_present = warnings.iter().any(|warning| warning.code == code);
+            metrics::gauge!("streamkeeper_warnings", "code" => code).set(f64::from(is_present));
         }
     }
 }
