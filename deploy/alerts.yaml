@@ -126,6 +126,25 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: JetStream has lost {{ $value }} shards"
           description: "streamkeeper cluster doctor names them. Backups fail, and a stopped node does not start again."
+      - alert: StreamkeeperNatsServerAway
+        expr: streamkeeper_cluster_shards_degraded > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} shards have a replica that is unreachable or behind"
+          description: "streamkeeper cluster doctor names the NATS server. If a second one fails, these shards stop."
+      # Needs `prometheus-nats-exporter -varz`. In NATS's Helm chart, its metrics have the prefix nats.
+      - alert: StreamkeeperNatsNearlyFull
+        expr: >-
+          gnatsd_varz_jetstream_stats_storage / gnatsd_varz_jetstream_config_max_storage >= 0.75
+          or nats_varz_jetstream_stats_storage / nats_varz_jetstream_config_max_storage >= 0.75
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: JetStream uses {{ $value | humanizePercentage }} of max_file_store"
+          description: "Delete streams or raise the limit now. At the limit, even reads and deletions fail."
   - name: streamkeeper-archive
     rules:
       - alert: StreamkeeperArchiveBehind

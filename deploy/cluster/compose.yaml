@@ -21,7 +21,8 @@ configs:
   nats:
     content: |
       server_name: $$NAME
-      jetstream { store_dir: /data, sync_interval: always }
+      http: 8222
+      jetstream { store_dir: /data, sync_interval: always, max_file_store: 10GB }
       cluster {
         name: streamkeeper
         listen: 0.0.0.0:6222

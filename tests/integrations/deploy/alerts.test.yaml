@@ -13,6 +13,9 @@ tests:
       - { series: 'streamkeeper_disk_size_bytes', values: 100x60 }
       - { series: 'streamkeeper_journal_segments_waiting', values: 1x36 20 20 20 20 }
       - { series: 'streamkeeper_cluster_shards_without_owner', values: 0x39 4 }
+      - { series: 'streamkeeper_cluster_shards_degraded', values: 0x37 12 12 12 }
+      - { series: 'gnatsd_varz_jetstream_stats_storage{instance="a"}', values: 74x60 }
+      - { series: 'gnatsd_varz_jetstream_config_max_storage{instance="a"}', values: 100x60 }
       - { series: 'streamkeeper_archive_lag_seconds', values: 1x60 }
       - { series: 'streamkeeper_archive_read_failures_total', values: 3x60 }
       - { series: 'streamkeeper_clock_lag_seconds', values: 2x60 }
@@ -165,3 +168,20 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: [{ labels: '{alertname="StreamkeeperWarning"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'streamkeeper_cluster_shards_degraded', values: 12x60 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="StreamkeeperNatsServerAway"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'gnatsd_varz_jetstream_stats_storage{instance="a"}', values: 40+1x60 }
+      - { series: 'gnatsd_varz_jetstream_config_max_storage{instance="a"}', values: 100x60 }
+      - { series: 'nats_varz_jetstream_stats_storage{instance="b"}', values: 75x60 }
+      - { series: 'nats_varz_jetstream_config_max_storage{instance="b"}', values: 100x60 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="StreamkeeperNatsNearlyFull"}', value: 2 }]
