@@ -5,17 +5,19 @@
 //! `cluster/nodes.rs`.
 
 #[cfg(feature = "cluster")]
+mod doctor;
+#[cfg(feature = "cluster")]
 mod export;
 #[cfg(feature = "cluster")]
 mod import;
+#[cfg(feature = "cluster")]
+mod losses;
 #[cfg_attr(not(feature = "cluster"), path = "cluster/unsupported.rs")]
 mod nodes;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, Subcommand};
-use streamkeeper_protocol::StreamName;
 use streamkeeper_server::config::NatsConfig;
 
 #[cfg(not(feature = "cluster"))]
@@ -41,8 +43,8 @@ enum Action {
     ///
     /// It finds silent nodes, lost shards, and shards without an owner or a JetStream leader. It
     /// also finds NATS servers that lag or are outdated, damaged replicas, corrupt streams, and an
-    /// incomplete import. Finally, it reports nodes that cannot free space, or whose retention
-    /// rules or clocks differ.
+    /// incomplete import. Finally, it reports the used space, and nodes that cannot free space or
+    /// whose retention rules or clocks differ.
     Doctor,
     /// Move all shards of a node to the others, and wait until they have moved
     Drain {
@@ -90,15 +92,6 @@ impl NatsFlags {
         let nats = argument.to_str().filter(is_nats)?.to_owned();
         Some(NatsConfig { nats, ..self.config.clone() })
     }
-}
-
-/// The failure of an export or a backup that has found corrupt streams, each with its reason.
-pub(crate) fn corruption(streams: &BTreeMap<StreamName, String>) -> Failure {
-    let streams =
-        streams.iter().map(|(name, reason)| format!("stream `{name}` is corrupt ({reason})"));
-    let next = "Try again: a node that did not reach this process may have freed the data. If the \
-                error remains, see \"A corrupt stream\" in docs/operations/cluster.md";
-    Failure::general(streams.collect::<Vec<_>>().join("; ")).then(next)
 }
 
 /// A failure of a cluster. It does not show the URLs, which may have a password.

@@ -25,6 +25,8 @@ pub(crate) const CHECKPOINTS: &str = "1";
 pub(crate) const TERM_HEADER: &str = "Sk-Term";
 /// The name in the label of a checkpoint that lists no purged stream as living.
 pub(crate) const VERIFIED: &str = "verified";
+/// The name in the label of any other checkpoint.
+pub(crate) const UNVERIFIED: &str = "checkpoint";
 /// The value of [`FORMAT_KEY`] while an import is incomplete.
 pub(crate) const IMPORTING: &str = "importing";
 

@@ -61,7 +61,7 @@ pub use replicas::{ShardReplicas, replicas};
 #[doc(hidden)]
 pub use replicas::{replica_differences, version_warning};
 #[doc(hidden)]
-pub use shards::ShardStreams;
+pub use shards::{ShardStreams, StoreUsage};
 pub use storage::JetStreamStorage;
 #[doc(hidden)]
 pub use transfer::{JetStreamImport, JetStreamSnapshot};

@@ -23,6 +23,7 @@ use async_nats::{
     Client, ConnectOptions, Event, ReconnectToServer, Server, ServerAddr, ServerError, ServerInfo,
 };
 use parking_lot::Mutex;
+use tokio::sync::broadcast;
 use tokio::time::Instant;
 
 use crate::nats::credentials::{Credentials, UrlCredentials};
@@ -80,6 +81,15 @@ impl NatsOptions {
     ///
     /// No server can be reached, none accepts the credentials, or a file cannot be used.
     pub async fn connect(&self, name: &str) -> Result<Client, ConnectError> {
+        self.connect_reporting(name, broadcast::Sender::new(1)).await
+    }
+
+    /// Like [`connect`](Self::connect), and sends the server's errors to `refusals`.
+    async fn connect_reporting(
+        &self,
+        name: &str,
+        refusals: broadcast::Sender<String>,
+    ) -> Result<Client, ConnectError> {
         let credentials = Credentials {
             url: self.servers.iter().find_map(|url| UrlCredentials::of(url)),
             file: self.credentials.clone(),
@@ -94,7 +104,7 @@ impl NatsOptions {
             .name(name)
             .ping_interval(PING)
             .connection_timeout(ACCEPT)
-            .event_callback(log_refusals())
+            .event_callback(report_refusals(refusals))
             .reconnect_to_server_callback(another_server())
             .reconnect_delay_callback(|attempt| {
                 let attempt = u32::try_from(attempt).unwrap_or(u32::MAX);
@@ -148,15 +158,17 @@ impl NatsOptions {
     }
 }
 
-/// Logs the errors of a connection, unless they repeat the previous one. NATS reports a missing
-/// permission only there: the request itself times out.
-fn log_refusals() -> impl Fn(Event) -> Ready<()> {
+/// Sends the errors of a connection to `refusals`, and logs those that differ from the previous
+/// one. NATS reports a missing permission only there: the request itself times out.
+fn report_refusals(refusals: broadcast::Sender<String>) -> impl Fn(Event) -> Ready<()> {
     let previous = Mutex::new(String::new());
     move |event| {
-        if let Event::ServerError(ServerError::Other(error)) = event
-            && std::mem::replace(&mut *previous.lock(), error.clone()) != error
-        {
-            tracing::warn!(error, "the NATS server reports an error");
+        if let Event::ServerError(ServerError::Other(error)) = event {
+            if std::mem::replace(&mut *previous.lock(), error.clone()) != error {
+                tracing::warn!(error, "the NATS server reports an error");
+            }
+            // Usually there is no receiver.
+            _ = refusals.send(error);
         }
         ready(())
     }

@@ -22,7 +22,7 @@ const AT_ONCE: usize = 16;
 /// Maximum number of Raft entries that a healthy replica lacks.
 const MAX_LAG: u64 = 1000;
 /// Maximum time since the last answer of a healthy replica that lacks entries.
-const MAX_SILENCE: Duration = Duration::from_secs(1);
+pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(1);
 
 /// The NATS servers that replicate a shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,6 +93,13 @@ impl Servers {
     /// intact if only one server is damaged.
     pub(crate) fn witnesses(&self) -> usize {
         2.min(self.current.len() + self.behind.len())
+    }
+
+    /// The servers that may have a message which all of `asked` lack. Data counts as lost only if
+    /// there is none, whether the caller reports the loss or acts on it.
+    pub(crate) fn may_have(&self, asked: &[String]) -> Vec<String> {
+        let unasked = self.current.iter().filter(|server| !asked.contains(server));
+        unasked.chain(&self.behind).cloned().collect()
     }
 
     pub(crate) fn of(info: &Info) -> Self {

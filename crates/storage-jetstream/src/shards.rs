@@ -1,4 +1,5 @@
-//! The JetStream streams of the shards: creates them for a new cluster, and finds lost ones.
+//! The JetStream streams of the shards: creates them for a new cluster, finds lost ones, and
+//! reports their replicas and their space.
 
 use std::time::Duration;
 
@@ -6,11 +7,13 @@ use async_nats::Client;
 use async_nats::jetstream::context::{GetStreamError, GetStreamErrorKind};
 use async_nats::jetstream::{self, Context, ErrorCode, stream};
 use futures::{StreamExt, TryStreamExt};
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
 use crate::nats::options::ConnectError;
 use crate::nats::retry::{TIMEOUT, is_not_ready, lacks_servers, patiently, reason};
+use crate::replicas::{MAX_SILENCE, Servers, ShardReplicas};
 
 /// Number of streams that are created or checked concurrently.
 const AT_ONCE: usize = 8;
@@ -25,6 +28,22 @@ pub struct ShardStreams {
     jetstream: Context,
     names: ClusterNames,
     count: u32,
+}
+
+/// The space that a shard or an account uses in JetStream.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct StoreUsage {
+    /// The used bytes.
+    pub bytes: u64,
+    /// Its own limit in bytes. NATS does not reveal a server's `max_file_store` to an account.
+    pub limit: Option<u64>,
+}
+
+impl StoreUsage {
+    fn new(bytes: u64, limit: i64) -> Self {
+        Self { bytes, limit: u64::try_from(limit).ok().filter(|limit| *limit > 0) }
+    }
 }
 
 impl ShardStreams {
@@ -74,23 +93,54 @@ impl ShardStreams {
         ConnectError::MissingShard { shard, stream: self.names.stream(shard) }
     }
 
-    /// The shards that JetStream reports as absent, each with its error.
-    pub async fn lost(&self) -> Vec<(u32, ConnectError)> {
+    /// Asks for each shard once. Returns the answers in the order of the shards.
+    async fn look(&self) -> Vec<Result<stream::Info, GetStreamError>> {
         let look = |shard| async move {
-            let error = self.jetstream.get_stream(self.names.stream(shard)).await.err();
-            error.filter(is_absent).map(|_| (shard, self.missing(shard)))
+            let stream = self.jetstream.get_stream(self.names.stream(shard)).await;
+            stream.map(|stream| stream.cached_info().clone())
         };
-        let looks = futures::stream::iter(0..self.count).map(look).buffered(AT_ONCE);
-        looks.filter_map(std::future::ready).collect().await
+        futures::stream::iter(0..self.count).map(look).buffered(AT_ONCE).collect().await
     }
 
-    /// Reports lost shards in the log and in a metric. Never returns.
+    /// The shards that JetStream reports as absent, each with its error.
+    pub async fn lost(&self) -> Vec<(u32, ConnectError)> {
+        self.lost_among(&self.look().await)
+    }
+
+    fn lost_among(
+        &self,
+        answers: &[Result<stream::Info, GetStreamError>],
+    ) -> Vec<(u32, ConnectError)> {
+        let lost = (0..).zip(answers).filter(|(_, answer)| answer.as_ref().is_err_and(is_absent));
+        lost.map(|(shard, _)| (shard, self.missing(shard))).collect()
+    }
+
+    /// The space of one replica of each shard; `None` unless all shards answer.
+    #[doc(hidden)]
+    pub async fn usage(&self) -> Option<Vec<StoreUsage>> {
+        let usage = |info: stream::Info| StoreUsage::new(info.state.bytes, info.config.max_bytes);
+        self.look().await.into_iter().map(|answer| answer.ok().map(usage)).collect()
+    }
+
+    /// The space of all replicas in the account; `None` if JetStream does not answer.
+    #[doc(hidden)]
+    pub async fn account_usage(&self) -> Option<StoreUsage> {
+        let info: Value = self.jetstream.request("INFO", &json!({})).await.ok()?;
+        Some(StoreUsage::new(info["storage"].as_u64()?, info["limits"]["max_storage"].as_i64()?))
+    }
+
+    /// Reports lost shards in the log and in a metric, and degraded ones in a metric. Never
+    /// returns.
     pub(crate) async fn watch(self) {
         let mut count = 0;
+        let mut degraded = 0;
         loop {
             metrics::gauge!("streamkeeper_cluster_shards_missing").set(count);
+            metrics::gauge!("streamkeeper_cluster_shards_degraded").set(degraded);
             sleep(INTERVAL).await;
-            let lost = self.lost().await;
+            let answers = self.look().await;
+            degraded = answers.iter().filter(|answer| is_degraded(answer)).count() as u32;
+            let lost = self.lost_among(&answers);
             if std::mem::replace(&mut count, lost.len() as u32) != count {
                 lost.iter().for_each(|(_, error)| tracing::error!("{error}"));
             }
@@ -132,6 +182,18 @@ impl ShardStreams {
             }
         })?;
         Ok(stream.cached_info().clone())
+    }
+}
+
+/// Whether a shard exists, but lacks its leader or a current replica.
+fn is_degraded(answer: &Result<stream::Info, GetStreamError>) -> bool {
+    match answer {
+        Err(error) => !is_absent(error),
+        // A server that was removed without a successor is not listed as behind.
+        Ok(info) => {
+            ShardReplicas::of(Some(info), MAX_SILENCE).count == 0
+                || Servers::of(info).current.len() < info.config.num_replicas
+        }
     }
 }
 

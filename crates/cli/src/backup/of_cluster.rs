@@ -11,11 +11,11 @@ use streamkeeper_storage::durable::{Draft, folder_of};
 use streamkeeper_storage_log::History;
 use streamkeeper_storage_log::env::RealEnv;
 
-use crate::cluster::{ClusterExport, corruption};
+use crate::cluster::ClusterExport;
 use crate::terminal::exit::Failure;
 
 /// Copies the streams and the webhook keys of a cluster. After an error the target does not exist.
-/// If the copy lacks corrupt streams, returns the failure that names them.
+/// If the copy lacks unreadable streams, returns the failure that names them.
 pub(super) async fn copy(nats: &NatsConfig, target: &Path) -> Result<Option<Failure>, Failure> {
     let failed = |error: io::Error| in_target(target, &error);
     let mut draft = Draft::directory(target).map_err(failed)?;
@@ -28,9 +28,8 @@ pub(super) async fn copy(nats: &NatsConfig, target: &Path) -> Result<Option<Fail
     history.write(&RealEnv, draft.path()).map_err(|error| in_target(target, &error))?;
     write_keys(&draft.path().join("keys"), export.webhook_keys.take()).map_err(failed)?;
     draft.finish().map_err(failed)?;
-    let incomplete =
-        || corruption(&export.corrupt).after("the backup is incomplete, but has all other streams");
-    Ok((!export.corrupt.is_empty()).then(incomplete))
+    let failure = export.failure(nats).await;
+    Ok(failure.map(|it| it.after("the backup is incomplete, but has all other streams")))
 }
 
 /// Imports an export into a directory. Returns `false` if it must be written again.

@@ -15,7 +15,7 @@ use streamkeeper_storage::{Chunk, NamePages, Range, Storage, StorageError, durab
 use streamkeeper_storage_log::ExportReport;
 use streamkeeper_storage_log::lines::{ExportWriter, Exported, LINE_BYTES};
 
-use super::corruption;
+use super::losses::{Losses, Unreadable};
 use crate::progress;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
@@ -51,8 +51,8 @@ impl Outline {
 pub(crate) struct ClusterExport {
     snapshot: Box<dyn Storage>,
     outlines: Outlines,
-    /// The corrupt streams that were found so far, each with the reason. They have no outline.
-    pub(crate) corrupt: BTreeMap<StreamName, String>,
+    /// The streams that have looked corrupt so far. They have no outline.
+    corrupt: Unreadable,
     pub(crate) cluster_id: u64,
     pub(crate) webhook_keys: Option<Vec<u8>>,
 }
@@ -76,7 +76,7 @@ pub(crate) async fn export(
     }
     let ancestors = choose(&mut export.outlines, prefix);
     if !export.corrupt.is_empty() || !export.write(output).await? {
-        let failure = corruption(&export.corrupt).after("the export is incomplete");
+        let failure = export.losses(nats).await.failure().after("the export is incomplete");
         return Err(failure.then("`streamkeeper backup` saves the other streams"));
     }
     let bytes = export.outlines.values().map(Outline::bytes).sum();
@@ -104,15 +104,44 @@ impl ClusterExport {
             corrupt: BTreeMap::new(),
             webhook_keys: keys.map(Vec::from),
         };
-        export.read_outlines().await?;
+        export.read_outlines(|_| true).await?;
         Ok(export)
     }
 
-    async fn read_outlines(&mut self) -> Result<(), Failure> {
+    /// The failure that names the streams which were left out as unreadable, if there are any.
+    pub(crate) async fn failure(self, nats: &NatsConfig) -> Option<Failure> {
+        if self.corrupt.is_empty() { None } else { Some(self.losses(nats).await.failure()) }
+    }
+
+    /// Reads the streams that have looked corrupt again, from a new snapshot.
+    pub(super) async fn losses(mut self, nats: &NatsConfig) -> Losses {
+        let suspects = std::mem::take(&mut self.corrupt);
+        if !suspects.is_empty()
+            && let Err(why) = self.read_again(nats, &suspects).await
+        {
+            note(format_args!("the second attempt to read some streams has failed: {why}"));
+        }
+        Losses::new(suspects, &self.corrupt)
+    }
+
+    async fn read_again(&mut self, nats: &NatsConfig, streams: &Unreadable) -> Result<(), Failure> {
+        self.outlines.clear();
+        let taken = streamkeeper_server::cluster::snapshot(nats).await;
+        let (snapshot, _) = taken.map_err(|error| super::failed(nats, &error))?;
+        self.snapshot = Box::new(snapshot);
+        self.read_outlines(|name| streams.contains_key(name)).await?;
+        self.check().await
+    }
+
+    async fn read_outlines(
+        &mut self,
+        is_wanted: impl Fn(&StreamName) -> bool,
+    ) -> Result<(), Failure> {
         let storage = &*self.snapshot;
         let mut pages = NamePages::below(storage, "", None);
         let bar = progress::streams();
-        while let Some(names) = pages.next(NAMES).await.map_err(Failure::general)? {
+        while let Some(mut names) = pages.next(NAMES).await.map_err(Failure::general)? {
+            names.retain(&is_wanted);
             bar.inc_length(names.len() as u64);
             let loads = stream::iter(names).map(async |name| (load(storage, &name).await, name));
             let mut loads = loads.buffered(AT_ONCE);

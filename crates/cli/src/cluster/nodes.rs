@@ -1,25 +1,19 @@
 //! The nodes of a cluster, as listed in JetStream.
 
-use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use streamkeeper_server::cluster::{BucketError, ClusterBucket, Member, Sighting, bucket};
+use streamkeeper_server::cluster::{BucketError, ClusterBucket, Sighting, bucket};
 use streamkeeper_server::config::NatsConfig;
-use tracing::instrument::WithSubscriber;
-use tracing::subscriber::NoSubscriber;
 
 use super::Action;
-use super::export::ClusterExport;
-use crate::findings::{Findings, Severity};
+use super::doctor::doctor;
 use crate::terminal::exit::Failure;
 
 /// Longer than the interval between two heartbeats, unless --cluster-lease exceeds 8 s.
-const LOOK: Duration = Duration::from_millis(2500);
+pub(super) const LOOK: Duration = Duration::from_millis(2500);
 /// Maximum number of checks while a node is drained. They take about a minute in total.
 const DRAIN_LOOKS: usize = 24;
-const REMEDY: &str = "see \"A damaged replica\" in docs/operations/cluster.md";
-const CORRUPT_REMEDY: &str = "see \"A corrupt stream\" in docs/operations/cluster.md";
 
 pub(super) async fn run(action: Action, nats: &NatsConfig) -> Result<(), Failure> {
     let next = "--nats names the NATS servers of the cluster";
@@ -84,103 +78,6 @@ async fn status(bucket: &ClusterBucket) -> Result<(), BucketError> {
         let _ = writeln!(out, "{node:<16} {state:<8} {shards:>6}  {url}");
     }
     Ok(())
-}
-
-async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<(), Failure> {
-    let mut findings = Findings::new();
-    let unreadable = bucket.unreadable().await.map_err(Failure::general)?;
-    if let Some(reason) = &unreadable {
-        findings.report(Severity::Error, reason);
-    }
-    let nodes = bucket.sightings(LOOK).await.map_err(Failure::general)?;
-    let mut owned = BTreeSet::new();
-    for (node, sighting) in &nodes {
-        let Member { shards, url, .. } = &sighting.member;
-        if sighting.lives {
-            owned.extend(shards.keys().copied());
-            findings.report(Severity::Ok, &format!("{node}: {} shards, {url}", shards.len()));
-        } else {
-            let text = format!("{node} is silent; `forget` it if it does not come back");
-            findings.report(Severity::Warning, &text);
-        }
-    }
-    let live = nodes.iter().filter(|(_, sighting)| sighting.lives);
-    let live: Vec<&str> = live.map(|(node, _)| node.as_str()).collect();
-    for warning in bucket.warnings(&live).await.map_err(Failure::general)? {
-        findings.report(Severity::Warning, &warning);
-    }
-    if bucket.has_latest_format().await == Some(false) {
-        let text = "the stored format is that of older releases; `upgrade-format` makes appends \
-                    cheaper, once you will not go back";
-        findings.report(Severity::Ok, text);
-    }
-    let shards = bucket.replicas().await;
-    let shards = shards.ok_or_else(|| Failure::general("JetStream does not answer"))?;
-    let lost = bucket.lost_shards(shards.len() as u32).await.map_err(Failure::general)?;
-    for (shard, replicas) in (0..).zip(&shards) {
-        if let Some(error) = lost.get(&shard) {
-            findings.report(Severity::Error, &error.to_string());
-        } else if replicas.count == 0 {
-            let text =
-                format!("shard {shard}: JetStream has no leader for it, so it takes nothing");
-            findings.report(Severity::Error, &text);
-        }
-        // A standalone server is not listed as a node, and owns all shards.
-        if !nodes.is_empty() && !owned.contains(&shard) {
-            findings.report(Severity::Error, &format!("shard {shard}: no node serves it"));
-        }
-        if !replicas.behind.is_empty() {
-            let behind = replicas.behind.join(", ");
-            let text = format!("shard {shard}: {behind} is away, or does not have everything yet");
-            findings.report(Severity::Warning, &text);
-        }
-    }
-    if let Some(warning) = bucket.version_warning() {
-        findings.report(Severity::Warning, &warning);
-    }
-    let replicated = (0..).zip(&shards).filter(|(_, replicas)| replicas.count > 1);
-    for shard in [None].into_iter().chain(replicated.map(|(shard, _)| Some(shard))) {
-        compare_replicas(bucket, shard, &mut findings).await;
-    }
-    // Shards that do not answer are reported above.
-    if unreadable.is_none() && shards.iter().all(|replicas| replicas.count > 0) {
-        find_corrupt_streams(nats, &mut findings).await;
-    }
-    let fewest = shards.iter().map(|it| it.count).filter(|count| *count > 0).min().unwrap_or(0);
-    let (severity, hint) = if fewest < 3 {
-        (Severity::Warning, ": the loss of a NATS server loses records or stops writes")
-    } else {
-        (Severity::Ok, "")
-    };
-    findings.report(severity, &format!("{} shards with {fewest} replicas{hint}", shards.len()));
-    if findings.is_fine() { Ok(()) } else { Err(Failure::quiet()) }
-}
-
-/// Compares the replicas of a shard, or else those of the bucket.
-async fn compare_replicas(bucket: &ClusterBucket, shard: Option<u32>, findings: &mut Findings) {
-    let what = shard.map_or("the bucket".to_owned(), |shard| format!("shard {shard}"));
-    match bucket.replica_differences(shard).await {
-        Ok(differences) => differences.iter().for_each(|difference| {
-            findings.report(Severity::Error, &format!("{what}: {difference}; {REMEDY}"));
-        }),
-        Err(why) => findings.report(Severity::Warning, &format!("{what} is not checked: {why}")),
-    }
-}
-
-/// Reads all streams, as a backup does.
-async fn find_corrupt_streams(nats: &NatsConfig, findings: &mut Findings) {
-    let corrupt = async {
-        let mut export = ClusterExport::begin(nats, &std::env::temp_dir()).await?;
-        export.check().await.map(|()| export.corrupt)
-    };
-    // The connection would log warnings that are among the findings already.
-    match corrupt.with_subscriber(NoSubscriber::default()).await {
-        Ok(corrupt) => corrupt.iter().for_each(|(name, reason)| {
-            let text = format!("stream `{name}` is corrupt ({reason}); {CORRUPT_REMEDY}");
-            findings.report(Severity::Error, &text);
-        }),
-        Err(why) => findings.report(Severity::Warning, &format!("streams are not checked: {why}")),
-    }
 }
 
 async fn find(bucket: &ClusterBucket, node: &str) -> Result<Sighting, Failure> {

@@ -1,10 +1,8 @@
 //! `streamkeeper cluster` in a build without it.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::Path;
 
-use streamkeeper_protocol::StreamName;
 use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage_log::{ExportReport, ImportReport};
 
@@ -30,7 +28,6 @@ pub(crate) async fn export(
 }
 
 pub(crate) struct ClusterExport {
-    pub(crate) corrupt: BTreeMap<StreamName, String>,
     pub(crate) cluster_id: u64,
     pub(crate) webhook_keys: Option<Vec<u8>>,
 }
@@ -41,6 +38,10 @@ impl ClusterExport {
     }
 
     pub(crate) fn leave_out_orphans(&mut self) {}
+
+    pub(crate) async fn failure(self, _: &NatsConfig) -> Option<Failure> {
+        None
+    }
 
     pub(crate) async fn write(&mut self, _: &mut dyn Write) -> Result<bool, Failure> {
         refuse("a URL of NATS")

@@ -251,7 +251,9 @@ impl ClusterBucket {
         created.map(drop).map_err(failed("creating a shard"))
     }
 
-    fn shard_streams(&self, count: u32) -> Result<ShardStreams, BucketError> {
+    /// The streams of `count` shards.
+    #[doc(hidden)]
+    pub fn shard_streams(&self, count: u32) -> Result<ShardStreams, BucketError> {
         let streams = ShardStreams::new(self.link.client(), &self.store.name, count);
         streams.ok_or_else(|| failed("opening")("it belongs to no cluster"))
     }

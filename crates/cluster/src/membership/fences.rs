@@ -19,7 +19,11 @@ impl Fences {
 
     /// Lets the requests of a term run.
     pub(crate) fn open(&self, shard: u32, term: u64) {
-        *self.0[shard as usize].write() = Some(term);
+        let before = self.0[shard as usize].write().replace(term);
+        debug_assert_eq!(
+            before, None,
+            "shard {shard} was open during the takeover for term {term}"
+        );
     }
 
     /// Stops the requests of a shard. None of them is being polled when this returns, so it must

@@ -141,6 +141,7 @@ impl Roster {
             owners.iter().map(|owner| owner.as_ref().map(|owner| owner.node.as_str())).collect();
         let wanted: Vec<Option<String>> =
             assign(&nodes, &names).into_iter().map(|node| node.map(str::to_owned)).collect();
+        debug_assert!(nodes.is_empty() || !wanted.contains(&None), "a shard is left: {wanted:?}");
         wanted.into_iter().zip(owners).collect()
     }
 

@@ -9,7 +9,7 @@ use async_nats::jetstream::kv;
 use async_nats::{Client, Message};
 use bytes::Bytes;
 use streamkeeper_storage::StorageError;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, broadcast};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::nats::NatsOptions;
@@ -28,6 +28,8 @@ const SENT_KIB: usize = 16 << 10;
 /// Number of shards that are scanned concurrently. More would only delay JetStream's answers,
 /// heartbeats included.
 const SCANS: u32 = 4;
+/// Number of the server's errors that are kept for a slow receiver.
+const REFUSALS: usize = 128;
 
 /// A connection to NATS and its known properties.
 ///
@@ -37,6 +39,8 @@ const SCANS: u32 = 4;
 pub struct NatsLink {
     pub(crate) client: Client,
     confirmations: Confirmations,
+    /// The errors that the server reports on the connection.
+    refusals: broadcast::Sender<String>,
     /// The client's connection count when the server's version was last checked.
     checked: AtomicU64,
     /// Limits the bytes that were requested and not received yet, in KiB.
@@ -56,7 +60,8 @@ impl NatsLink {
     ///
     /// As for [`NatsOptions::connect`], or the server's version cannot be used.
     pub async fn connect(nats: &NatsOptions, name: &str) -> Result<Self, ConnectError> {
-        let client = nats.connect(name).await?;
+        let refusals = broadcast::Sender::new(REFUSALS);
+        let client = nats.connect_reporting(name, refusals.clone()).await?;
         let version = client.server_info().version;
         if Support::of(&version) == Support::Refused {
             return Err(ConnectError::Version(version));
@@ -64,6 +69,7 @@ impl NatsLink {
         let link = Self {
             client,
             confirmations: Confirmations::default(),
+            refusals,
             checked: AtomicU64::new(0),
             asked: Limit::new(ASKED_KIB),
             scans: Limit::new(SCANS),
@@ -118,6 +124,14 @@ impl NatsLink {
         key: &str,
     ) -> Result<Option<(Bytes, u64)>, StorageError> {
         direct::value(&self.client, &bucket.stream_name, &format!("{}{key}", bucket.prefix)).await
+    }
+
+    /// Waits until the server reports that this user may not publish to a subject.
+    pub(crate) async fn denial(&self, subject: &str) {
+        let denial = format!("Permissions Violation for Publish to \"{subject}\"");
+        let mut refusals = self.refusals.subscribe();
+        // The link has a sender, so an error only means that some refusals were missed.
+        while !refusals.recv().await.is_ok_and(|refusal| refusal.contains(&denial)) {}
     }
 
     /// Records a confirmed write.

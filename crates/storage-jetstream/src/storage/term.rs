@@ -34,6 +34,7 @@ impl JetStreamStorage {
         content: (Listing, Replayed),
     ) -> Term {
         let (mut listing, journal) = content;
+        debug_assert_eq!(listing.last, term, "a new owner has listed all up to its announcement");
         let streams = &self.node.streams;
         let (ended, mut alive): (Vec<_>, Vec<_>) =
             listing.streams.values().cloned().partition(|incarnation| incarnation.has_ended());
@@ -47,6 +48,7 @@ impl JetStreamStorage {
         // The index is sorted by name. Inserting in this order is faster, because neighbours are
         // already in the processor's cache.
         alive.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        debug_assert!(alive.is_sorted_by(|one, next| one.name < next.name), "names are unique");
         streams.trimmer.take_over(shard, keys);
         streams.index.insert(alive.iter().cloned());
         // It may also have stopped in the middle of an erasure or a trim.

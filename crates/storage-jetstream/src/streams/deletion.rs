@@ -85,18 +85,20 @@ impl Source {
     }
 
     /// Whether the shard has `deny_delete`, or the user lacks the permission to delete messages.
+    /// Only NATS's own word counts: a timeout is an error.
     pub(crate) async fn denies_deletions(&self, shard: u32) -> Result<bool, StorageError> {
-        // Send an invalid request as a probe. The leader refuses it at once, but NATS drops it
-        // unanswered if the user lacks the permission.
-        for _ in 0..2 {
-            if self.info(shard).await?.config.deny_delete {
-                return Ok(true);
-            }
-            if self.request_deletion(shard, &Value::Null, ANSWER).await.is_ok() {
-                return Ok(false);
-            }
+        if self.info(shard).await?.config.deny_delete {
+            return Ok(true);
         }
-        self.info(shard).await.map(|_| true)
+        let subject = format!("$JS.API.STREAM.MSG.DELETE.{}", self.names.stream(shard));
+        // The leader refuses an empty request at once, even without a quorum.
+        let probe = json!({});
+        tokio::select! {
+            // Listen before the probe is sent.
+            biased;
+            () = self.link.denial(&subject) => Ok(true),
+            answer = self.request_deletion(shard, &probe, ANSWER) => answer.map(|_| false),
+        }
     }
 
     /// Drops messages of groups that will never be complete. The last one is dropped first, because

@@ -283,7 +283,7 @@ impl Source {
     pub(crate) async fn confirm_loss(&self, shard: u32, error: StorageError) -> StorageError {
         let StorageError::Corrupt(loss) = &error else { return error };
         match self.info(shard).await.map(|info| Servers::of(&info)) {
-            Ok(servers) if servers.behind.is_empty() => error,
+            Ok(servers) if servers.may_have(&servers.current).is_empty() => error,
             Ok(servers) => unconfirmed(loss, &servers),
             Err(silence) => silence,
         }

@@ -5,7 +5,7 @@
 //! shard until a checkpoint includes it. So the messages of several replicas can simply be
 //! combined. Only releases before 0.1.6 remove that message earlier, see [`purged`](super::purged).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -46,6 +46,12 @@ pub(crate) struct Listing {
     pub(crate) checkpoint: StoredCheckpoint,
     /// Whether it begins with a checkpoint that is known to list no purged stream as existing.
     pub(crate) is_verified: bool,
+    /// The streams that have an outline in the checkpoint, which a later group has outdated.
+    outdated_outlines: HashSet<StreamId>,
+    /// The streams that have ended although their last groups do not say so, each with the reason.
+    pub(crate) inferred_ends: Vec<(StreamName, &'static str)>,
+    /// The streams that look purged, but that an absent server may have.
+    pub(crate) doubtful: Vec<StreamName>,
     /// The summary of the checkpoint, with the later keys added.
     pub(crate) summary: Summary,
     pub(crate) journal: JournalBounds,
@@ -86,6 +92,7 @@ impl Listing {
     /// Applies the next message, whose body has `bytes`. Announcements and messages that are not
     /// ours have no label.
     pub(crate) fn add(&mut self, sequence: u64, subject: &str, label: Option<Label>, bytes: u64) {
+        debug_assert!(sequence > self.last, "message {sequence} follows {}", self.last);
         self.last = sequence;
         self.cost += reading_cost(bytes);
         let first = sequence.saturating_sub(label.as_ref().map_or(0, |label| label.part));
@@ -132,6 +139,9 @@ impl Listing {
         let create = || Incarnation::new(id, name, self.shard, IncarnationState::default());
         let incarnation = self.streams.entry(id).or_insert_with(create);
         incarnation.layout().places.push(Place::group(stored, position, bytes));
+        if incarnation.held().outline.is_some() {
+            self.outdated_outlines.insert(id);
+        }
         let scheduled = kind == Kind::Scheduled;
         let ended = kind == Kind::Ended;
         incarnation.set(IncarnationState { last, base, scheduled, ended, ..Default::default() });
@@ -163,14 +173,20 @@ impl Listing {
         }
     }
 
+    /// Whether the checkpoint has an outline of a stream.
+    pub(crate) fn had_outline(&self, incarnation: &Incarnation) -> bool {
+        incarnation.held().outline.is_some() || self.outdated_outlines.contains(&incarnation.id)
+    }
+
     /// Where two incarnations have the same name, ends the older one. The message that has ended it
     /// may have been purged or lost.
-    pub(crate) fn end_superseded(&self) {
+    pub(crate) fn end_superseded(&mut self) {
         let first = |it: &Incarnation| it.layout().places.iter().next().map(|it| it.sequence);
         let mut latest: HashMap<&StreamName, &Incarnation> =
             HashMap::with_capacity(self.streams.len());
         for incarnation in self.streams.values().filter(|it| !it.has_ended()) {
             let Some(other) = latest.insert(&incarnation.name, incarnation) else { continue };
+            self.inferred_ends.push((other.name.clone(), "a later stream has the same name"));
             if first(other) < first(incarnation) {
                 other.end();
             } else {

@@ -25,7 +25,7 @@ pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) enum Replicas {
     /// One of two is intact if only one server is damaged.
     Two,
-    /// All that keep up, for a backup. It is the remedy if several servers are damaged.
+    /// All that keep up, for a backup and before a deletion. Several servers may be damaged.
     All,
 }
 
@@ -42,6 +42,17 @@ pub(crate) async fn take_over(
     if listing.last > term {
         // The shard has another owner already.
         return Ok((listing, journal));
+    }
+    for (stream, reason) in &listing.inferred_ends {
+        tracing::warn!(shard, %stream, reason, "the takeover ends a stream");
+    }
+    for stream in &listing.doubtful {
+        tracing::warn!(
+            shard,
+            %stream,
+            "keeping a stream that looks deleted, because an absent NATS server may have it; the \
+             next takeover checks it again"
+        );
     }
     if !listing.incomplete.is_empty() {
         tracing::warn!(shard, "dropping an incomplete group of records");
@@ -84,7 +95,7 @@ async fn list(
 pub(super) struct Lister<'a> {
     pub(super) source: &'a Source,
     pub(super) shard: u32,
-    until: u64,
+    pub(super) until: u64,
     replicas: Replicas,
     /// A server whose scan has failed, with the error.
     failed: Option<(String, String)>,
@@ -171,7 +182,8 @@ impl Lister<'_> {
     /// number `latest` were tried.
     async fn read_tail(&self, listing: &mut Listing, latest: u64) -> Result<Tail, Failure> {
         let announcements = self.source.names.owner(self.shard);
-        let mut scan = self.open_scan(Part::From(listing.summary.begin), self.until).await?;
+        let mut scan =
+            self.open_scan(self.replicas, Part::From(listing.summary.begin), self.until).await?;
         while let Some(Scanned { sequence, message, .. }) = scan.next().await? {
             let headers = message.headers.unwrap_or_default();
             let label = Label::of(&headers);
@@ -193,12 +205,17 @@ impl Lister<'_> {
         listing.finish();
         listing.end_superseded();
         if !listing.is_verified {
-            self.end_purged(listing).await?;
+            self.end_purged(listing, &scan.servers()).await?;
         }
         Ok(Tail::Complete)
     }
 
-    pub(super) async fn open_scan(&self, part: Part<'_>, until: u64) -> Result<Scan, Failure> {
+    pub(super) async fn open_scan(
+        &self,
+        replicas: Replicas,
+        part: Part<'_>,
+        until: u64,
+    ) -> Result<Scan, Failure> {
         let stream = self.source.names.stream(self.shard);
         let servers = Servers::of(&self.source.info(self.shard).await?);
         let least = servers.witnesses();
@@ -208,7 +225,7 @@ impl Lister<'_> {
             let behind = behind.join(", ");
             return Err(format!("too few replicas can be read (away or behind: {behind})").into());
         }
-        let wanted = if self.replicas == Replicas::All { current.len() } else { least };
+        let wanted = if replicas == Replicas::All { current.len() } else { least };
         // If a scan of the whole shard misses a purged message, the leader must know of that purge.
         let is_whole = matches!(part, Part::From(0));
         let required = current.iter().find(|server| is_whole && **server == leader);

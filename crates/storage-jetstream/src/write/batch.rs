@@ -5,7 +5,6 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use uuid::Uuid;
 
-use crate::format::VERIFIED;
 use crate::format::label::{Kind, Label};
 use crate::format::names::Replaced;
 
@@ -88,12 +87,13 @@ pub(crate) fn journal_key(term: u64, sequence: u64, payload: Bytes) -> Outgoing 
 /// An index page, or a part of a checkpoint that follows its part `previous`. The last complete
 /// checkpoint ends at the sequence number `complete`.
 pub(crate) fn checkpoint_message(
+    name: &str,
     term: u64,
     previous: u64,
     complete: u64,
     payload: Bytes,
 ) -> Outgoing {
-    let label = own_label(Kind::Checkpoint, VERIFIED, term, previous, complete);
+    let label = own_label(Kind::Checkpoint, name, term, previous, complete);
     Outgoing { subject: Subject::Checkpoint, label, payload }
 }
 

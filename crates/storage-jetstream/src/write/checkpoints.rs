@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::format::checkpoint::Summary;
 use crate::format::limits::reading_cost;
 use crate::format::places::Run;
+use crate::format::{UNVERIFIED, VERIFIED};
 use crate::streams::index::Incarnation;
 use crate::streams::listing::{Listing, StoredCheckpoint};
 
@@ -48,6 +49,8 @@ pub(crate) struct Checkpoints {
     garbage: Vec<u64>,
     /// Whether one of the streams has ended.
     has_ended: bool,
+    /// Whether the takeover has kept a stream that may be purged.
+    has_doubtful: bool,
     draft: Option<Draft>,
     /// The end of the pause after a refusal.
     paused_until: Instant,
@@ -115,6 +118,7 @@ impl Checkpoints {
         Self {
             has_ended: streams.iter().any(|incarnation| incarnation.has_ended()),
             streams,
+            has_doubtful: !listing.doubtful.is_empty(),
             stored: listing.checkpoint,
             stored_at: now,
             tail_cost: listing.cost,
@@ -127,6 +131,11 @@ impl Checkpoints {
     /// The sequence number at which the last complete checkpoint ends, or 0.
     pub(crate) fn last(&self) -> u64 {
         self.stored.last()
+    }
+
+    /// The name for the labels of their messages.
+    pub(crate) fn label_name(&self) -> &'static str {
+        if self.has_doubtful { UNVERIFIED } else { VERIFIED }
     }
 
     /// Records a stored message with a body of `bytes`.
@@ -173,6 +182,8 @@ impl Checkpoints {
 
     /// Begins a checkpoint that includes all messages before a sequence number.
     pub(crate) fn begin(&mut self, begin: u64) {
+        debug_assert!(self.draft.is_none(), "a second draft would drop the streams of the first");
+        debug_assert!(begin > self.stored.last(), "a checkpoint begins after the previous one");
         self.has_ended = false;
         self.draft = Some(Draft {
             begin,

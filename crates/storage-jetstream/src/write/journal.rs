@@ -146,6 +146,7 @@ impl Journal {
         streams: Vec<Arc<Incarnation>>,
         now: Instant,
     ) {
+        debug_assert!(sequence > self.last, "journal message {sequence} follows {}", self.last);
         let current = self.current.get_or_insert_with(|| Generation::new(sequence, now));
         current.add(reading_cost(size as u64), streams);
         self.last = sequence;

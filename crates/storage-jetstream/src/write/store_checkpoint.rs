@@ -76,7 +76,8 @@ impl Writer {
             return Ok(());
         }
         let page = |(_, run): &(_, Run)| {
-            checkpoint_message(self.term, 0, self.checkpoints.last(), run.encode().into())
+            let name = self.checkpoints.label_name();
+            checkpoint_message(name, self.term, 0, self.checkpoints.last(), run.encode().into())
         };
         let pages: Vec<_> = runs.iter().map(page).collect();
         let first = self.write_own(|_, _| pages.clone(), writing).await?;
@@ -97,7 +98,8 @@ impl Writer {
     ) -> Result<(), Failure> {
         let message = |writer: &Self, sequence| {
             let complete = if is_last { sequence } else { writer.checkpoints.last() };
-            vec![checkpoint_message(writer.term, previous, complete, body.clone())]
+            let name = writer.checkpoints.label_name();
+            vec![checkpoint_message(name, writer.term, previous, complete, body.clone())]
         };
         let sequence = self.write_own(message, writing).await?;
         if let Some(completed) = self.checkpoints.written(sequence, Instant::now()) {
