@@ -175,6 +175,10 @@ impl Node {
             Question::Relative { id, erase, placeholders } => {
                 self.answer_relative(id, erase, placeholders, terms).await
             }
+            Question::EndLive(node) => {
+                self.forwarders.end(&node);
+                answered(&())
+            }
             Question::Tails(question) => self.answer_tails(question).await,
             Question::Command(command) => match self.commands.get() {
                 Some(answer) => answered(&answer(command).await),

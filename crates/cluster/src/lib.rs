@@ -10,6 +10,7 @@
 //! ├── silence             ends waits for nodes that are silent
 //! ├── proofs              checks the ownership of shards in their logs after missed heartbeats
 //! ├── owners              has subscriptions look up their streams again when a shard has moved
+//! ├── stopping            has the owners end the live requests that this node has forwarded
 //! └── shards              takes shards over and hands them over, according to the plan
 //! ```
 //!
@@ -64,6 +65,7 @@ mod node;
 mod peers;
 mod platform;
 mod routing;
+mod stopping;
 mod storage;
 mod tails;
 
@@ -271,6 +273,8 @@ impl Cluster {
     pub async fn shutdown(&self, timeout: Duration) {
         self.leave(timeout / 2).await;
         self.node.keeper.shutdown(timeout / 2).await;
+        // Its process might be stopped before it has asked.
+        self.node.end_forwarded().await;
         self.stop(STOP_TIMEOUT).await;
     }
 
@@ -359,7 +363,7 @@ async fn start(node: &Arc<Node>) -> Result<Supervisor, ChildStartError> {
     let backoff = Backoff::doubling(Duration::from_millis(10), Duration::from_secs(30));
     let policy =
         || StandardPolicy::permanent().intensity(10_000, Duration::from_secs(60)).backoff(backoff);
-    let [heartbeat, silence, proofs, owners, shards] = [(); 5].map(|()| node.clone());
+    let [heartbeat, silence, proofs, owners, stopping, shards] = [(); 6].map(|()| node.clone());
     let children = vec![
         ChildSpec::task("heartbeat", policy(), move |context| {
             heartbeat.clone().send_heartbeats(context)
@@ -372,6 +376,9 @@ async fn start(node: &Arc<Node>) -> Result<Supervisor, ChildStartError> {
         }),
         ChildSpec::task("owners", policy(), move |context| {
             until_stop_requested(context, owners.clone().watch_owners())
+        }),
+        ChildSpec::task("stopping", policy(), move |context| {
+            until_stop_requested(context, stopping.clone().watch_shutdown())
         }),
         ChildSpec::task("shards", policy(), move |context| {
             until_stop_requested(context, shards.clone().move_shards())

@@ -22,6 +22,7 @@ use crate::membership::clock::LeaseClock;
 use crate::membership::crashes::Crashes;
 use crate::membership::fences::Fences;
 use crate::membership::state::{OwnedShard, Route, State, Steps};
+use crate::peers::forwarders::Forwarders;
 use crate::peers::relay::Relay;
 use crate::peers::wire::Unanswered;
 
@@ -94,6 +95,7 @@ pub(crate) struct Node {
     /// The feeds to other nodes, by the name of the node, each with its id.
     pub(crate) feeds: Mutex<BTreeMap<String, (u64, Arc<TailFeed>)>>,
     pub(crate) relay: Relay,
+    pub(crate) forwarders: Forwarders,
     /// Answers the questions of other nodes about quotas.
     pub(crate) usage: OnceLock<UsageAnswerer>,
     /// Runs the commands of operators that other nodes forward.
@@ -132,6 +134,7 @@ impl Node {
             bucket,
             feeds: Mutex::default(),
             relay,
+            forwarders: Forwarders::default(),
             usage: OnceLock::new(),
             commands: OnceLock::new(),
             quotas: Mutex::default(),

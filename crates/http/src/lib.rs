@@ -80,6 +80,8 @@ pub use request::body::ConnectionBodies;
 #[doc(hidden)]
 pub use request::cors::CorsPolicy;
 #[doc(hidden)]
+pub use request::live_end::LiveEnd;
+#[doc(hidden)]
 pub use request::operation::{Closure, Operation};
 pub use request_context::{RequestContext, RequestId};
 #[doc(hidden)]

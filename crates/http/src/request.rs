@@ -7,6 +7,7 @@ pub(crate) mod control_route;
 pub(crate) mod cors;
 pub(crate) mod host;
 pub(crate) mod lease;
+pub(crate) mod live_end;
 pub(crate) mod name_prefix;
 pub(crate) mod operation;
 pub(crate) mod origin;

@@ -43,6 +43,9 @@ pub(crate) enum Question {
     Command(serde_json::Value),
     /// Sent to every node, with the number of an erasure.
     Erased(u64),
+    /// Sent to every node, with the name of a stopping one. Ends the live requests that it has
+    /// forwarded. Nodes before 0.1.8 refuse it.
+    EndLive(String),
     /// Asked of every node. The owner of the stream erases the ranges, and answers with its state.
     Relative {
         id: StreamId,

@@ -6,16 +6,16 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::Response;
 use http::header::{
-    ACCESS_CONTROL_ALLOW_ORIGIN, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderValue,
-    LOCATION, ORIGIN,
+    ACCESS_CONTROL_ALLOW_ORIGIN, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE,
+    HeaderValue, LOCATION, ORIGIN,
 };
 use http::request::Parts;
-use http::{Method, Request, StatusCode};
+use http::{Method, Request, StatusCode, Version};
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use streamkeeper::StreamName;
 use streamkeeper::protocol::header_name::STREAM_INCARNATION;
-use streamkeeper_http::{Located, Operation, Problem, StreamService};
+use streamkeeper_http::{LiveAppended, Located, Operation, Problem, StreamService};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::{Instant, sleep};
 
@@ -49,6 +49,10 @@ impl Cluster {
     ) -> Response {
         let (mut parts, body) = request.into_parts();
         let binding = Binding::take(&mut parts, &arrival);
+        let operation = Operation::of(&parts.method, &parts.uri, &parts.headers);
+        if operation.is_live_read() || operation.is_live_append() {
+            self.node.forwarders.register(&mut parts, &arrival, &self.node.name);
+        }
         let (parts, located) = streams.locate(parts).await;
         if let Some(problem) = self.check_versions(&parts, &located) {
             return refuse(streams, parts, body, problem).await;
@@ -185,6 +189,7 @@ impl Cluster {
                 .send_bound(&owner.url, &parts, body, &arrival, terms.as_ref(), silence)
                 .await
             {
+                Ok(response) if is_live_append => return live_appended(response, parts.version),
                 Ok(response) => return response,
                 Err(ForwardError::TermEnded(Some(unsent))) if Instant::now() < deadline => {
                     body = unsent;
@@ -242,6 +247,17 @@ fn guarded(body: Body, guard: Option<OwnedRwLockReadGuard<()>>) -> Body {
     let Some(guard) = guard.filter(|_| !body.is_end_stream()) else { return body };
     // The closure owns the guard. Unlike other adapters, this one keeps the size of the body.
     Body::new(body.map_err(move |error| (error, &guard).0))
+}
+
+/// Restores what forwarding has removed from the response to a live append: after an error, the
+/// rest of the body is not read.
+fn live_appended(mut response: Response, version: Version) -> Response {
+    let is_unread = !response.status().is_success();
+    if is_unread && version != Version::HTTP_2 {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    response.extensions_mut().insert(LiveAppended { is_unread });
+    response
 }
 
 async fn refuse(streams: &StreamService, parts: Parts, body: Body, problem: Problem) -> Response {

@@ -24,7 +24,7 @@ use crate::request::authorization::lapsed;
 use crate::request::lease::Lease;
 use crate::request::query::Projection;
 use crate::request::target::Target;
-use crate::{Api, Problem};
+use crate::{Api, LiveEnd, Problem};
 
 /// Proxies that buffer would delay live data.
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
@@ -98,6 +98,7 @@ pub(super) struct Connection {
     /// The memory for the next data.
     permit: Option<SharedPermit>,
     lease: Lease,
+    end: Option<Arc<LiveEnd>>,
     _slot: LiveReaderSlot,
 }
 
@@ -113,6 +114,7 @@ impl Connection {
             _slot: api.live_readers.admit(&api.keeper, stream)?,
             renderer: Renderer::new(api, projection),
             lease: Lease::new(api, &target.authorization),
+            end: LiveEnd::of(&target.request),
             is_behind: false,
             // A reader at the tail never has more.
             queue: VecDeque::with_capacity(1),
@@ -248,6 +250,7 @@ impl<S: Source> LiveBody<S> {
                 return ended.map(|()| None).map_err(|problem| problem.abort());
             }
             let Self { connection, source, timer, .. } = self;
+            let end = connection.end.clone();
             let advance = async {
                 connection.wait().await?;
                 source.advance(connection).await
@@ -256,6 +259,7 @@ impl<S: Source> LiveBody<S> {
                 biased;
                 advanced = advance => advanced,
                 () = timer.as_mut() => Ok(()),
+                () = LiveEnd::wait(end.as_deref()) => Ok(()),
             };
             let checked = self.check(advanced);
             self.end_if(checked);
@@ -271,6 +275,9 @@ impl<S: Source> LiveBody<S> {
             return Err(End::Expired);
         }
         advanced?;
+        if self.connection.end.as_deref().is_some_and(LiveEnd::has_begun) {
+            return Err(Unavailable::ShuttingDown.into());
+        }
         if self.deadline.is_some_and(|deadline| deadline <= now) {
             return Err(End::Lifetime);
         }

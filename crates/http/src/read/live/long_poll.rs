@@ -1,11 +1,12 @@
 //! GET with `live=long-poll`: wait for the next messages (section 5.7).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::response::Response;
 use futures::FutureExt;
 use streamkeeper::server::ServerExt;
-use streamkeeper::{ReadFrom, StreamName};
+use streamkeeper::{Page, ReadError, ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_protocol::Cursor;
 use tokio::time::Instant;
 
@@ -18,7 +19,7 @@ use crate::request::lease::Lease;
 use crate::request::query::Query;
 use crate::request::target::Target;
 use crate::response::{self, Caching};
-use crate::{Api, Problem, header};
+use crate::{Api, LiveEnd, Problem, header};
 
 pub(in crate::read) async fn handle(
     api: &Arc<Api>,
@@ -27,6 +28,7 @@ pub(in crate::read) async fn handle(
     query: &Query,
 ) -> Result<Response, Problem> {
     let _slot = api.live_readers.admit(&api.keeper, Some(name))?;
+    let end = LiveEnd::of(&target.request);
     let mut read = PageRead::new(Renderer::new(api, query.projection.clone()), target, query);
     let authorization = read.authorization.clone();
     let from = query.from();
@@ -36,7 +38,7 @@ pub(in crate::read) async fn handle(
     let deadline = Instant::now() + limits.into_iter().flatten().fold(MAX_WAIT, Ord::min);
     let open = tokio::select! {
         biased;
-        open = wait(&mut read, name, from, deadline) => Some(open?),
+        open = wait(&mut read, name, from, deadline, end.as_deref()) => Some(open?),
         true = lease.ended().map(|()| authorization.is_revoked()) => None,
     };
     let open = open.filter(|_| !authorization.is_revoked()).ok_or_else(lapsed)?;
@@ -68,6 +70,7 @@ async fn wait(
     name: &StreamName,
     mut from: ReadFrom,
     deadline: Instant,
+    end: Option<&LiveEnd>,
 ) -> Result<OpenPage, Problem> {
     let api = read.renderer.api.clone();
     let mut start = None;
@@ -76,7 +79,12 @@ async fn wait(
     }
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
-        let news = match api.keeper.read_live(name, from, read.most.min(SMALL_BYTES), left).await {
+        let most = read.most.min(SMALL_BYTES);
+        let news = match end {
+            None => api.keeper.read_live(name, from, most, left).await,
+            Some(end) => Box::pin(read_until(end, &api.keeper, name, from, most, left)).await,
+        };
+        let news = match news {
             Err(error) if start.is_some() => return Err(Problem::of_own_offset(error)),
             news => news?,
         };
@@ -93,5 +101,26 @@ async fn wait(
         if size == 0 || left.is_zero() || page.closed || !page.up_to_date || !open.is_empty() {
             return Ok(open);
         }
+    }
+}
+
+/// Like [`Streamkeeper::read_live`], but stops waiting at `end`.
+async fn read_until(
+    end: &LiveEnd,
+    keeper: &Streamkeeper,
+    name: &StreamName,
+    from: ReadFrom,
+    most: u64,
+    timeout: Duration,
+) -> Result<Page, ReadError> {
+    // Resolving `now` only at the end could skip a message.
+    let start = match from {
+        ReadFrom::Now => ReadFrom::At(keeper.read(name, from, most).await?.next_offset),
+        from => from,
+    };
+    tokio::select! {
+        biased;
+        news = keeper.read_live(name, from, most, timeout) => news,
+        () = LiveEnd::wait(Some(end)) => keeper.read_live(name, start, most, Duration::ZERO).await,
     }
 }

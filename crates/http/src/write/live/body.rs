@@ -21,7 +21,7 @@ use crate::config::MAX_WAIT;
 use crate::fairness::budget::{Pacer, Work};
 use crate::request::body::Arriving;
 use crate::request::lease::Lease;
-use crate::{Api, Denied, Problem};
+use crate::{Api, Denied, LiveEnd, Problem};
 
 /// Data that has arrived is joined to pieces of about this size, which are stored in one step. The
 /// number of live appends limits their memory.
@@ -36,9 +36,10 @@ pub(super) struct LiveBody<'a, B> {
     api: &'a Api,
     body: B,
     lease: Lease,
+    end: Option<&'a LiveEnd>,
     /// Completes when the stream takes no more data.
     interrupted: BoxFuture<'static, LiveAppendError>,
-    /// Completes at a shutdown.
+    /// Completes at a shutdown, or at `end`.
     closing: BoxFuture<'a, ()>,
     /// Wakes a silent writer to check its pause and its lease. Only set again after it has fired,
     /// not for each piece.
@@ -63,13 +64,27 @@ impl<'a, B> LiveBody<'a, B>
 where
     B: Body<Data = Bytes, Error: ToString> + Unpin,
 {
-    pub(super) fn new(api: &'a Api, body: B, lease: Lease, append: &LiveAppend) -> Self {
+    pub(super) fn new(
+        api: &'a Api,
+        body: B,
+        lease: Lease,
+        end: Option<&'a LiveEnd>,
+        append: &LiveAppend,
+    ) -> Self {
+        let closing = async move {
+            tokio::select! {
+                biased;
+                () = api.keeper.live_requests_end() => {}
+                () = LiveEnd::wait(end) => {}
+            }
+        };
         Self {
             api,
             body,
             lease,
+            end,
             interrupted: Box::pin(append.watch()),
-            closing: Box::pin(api.keeper.live_requests_end()),
+            closing: Box::pin(closing),
             timer: Box::pin(sleep(Duration::ZERO)),
             pause_ends: Arc::default(),
             reserved: None,
@@ -146,7 +161,7 @@ where
         if let Some(error) = self.error.take_if(|_| self.arrived.is_empty()) {
             return Poll::Ready(Err(error));
         }
-        if self.api.keeper.ends_live_requests() {
+        if self.api.keeper.ends_live_requests() || self.end.is_some_and(LiveEnd::has_begun) {
             return Poll::Ready(Err(shutting_down()));
         }
         if !self.arrived.is_empty() || self.has_ended {
