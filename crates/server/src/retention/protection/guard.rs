@@ -153,7 +153,15 @@ impl RuleGuard {
             Err(_) => true,
         };
         let before = stored.memory.clone().unwrap_or_default();
-        match within_limit(write(notes, &memory, &before, is_due, keeper.now())).await {
+        let attempt = || write(notes, &memory, &before, is_due, keeper.now());
+        let written = async {
+            match attempt().await {
+                // Another node may have stored the note at the same moment.
+                Err(_) if notes.is_shared() => attempt().await,
+                written => written,
+            }
+        };
+        match within_limit(written).await {
             Ok(()) if is_due => *stored = Stored { memory: Ok(memory), at: Instant::now() },
             Err(error) if is_due => {
                 if !self.is_unstored.swap(true, Ordering::Relaxed) {
