@@ -120,8 +120,8 @@ export interface AnswersOptions {
    */
   onError?: (error: unknown) => void
   /**
-   * Keeps a serverless function alive until a promise settles, such as `after` of Next.js. Servers
-   * need none.
+   * Keeps the platform from ending the process until a promise settles. Serverless functions need
+   * it, and so does `next start`: pass `after` of Next.js.
    */
   waitUntil?: (promise: Promise<unknown>) => void
 }
@@ -139,6 +139,59 @@ export interface Run {
    */
   readonly save: (messages: readonly unknown[]) => Promise<void>
 }
+
+/** The {@link Run} that {@link createAnswers} provides. */
+export interface FullRun extends Run {
+  /**
+   * Replaces the history with the result of `change`, and returns that. If another request writes
+   * first, `change` is called again, so neither write is lost. `save` would overwrite both.
+   *
+   * Stores nothing and returns `null` if `change` does, or once a newer answer has replaced this one.
+   */
+  readonly update: <Message = any>(
+    change: (stored: Message[]) => readonly Message[] | null,
+  ) => Promise<Message[] | null>
+}
+
+/** The body of a request of `useChat`. */
+export interface QuestionBody<Message> {
+  /** The page's list. Each message has an `id`, a `role`, and `parts` or `content`. */
+  messages: readonly Message[]
+  /** With `regenerate-message`, the stored question remains, even if the page has an older text. */
+  trigger?: string | null
+  /**
+   * The ids that the page showed before this request. Without them, any edit is accepted, but only
+   * the last answer can be regenerated.
+   */
+  seen?: readonly string[] | null
+}
+
+/**
+ * Returns the history with a page's request, or `null` if the page is too outdated for it. The
+ * page's last message decides:
+ *
+ * - A new question follows the stored messages. If the last of those has no answer, the page's copy
+ *   of that answer is added first.
+ * - A stored question is edited, or regenerated. This removes the later messages, and is refused
+ *   unless the page has `seen` them.
+ * - An answer adds its approvals and tool results to the stored one. It is refused if the chat has
+ *   continued.
+ */
+export function mergeQuestion<Message extends { id: string; role: string }>(
+  stored: readonly Message[],
+  body: QuestionBody<Message>,
+): Message[] | null
+
+/**
+ * Returns the history with an answer after its question, and before any newer question. If the
+ * question has been edited or removed meanwhile, the history is unchanged.
+ *
+ * @param messages the result of {@link mergeQuestion}, with the answer as its last message
+ */
+export function mergeAnswer<Message extends { id: string; role: string }>(
+  stored: readonly Message[],
+  messages: readonly Message[],
+): Message[]
 
 /**
  * The reason of an end: `done`, or the code of the last event.
@@ -217,7 +270,7 @@ export interface StopOptions {
  * The functions for answers. They reject with {@link AnswerError}, and may be used without their
  * object.
  */
-export interface Answers {
+export interface Answers<GivenRun = Run> {
   /**
    * Records a response of server-sent events, NDJSON or plain text, and returns it for the first
    * client. The answer continues when that client leaves. An earlier answer with this name is
@@ -234,7 +287,7 @@ export interface Answers {
   keep(
     this: void,
     name: AnswerName,
-    answer: Response | ((run: Run) => Response | Promise<Response>),
+    answer: Response | ((run: GivenRun) => Response | Promise<Response>),
     options?: KeepOptions | ClientRequest,
   ): Promise<Response>
   /**
@@ -261,8 +314,11 @@ export interface Answers {
 }
 
 /** The result of {@link createAnswers}. A mock needs to implement only {@link Answers}. */
-export interface AllAnswers extends Answers {
-  /** `running`, `done` or the code of the last event. `null` if there is no answer. */
+export interface AllAnswers extends Answers<FullRun> {
+  /**
+   * `running`, `done` or the code of the last event. `null` if there is no answer. The answer of a
+   * killed worker remains `running` until a reader has waited `deadAfter` for it.
+   */
   status(this: void, name: AnswerName): Promise<"running" | EndReason | null>
   /** Stops and deletes the answer, and deletes its history. */
   delete(this: void, name: AnswerName): Promise<void>

@@ -86,9 +86,10 @@ class Continuation {
 
   /**
    * @param {AbortSignal | null} [signal]
+   * @param {(error: unknown) => void} [onError]
    * @returns {ReadableStream<Uint8Array>}
    */
-  body(signal) {
+  body(signal, onError) {
     const ended = this.#ended
     const encoder = new TextEncoder()
     onPresence(() => this.#forgetFailures(), ended.signal)
@@ -108,6 +109,7 @@ class Continuation {
           if (this.#rest === undefined) return
           controller.close()
         } catch (error) {
+          onError?.(error)
           controller.error(error)
         }
         ended.abort()
@@ -203,7 +205,8 @@ class Continuation {
    * @param {Promise<void>} [reading] ends the wait
    */
   async #attempt(ms, reading) {
-    this.#ended.signal.throwIfAborted()
+    // Older React Native lacks `throwIfAborted`.
+    if (this.#ended.signal.aborted) throw this.#ended.signal.reason
     this.#attemptedAt = Date.now()
     const connection = new Connection(this.#position, this.#type, this.#ended.signal)
     await this.#wait(ms, PROOF_MS, connection.open(this.#connect), reading)
@@ -231,7 +234,7 @@ class Continuation {
     const { silenceMs, retryMs, patienceMs } = this.#limits
     const isRefused = error instanceof ResumeError
     const isSpent = this.#failingMs >= (reading ? patienceMs : retryMs)
-    if (isGone || (isRefused && (isSpent || !reading))) return this.#giveUp(error)
+    if (isGone || (isRefused && (isSpent || !reading))) return this.#giveUp(error, isGone)
     if (isSpent && !isHidden()) return this.#giveUp(unavailable(error))
     // A hidden page may have no network. It tries again when it is shown.
     const ms = isSpent ? Infinity : isRefused ? silenceMs : backoffMs(this.#failures)
@@ -255,7 +258,7 @@ class Continuation {
     /** @type {ReturnType<typeof setTimeout>[]} */
     const timers = []
     return new Promise((resolve, reject) => {
-      signal.throwIfAborted()
+      if (signal.aborted) throw signal.reason
       signal.addEventListener("abort", () => reject(signal.reason), { signal: waiting.signal })
       for (const work of works) work?.then(resolve)
       if (ms <= LONGEST_TIMER_MS) timers.push(setTimeout(resolve, ms))
@@ -266,9 +269,14 @@ class Continuation {
     })
   }
 
-  /** @param {unknown} error */
-  #giveUp(error) {
-    if (!this.#showsEnd) throw error
+  /**
+   * @param {unknown} error
+   * @param {boolean} [isGone] whether the answer was replaced or deleted
+   */
+  #giveUp(error, isGone) {
+    // A tool loop may pass on each `[DONE]` of its provider, so that one does not excuse a break.
+    const isAmbiguous = !this.#lastEventFrom && !/"(stopped|replaced)"/.test(this.#newest)
+    if (!this.#showsEnd || (isAmbiguous && !isGone)) throw error
     this.#rest = ""
   }
 

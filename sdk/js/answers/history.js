@@ -67,44 +67,79 @@ async function load(answer) {
   return (await read(historyOf(answer)))?.messages ?? []
 }
 
+/** @param {readonly unknown[]} messages */
+function textsOf(messages) {
+  if (!Array.isArray(messages))
+    throw new AnswerError("invalid_option", "`save` takes the array of all messages of the chat")
+  return messages.map((message) => toJson(message ?? null))
+}
+
 /**
  * Copies the messages now, and returns the function that makes them the history and returns its
  * end.
- *
- * The append is conditional on the end that was read before the check of the answer's incarnation.
- * So a late save of a replaced answer either comes before those of the next answer, or is dropped.
  *
  * @param {{ stream: Stream }} answer
  * @param {readonly unknown[]} messages
  * @param {() => Promise<boolean>} [isCurrent]
  */
 function save(answer, messages, isCurrent = async () => true) {
-  if (!Array.isArray(messages))
-    throw new AnswerError("invalid_option", "`save` takes the array of all messages of the chat")
-  const texts = messages.map((message) => toJson(message ?? null))
-  const stream = historyOf(answer.stream)
-  return async () => {
-    for (let round = 0; round < ROUNDS; round++) {
-      const history = await read(stream)
-      if (!(await isCurrent())) return undefined
-      if (!history) {
-        await request(stream, { method: "PUT", headers: JSON_TYPE })
-        continue
-      }
-      const saved = history.messages.map(toJson)
-      let from = 0
-      while (from < texts.length && texts[from] === saved[from]) from++
-      if (from === texts.length && from === saved.length) return history.tail
-      const body = `{"from":${from},"messages":[${texts.slice(from).join(",")}]}`
-      const headers = { ...JSON_TYPE, "If-Match": history.tail }
-      const reply = await history.incarnation.write({ method: "POST", headers, body, accept: GONE })
-      if (reply.ok) return reply.headers.get("stream-next-offset") ?? undefined
-    }
+  const texts = textsOf(messages)
+  return async () => (await write(historyOf(answer.stream), () => texts, isCurrent))?.tail
+}
+
+/**
+ * Changes the history by a function. Returns the messages as they are stored, or `null`.
+ *
+ * @param {Stream} answer
+ * @param {(stored: any[]) => readonly unknown[] | null} change
+ * @param {() => Promise<boolean>} isCurrent
+ */
+async function update(answer, change, isCurrent) {
+  /** @param {unknown[]} stored */
+  function changed(stored) {
+    const messages = typeof change === "function" && change(stored)
+    if (messages === null) return null
+    if (Array.isArray(messages)) return textsOf(messages)
     throw new AnswerError(
-      "refused",
-      `${stream.url} was changed by other requests ${ROUNDS} times in a row. Nothing was saved`,
+      "invalid_option",
+      "`update` takes a function that returns an array or null",
     )
   }
+  const written = await write(historyOf(answer), changed, isCurrent)
+  return written?.texts.map((text) => JSON.parse(text)) ?? null
+}
+
+/**
+ * The append is conditional on the end that was read before the check of the answer's incarnation.
+ * So a late save of a replaced answer either comes before those of the next answer, or is dropped.
+ *
+ * @param {Stream} stream
+ * @param {(stored: unknown[]) => string[] | null} change returns each new message as JSON
+ * @param {() => Promise<boolean>} isCurrent
+ */
+async function write(stream, change, isCurrent) {
+  for (let round = 0; round < ROUNDS; round++) {
+    const history = await read(stream)
+    if (!(await isCurrent())) return undefined
+    const saved = history?.messages.map(toJson) ?? []
+    const texts = change(history?.messages ?? [])
+    if (!texts) return undefined
+    if (!history) {
+      await request(stream, { method: "PUT", headers: JSON_TYPE })
+      continue
+    }
+    let from = 0
+    while (from < texts.length && texts[from] === saved[from]) from++
+    if (from === texts.length && from === saved.length) return { texts, tail: history.tail }
+    const body = `{"from":${from},"messages":[${texts.slice(from).join(",")}]}`
+    const headers = { ...JSON_TYPE, "If-Match": history.tail }
+    const reply = await history.incarnation.write({ method: "POST", headers, body, accept: GONE })
+    if (reply.ok) return { texts, tail: reply.headers.get("stream-next-offset") ?? undefined }
+  }
+  throw new AnswerError(
+    "refused",
+    `${stream.url} was changed by other requests ${ROUNDS} times in a row. Nothing was saved`,
+  )
 }
 
 /**
@@ -121,4 +156,4 @@ async function deleteHistory(answer) {
   await (await read(historyOf(answer)))?.incarnation.delete()
 }
 
-module.exports = { deleteHistory, load, save, tailOf }
+module.exports = { deleteHistory, load, save, tailOf, update }

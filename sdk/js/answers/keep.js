@@ -8,7 +8,7 @@ const { deferred } = require("../client/time.js")
 const { OPENER } = require("./blocks.js")
 const { Claim } = require("./claim.js")
 const { isEventStream } = require("./events.js")
-const { save, tailOf } = require("./history.js")
+const { save, tailOf, update } = require("./history.js")
 const { discardBody, headerOf, isAnswer, lock, passOn, positionOf, unlock } = require("./http.js")
 const { HEADER } = require("./position.js")
 const { Recording } = require("./recording.js")
@@ -17,7 +17,7 @@ const { CONTENT_TYPE, join, whyGone } = require("./stored.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
 /** @typedef {import("../client/request.js").Stream} Stream */
-/** @typedef {Parameters<import("../answers").Answers["keep"]>[1]} Answer */
+/** @typedef {Parameters<import("../answers").AllAnswers["keep"]>[1]} Answer */
 /**
  * @typedef {import("../answers").KeepOptions & { name?: import("../answers").AnswerName }} Options
  */
@@ -146,7 +146,8 @@ class KeptAnswer {
   async #ask(answer) {
     if (typeof answer !== "function") return answer
     const { signal, ended } = this.#recording
-    const asked = (async () => taken(await answer({ signal, save: this.#save })))()
+    const run = { signal, save: this.#save, update: this.#update }
+    const asked = (async () => taken(await answer(run)))()
     const endings = [ended, this.#interrupted.promise]
     if (this.#claim.isMarked) endings.push(this.#watch())
     try {
@@ -227,6 +228,17 @@ class KeptAnswer {
       const isEarly = !this.#recording.incarnation
       const tail = await write()
       this.#earlySave = isEarly ? { write, tail } : undefined
+    })
+  }
+
+  /** @type {import("../answers").FullRun["update"]} */
+  #update = (change) => {
+    const stream = { ...this.#stream, retryMs: this.#settings.retryMs }
+    return this.#recording.chore(async () => {
+      const messages = await update(stream, change, () => this.#isCurrent(stream))
+      // Repeating an earlier `save` would undo this change.
+      if (messages) this.#earlySave = undefined
+      return messages
     })
   }
 

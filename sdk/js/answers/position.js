@@ -7,6 +7,9 @@
 /** The header that carries a position, in requests and in responses. */
 const HEADER = "streamkeeper-answer"
 
+/** The value of that header with which an idle page asks for the id and the state of the answer. */
+const WHICH = "which"
+
 const EVENT_END = /\n\r?\n|\r\r|\n\r(?=[^\n])/g
 const LINE_END = /\n/g
 
@@ -98,4 +101,4 @@ function checksum(text, contentType) {
   return position.sum
 }
 
-module.exports = { HEADER, Position, checksum }
+module.exports = { HEADER, Position, WHICH, checksum }

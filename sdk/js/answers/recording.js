@@ -233,7 +233,8 @@ class Recording {
 
   /**
    * Runs a write after the earlier ones, and before the stream is closed.
-   * @param {() => Promise<void>} write
+   * @template T
+   * @param {() => Promise<T>} write
    */
   chore(write) {
     const written = this.#chores.then(write)

@@ -2,6 +2,7 @@
 // Finds the answer that a client asks for, and the client's position in it.
 "use strict"
 
+const { find } = require("../client/lives.js")
 const { readPage, storedPages } = require("../client/pages.js")
 const { endingOf, parsed, unwrap } = require("./blocks.js")
 const { parseTarget } = require("./catch-up.js")
@@ -9,7 +10,7 @@ const { continueAt } = require("./continue.js")
 const { Splitter, dataOf, idOf, isEvent } = require("./events.js")
 const { NO_STORE, eventResponse, headerOf, positionOf, withoutBodyHeaders } = require("./http.js")
 const { findMarker, isAnswered, untilUnmarked } = require("./marker.js")
-const { HEADER } = require("./position.js")
+const { HEADER, WHICH } = require("./position.js")
 const { END, eventId } = require("./presenter.js")
 const { respond, respondEnded, respondLater } = require("./serve.js")
 const { end, open, outcomeOf } = require("./stored.js")
@@ -28,6 +29,7 @@ const nothing = () => new Response(null, { status: 204, headers: NO_STORE })
  */
 async function resume(stream, settings, request, { skipFinished } = {}) {
   const named = headerOf(request, HEADER)
+  if (named === WHICH) return respondWhich(stream)
   if (named) settings = { ...settings, isResumable: true }
   const target = parseTarget(named)
   if (target) return continueAt(target, stream, settings)
@@ -67,6 +69,16 @@ async function resume(stream, settings, request, { skipFinished } = {}) {
   return found === "interrupted"
     ? respondEnded(found, settings, stored?.exactType)
     : respondTyped(found, settings)
+}
+
+/**
+ * Responds to a check of `watch`. Unlike a read, this does not renew the answer's TTL.
+ * @param {Stream} stream
+ */
+async function respondWhich(stream) {
+  const found = await find(stream)
+  const value = `${found?.id ?? "none"} ${found && !found.isClosed ? "running" : "ended"}`
+  return new Response(null, { status: 204, headers: { ...NO_STORE, [HEADER]: value } })
 }
 
 /**

@@ -142,9 +142,9 @@ test("wrong arguments are refused", () => {
     assert.throws(() => resumableFetch(...given), { code: "invalid_option" })
 })
 
-test("the module stays below 4.5 kB", () => {
+test("the module stays below 5.6 kB", () => {
   const { length } = gzipSync(readFileSync(new URL("../answers/client.mjs", import.meta.url)))
-  assert.ok(length < 4500, `${length} bytes`)
+  assert.ok(length < 5600, `${length} bytes`)
 })
 
 test("the mark of an exact last event is removed, but only from events", async () => {
@@ -269,4 +269,16 @@ test("the response has a body even if the global Response cannot contain a strea
   const { response } = await ask(script)
   assert.ok(response.body instanceof ReadableStream)
   assert.equal(await response.text(), WHOLE)
+})
+
+test("a break after a `[DONE]` is an error, because a tool loop may continue", async () => {
+  const { response } = await ask([reply("data: call\n\ndata: [DONE]\n\n", "break"), status(401)])
+  await assert.rejects(response.text(), { code: "refused" })
+})
+
+test("an answer continues with the AbortSignal of older React Native", async (context) => {
+  const { throwIfAborted } = AbortSignal.prototype
+  context.after(() => Object.assign(AbortSignal.prototype, { throwIfAborted }))
+  delete AbortSignal.prototype.throwIfAborted
+  assert.equal(await (await ask([BROKEN, REST])).response.text(), WHOLE)
 })

@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { readFileSync } from "node:fs"
 import { after, test } from "node:test"
-import { createAnswers, sign } from "streamkeeper/answers"
+import { createAnswers, mergeAnswer, mergeQuestion, sign } from "streamkeeper/answers"
 import { CatchUp } from "../answers/catch-up.js"
 import { Cutter } from "../answers/cutters.js"
 import { detect, lastBlocks } from "../answers/endings.js"
@@ -38,6 +38,14 @@ function cases(file, check) {
     )
   }
 }
+
+cases("merge-question", ({ name, stored, body, merged }) => {
+  assert.deepEqual([name, mergeQuestion(stored, body)], [name, merged])
+})
+
+cases("merge-answer", ({ name, stored, messages, merged }) => {
+  assert.deepEqual([name, mergeAnswer(stored, messages)], [name, merged])
+})
 
 cases("splitting", ({ text, blocks }) => {
   const bytes = Buffer.from(text)

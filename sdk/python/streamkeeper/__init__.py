@@ -33,6 +33,7 @@ from ._answers.functions import (
     writer,
 )
 from ._answers.hook import End
+from ._answers.merge import merge_answer, merge_question
 from ._answers.names import Name
 from ._answers.responses import AsgiRequest, WsgiRequest
 from ._answers.running import shutdown
@@ -66,6 +67,8 @@ __all__ = [
     "follow",
     "keep",
     "load",
+    "merge_answer",
+    "merge_question",
     "resume",
     "shutdown",
     "sign",

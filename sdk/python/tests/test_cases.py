@@ -11,7 +11,7 @@ import pytest
 
 from kit import ROOT, fetch
 from site_kit import events
-from streamkeeper import AnswerError, Answers, sign
+from streamkeeper import AnswerError, Answers, merge_answer, merge_question, sign
 from streamkeeper._answers import history
 from streamkeeper._answers.events import Splitter, detect, last_event
 from streamkeeper._answers.framing import kind_of
@@ -35,6 +35,18 @@ def outcome(case):
     with pytest.raises(AnswerError) as raised:
         yield
     assert (raised.value.code, "hidden" in str(raised.value)) == (case["error"], False)
+
+
+@cases("merge-question")
+def test_merging_a_question(case):
+    with outcome(case):
+        assert merge_question(case["stored"], case["body"]) == case["merged"]
+
+
+@cases("merge-answer")
+def test_merging_an_answer(case):
+    with outcome(case):
+        assert merge_answer(case["stored"], case["messages"]) == case["merged"]
 
 
 @cases("splitting")

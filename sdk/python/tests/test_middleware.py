@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from urllib.parse import urlsplit
@@ -208,3 +209,17 @@ def test_a_question_that_is_stopped_before_its_response_has_cors_headers(server,
         tab = site.ask(respond, ORIGIN).end()
     assert tab.response.headers["access-control-allow-origin"] == "http://localhost"
     assert b"streamkeeper stopped" in tab.raw
+
+
+def test_a_handler_that_responds_just_as_its_stop_takes_effect_ends_as_stopped(server):
+    with site_with(server, "ours http cors") as site:
+
+        async def respond(run):
+            await asyncio.to_thread(site.stop)
+            await asyncio.to_thread(until, lambda: run.stopped, "stop")
+            # While the event loop is blocked, the handler's time after the stop ends.
+            time.sleep(0.6)  # noqa: ASYNC251
+            return events(["data: late\n\n"])
+
+        tab = site.ask(respond).end()
+    assert (tab.response.status, b'"stopped"' in tab.raw, site.errors) == (200, True, [])

@@ -27,11 +27,12 @@ from .responses import (
     WsgiRequest,
     position,
     respond,
+    respond_empty,
     scope_of,
     send_of,
     wsgi_position,
 )
-from .resume import Place, open_reader
+from .resume import Place, check_headers, open_reader
 from .stored import Stored
 from .sync.loop import call
 from .sync.writer import SyncWriter
@@ -97,7 +98,7 @@ class Answers:
             delays a token by up to 12 ms.
         run_ahead: Whether the asking client receives events at once, while they are stored every
             100 ms. After a stop or a crash, that client may have seen text that is not stored.
-            It does not apply to the writers.
+            It does not apply to the writers, or to chats.
         last_event: Takes the code and the message of an ending. Returns the text that readers
             receive in place of the package's last event, or `None`.
         trust_env: Whether `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
@@ -209,6 +210,8 @@ class Answers:
         it is `done`.
         """
         place = position(scope_of(request))
+        if place.is_check:
+            return respond_empty(request, await check_headers(self._stream(name)))
         reader = await open_reader(self._stream(name, place=place), place, skip_finished)
         return respond(request, reader, Reader.body)
 
@@ -244,7 +247,10 @@ class Answers:
         return await history.load(Stream(self._options, self.url(name)))
 
     async def status(self, name: Name) -> Status | None:
-        """Returns `running`, `done` or the code of the last event; `None` if there is no answer."""
+        """Returns `running`, `done` or the code of the last event; `None` if there is no answer.
+
+        The answer of a killed worker remains `running` until a reader has waited `dead_after`.
+        """
         stream = self._stream(name)
         # A read would keep the marker of a dead process from expiring.
         if await find_marker(stream):
@@ -313,6 +319,8 @@ class Answers:
     def sync_resume(self, request: WsgiRequest, name: Name, *, skip_finished: bool = False) -> Any:
         """`resume` for Flask, and Django under WSGI."""
         place = wsgi_position(request)
+        if place.is_check:
+            return respond_empty(request, call(check_headers(self._stream(name))))
         reader = call(open_reader(self._stream(name, place=place), place, skip_finished))
         return respond(request, reader, response_body)
 

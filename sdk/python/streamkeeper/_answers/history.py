@@ -7,15 +7,18 @@ stored once.
 from __future__ import annotations
 
 import json
-from typing import Any, Awaitable, Callable, Sequence
+from typing import Any, Awaitable, Callable, List, Optional, Sequence
 
 from .._client.errors import AnswerError
+from .._client.options import require
 from .._client.stream import MISSING, START, Incarnation, Page, Stream
 from .names import history_of
 from .values import encode, jsonable, well_formed
 
 _JSON = {"content-type": "application/json"}
 _MAX_ROUNDS = 20
+
+Change = Callable[[List[Any]], Optional[Sequence[object]]]
 
 
 async def load(answer: Stream) -> list[Any]:
@@ -28,18 +31,44 @@ async def save(
     answer: Stream, wanted: list[Any], is_current: Callable[[], Awaitable[bool]]
 ) -> bool:
     """Makes the result of `as_stored` the saved messages. False if the answer is not current."""
+    return await _write(answer, lambda _: wanted, is_current) is not None
+
+
+async def update(
+    answer: Stream, change: Change, is_current: Callable[[], Awaitable[bool]]
+) -> list[Any] | None:
+    """Changes the history by a function. Returns the messages as they are stored, or `None`."""
+    usage = "update takes a function that returns a list or None"
+    require(callable(change), usage)
+
+    def changed(saved: list[Any]) -> list[Any] | None:
+        messages = change(saved)
+        require(messages is None or isinstance(messages, (list, tuple)), usage)
+        return None if messages is None else as_stored(messages)
+
+    return await _write(answer, changed, is_current)
+
+
+async def _write(
+    answer: Stream,
+    change: Callable[[list[Any]], list[Any] | None],
+    is_current: Callable[[], Awaitable[bool]],
+) -> list[Any] | None:
     history = history_of(answer)
     retry_for = answer.options.retry_timeout
     for _ in range(_MAX_ROUNDS):
         saved, end = await _read(history, retry_for)
         # Checked after the read: if a newer answer saves from now on, the append below is refused.
         if not await is_current():
-            return False
+            return None
         # They are compared as JSON, because `True == 1` in Python.
-        differences = (n for n, (a, b) in enumerate(zip(saved, wanted)) if encode(a) != encode(b))
-        common = next(differences, min(len(saved), len(wanted)))
-        if common == len(saved) == len(wanted):
-            return True
+        before = [encode(message) for message in saved]
+        if (wanted := change(saved)) is None:
+            return None
+        differences = (n for n, (a, b) in enumerate(zip(before, wanted)) if a != encode(b))
+        common = next(differences, min(len(before), len(wanted)))
+        if common == len(before) == len(wanted):
+            return wanted
         if end is None:
             await history.request("PUT", retry_for, headers=_JSON)
             continue
@@ -52,7 +81,7 @@ async def save(
             accept=(412, *MISSING),
         )
         if response.is_success:
-            return True
+            return wanted
     raise AnswerError(
         "refused", f"POST {history.url}: other clients keep changing the history. Nothing was saved"
     )

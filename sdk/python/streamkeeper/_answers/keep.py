@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, replace
-from typing import Any, Callable, Sequence
+from typing import Any, Awaitable, Callable, Sequence, TypeVar
 
 from .._client.errors import AnswerError
 from .._client.options import require
@@ -18,6 +18,8 @@ from .hook import End, run_hook
 from .names import Name, refuse_derived
 from .recorder import Recorder
 from .stored import Stored, text_of, why_gone
+
+T = TypeVar("T")
 
 _MAX_KEY_LENGTH = 1024
 
@@ -106,9 +108,17 @@ class KeptAnswer(Recorder):
 
     async def save(self, messages: Sequence[object]) -> None:
         """Makes these messages the history, unless a newer answer has replaced this one."""
-        saving = spawn(self._save(history.as_stored(messages)), None)
+        wanted = history.as_stored(messages)
+        await self._despite_stop(lambda: self._store(wanted))
+
+    async def update(self, change: history.Change) -> list[Any] | None:
+        """Changes the history by a function, unless a newer answer has replaced this one."""
+        return await self._despite_stop(lambda: self._change(change))
+
+    async def _despite_stop(self, write: Callable[[], Awaitable[T]]) -> T:
+        saving = spawn(self._in_turn(write), None)
         try:
-            await asyncio.shield(saving)
+            return await asyncio.shield(saving)
         except asyncio.CancelledError:
             # A stop cancels the caller, and must not lose the question.
             spawn(asyncio.wait_for(saving, None), self.stream.options.report)
@@ -160,21 +170,36 @@ class KeptAnswer(Recorder):
                 await history.save(self.stream, self._early_save, self._is_current)
         return ending
 
-    async def _save(self, messages: list[Any]) -> None:
+    async def _in_turn(self, write: Callable[[], Awaitable[T]]) -> T:
         if self.reason and self._ending and self._ending.done():
             # This may be another event loop, and nothing else is left to wait for.
-            return await self._store(messages)
+            return await write()
         async with self._saving:
-            await self._store(messages)
+            return await write()
 
     async def _store(self, messages: list[Any]) -> None:
         self._early_save = None if self.incarnation else messages
-        if self.reason == "replaced" or await history.save(self.stream, messages, self._is_current):
-            return
+        if self.reason != "replaced":
+            await history.save(self.stream, messages, self._may_write)
+
+    async def _change(self, change: history.Change) -> list[Any] | None:
+        if self.reason == "replaced":
+            return None
+        messages = await history.update(self.stream, change, self._may_write)
+        if messages is not None:
+            # Repeating an earlier `save` would undo this change.
+            self._early_save = None
+        return messages
+
+    async def _may_write(self) -> bool:
+        """Like `_is_current`, but reports messages that are lost with their answer."""
+        if await self._is_current():
+            return True
         if self.incarnation and await why_gone(self.incarnation) == "lost":
             cause = "the answer was deleted or has expired"
             message = f"{self.stream.url}: the messages were not saved, because {cause}"
             self.stream.options.report(AnswerError("refused", message, 404))
+        return False
 
     async def _is_current(self) -> bool:
         """Whether the history is still that of this question."""

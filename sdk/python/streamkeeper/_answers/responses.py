@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import importlib
-from typing import Any, Callable, Protocol
+from typing import Any, Callable, Mapping, Protocol
 from urllib.parse import parse_qs
 
 from .._client.errors import AnswerError
@@ -75,10 +75,18 @@ def wsgi_position(request: WsgiRequest) -> Place:
 
 def respond(request: object, reader: Reader | None, body_of: Callable[[Reader], Any]) -> Any:
     """A response in the framework of the request; 204 without a reader."""
+    if not reader:
+        return respond_empty(request, {})
+    return _response(request, body_of(reader), reader.status, reader.headers)
+
+
+def respond_empty(request: object, headers: Mapping[str, str]) -> Any:
+    """A response with status 204 in the framework of the request."""
+    return _response(request, None, 204, {**EMPTY_HEADERS, **headers})
+
+
+def _response(request: object, body: Any, status: int, headers: Mapping[str, str]) -> Any:
     packages = packages_of(request)
-    body = body_of(reader) if reader else None
-    headers = reader.headers if reader else dict(EMPTY_HEADERS)
-    status = reader.status if reader else 204
     if "starlette" in packages:
         module = importlib.import_module("starlette.responses")
         return (

@@ -13,7 +13,7 @@ from .._client.stream import Incarnation, Page, Stream
 from .._client.tasks import spawn
 from .events import CONTENT_TYPE, OPENING, event_id, is_event, last_event, members
 from .marker import find_marker, is_answered, until_unmarked
-from .position import Position
+from .position import HEADER, Position
 from .reader import Deliver, Reader
 from .stored import Stored, why_gone
 
@@ -25,6 +25,18 @@ class Place(NamedTuple):
     starting_after: str | None = None
     answer: str | None = None
     """The header of `resumableFetch`."""
+
+    @property
+    def is_check(self) -> bool:
+        """Whether an idle page only asks which answer the name has."""
+        return self.answer == "which"
+
+
+async def check_headers(stream: Stream) -> dict[str, str]:
+    """The reply to a check. Unlike a read, this does not renew the answer's TTL."""
+    found = await stream.find(stream.options.start_timeout)
+    state = "running" if found and not found.is_closed else "ended"
+    return {HEADER: f"{(found and found.id) or 'none'} {state}"}
 
 
 async def open_reader(stream: Stream, place: Place, skip_finished: bool = False) -> Reader | None:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from types import TracebackType
-from typing import Sequence
+from typing import Any, Sequence
 
 from .events import CONTENT_TYPE
 from .framing import kind_of
+from .history import Change
 from .interrupt import Interrupt
 from .keep import KeptAnswer, Question
 from .values import as_bytes, encode
@@ -29,6 +30,14 @@ class Run:
         replaced. Refuses `NaN`.
         """
         await self._kept.save(messages)
+
+    async def update(self, change: Change) -> list[Any] | None:
+        """Replaces the history with `change(stored)`, and returns that. If another request writes
+        first, `change` is called again, so neither write is lost. `save` would overwrite both.
+
+        Stores nothing and returns `None` if `change` does, or once the answer is replaced.
+        """
+        return await self._kept.update(change)
 
 
 class Writer(Run):

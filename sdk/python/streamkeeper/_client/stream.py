@@ -194,9 +194,9 @@ class Stream:
 
     def _incarnation(self, reply: Reply, content_type: str) -> Incarnation:
         route = _route(self.url, reply.headers.get("stream-batch-name"))
-        return Incarnation(
-            self, _incarnation_of(reply), reply.headers["stream-next-offset"], content_type, route
-        )
+        offset = reply.headers["stream-next-offset"]
+        is_closed = reply.headers.get("stream-closed") == "true"
+        return Incarnation(self, _incarnation_of(reply), offset, content_type, route, is_closed)
 
     def _silence(self, method: str, cause: Exception) -> AnswerError:
         text = f"{type(cause).__name__}: {cause}".rstrip(": ")
@@ -226,6 +226,8 @@ class Incarnation:
     """The end of the stream when it was created or found."""
     content_type: str
     route: Route | None = None
+    is_closed: bool = False
+    """Whether it was closed when it was found."""
 
     async def append(self, body: bytes, headers: Mapping[str, str]) -> bool:
         """Sends an append that its headers make safe to repeat. False if it is too late for it."""

@@ -55,7 +55,8 @@ class Chats:
     Create it once for each process, because it caches histories. The parts of a name before the
     last one are its owner. All operations raise `AnswerError`.
 
-    The options `format`, `ttl`, `exact`, `keep_alive` and `on_end` of `answers` are ignored.
+    The options `format`, `ttl`, `exact`, `keep_alive`, `run_ahead` and `on_end` of `answers` are
+    ignored.
 
     Args:
         answers: The server, the key and the timeouts. Default: `Answers()`, which reads

@@ -92,7 +92,7 @@ class Exchange:
         try:
             try:
                 with self._running:
-                    await app(self._scope, self._inbox.receive, self._app_send)
+                    await self._call(app)
             except Exception as error:
                 self._ending = "failed"
                 if not self._kept or not self._relay or self._is_complete:
@@ -120,6 +120,15 @@ class Exchange:
             self._end_relay()
             self._close_sources()
             self._untrack()
+
+    async def _call(self, app: Callable[..., Awaitable[None]]) -> None:
+        try:
+            await app(self._scope, self._inbox.receive, self._app_send)
+        except Exception:
+            # A stopped handler may respond during the echo, and inner middleware refuses a second
+            # response. That handler is being cancelled anyway.
+            if not (self._kept and self._echo):
+                raise
 
     async def keep(self, question: Question, inner_send: Send | None = None) -> KeptAnswer:
         """Starts recording the response of this request. Does not return if the question joins an

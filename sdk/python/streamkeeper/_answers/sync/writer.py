@@ -7,12 +7,12 @@ import inspect
 from contextlib import suppress
 from dataclasses import replace
 from types import TracebackType
-from typing import Sequence
+from typing import Any, Sequence
 
 from ..._client.stream import Stream
 from ..application import start_thread
 from ..events import CONTENT_TYPE
-from ..history import as_stored
+from ..history import Change, as_stored
 from ..hook import End, OnEnd
 from ..keep import KeptAnswer, Question
 from ..values import as_bytes
@@ -50,6 +50,10 @@ class SyncRun:
         replaced.
         """
         call(self._kept.save(as_stored(messages)))
+
+    def update(self, change: Change) -> list[Any] | None:
+        """`Run.update` without an event loop. `change` must not block."""
+        return call(self._kept.update(change))
 
     async def _prepare(self) -> KeptAnswer:
         question = self._question

@@ -1,0 +1,118 @@
+// @ts-check
+// Lets an idle page notice the answers of other devices. It polls the resume route, because an open
+// connection would delay deploys, and a browser has only six.
+//
+// The end of an answer is reported too, even that of the page's own. Only then does the history
+// contain the answer, and the route may have put the question after turns that the page lacks.
+"use strict"
+
+const { isHidden, onPresence } = require("../client/reconnect.js")
+const { HEADER } = require("./position.js")
+
+/** @typedef {Parameters<import("./client").WatchingFetch["watch"]>[0]} OnChange */
+
+const PERIOD_MS = 4000
+
+/** Longest pause after errors, and the time limit of a check with its report. */
+const LONGEST_MS = 60_000
+
+class Watcher {
+  #check
+  /** The answer that the page has read, or still reads. */
+  #received = ""
+  /** The answer and its state in the last report. */
+  #reported = ""
+  /** The number of the page's questions that wait for their response. */
+  #asking = 0
+  /** The current check, with its report. */
+  #round = new AbortController()
+
+  /** @param {(signal: AbortSignal) => Promise<Response>} check */
+  constructor(check) {
+    this.#check = check
+  }
+
+  /**
+   * Notes a request of the page. Checks pause while a question waits for its response.
+   * @param {string} method
+   * @param {Promise<Response>} responded
+   */
+  async onRequest(method, responded) {
+    const isQuestion = method.toUpperCase() !== "GET"
+    // A history that is loading would remove the question from the page.
+    if (isQuestion) this.#round.abort()
+    this.#asking += Number(isQuestion)
+    const response = await responded.catch(() => {})
+    this.#asking -= Number(isQuestion)
+    if (isQuestion || !response?.ok) this.#reported = ""
+  }
+
+  /** @param {string} answer */
+  onAnswer(answer) {
+    this.#received = answer
+  }
+
+  /** The page could not read an answer, so the next check reports it as new. */
+  onFailure() {
+    this.#received = this.#reported = ""
+  }
+
+  /** @param {OnChange} onChange */
+  watch(onChange) {
+    const ended = new AbortController()
+    let pauseMs = PERIOD_MS
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let timer
+    /** @type {AbortController | undefined} */
+    let current
+
+    // A round that is still open may wait for a dead connection, so each new one replaces it.
+    const restart = async () => {
+      clearTimeout(timer)
+      current?.abort()
+      current = undefined
+      if (ended.signal.aborted || isHidden()) return
+      const round = (current = this.#round = new AbortController())
+      timer = setTimeout(restart, LONGEST_MS)
+      try {
+        if (!this.#asking) await this.#look(onChange, round.signal)
+        pauseMs = PERIOD_MS
+      } catch {
+        if (!round.signal.aborted) pauseMs = Math.min(2 * pauseMs, LONGEST_MS)
+      }
+      if (current !== round) return
+      current = undefined
+      clearTimeout(timer)
+      timer = setTimeout(restart, pauseMs)
+    }
+    ended.signal.addEventListener("abort", restart)
+    onPresence(restart, ended.signal)
+    restart()
+    return () => ended.abort()
+  }
+
+  /**
+   * @param {OnChange} onChange
+   * @param {AbortSignal} signal
+   */
+  async #look(onChange, signal) {
+    const { status, headers, body } = await this.#check(signal)
+    // A worker before 0.1.8 sends the answer with its position, or 204 without the header.
+    body?.cancel().catch(() => {})
+    const [answer, state] = (headers.get(HEADER) ?? "").split(/[ :]/)
+    if (signal.aborted || (!answer && status !== 204)) throw new Error("The check has failed.")
+    const isNew = answer ? answer !== this.#received : !this.#received
+    const isRunning = state === "running" || (status === 200 && isNew)
+    const report = `${answer} ${isRunning}`
+    if (report === this.#reported || (isRunning && !isNew)) return
+    this.#reported = report
+    try {
+      await onChange(signal, { isNew, isRunning })
+    } catch (error) {
+      this.#reported = ""
+      throw error
+    }
+  }
+}
+
+module.exports = { Watcher }

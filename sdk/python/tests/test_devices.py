@@ -1,0 +1,63 @@
+"""The routes' side of a chat on several devices: `update`, and the checks of `watch`."""
+
+import httpx
+import pytest
+from werkzeug.test import EnvironBuilder
+
+from kit import fetch, until
+from site_kit import events, silent_after
+from streamkeeper import AnswerError, Answers
+
+HEADER = "streamkeeper-answer"
+
+
+def check(site):
+    response = site.resume(headers={HEADER: "which"}).end().response
+    assert (response.status, response.headers["cache-control"]) == (204, "no-store")
+    return response.headers[HEADER]
+
+
+def test_a_check_names_the_answer_and_its_state(site):
+    assert check(site) == "none ended"
+    tab = site.ask(events(silent_after("data: a\n\n")), {HEADER: "new"}).has(b"data: a")
+    id = tab.response.headers[HEADER].partition(":")[0]
+    assert check(site) == f"{id} running"
+    site.stop()
+    assert check(site) == f"{id} ended"
+    request = EnvironBuilder(headers={HEADER: "which"}).get_request()
+    assert site.answers.sync_resume(request, site.name).headers[HEADER] == f"{id} ended"
+
+
+def test_checks_do_not_keep_an_answer_from_expiring(site):
+    url = site.answers.url(site.name)
+    headers = {"content-type": "text/event-stream", "stream-ttl": "1"}
+    httpx.put(url, headers=headers, timeout=60, trust_env=False).raise_for_status()
+    until(lambda: check(site) == "none ended", "expiry")
+    assert fetch(url)[0] == 404
+
+
+def test_an_update_keeps_what_another_request_has_written_meanwhile(server, name):
+    answers = Answers(server.url)
+
+    def add(stored):
+        if stored == ["a"]:
+            record = {"from": 1, "messages": ["b"]}
+            httpx.post(f"{answers.url(name)}/history", json=record, timeout=60, trust_env=False)
+        stored.append("c")
+        return stored
+
+    with answers.sync_writer(name) as answer:
+        answer.save(["a"])
+        assert answer.update(add) == ["a", "b", "c"]
+    assert answers.sync_load(name) == ["a", "b", "c"]
+
+
+def test_an_update_stores_nothing_if_it_declines_is_wrong_or_is_replaced(server, name):
+    answers = Answers(server.url)
+    with answers.sync_writer(name) as answer:
+        assert (answer.update(lambda _: ["a"]), answer.update(lambda _: None)) == (["a"], None)
+        for change in ([], lambda _: "text"):
+            with pytest.raises(AnswerError, match="update takes a function"):
+                answer.update(change)
+    with answers.sync_writer(name):
+        assert (answer.update(lambda _: []), answers.sync_load(name)) == (None, ["a"])
