@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use streamkeeper::{CreateRequest, NumberedOffset, ReadError, ReadFrom, Streamkeeper};
+use streamkeeper::{
+    CreateRequest, MemoryStorage, NumberedOffset, ReadError, ReadFrom, Streamkeeper,
+};
 use streamkeeper_testkit_embedded::faulty::Method;
 
 use crate::kit::*;
