@@ -1,6 +1,7 @@
-//! `streamkeeper restore`: makes a data directory from object storage.
+//! `streamkeeper restore`: makes a data directory from object storage, or from a backup directory.
 
-use std::fs;
+mod target;
+
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -9,30 +10,32 @@ use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_archive::{ArchiveError, Restore as State, verify};
 use streamkeeper_server::Timestamp;
-use streamkeeper_storage::durable;
-use streamkeeper_storage_log::{Repair, check};
+use streamkeeper_storage_log::{Repair, backup, check};
 
+use self::target::Target;
 use crate::backup::open;
 use crate::progress;
 use crate::terminal;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::{counted, note};
 
-/// Restore a log from object storage
+/// Restore a log from object storage or a backup
 ///
-/// Creates the data directory DIR from the newest restore point at URL, and verifies it as `log
-/// check` does. You can then start a server with --data-dir DIR.
+/// Fills the data directory DIR from the newest restore point at URL, and verifies it as `log
+/// check` does. You can then start a server with --data-dir DIR. DIR must be new, or empty except
+/// for lost+found. The files belong to the user who runs this command.
 ///
-/// If the restore is interrupted, run it again. It continues with the files in DIR.partial.
+/// If the restore is interrupted, run it again. It continues with the files in DIR.partial, or in
+/// DIR/restoring if DIR exists. Until then, servers refuse DIR.
 ///
 /// If the old server archives more data after the restore, restore again to include it. If the
 /// restore point needs a damaged object, the command fails, and never falls back to an older one.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// URL of the archive or the backups, such as s3://BUCKET/PREFIX
+    /// URL of the archive or the backups, such as s3://BUCKET/PREFIX, or the path of a backup
     url: String,
 
-    /// Data directory to create
+    /// Data directory to create or fill
     #[arg(value_name = "DIR", required_unless_present = "verify")]
     target: Option<PathBuf>,
 
@@ -83,21 +86,33 @@ impl Restore {
         }
     }
 
-    fn restore(&self, target: &Path) -> Result<(), Failure> {
-        if Path::new(&self.url).join("FORMAT").exists() {
+    fn restore(&self, dir: &Path) -> Result<(), Failure> {
+        let source = Path::new(&self.url);
+        if !source.join("FORMAT").exists() {
+            return self.download(dir);
+        }
+        if self.at.is_some() || self.dry_run {
             return Err(Failure::usage(format!(
-                "{}: this is a data directory already. Copy it, and start a server with --data-dir on the copy",
+                "{}: this is a data directory, with only one state. Omit --at and --dry-run",
                 self.url
             )));
         }
-        let bucket = open(&self.url)?;
-        if fs::symlink_metadata(target).is_ok() {
-            let target = target.display();
-            return Err(Failure::general(format!(
-                "{target}: already exists; a restore needs a new directory"
-            )));
-        }
-        let partial = durable::partial(target);
+        let mut target = Target::of(dir)?;
+        let copy = target.begin()?.join("copy");
+        target::remove(&copy).map_err(|error| target.failure(&error))?;
+        backup(source, &copy).map_err(Failure::general)?;
+        finish(&target, &copy, &format!("a copy of {}", self.url))
+    }
+
+    fn download(&self, dir: &Path) -> Result<(), Failure> {
+        let bucket = open(&self.url).map_err(|failure| {
+            if self.url.contains("://") {
+                failure
+            } else {
+                failure.then("There is no readable backup at this path either")
+            }
+        })?;
+        let mut target = Target::of(dir)?;
         let bar = progress::bytes();
         let restored = terminal::block_on(async {
             let state = State::find(&bucket, self.at).await.map_err(Failure::general)?;
@@ -109,26 +124,31 @@ impl Restore {
                 return Ok(None);
             }
             let mut show = |done, all| progress::show(&bar, done, all);
-            let written = state.write(&bucket, &partial, &mut show).await;
-            written.map(Some).map_err(|error| unfinished(&error, &partial))
+            let stage = target.begin()?;
+            let written = state.write(&bucket, &stage, &mut show).await;
+            let restored = written.map_err(|error| unfinished(&error, &stage))?;
+            Ok(Some((stage, restored)))
         });
         bar.finish_and_clear();
-        let Some(restored) = restored? else { return Ok(()) };
-        let is_clean = checked(&partial)?;
-        let renamed = durable::rename(&partial, target);
-        renamed.map_err(|error| Failure::general(format!("{}: {error}", target.display())))?;
+        let Some((stage, restored)) = restored? else { return Ok(()) };
         let read = ByteSize::b(restored.read_bytes);
         let time = restored.time.to_rfc3339();
-        note(format_args!("{}: {read} read, the state of {time}", target.display()));
-        if is_clean {
-            Ok(())
-        } else {
-            Err(Failure::general(format!(
-                "{0}: the log was damaged when it was backed up: run `streamkeeper log check {0}` for details",
-                target.display()
-            )))
-        }
+        finish(&target, &stage, &format!("{read} read, the state of {time}"))
     }
+}
+
+/// Checks a staged log, and moves it into place. A damaged one moves too, to be repaired there.
+fn finish(target: &Target<'_>, log: &Path, summary: &str) -> Result<(), Failure> {
+    let is_clean = checked(log)?;
+    target.finish(log)?;
+    let dir = target.dir.display();
+    note(format_args!("{dir}: {summary}"));
+    if is_clean {
+        return Ok(());
+    }
+    Err(Failure::general(format!(
+        "{dir}: the log was damaged when it was backed up: run `streamkeeper log check {dir}` for details"
+    )))
 }
 
 /// Checks a restored log. Damage is that of the original, since all checksums match.

@@ -15,8 +15,8 @@ pub enum OpenError {
          stop that one, or use another directory"
     )]
     InUse,
-    /// A newer version wrote it, the file `FORMAT` is damaged, or a part of the log is in object
-    /// storage. The text says what was found and what to do.
+    /// A newer version wrote it, the file `FORMAT` is damaged, a restore is unfinished, or a part
+    /// of the log is in object storage. The text says what was found and what to do.
     #[error("{0}")]
     Format(String),
     /// The stored data fails its checks.

@@ -7,6 +7,7 @@ pub(crate) mod frame;
 pub(crate) mod history;
 pub(crate) mod journal;
 pub(crate) mod manifest;
+pub(crate) mod staging;
 pub(crate) mod unstored_use;
 
 /// The version of a segment, if it is not that in `ours`: seven bytes for the type, and the

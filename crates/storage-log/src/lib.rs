@@ -18,6 +18,8 @@ pub use error::{ImportError, OpenError};
 pub use files::format::check_format;
 pub use files::history::History;
 pub use files::journal::{JournalPosition, JournalRange};
+#[doc(hidden)]
+pub use files::staging::{LOST_AND_FOUND, RESTORING, check_complete};
 pub use storage::LogStorage;
 pub use storage::follow::{FiledFile, JournalFollower};
 #[cfg(any(test, feature = "simulation"))]

@@ -46,7 +46,7 @@ use crate::engine::{Engine, LogOptions, OpenReport, Submission};
 use crate::env::Env;
 use crate::env::real::RealEnv;
 use crate::files::history::History;
-use crate::files::unstored_use;
+use crate::files::{staging, unstored_use};
 
 /// Maximum number of names to list without a blocking task. Longer lists would delay other tasks.
 const SHORT_LIST: usize = 1000;
@@ -101,6 +101,7 @@ impl LogStorage {
     ///
     /// The directory is locked until the `LogStorage` is [closed](Self::close) or dropped.
     pub fn open(dir: &Path, options: LogOptions) -> Result<(Self, OpenReport), OpenError> {
+        staging::check_complete(dir)?;
         // The program may change its working directory later.
         Self::open_in(Arc::new(RealEnv), &std::path::absolute(dir)?, options)
     }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use streamkeeper_storage_log::env::{Env, RealEnv};
-use streamkeeper_storage_log::{Repair, check, check_format};
+use streamkeeper_storage_log::{RESTORING, Repair, check, check_format};
 use tokio::time::sleep;
 
 use super::ArchiveOptions;
@@ -22,8 +22,6 @@ use crate::format::ArchiveId;
 use crate::survey::Survey;
 use crate::{ArchiveError, Restore};
 
-/// The directory in which the log is restored.
-const STAGE: &str = "restoring";
 /// The last file of a log that is written and moved.
 const FORMAT: &str = "FORMAT";
 /// Directories of a log. A log whose file `FORMAT` was removed still has them.
@@ -111,7 +109,7 @@ pub fn has_log(dir: &Path) -> io::Result<bool> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
     };
-    Ok(!fs::exists(dir.join(STAGE))? && (is_filled(FOLDERS[0])? || is_filled(FOLDERS[1])?))
+    Ok(!fs::exists(dir.join(RESTORING))? && (is_filled(FOLDERS[0])? || is_filled(FOLDERS[1])?))
 }
 
 /// Restores the log of an archive into a directory without streams, and fences its writer. The
@@ -127,7 +125,7 @@ pub async fn restore(
     dir: &Path,
     local_bytes: Option<u64>,
 ) -> Result<(), ArchiverError> {
-    let stage = dir.join(STAGE);
+    let stage = dir.join(RESTORING);
     let lock = dir.join("LOCK");
     RealEnv.create_dir_all(dir).map_err(ArchiverError::disk(dir))?;
     let _lock = RealEnv.lock(&lock).map_err(ArchiverError::disk(&lock))?;
@@ -175,7 +173,12 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-fn move_log(stage: &Path, dir: &Path) -> io::Result<()> {
+/// Moves a log, whose files are synced, into an existing directory without streams.
+///
+/// # Errors
+///
+/// The disk fails.
+pub fn move_log(stage: &Path, dir: &Path) -> io::Result<()> {
     // These are of a log without streams, or of an interrupted move.
     remove(&dir.join("MANIFEST"))?;
     for entry in fs::read_dir(stage)? {
@@ -206,7 +209,7 @@ mod tests {
         fs::write(dir.join("journal/0000000000000000.journal"), "").unwrap();
         assert!(has_log(dir).unwrap());
         // A restore was interrupted while it moved the files.
-        fs::create_dir(dir.join(STAGE)).unwrap();
+        fs::create_dir(dir.join(RESTORING)).unwrap();
         assert!(!has_log(dir).unwrap());
         fs::write(dir.join(FORMAT), "streamkeeper-log 2\n").unwrap();
         assert!(has_log(dir).unwrap());
@@ -216,7 +219,7 @@ mod tests {
     fn other_files_in_the_directory_stay() {
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path();
-        let stage = temporary.path().join(STAGE);
+        let stage = temporary.path().join(RESTORING);
         fs::create_dir_all(stage.join("journal")).unwrap();
         fs::create_dir_all(dir.join("journal")).unwrap();
         fs::write(stage.join("journal/x"), "x").unwrap();

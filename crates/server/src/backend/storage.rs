@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use streamkeeper::{Builder, ClockOptions, MemoryStorage, Notes, StoredNotes};
 use streamkeeper_storage::Storage;
-use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError, OpenReport};
+use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError, OpenReport, check_complete};
 
 use crate::ServerStartError;
 use crate::backend::archive::{self, ArchivedLog};
@@ -62,6 +62,7 @@ pub(crate) async fn open(config: &ServerConfig) -> Result<Opened, ServerStartErr
                 let max_backlog = config.archive.archive_backlog;
                 let tier = archive::tier(&bucket, &config.archive);
                 let (log, follower) = open_log(&config.storage, |dir, options| {
+                    check_complete(dir)?;
                     let env = Arc::new(tier.clone());
                     let opened = LogStorage::open_followed_in(env, dir, options, max_backlog);
                     opened.map(|(log, follower, report)| ((Arc::new(log), follower), report))

@@ -45,6 +45,7 @@ pub(crate) use self::repair::QUARANTINE;
 pub use self::report::{CheckReport, Finding, Repair, Repaired};
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
+use crate::files::staging::check_complete;
 
 /// Maximum number of repair rounds. One is enough, unless damage hides other damage.
 const MAX_ROUNDS: usize = 4;
@@ -58,6 +59,7 @@ pub fn check(
     repair: Repair,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<CheckReport, OpenError> {
+    check_complete(dir)?;
     check_in(Arc::new(RealEnv), dir, repair, progress)
 }
 

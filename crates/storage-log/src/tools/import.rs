@@ -19,6 +19,7 @@ use crate::env::{Env, LockGuard, RealEnv};
 use crate::files::format::{FORMAT, Format};
 use crate::files::history::{HISTORY, NEW_HISTORY};
 use crate::files::manifest::MANIFEST;
+use crate::files::staging::{IMPORTING, LOST_AND_FOUND};
 use crate::tools::check::QUARANTINE;
 use crate::{ImportError, OpenError};
 
@@ -35,10 +36,6 @@ const OURS: [&str; 10] = [
     MANIFEST,
     FORMAT,
 ];
-/// A directory that file systems create themselves.
-const NOT_OURS: &str = "lost+found";
-/// Staging directory of an import that fills an existing directory.
-const INSIDE: &str = "importing";
 
 /// The result of an import.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -113,7 +110,7 @@ impl<'a> Target<'a> {
         let names = names(dir).map_err(ImportError::Write)?;
         let exists = names.is_some();
         let mut names = names.unwrap_or_default();
-        names.retain(|name| ![NOT_OURS, INSIDE, LOCK].contains(&name.as_str()));
+        names.retain(|name| ![LOST_AND_FOUND, IMPORTING, LOCK].contains(&name.as_str()));
         let is_log =
             names.iter().any(|name| name == FORMAT || name == "filed" || name == "journal");
         let is_empty = names.is_empty();
@@ -127,7 +124,7 @@ impl<'a> Target<'a> {
             (false, true, false) => return Err(ImportError::Occupied(dir.to_owned())),
         }
         let fills = exists && (is_empty || is_mount_point(dir).map_err(ImportError::Write)?);
-        let staging = if fills { dir.join(INSIDE) } else { beside(dir, "importing") };
+        let staging = if fills { dir.join(IMPORTING) } else { beside(dir, IMPORTING) };
         let lock = exists.then(|| lock(dir)).transpose()?;
         Ok(Self { dir, staging, fills, is_empty, replaces: !is_empty, _lock: lock })
     }
