@@ -1,11 +1,13 @@
 //! `streamkeeper serve`, and `streamkeeper` alone: runs the server.
 
+mod ownership;
+
 use std::io::ErrorKind;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use streamkeeper_server::config::Settings;
-use streamkeeper_server::{RunError, ServerStartError, logging};
+use streamkeeper_server::{RunError, ServerConfig, ServerStartError, logging};
 use streamkeeper_storage_log::OpenError;
 
 use crate::log::holder;
@@ -25,6 +27,7 @@ pub(crate) fn run(settings: Settings, warnings: &[String]) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return Failure::general(error).report(),
     };
+    let config = settings.config.clone();
     let ended = runtime.block_on(async {
         tokio::select! {
             ended = streamkeeper_server::run(settings, invocation::settings) => ended,
@@ -35,12 +38,13 @@ pub(crate) fn run(settings: Settings, warnings: &[String]) -> ExitCode {
     runtime.shutdown_timeout(LINGER);
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => explained(&error).report(),
+        Err(error) => explained(&error, &config).report(),
     }
 }
 
-/// Adds the next step to the errors of a second server on the same machine.
-fn explained(error: &RunError) -> Failure {
+/// Adds the next step to the errors of a second server on the same machine, and to those of files
+/// that belong to another user.
+fn explained(error: &RunError, config: &ServerConfig) -> Failure {
     match error {
         RunError::Start(ServerStartError::Storage { dir, source: OpenError::InUse }) => {
             let shown = dir.display();
@@ -55,6 +59,9 @@ fn explained(error: &RunError) -> Failure {
             let next = format!("Choose another port with {flag}; 127.0.0.1:0 selects a free one");
             Failure::general(error).then(next)
         }
-        _ => Failure::general(error),
+        _ => match ownership::remedy(&error.to_string(), config) {
+            Some(remedy) => Failure::general(error).then(remedy),
+            None => Failure::general(error),
+        },
     }
 }
