@@ -11,6 +11,8 @@ services:
       - --keys=/etc/streamkeeper/keys.json
       - --tls-cert=/etc/streamkeeper/cert.pem
       - --tls-key=/etc/streamkeeper/key.pem
+    # The credentials for object storage, as lines such as AWS_ACCESS_KEY_ID=...
+    # env_file: streamkeeper.env
     ports:
       - "4437:4437"
     volumes:

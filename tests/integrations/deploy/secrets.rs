@@ -8,7 +8,13 @@ use super::{root, run};
 #[test]
 fn the_secrets_of_the_compose_file_stay_out_of_git_and_of_the_image() {
     if rig::require(Tool::Program("git")) && root().join(".git").exists() {
-        for secret in ["deploy/keys.json", "deploy/key.pem", "keys.json"] {
+        for secret in [
+            "deploy/keys.json",
+            "deploy/key.pem",
+            "deploy/app.key",
+            "deploy/streamkeeper.env",
+            "keys.json",
+        ] {
             assert!(run("git", &["check-ignore", secret]).is_ok(), "{secret} is not ignored");
         }
     }

@@ -2,6 +2,7 @@
 
 mod console;
 mod page;
+mod rehearsals;
 mod typescript;
 
 use crate::docs::page::Page;
