@@ -31,7 +31,8 @@ const TOLERANCE: u64 = 500;
 /// Smallest difference between the clocks that causes a warning.
 const NOTICEABLE: Duration = Duration::from_secs(60);
 
-/// Interval at which the file receives the present time, in milliseconds.
+/// Interval at which the file receives the present time, in milliseconds. It must remain below
+/// `UNRECORDED` in the `steps.rs` of the stream system.
 const SEEN_INTERVAL: i64 = 10 * 60 * 1000;
 
 /// The permissions of the log's files.

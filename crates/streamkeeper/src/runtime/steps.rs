@@ -32,6 +32,10 @@ const LEASE: i64 = 60_000;
 const MIN_LEAD: i64 = 10_000;
 const MAX_LEAD: i64 = 60 * 60 * 1000;
 
+/// Time for which a server may run after it has last recorded its clock for its successor. It does
+/// so every ten minutes.
+const UNRECORDED: i64 = 11 * 60 * 1000;
+
 /// Maximum number of steps. Beyond it, the smallest step in the older half is merged into the next
 /// one.
 const MAX_STEPS: usize = 64;
@@ -114,7 +118,10 @@ impl Steps {
         };
         let millis = if millis.saturating_abs() < MIN_STEP { 0 } else { millis };
         if millis != 0 || open.is_some() {
-            let reached = noted.reached;
+            // Otherwise the last times before a reboot would reveal the same step back again.
+            let last =
+                previous.filter(|_| millis < 0).map(|(_, time)| time.saturating_add(UNRECORDED));
+            let reached = noted.reached.max(last);
             self.add(Step { process: earlier, millis, until: now, is_open: false, reached });
         }
         // After a step back, a long downtime may really be the step forward that corrects it. Mark

@@ -15,12 +15,15 @@ use super::{DAY, MAX_LEAD, MIN_STEP, Process, Steps};
 const MINUTE: i64 = 60_000;
 const YEAR: i64 = 365 * DAY;
 
+/// Interval at which a server records its time.
+const SEEN_INTERVAL: i64 = 10 * MINUTE;
+
 /// The way in which one process follows another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Restart {
     /// The time since boot shows how long the server was down.
     Measured,
-    /// After a reboot, the server knows only the last time of its predecessor.
+    /// After a reboot, the server knows only the last time that its predecessor has recorded.
     Reboot,
     /// A program without the server's file, or a restored copy.
     Blind,
@@ -58,8 +61,10 @@ struct Moment {
     excused: i64,
     /// The real time of the next start.
     first_start: Option<i64>,
-    /// Whether each restart was measured: since the time was stored, and since that start.
-    is_measured: bool,
+    /// The time that no server has measured, around the reboots since then that revealed a step
+    /// back. `None` after a restart at which the server knew nothing about the previous clock.
+    unmeasured: Option<i64>,
+    /// Whether each restart after the first one was measured.
     is_measured_later: bool,
     /// Whether a later clock has come close to the time, and whether that clock was wrong.
     is_reached: bool,
@@ -113,7 +118,7 @@ impl Machine {
             steps: self.stepped,
             excused: 0,
             first_start: None,
-            is_measured: true,
+            unmeasured: Some(0),
             is_measured_later: true,
             is_reached: false,
             is_ambiguous: false,
@@ -176,7 +181,7 @@ impl Machine {
 
     fn restart(&mut self, how: Restart, downtime: i64, change: Change) {
         let how = if self.process.is_shared { Restart::Blind } else { how };
-        let seen = self.now();
+        let seen = self.now() - (self.now() - self.process.began) % SEEN_INTERVAL;
         let lag = self.machine_error - self.own_error;
         self.real += downtime;
         self.mark_reached();
@@ -187,6 +192,7 @@ impl Machine {
             Restart::Reboot => Some(seen).filter(|seen| seen - now >= MINUTE),
             Restart::Blind => None,
         };
+        let unmeasured = previous.map(|time| self.now() - time);
         let previous = previous.map(|time| (self.process.began, time));
         self.own_error = self.machine_error;
         self.stepped = 0;
@@ -195,7 +201,7 @@ impl Machine {
         for moment in self.moments() {
             let is_measured = how == Restart::Measured;
             moment.excused += if previous.is_some() { 0 } else { (step + lag.min(0)).max(0) };
-            moment.is_measured &= is_measured;
+            moment.unmeasured = moment.unmeasured.zip(unmeasured).map(|(sum, more)| sum + more);
             moment.is_measured_later &= is_measured || moment.first_start.is_none();
             moment.first_start.get_or_insert(real);
         }
@@ -254,8 +260,16 @@ impl Machine {
             assert!(age >= since_start, "later than its first start: {moment:?} {steps:?}");
         }
         let are_clocks_right = moment.stored == moment.real && self.own_error == 0;
-        if is_append && are_clocks_right && moment.is_measured && !moment.is_ambiguous {
-            assert_eq!(counted, moment.stored, "a right time has moved: {moment:?} {steps:?}");
+        if let Some(unmeasured) = moment.unmeasured
+            && is_append
+            && are_clocks_right
+            && !moment.is_ambiguous
+        {
+            let moved = counted - moment.stored;
+            assert!(
+                (0..=unmeasured).contains(&moved),
+                "a right time has moved by {moved} ms: {moment:?} {steps:?}"
+            );
         }
     }
 }
@@ -319,4 +333,20 @@ fn an_old_step_stays_apart_from_later_data_however_many_steps_follow() {
         machine.apply(restart(Change::By(if round % 3 == 0 { -4_000 } else { 3_000 })));
     }
     assert!(machine.steps.0.len() <= super::MAX_STEPS);
+}
+
+#[test]
+fn a_write_just_before_a_reboot_with_a_wrong_clock_does_not_restart_all_ages() {
+    let mut machine = Machine::new(0, false);
+    for event in [
+        Event::Create,
+        Event::Pass(20 * DAY + 9 * MINUTE),
+        Event::Create,
+        Event::Restart { how: Restart::Reboot, downtime: MINUTE, change: Change::By(-YEAR) },
+        Event::Step(Change::ToTrueTime),
+        Event::Restart { how: Restart::Measured, downtime: 0, change: Change::None },
+    ] {
+        machine.apply(event);
+    }
+    assert!(!machine.streams[0].appended.is_ambiguous, "its age was not checked");
 }
