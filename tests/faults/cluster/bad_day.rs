@@ -20,11 +20,12 @@ use self::day::Day;
 
 fn days(seed: u64) -> Vec<Vec<Condition>> {
     if !rig::is_long() {
-        return vec![match seed % 3 {
-            0 => vec![Damaged, StillFreeing],
-            1 => vec![Paused, StillFreeing, DenyDelete],
-            _ => vec![Stopped, StillFreeing, NoPermission],
-        }];
+        // Nine consecutive seeds combine each failure with each restriction.
+        let turn = (seed % 9) as usize;
+        let failure = [Damaged, Paused, Stopped][turn % 3].clone();
+        let restriction =
+            [None, Some(DenyDelete), Some(NoPermission)][(turn + turn / 3) % 3].clone();
+        return vec![[failure, StillFreeing].into_iter().chain(restriction).collect()];
     }
     let binaries = env::var_os("STREAMKEEPER_OLDER_NODES");
     let older = binaries.iter().flat_map(env::split_paths).map(OlderNode);
@@ -47,7 +48,9 @@ async fn every_operation_works_under_every_condition() {
         day.begin().await;
         day.operate(&mut rng).await;
         day.check().await;
+        day.lose_a_message().await;
         day.end_conditions();
         day.delete_everything().await;
+        day.check_denial();
     }
 }

@@ -39,7 +39,9 @@ fn the_nats_servers_know_their_configuration() {
     let lines = content.lines().take_while(|line| line.starts_with("      "));
     // Compose writes `$$` for a dollar sign.
     let configuration = lines.collect::<Vec<_>>().join("\n").replace("$$", "$");
-    assert!(configuration.contains("sync_interval: always"), "{configuration}");
+    for setting in ["sync_interval: always", "max_file_store"] {
+        assert!(configuration.contains(setting), "{configuration}");
+    }
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("nats-server.conf");
     fs::write(&file, configuration).unwrap();

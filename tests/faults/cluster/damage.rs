@@ -10,14 +10,14 @@ use crate::cluster::moves::{run, serve, stream};
 use crate::cluster::operators::cluster_command;
 
 /// Waits until `doctor` has an exit status and prints a text.
-async fn until_doctor_says(cluster: &Cluster, is_fine: bool, text: &str) {
+pub(super) async fn until_doctor_says(cluster: &Cluster, is_fine: bool, text: &str) {
     let says_it = async || {
         let output = block_in_place(|| cluster_command(cluster, &["doctor"]));
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         eprintln!("{said}");
         (output.status.success() == is_fine && said.contains(text)).then_some(())
     };
-    until(6 * DEADLINE, text, says_it).await;
+    until(2 * DEADLINE, text, says_it).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -273,7 +273,7 @@ async fn three_nats_servers_overwrite_what_is_erased() {
     quiet.append(r#""secret-d""#).await;
     let away = (cluster.nats.leader("streamkeeper-0").unwrap() + 1) % 3;
     cluster.nats.kill(away).unwrap();
-    sleep(DEADLINE).await;
+    sleep(Duration::from_secs(15)).await;
     erase(&quiet, "now-1").await.expect_problem(503, "storage_unavailable");
     cluster.nats.restart(away).unwrap();
     tokio::task::block_in_place(|| cluster.nats.wait(away)).unwrap();

@@ -4,6 +4,7 @@
 //! `STREAMKEEPER_CLUSTER_NATS` sets the number of NATS servers; with 3 each record has three
 //! replicas. Default: 1.
 
+mod absence;
 mod authority;
 mod bad_day;
 mod batches;
@@ -22,8 +23,10 @@ mod names;
 mod nats;
 mod operators;
 mod quotas;
+mod recovery;
 mod redirect;
 mod reports;
+mod restarts;
 mod restores;
 mod shard;
 pub(crate) mod subscriptions;

@@ -37,6 +37,7 @@ async fn a_name_is_that_of_one_node_until_it_is_dead() {
     let ill = cluster_command(&cluster, &["doctor"]);
     let said = String::from_utf8(ill.stdout).unwrap();
     assert!(!ill.status.success() && said.contains("shard 0: no node serves it"), "{said}");
+    assert!(!said.contains("forget"), "no heartbeat shows that JetStream stores any: {said}");
     let status = || String::from_utf8(cluster_command(&cluster, &["status"]).stdout).unwrap();
     assert!(status().contains("silent"), "{}", status());
     assert!(

@@ -81,6 +81,12 @@ impl Shard {
         sent.unwrap().await.unwrap();
     }
 
+    /// Removes all messages of a stream but the last one from all replicas.
+    pub(super) async fn lose_beginning(&self, name: &str) {
+        let subject = &self.streams().await[name];
+        self.request("PURGE", &json!({ "filter": subject, "keep": 1 })).await;
+    }
+
     pub(super) async fn purge(&self, subject: &str) {
         self.request("PURGE", &json!({ "filter": subject })).await;
     }

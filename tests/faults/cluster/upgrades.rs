@@ -120,6 +120,12 @@ async fn data_that_the_release_0_1_6_wrote_is_served_without_the_streams_that_it
     back_up_and_erase(include_str!("release-0.1.6.jsonl")).await;
 }
 
+/// The checkpoints of this sample are marked as verified.
+#[tokio::test(flavor = "multi_thread")]
+async fn data_that_the_release_0_1_7_wrote_is_served_backed_up_and_erased() {
+    back_up_and_erase(include_str!("release-0.1.7.jsonl")).await;
+}
+
 async fn back_up_and_erase(sample: &str) {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let node = serve(&cluster, sample).await;

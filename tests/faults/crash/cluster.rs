@@ -13,12 +13,12 @@
 //!
 //! | variable | |
 //! |---|---|
-//! | `STREAMKEEPER_CLUSTER_FAULTS` | number of faults (default 1) |
+//! | `STREAMKEEPER_CLUSTER_FAULTS` | number of faults (default 1); 21 include every kind |
 //! | `STREAMKEEPER_CLUSTER_RESTORES` | number of faults with a backup and its restore (default 0) |
 //! | `STREAMKEEPER_CLUSTER_LARGEST` | largest append (default 10 MB; 100 kB without `FAULTS`) |
 //! | `STREAMKEEPER_CLUSTER_SECONDS` | start no more faults after this time |
 //! | `STREAMKEEPER_CLUSTER_KIND` | only this fault, such as `NatsSplit` |
-//! | `STREAMKEEPER_SEED` | seed of all random choices |
+//! | `STREAMKEEPER_SEED` | seed of all random choices, and of the first fault |
 
 mod damage;
 mod pauses;
@@ -137,13 +137,16 @@ async fn what_was_acknowledged_survives_faults_of_a_cluster() {
     let damages = Damage::ALL.into_iter().cycle().map(Fault::Damaged);
     let triples = FAULTS.chunks(2).zip(damages).map(|(two, damage)| [two, &[damage]].concat());
     let kinds: Vec<Fault> = triples.flatten().filter(is_wanted).collect();
+    assert!(!kinds.is_empty(), "no fault is named {kind:?}");
+    // The seed 1 begins with the first kind.
+    let first = (seed.wrapping_sub(1) % kinds.len() as u64) as usize;
     let upgrade_at = campaign.rng.random_range(0..faults.div_ceil(10));
     let begun = Instant::now();
     for number in 0..faults {
         if seconds.is_some_and(|seconds| begun.elapsed() > seconds) {
             break;
         }
-        let fault = *kinds.iter().cycle().nth(number).expect("a fault of this name");
+        let fault = kinds[(first + number) % kinds.len()];
         let restores = campaign.restores * faults < (number + 1) * restores;
         let run = campaign.run_fault(fault, restores, number == upgrade_at);
         if timeout(FAULT_WITHIN, run).await.is_err() {

@@ -248,6 +248,16 @@ impl NatsServers {
         self.dir.path().join(format!("n{at}"))
     }
 
+    /// Replaces a text in the configuration of a server, for its next start or SIGHUP.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be changed.
+    pub fn configure(&self, at: usize, from: &str, to: &str) -> io::Result<()> {
+        let file = self.file(at, "conf");
+        fs::write(&file, fs::read_to_string(&file)?.replace(from, to))
+    }
+
     /// The id of a server's process, for tests that send it signals; `None` if it was killed.
     pub fn pid(&self, at: usize) -> Option<u32> {
         self.servers[at].child.as_ref().map(Child::id)

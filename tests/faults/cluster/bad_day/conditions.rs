@@ -42,8 +42,16 @@ impl Condition {
         matches!(self, Self::Stopped | Self::Paused | Self::Damaged)
     }
 
+    pub(super) fn lacks_a_server(&self) -> bool {
+        matches!(self, Self::Stopped | Self::Paused)
+    }
+
+    pub(super) fn denies_deletions(&self) -> bool {
+        matches!(self, Self::DenyDelete | Self::NoPermission)
+    }
+
     pub(super) fn prevents_erasure(&self) -> bool {
-        matches!(self, Self::Stopped | Self::Paused | Self::DenyDelete | Self::NoPermission)
+        self.lacks_a_server() || self.denies_deletions()
     }
 
     pub(super) fn binary(&self) -> Option<&Path> {
@@ -92,6 +100,13 @@ impl Day {
             Some(pid) => rig::signal(pid, Signal::CONT).unwrap(),
             None => self.cluster.nats.restart(FAILING).unwrap(),
         }
+    }
+
+    /// Checks that the first node has reported a denial of deletions if and only if there is one.
+    pub(super) fn check_denial(&self) {
+        let log = self.nodes.lock()[0].as_ref().unwrap().server.log();
+        let is_denied = self.conditions.iter().any(Condition::denies_deletions);
+        assert_eq!(log.contains("NATS does not permit this node"), is_denied);
     }
 
     fn damage_checkpoint(&mut self) {

@@ -9,7 +9,7 @@ use futures::{FutureExt, StreamExt, stream};
 use rand::Rng;
 use rand::rngs::SmallRng;
 use streamkeeper_testkit::stream::MOUNT;
-use streamkeeper_testkit::{Request, Stream, until};
+use streamkeeper_testkit::{Request, Stream, rig, until};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
@@ -17,6 +17,7 @@ use super::conditions::Condition;
 use super::day::{Day, PATIENCE};
 use crate::cluster::kit::{SHARDS, name_on};
 use crate::cluster::moves::serve;
+use crate::cluster::operators::cluster_command;
 
 /// Size of an append that becomes a group of its own.
 const GROUP_BYTES: usize = 2100;
@@ -219,12 +220,36 @@ impl Day {
         }
     }
 
+    /// Removes a message from all replicas. `doctor` names its stream, unless an absent server may
+    /// have the message. Only the long form waits for that slower case.
+    pub(super) async fn lose_a_message(&self) {
+        let lacks_a_server = self.conditions.iter().any(Condition::lacks_a_server);
+        if lacks_a_server && !rig::is_long() {
+            return;
+        }
+        let name = self.name("lost");
+        self.fill("lost", 2).await;
+        self.shard.lose_beginning(&name).await;
+        let finding = if lacks_a_server {
+            "the check is incomplete".to_owned()
+        } else {
+            format!("`{name}` is corrupt")
+        };
+        let is_found = async || {
+            let output = block_in_place(|| cluster_command(&self.cluster, &["doctor"]));
+            let said = String::from_utf8(output.stdout).unwrap();
+            assert!(said.matches("is corrupt").count() <= usize::from(!lacks_a_server), "{said}");
+            said.contains(&finding).then_some(())
+        };
+        until(PATIENCE, &finding, is_found).await;
+    }
+
     async fn doctor(&self) {
         let is_right = |output: &Output| {
             let said = String::from_utf8_lossy(&output.stdout);
             let says = |text| said.contains(text);
-            let is_away = |it: &Condition| matches!(it, Condition::Stopped | Condition::Paused);
-            let is_named = !self.conditions.iter().any(is_away) || says("n1 is away");
+            let is_named =
+                !self.conditions.iter().any(Condition::lacks_a_server) || says("n1 is away");
             let is_damaged = self.conditions.contains(&Condition::Damaged) && says(" lack");
             is_named && !says("not checked") && (output.status.success() || is_damaged)
         };
