@@ -3,6 +3,7 @@
 mod command_line;
 mod disk_usage;
 mod metrics;
+mod observer_actions;
 mod operation;
 mod request_ids;
 mod restart;
