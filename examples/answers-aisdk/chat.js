@@ -1,19 +1,22 @@
-import { convertToModelMessages, createUIMessageStreamResponse, generateId, streamText, toUIMessageStream } from "ai"
-import { createAnswers } from "streamkeeper/answers"
+import { createUIMessageStreamResponse, generateId, streamText, toUIMessageStream } from "ai"
+import { createAnswers, mergeAnswer, mergeQuestion } from "streamkeeper/answers"
 import { model } from "./model.js"
+import { messageMetadata, toPrompt } from "./partial.js"
 
-const answers = createAnswers({ format: "ai-sdk-tools", runAhead: true }) // reads STREAM_URL and STREAM_AUTH
+const settings = { format: "ai-sdk-tools", runAhead: true, onEnd() {} }
+const answers = createAnswers(settings) // reads STREAM_URL and STREAM_AUTH
 const name = (id, user = "guest") => ["users", user, id]
 
-export async function send(request, user) {
-  const { id, messages, key } = await request.json()
-  return answers.keep(name(id, user), async ({ signal, save }) => {
-    await save(messages)
-    const prompt = await convertToModelMessages(messages, { ignoreIncompleteToolCalls: true })
-    const { stream } = streamText({ model, messages: prompt, abortSignal: signal })
-    const options = { originalMessages: messages, generateMessageId: generateId, onEnd: (end) => save(end.messages) }
+export async function send(request, user, waitUntil) {
+  const body = await request.json()
+  return createAnswers({ ...settings, waitUntil }).keep(name(body.id, user), async ({ signal, update }) => {
+    const messages = await update((stored) => mergeQuestion(stored, body))
+    if (!messages) return new Response("The chat has changed on another device.", { status: 409 })
+    const { stream } = streamText({ model, messages: await toPrompt(messages), abortSignal: signal })
+    const onEnd = (end) => update((stored) => mergeAnswer(stored, end.messages))
+    const options = { originalMessages: messages, generateMessageId: generateId, messageMetadata, onEnd }
     return createUIMessageStreamResponse({ stream: toUIMessageStream({ stream, ...options }) })
-  }, { request, key })
+  }, { request, key: body.key })
 }
 
 export function resume(id, user, request) {

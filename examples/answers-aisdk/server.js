@@ -22,7 +22,7 @@ const page = `<!doctype html>
   body { max-width: 40rem; margin: 2rem auto; padding: 0 1rem; font: 1rem/1.5 system-ui }
   p { white-space: pre-wrap }
   .user { margin-left: 25%; padding: 0.5rem 1rem; border-radius: 1rem; background: #e8eef7 }
-  [role="status"] { color: #52606d }
+  small, [role="status"] { color: #52606d }
   [role="alert"] { color: #b42318 }
   input, button { margin: 0 0.5rem 0.5rem 0; padding: 0.4rem 0.8rem; font: inherit }
   input, button { border: 1px solid #8794a1; border-radius: 0.5rem; background: none }
@@ -30,7 +30,11 @@ const page = `<!doctype html>
 </style>
 <main></main>
 <script type="module" src="/page.js"></script>`
-const bundle = { absWorkingDir: import.meta.dirname, entryPoints: ["page.jsx"], format: "esm", jsx: "automatic" }
+const contents = `
+  import { createRoot } from "react-dom/client"
+  import Page from "./page.jsx"
+  createRoot(document.querySelector("main")).render(<Page id={location.pathname.slice(1)} />)`
+const bundle = { stdin: { contents, loader: "jsx", resolveDir: import.meta.dirname }, format: "esm", jsx: "automatic" }
 let script
 
 const app = new Hono()
@@ -53,6 +57,7 @@ app.onError((error, c) => {
   console.error(error)
   if (!(error instanceof AnswerError)) return c.text("The request failed. The terminal of the chat shows why.", 500)
   if (error.code === "invalid_name") return c.text("A chat cannot have this id.", 400)
+  if (error.code === "invalid_option") return c.text("The request is not valid.", 400)
   return c.text(`Streamkeeper cannot be used (${error.code}). Check that it runs, STREAM_URL and STREAM_AUTH.`, 503)
 })
 const server = serve({ fetch: app.fetch, hostname: "127.0.0.1", port: Number(process.env.PORT ?? 3000) }, ({ port }) => {
@@ -60,6 +65,7 @@ const server = serve({ fetch: app.fetch, hostname: "127.0.0.1", port: Number(pro
 })
 process.once("SIGTERM", async () => {
   server.close()
-  await shutdown()
+  // The deadline must exceed your longest answer.
+  await shutdown({ timeout: Number(process.env.SHUTDOWN_SECONDS ?? 600) })
   process.exit()
 })

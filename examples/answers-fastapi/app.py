@@ -18,13 +18,14 @@ from fastapi.staticfiles import StaticFiles
 from pydantic import BaseModel
 
 import streamkeeper
+from streamkeeper import merge_answer, merge_question
 
 app = FastAPI()
 app.add_middleware(streamkeeper.ResumableMiddleware)
 app.mount("/static", StaticFiles(packages=[("streamkeeper", "static")]))
 answers = streamkeeper.Answers(format="ai-sdk", run_ahead=True)
 
-# Otherwise the Back button shows an old history, and the next question would save that one.
+# Otherwise the Back button shows an old history.
 NO_STORE = {"cache-control": "no-store"}
 PACE_SECONDS = int(os.environ.get("PACE", "150")) / 1000
 SCRIPT = (
@@ -55,30 +56,46 @@ class Question(BaseModel):
     id: str
     messages: list[dict[str, Any]]
     key: str | None = None
+    trigger: str | None = None
+    seen: list[str] | None = None
 
 
-def event(**data: str) -> str:
+def event(**data: object) -> str:
     return f"data: {json.dumps(data)}\n\n"
+
+
+def has_text(message: dict[str, Any]) -> bool:
+    """An early stop or failure leaves an empty answer, which providers refuse in a prompt."""
+    return any(part.get("text", "").strip() for part in message.get("parts", []))
 
 
 @app.post("/api/chat")
 async def ask(request: Request, question: Question, user: User) -> Response:
-    reply_id, text = secrets.token_hex(8), {"type": "text", "text": ""}
+    text = {"type": "text", "text": ""}
+    reply = {"id": secrets.token_hex(8), "role": "assistant", "parts": [text]}
+    messages: list[Any] | None = None
 
     async def save(end: streamkeeper.End) -> None:
-        await end.save([*question.messages, {"id": reply_id, "role": "assistant", "parts": [text]}])
+        ended = {**reply, "metadata": {"isPartial": end.reason != "done"}}
+        await run.update(
+            lambda stored: merge_answer(stored, [*messages, ended]) if messages else None
+        )
 
     run = await answers.keep(request, ["users", user, question.id], key=question.key, on_end=save)
-    await run.save(question.messages)
+    messages = await run.update(lambda stored: merge_question(stored, question.model_dump()))
+    if messages is None:
+        raise HTTPException(409, "The chat has changed on another device.")
+    prompt = list(filter(has_text, messages))
 
     async def events() -> AsyncIterator[str]:
-        yield event(type="start", messageId=reply_id) + event(type="text-start", id="0")
-        async for delta in model(question.messages):
+        yield event(type="start", messageId=reply["id"], messageMetadata={"isPartial": True})
+        yield event(type="text-start", id="0")
+        async for delta in model(prompt):
             text["text"] += delta
             yield event(type="text-delta", id="0", delta=delta)
         yield (
             event(type="text-end", id="0")
-            + event(type="finish", finishReason="stop")
+            + event(type="finish", finishReason="stop", messageMetadata={"isPartial": False})
             + "data: [DONE]\n\n"
         )
 
@@ -110,6 +127,8 @@ async def report(request: Request, error: streamkeeper.AnswerError | HTTPExcepti
     if error.code == "invalid_name":
         return PlainTextResponse("A chat cannot have this id.", 400)
     logging.error("%s", error)
+    if error.code == "invalid_option":
+        return PlainTextResponse("The request is not valid.", 400)
     return PlainTextResponse(
         f"Streamkeeper cannot be used ({error.code}). Check STREAM_URL and STREAM_AUTH.", 503
     )

@@ -16,7 +16,7 @@ from fastapi.middleware.cors import CORSMiddleware
 from fastapi.middleware.gzip import GZipMiddleware
 
 import streamkeeper
-from kit import ROOT, Chat, fetch, install, until
+from kit import ROOT, Chat, fetch, install
 from site_kit import RawTab, Site, events, silent_after
 
 PAGES = [*ROOT.glob("docs/ai/answers-python*.md"), ROOT / "docs/ai/answers-existing.md"]
@@ -116,7 +116,8 @@ def test_the_complete_chat_works_with_the_key_of_the_guide(folder):
         for tab in tabs:
             tab.leave()
         assert chat.resume(worker).end().text.startswith("A script")
-        assert until(lambda: chat.history(worker)[1:], "saved answer")[0].startswith("A script")
+        *questions, answer = chat.history(worker)
+        assert (questions[0], questions[-1], answer[:8]) == ("first", "second", "A script")
 
 
 def test_the_test_of_the_guide_passes(folder):

@@ -1,5 +1,7 @@
 // One set of scenarios in Chromium for all four example applications, with their default times.
 // People copy these examples, so a fix must reach each of them.
+//
+// STREAMKEEPER_TAB_RUNS repeats the scenario in which two tabs take turns, for the examples of `keep`.
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
@@ -20,6 +22,7 @@ const EXAMPLES = {
   "chat-fastapi": [...python, "app.py"],
 }
 const PATIENCE_MS = 180_000
+const TAB_RUNS = Number(process.env.STREAMKEEPER_TAB_RUNS ?? (isLong ? 20 : 1))
 
 // Other tests build the page in the checkout meanwhile.
 const folder = mkdtempSync(join(tmpdir(), "streamkeeper-examples-"))
@@ -38,6 +41,14 @@ async function openTab(url, context) {
   const page = await open(url, { context, expected: /^console: / })
   page.setDefaultTimeout(PATIENCE_MS)
   return page
+}
+
+/** Opens the page's chat in another tab. A page may choose the chat's address only when it has loaded. */
+async function openBeside(page, { url }) {
+  await page.getByLabel("Your message").waitFor()
+  const other = await openTab(url + (await page.evaluate(() => location.pathname + location.hash)), page.context())
+  await other.getByLabel("Your message").waitFor()
+  return other
 }
 
 /** Asks, and waits for the first word of the answer. */
@@ -69,6 +80,16 @@ function scenarios(name, command) {
     await app.start()
     killed = await openTab(app.url)
     await ask(killed, "killed")
+  })
+
+  test("an idle tab shows the other tab's question and its live answer", async (context) => {
+    const page = await openTab(app.url)
+    context.after(() => page.context().close())
+    const other = await openBeside(page, app)
+    await ask(page, "first")
+    await stopButton(other).waitFor()
+    await other.getByText(/^A /).waitFor()
+    assert.deepEqual(await textsOf(other, "user"), ["first"])
   })
 
   test("a stop in a second tab ends the answer in both", async (context) => {
@@ -110,6 +131,28 @@ function scenarios(name, command) {
       await showsAnswersTo(page, "first")
     })
 
+    for (let run = 1; run <= (name.startsWith("answers") ? TAB_RUNS : 1); run++) {
+      test(`two tabs take turns, and agree although one has missed two questions (run ${run})`, async (context) => {
+        const relay = await network(context, app)
+        const phone = await openTab(app.url)
+        context.after(() => phone.context().close())
+        const laptop = await openBeside(phone, relay)
+        await ask(laptop, "first")
+        for (const tab of [laptop, phone]) await showsAnswersTo(tab, "first")
+        relay.isDown = true
+        relay.cut()
+        const questions = ["first"]
+        for (const question of ["second", "third"]) {
+          questions.push(question)
+          await ask(phone, question)
+          await showsAnswersTo(phone, ...questions)
+        }
+        relay.isDown = false
+        await ask(laptop, "fourth")
+        for (const tab of [laptop, phone]) await showsAnswersTo(tab, ...questions, "fourth")
+      })
+    }
+
     if (name === "answers-aisdk") recoveryOfUseChat(app)
     if (name.startsWith("answers")) pageWithoutHistory(app)
 
@@ -136,7 +179,7 @@ function pageWithoutHistory(app) {
   })
 }
 
-/** When the user returns to the tab, `useChat` resumes by itself, but only after a network error. */
+/** When the user returns to the tab, `watch` completes the answer and removes the error. */
 function recoveryOfUseChat(app) {
   for (const status of [401, ...(isLong ? [502] : [])]) {
     test(`useChat recovers after resumableFetch has given up with status ${status}`, async (context) => {

@@ -43,9 +43,9 @@ writeFileSync(join(folder, "tool-chat.js"), chatJs.replace(/"ai"|"\.\/model\.js"
 const { calls, openTab } = await import(join(folder, "tools.js"))
 const routes = await import(join(folder, "tool-chat.js"))
 
-test("the guide has the routes of the example and the tested packages, and its routes take 26 lines", () => {
+test("the guide has the routes of the example and the tested packages, and its routes take 30 lines", () => {
   assert.equal(chatJs, readFileSync(join(sources, "chat.js"), "utf8"))
-  assert.ok(chatJs.trimEnd().split("\n").length <= 26)
+  assert.ok(chatJs.trimEnd().split("\n").length <= 30)
   for (const [name, version] of packages) {
     const installed = JSON.parse(readFileSync(join(example, "../node_modules", name, "package.json"), "utf8"))
     assert.ok(`${installed.version}.`.startsWith(`${version}.`), `${name} is ${installed.version}`)

@@ -1,0 +1,98 @@
+// A deploy of each set-up that the guides of `keep` show, with the files and commands of those guides.
+// The long form adds Next.js, and its answers take a minute.
+
+import assert from "node:assert/strict"
+import { execFileSync } from "node:child_process"
+import { once } from "node:events"
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { createServer } from "node:net"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { after, describe, test } from "node:test"
+import { Program } from "../../../sdk/js/test/kit.mjs"
+import { Chat, eventually, isLong } from "./kit.mjs"
+
+const root = join(import.meta.dirname, "../../..")
+const guides = ["typescript", "python"].map((name) => readFileSync(join(root, `docs/ai/answers-${name}.md`), "utf8")).join("")
+const line = (pattern) => guides.split("\n").find((text) => pattern.test(text))
+const ANSWER_MS = isLong ? 60_000 : 3000
+const folders = []
+
+/** A folder with the guide's chat.js, in which these commands have run. */
+function project(parent, ...commands) {
+  const cwd = mkdtempSync(join(parent, "streamkeeper-deploy-"))
+  folders.push(cwd)
+  writeFileSync(join(cwd, "package.json"), '{"type":"module"}')
+  writeFileSync(join(cwd, "chat.js"), /^```js\n([^]*?)^```$/m.exec(guides)[1])
+  execFileSync("bash", ["-ec", commands.join("\n")], { cwd, env: { ...process.env, CLONE: root, NEXT_TELEMETRY_DISABLED: "1" } })
+  return cwd
+}
+
+const folder = project(tmpdir(), line(/^cp .*server\.js/), line(/^cp .*app\.py/))
+symlinkSync(join(import.meta.dirname, "apps/node_modules"), join(folder, "node_modules"))
+const uvicorn = line(/^uvicorn .*graceful/).replace(/\d+$/, "${SHUTDOWN_SECONDS:-$&}")
+const SETUPS = {
+  Hono: { folder, words: 56, command: line(/^node server/) },
+  FastAPI: { folder, words: 35, command: `${process.env.STREAMKEEPER_PYTHON ?? "python3"} -m ${uvicorn} --port $PORT` },
+}
+if (isLong) {
+  const { installNpm } = await import("../../../sdk/suite/kit/install.js")
+  const parent = installNpm("next-guide", line(/^npm install \.\//).split(" ").slice(3).concat(line(/^npm install next/).split(" ")[2]))
+  const unpack = "tar -xzf streamkeeper-*.tgz --transform=s,^package,node_modules/streamkeeper,"
+  const built = project(parent, `${line(/^npm pack/)} --silent`, unpack, line(/^cp .*server\.js/), line(/^cp .*instrumentation/), line(/^npx next build/))
+  SETUPS["Next.js"] = { folder: built, words: 56, command: `../${line(/^node_modules.*next start/)} -H 127.0.0.1` }
+}
+
+const server = await Program.server().start()
+after(() => Program.endAll().then(() => folders.forEach((path) => rmSync(path, { recursive: true }))))
+
+async function start({ folder, command }, ...variables) {
+  const probe = createServer().listen(0, "127.0.0.1")
+  await once(probe, "listening")
+  const { port } = probe.address()
+  await once(probe.close(), "close")
+  const script = `cd '${folder}'; echo listening on http://127.0.0.1:$PORT; exec ${command}`
+  variables.push(`PORT=${port}`, `STREAM_URL=${server.url}/v1/stream`, `PYTHONPATH=${root}/sdk/python`, "NEXT_TELEMETRY_DISABLED=1")
+  const worker = await new Program(() => ["env", [...variables, "bash", "-c", script]]).start()
+  await eventually("the start", () => new Chat().messages(worker).catch(() => false), 300_000)
+  return worker
+}
+
+/** Sends SIGTERM, and returns the milliseconds until the exit. The deadline of the guides is much later. */
+async function terminate(worker) {
+  const began = Date.now()
+  let hasExited = false
+  worker.kill("SIGTERM").then(() => (hasExited = true))
+  await eventually("the exit", () => hasExited, ANSWER_MS + 120_000)
+  return Date.now() - began
+}
+
+async function deploy(context, setup) {
+  const pace = `PACE=${Math.ceil(ANSWER_MS / setup.words)}`
+  const successor = await start(setup)
+  async function interrupt(hasTab, ...variables) {
+    const worker = await start(setup, ...variables)
+    const chat = new Chat()
+    const reader = await chat.ask(worker, "Hello").has(1)
+    if (!hasTab) await reader.leave()
+    context.diagnostic(`${variables}, ${hasTab ? "a" : "no"} tab: exit after ${await terminate(worker)} ms`)
+    const [, { metadata }] = await chat.messages(successor)
+    const [, text] = await chat.history(successor)
+    assert.ok(text.startsWith(reader.text), text)
+    return { end: await reader.done, isWhole: text.includes("every tab."), ...metadata }
+  }
+  async function finishes(hasTab) {
+    const end = hasTab ? "finished" : "left"
+    assert.deepEqual(await interrupt(hasTab, pace), { end, isWhole: true, isPartial: false })
+  }
+  async function outlasts(hasTab) {
+    const end = hasTab ? "error" : "left"
+    assert.deepEqual(await interrupt(hasTab, "PACE=2000", "SHUTDOWN_SECONDS=1"), { end, isWhole: false, isPartial: true })
+  }
+  await Promise.all([finishes(false), outlasts(true), ...(isLong ? [finishes(true), outlasts(false)] : [])])
+  context.diagnostic(`idle: exit after ${await terminate(successor)} ms`)
+}
+
+describe("a deploy finishes answers, saves those that outlast its deadline, and does not delay an idle worker", { concurrency: true }, () => {
+  for (const [name, setup] of Object.entries(SETUPS)) test(name, (context) => deploy(context, setup))
+})

@@ -1,0 +1,62 @@
+// What a browser gives a page: a document that can be hidden, and a network that can fail.
+
+import { setMaxListeners } from "node:events"
+
+export class Tab {
+  document = Object.assign(new EventTarget(), { visibilityState: "visible", defaultView: new EventTarget() })
+  isOnline = true
+  /** A function for each open request, which makes it fail. */
+  #open = new Set()
+  #backend
+
+  constructor(backend, id, makePage) {
+    this.#backend = backend
+    this.id = id
+    setMaxListeners(0, this.document, this.document.defaultView)
+    this.page = makePage(this)
+  }
+
+  get isQuiet() {
+    return !this.#open.size && !this.page.view().isBusy
+  }
+
+  setVisible(isVisible) {
+    this.document.visibilityState = isVisible ? "visible" : "hidden"
+    this.document.dispatchEvent(new Event("visibilitychange"))
+  }
+
+  setOnline(isOnline) {
+    this.isOnline = isOnline
+    if (isOnline) this.document.defaultView.dispatchEvent(new Event("online"))
+    else for (const fail of this.#open) fail(new TypeError("network error"))
+  }
+
+  close() {
+    this.setVisible(false)
+    this.setOnline(false)
+    this.page.close()
+  }
+
+  /** A request that has been sent reaches the backend, even if its response is lost. */
+  fetch = async (path, { signal, ...init } = {}) => {
+    signal?.throwIfAborted()
+    if (!this.isOnline) throw new TypeError("Failed to fetch")
+    let fail
+    const failed = new Promise((_, reject) => (fail = reject))
+    const forget = () => this.#open.delete(fail)
+    this.#open.add(fail)
+    signal?.addEventListener("abort", () => fail(signal.reason))
+    const responded = this.#backend.fetch(path, init).then((response) => ({ response, reader: response.body?.getReader() }))
+    failed.catch(() => (forget(), responded.then(({ reader }) => reader?.cancel()))).catch(() => {})
+
+    const { response, reader } = await Promise.race([failed, responded])
+    if (!reader) return forget(), response
+    async function pull(controller) {
+      const { done, value } = await Promise.race([failed, reader.read()])
+      if (!done) return controller.enqueue(value)
+      forget()
+      controller.close()
+    }
+    return new Response(new ReadableStream({ pull, cancel: fail }), response)
+  }
+}
