@@ -7,7 +7,8 @@ use clap::{ArgMatches, Args, Command, Subcommand};
 use streamkeeper_server::ServerConfig;
 use streamkeeper_server::config::adjusted::{adjusted_values, unknown_variables};
 use streamkeeper_server::config::file::{ConfigFile, Source, flags, is_switch};
-use streamkeeper_server::config::{RestartRule, Settings};
+use streamkeeper_server::config::{DIFFERENT_IF_OMITTED, RestartRule, Settings};
+use url::Url;
 
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
@@ -76,6 +77,7 @@ fn show(
             .get_raw(id)
             .map(|values| values.map(|value| value.to_string_lossy().into_owned()).collect())
             .unwrap_or_default();
+        let is_given = file.source(matches, flag) != Source::Default;
         let source = match file.source(matches, flag) {
             Source::Flag => format!("--{name}"),
             Source::Variable => {
@@ -94,14 +96,16 @@ fn show(
             values.iter().map(|value| toml_string(&without_secret(value))).collect();
         let value = match (is_switch(flag), quoted.as_slice()) {
             (true, _) => matches.get_flag(id).to_string(),
-            (false, []) => {
+            // An empty list that replaces a default is a setting.
+            (false, []) if !is_given || flag.get_default_values().is_empty() => {
                 writeln!(out, "# {name} is not set")?;
                 continue;
             }
             (false, [one]) => one.clone(),
             (false, several) => format!("[{}]", several.join(", ")),
         };
-        writeln!(out, "{name} = {value} # {source}")?;
+        let comment = if !is_given && DIFFERENT_IF_OMITTED.contains(&name) { "# " } else { "" };
+        writeln!(out, "{comment}{name} = {value} # {source}")?;
     }
     Ok(())
 }
@@ -113,10 +117,13 @@ fn toml_string(text: &str) -> String {
 
 /// A value without the names, passwords and tokens that its URLs hold.
 fn without_secret(value: &str) -> String {
+    // In the URLs of NATS, an `@` after a slash may end a token. In these, it belongs to the path.
+    let has_path = |url: &Url| ["file", "https", "http", "s3", "gs", "az"].contains(&url.scheme());
+    let is_public = |url: Url| has_path(&url) && !url.authority().contains('@');
     let url = |url: &str| {
         let (scheme, rest) = url.split_once("://")?;
         let (_, host) = rest.rsplit_once('@')?;
-        Some(format!("{scheme}://(hidden)@{host}"))
+        (!Url::parse(url).is_ok_and(is_public)).then(|| format!("{scheme}://(hidden)@{host}"))
     };
     let shown = |text: &str| url(text).unwrap_or_else(|| text.to_owned());
     value.split(',').map(shown).collect::<Vec<_>>().join(",")
@@ -140,6 +147,9 @@ mod tests {
         for (value, shown) in [
             ("nats://u:p@a:4222,nats://token@b", "nats://(hidden)@a:4222,nats://(hidden)@b"),
             ("https://streams.example", "https://streams.example"),
+            ("nats://to/ken@b", "nats://(hidden)@b"),
+            ("https://u:p@login.example/keys", "https://(hidden)@login.example/keys"),
+            ("https://login.example/keys/a@b", "https://login.example/keys/a@b"),
             ("ops@streams.example", "ops@streams.example"),
         ] {
             assert_eq!(without_secret(value), shown);

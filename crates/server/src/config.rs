@@ -49,6 +49,8 @@ pub use archive::ArchiveConfig;
 pub use auth::AuthConfig;
 pub use cluster::{ClusterConfig, NatsConfig};
 pub use connections::ConnectionConfig;
+#[doc(hidden)]
+pub use given::DIFFERENT_IF_OMITTED;
 pub use limits::LimitConfig;
 pub use listen::ListenAddress;
 pub use live_appends::LiveAppendConfig;

@@ -6,6 +6,10 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use clap::{Args, FromArgMatches};
+use streamkeeper_server::ServerConfig;
+use streamkeeper_server::config::Settings;
+use streamkeeper_server::config::file::load;
 use tempfile::TempDir;
 
 fn run(args: &[&str], variables: &[(&str, &str)]) -> Output {
@@ -213,5 +217,43 @@ fn a_file_is_read_however_it_was_saved() {
 fn quotas_that_would_limit_nothing_are_refused() {
     for text in ["streams=2:acme/,streams=1:b/", "streams=2:acme/;streams=1:b/"] {
         assert!(refused(&format!("quota = {text:?}")).contains("a space separates two quotas"));
+    }
+}
+
+/// The configuration with which a server would run, including which settings it regards as given.
+fn in_effect(path: &str) -> ServerConfig {
+    let command = ServerConfig::augment_args(clap::Command::new("streamkeeper"));
+    let command = command.mut_args(|flag| flag.env(None::<&str>));
+    let loaded = load(command, ["streamkeeper", "--config", path].map(Into::into)).unwrap();
+    let config = ServerConfig::from_arg_matches(&loaded.matches).unwrap();
+    Settings::with_file(config, &loaded.matches, &loaded.file).config
+}
+
+#[test]
+fn a_server_on_the_shown_configuration_equals_the_original() {
+    let sample = include_str!("../../../../deploy/streamkeeper.toml").lines();
+    let sample = sample.filter_map(|line| line.strip_prefix("# ")?.split_once(" = "));
+    let sample: Vec<_> = sample.filter(|(key, _)| !key.contains(' ')).collect();
+    assert!(sample.len() > 100, "only {sample:?} were found");
+    // Some settings exclude each other, so it takes two servers to use them all.
+    let all_but = |excluded: &[&str]| {
+        let used = sample.iter().filter(|(key, _)| !excluded.contains(key));
+        used.map(|(key, value)| format!("{key} = {value}\n")).collect::<Vec<_>>().concat()
+    };
+    let node = all_but(&["archive", "local-bytes", "acme-domain", "acme-contact"]);
+    for original in [
+        "",
+        &all_but(&["tls-cert", "tls-key", "tls-client-ca", "node-name", "advertise", "cluster-ca"]),
+        &node.replace("\"log\"", "\"jetstream\"").replace("\"http://", "\"https://"),
+        "memory = '128MiB'\nconceal = true\nbase-path = []\narchive = 'file:///home/ann@work/a'",
+    ] {
+        let (_dir, path) = file(original);
+        let expected = format!("{:#?}", in_effect(&path));
+        fs::write(&path, shown(&["--config", &path], &[])).unwrap();
+        let found = format!("{:#?}", in_effect(&path));
+        expected
+            .lines()
+            .zip(found.lines())
+            .for_each(|(expected, found)| assert_eq!(found, expected));
     }
 }

@@ -15,6 +15,9 @@ const AWAKE_STREAMS: &str = "max-awake-streams";
 const LIVE_APPENDS: &str = "max-live-appends";
 const BASE_PATH: &str = "base-path";
 
+/// The settings that behave differently when they are omitted.
+pub const DIFFERENT_IF_OMITTED: [&str; 3] = [AWAKE_STREAMS, LIVE_APPENDS, BASE_PATH];
+
 /// The names of those three settings that a flag, a variable or the configuration file has set.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct GivenSettings(BTreeSet<&'static str>);
@@ -26,7 +29,7 @@ impl GivenSettings {
             let flag = flags(&command).find(|flag| flag.get_long() == Some(name));
             flag.is_some_and(|flag| file.source(matches, flag) != Source::Default)
         };
-        Self([AWAKE_STREAMS, LIVE_APPENDS, BASE_PATH].into_iter().filter(is_given).collect())
+        Self(DIFFERENT_IF_OMITTED.into_iter().filter(is_given).collect())
     }
 
     pub(super) fn contains(&self, flag: &str) -> bool {
