@@ -15,6 +15,15 @@ config:
 # (kubectl port-forward). With keys, ":4438" lets Prometheus in.
 adminListen: 127.0.0.1:4438
 
+# Alerts, for the Prometheus Operator. They need adminListen ":4438".
+monitoring:
+  # The rules. With them, the chart adds a PrometheusRule and a PodMonitor: --set-file monitoring.rules=deploy/alerts.yaml
+  rules: ""
+  # The entry of secretName with a key that has the grant admin:*, such as operator.key.
+  key: ""
+  # The labels by which your Prometheus selects both objects, such as `release: prometheus`.
+  labels: {}
+
 # Secret with the files that the configuration names below /etc/streamkeeper/secrets: keys.json, cert.pem, key.pem. With
 # keys.json in it, set config.keys to /etc/streamkeeper/secrets/keys.json.
 secretName: ""

@@ -66,6 +66,10 @@ spec:
           ports:
             - name: streams
               containerPort: 4437
+            {{- if (.Values.monitoring).rules }}
+            - name: admin
+              containerPort: {{ regexFind "[0-9]+$" (toString .Values.adminListen) }}
+            {{- end }}
           {{- $adminUrl := include "streamkeeper.adminUrl" . | quote }}
           {{- $probeVersion := include "streamkeeper.probeVersion" . }}
           # Recovering a large log or restoring an archive can take hours. The process exits if it cannot go on.

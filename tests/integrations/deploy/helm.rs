@@ -5,6 +5,7 @@ use std::fs;
 use streamkeeper_testkit::binary;
 use streamkeeper_testkit::rig::{self, Tool};
 
+use super::monitoring::ALERTS;
 use super::run;
 
 pub(super) fn template(values: &str) -> Result<String, String> {
@@ -133,4 +134,33 @@ fn the_server_gets_the_configured_values() {
     for expected in ["drain-delay = \"20s\"", "2000000", "s.default.svc", "listen = \":4437\""] {
         assert!(shown.contains(expected), "no {expected} in\n{shown}");
     }
+}
+
+#[test]
+fn on_request_the_chart_has_all_alerts_and_lets_prometheus_scrape_the_pod() {
+    if !rig::require(Tool::Program("helm")) || !rig::require(Tool::Program("promtool")) {
+        return;
+    }
+    // `--reuse-values` of an older installation lacks the key.
+    for values in ["", "monitoring=null"] {
+        assert!(!template(values).unwrap().contains("monitoring.coreos.com"));
+    }
+    let rules = "--set-file=monitoring.rules=deploy/alerts.yaml";
+    let with_rules =
+        |values| run("helm", &["template", "s", "deploy/helm", rules, "--set", values]);
+    assert!(with_rules("").unwrap_err().contains("adminListen=:4438"));
+    assert!(with_rules("adminListen=:9090,config.keys=k").unwrap_err().contains("monitoring.key"));
+    let manifests =
+        with_rules("adminListen=:9090,config.keys=k,secretName=s,monitoring.key=o.key").unwrap();
+    for expected in ["containerPort: 9090", "- port: admin", "key: o.key"] {
+        assert!(manifests.contains(expected), "no {expected} in\n{manifests}");
+    }
+    let object = manifests.split("\n---").find(|object| object.contains("kind: PrometheusRule"));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, object.unwrap().split_once("\nspec:").unwrap().1).unwrap();
+    let said = run("promtool", &["check", "rules", file.path().to_str().unwrap()]).unwrap();
+    assert!(
+        said.contains(&format!(" {} rules found", ALERTS.matches("- alert: ").count())),
+        "{said}"
+    );
 }

@@ -8,6 +8,7 @@ mod monitoring;
 mod probes;
 mod secrets;
 mod version;
+mod warnings;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -13,7 +13,7 @@ use streamkeeper_testkit::rig::{self, Tool};
 
 use super::{root, run};
 
-const ALERTS: &str = include_str!("../../../deploy/alerts.yaml");
+pub(super) const ALERTS: &str = include_str!("../../../deploy/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/grafana.json");
 
 fn metrics_in(text: &str) -> BTreeSet<&str> {
@@ -22,7 +22,7 @@ fn metrics_in(text: &str) -> BTreeSet<&str> {
 }
 
 /// The lines of `/metrics` that have values.
-fn scrape(server: &Server) -> String {
+pub(super) fn scrape(server: &Server) -> String {
     let address = (0..1500).find_map(|_| {
         sleep(Duration::from_millis(10));
         let log = server.log();
@@ -41,7 +41,8 @@ fn a_new_server_has_the_metrics_of_the_rules() {
     let flags = ["--admin-listen", "127.0.0.1:0", "--data-dir", data.path().to_str().unwrap()];
     let scraped = scrape(&Server::start(&flags).unwrap());
     let present = metrics_in(&scraped);
-    let is_optional = |name: &str| name.contains("_archive_") || name.contains("_cluster_");
+    let is_optional =
+        |name: &str| ["_archive_", "_cluster_", "_warnings"].iter().any(|part| name.contains(part));
     let needed = metrics_in(ALERTS).into_iter().filter(|name| !is_optional(name));
     let missing: Vec<_> = needed.filter(|name| !present.contains(name)).collect();
     assert!(missing.is_empty(), "a new server lacks {missing:?}");
