@@ -1,6 +1,7 @@
 //! Backups of a running server to object storage, and servers on what is restored from there.
 
 mod errors;
+mod volumes;
 
 use std::net::SocketAddr;
 use std::path::Path;
