@@ -1,16 +1,17 @@
 # syntax=docker/dockerfile:1
 # Builds the binary and puts it alone into an image: no shell, not root, and it works with a read-only root.
 
+# deploy/build-image replaces this stage by the files of a release, whose binary is faster.
 FROM rust:1.90-slim-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --locked --release --package streamkeeper-cli \
     && mkdir -p /out/data \
-    && cp target/release/streamkeeper /out/streamkeeper
+    && cp target/release/streamkeeper LICENSE crates/cli/LICENSE-THIRD-PARTY /out
 
 FROM gcr.io/distroless/cc-debian13:nonroot
 COPY --from=build /out/streamkeeper /usr/local/bin/streamkeeper
-COPY --from=build /src/LICENSE /src/crates/cli/LICENSE-THIRD-PARTY /usr/share/doc/streamkeeper/
+COPY --from=build /out/LICENSE /out/LICENSE-THIRD-PARTY /usr/share/doc/streamkeeper/
 COPY --from=build --chown=nonroot:nonroot /out/data /data
 # The user `nonroot`, as a number: Kubernetes must see that it is not root.
 USER 65532

@@ -78,6 +78,38 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: gh release create "$GITHUB_REF_NAME" --draft --prerelease=${{ contains(github.ref_name, '-') }} --generate-notes target/release-files/*
+  image:
+    needs: release
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: ubuntu-*
+          path: target/release-files
+          merge-multiple: true
+      - name: Build the images, and try one
+        run: |
+          for processor in x86_64 aarch64; do
+            deploy/build-image target/release-files/*-"$processor"-linux.tar.gz "streamkeeper:$processor"
+          done
+          docker run --detach --read-only --publish 127.0.0.1:4437:4437 streamkeeper:x86_64
+          curl --fail --retry 5 --retry-all-errors -X PUT localhost:4437/v1/stream/hello
+      - name: Publish them under one tag
+        if: github.event_name == 'push'
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          image=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          for processor in x86_64 aarch64; do
+            docker tag "streamkeeper:$processor" "$image-$processor"
+            docker push "$image-$processor"
+          done
+          docker buildx imagetools create --tag "$image" "$image-x86_64" "$image-aarch64"
   site:
     needs: check
     runs-on: ubuntu-24.04
