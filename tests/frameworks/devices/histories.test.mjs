@@ -4,8 +4,9 @@
 // STREAMKEEPER_DEVICE_HISTORIES sets the number of histories for each example.
 
 import assert from "node:assert/strict"
+import { once } from "node:events"
 import { test } from "node:test"
-import { setTimeout as sleep } from "node:timers/promises"
+import { setImmediate as turn, setTimeout as sleep } from "node:timers/promises"
 import { isDeepStrictEqual } from "node:util"
 import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
 import { IS_LONG, checkCases } from "../../chats/kit/random.mjs"
@@ -22,7 +23,7 @@ const isWhole = (text) => text.endsWith("whole.")
 const outline = (messages) => messages.map((message) => `${message.role}: ${message.text ?? textOf(message)}`)
 
 class History {
-  /** Each edit and regeneration: its `question`, and the ids that its page had `seen`. */
+  /** For each edit and regeneration, the ids that its page showed. */
   #rewrites = []
   /** The page that has asked each question, by its text. */
   #askers = new Map()
@@ -42,16 +43,17 @@ class History {
     for (let step = 0; step < STEPS; step++) {
       await this.#loaded()
       const index = this.random(this.tabs.length)
-      const action = this.pick(this.#possible(this.tabs[index]))
       const text = `q${step} ${this.pick(this.example.kinds)}`
       const pace = this.pick(["at once", "begun", "begun", "quiet", "quiet"])
-      const isCalm = pace === "quiet" && this.tabs[index].isOnline && /ask|edit|regenerate|approve/.test(action) && (await this.#isCurrent(index))
+      const isCalm = pace === "quiet" && this.tabs[index].isOnline && (await this.#isCurrent(index))
+      const action = this.pick(this.#possible(this.tabs[index]))
       this.steps.push(`${index} ${action} (${text}; ${pace})`)
       const expect = this.#act(index, action, text)
-      await sleep(5)
+      // React renders in a later turn of the event loop.
+      await sleep(5).then(turn)
       if (pace === "begun") await eventually("a response", () => !this.#pending)
       if (pace === "quiet") await eventually("the end", () => this.#isQuiet())
-      if (isCalm) await this.#until(async () => expect(await this.#stored()))
+      if (isCalm && expect) await this.#until(async () => expect(await this.#stored()))
       this.tabs.forEach(checkPage)
     }
     await this.#converge()
@@ -92,11 +94,12 @@ class History {
         const questions = page.messages().filter(({ role }) => role === "user")
         const question = action === "edit" ? this.pick(questions) : questions.at(-1)
         const seen = page.messages().map(({ id }) => id)
-        this.#rewrites.push({ question: question.id, seen })
+        this.#rewrites.push(seen)
         // The user discards these, whether they have been sent or not.
         if (action === "edit") for (const later of questions.slice(questions.indexOf(question))) this.#askers.delete(textOf(later))
-        if (action === "edit") page.edit(question.id, text)
-        else page.regenerate()
+        const sent = action === "edit" ? page.edit(question.id, text) : page.regenerate()
+        // The page may have caught up since it was last rendered.
+        sent.catch((error) => assert.match(error.message, /message .* not found/))
         return (stored) => {
           checkAnswered(stored, action === "edit" ? text : textOf(question))
           assert.deepEqual([stored.at(-2).id, seen.includes(stored.at(-1).id)], [question.id, false])
@@ -104,6 +107,8 @@ class History {
       }
       case "approve":
         page.approve(approvalOf(page))
+        // `useChat` does not continue a stopped message by itself.
+        if (this.steps.some((step) => step.includes("stop"))) return undefined
         return (stored) => checkContinued(stored.at(-1), "paid")
       case "stop":
         return void page.stop()
@@ -129,9 +134,9 @@ class History {
   /** Whether nothing is going on, and this page has the history. */
   async #isCurrent(index) {
     if (!this.#isQuiet() || !(await this.#hasEnded())) return false
-    const ids = (await this.#stored()).map(({ id }) => id)
-    const shown = this.tabs[index].page.messages?.().map(({ id }) => id) ?? ids
-    return this.#isQuiet() && isDeepStrictEqual(shown, ids)
+    const stored = await this.#stored()
+    const shown = this.tabs[index].page.messages?.() ?? stored
+    return this.#isQuiet() && isDeepStrictEqual(JSON.parse(JSON.stringify(shown)), stored)
   }
 
   async #records() {
@@ -177,15 +182,14 @@ class History {
       const after = applyRecord(before, record)
       const change = `${outline(before)} became ${outline(after)}`
       assert.equal(new Set(after.map(({ id }) => id)).size, after.length, `a message is repeated: ${change}`)
-      const lastQuestion = after.findLast(({ role }) => role === "user")?.id
-      const rewrites = this.#rewrites.filter(({ question }) => question === lastQuestion)
       for (const [at, old] of before.entries()) {
         const kept = after.find(({ id }) => id === old.id)
+        const isRewritten = after.at(-1).role === "user" && this.#rewrites.some((seen) => seen.includes(old.id))
         // An answer may end just after its regeneration was accepted. The new answer then takes its place.
-        const isOvertaken = old.role === "assistant" && after[at]?.role === "assistant"
-        if (!kept) assert.ok(rewrites.some(({ seen }) => isOvertaken || seen.includes(old.id)), `a message is lost: ${change}`)
+        const isOvertaken = this.#rewrites.length > 0 && at === before.length - 1 && [old, after[at]].every((it) => it?.role === "assistant")
+        if (!kept) assert.ok((isRewritten && at >= after.length) || isOvertaken, `a message is lost: ${change}`)
         else if (old.role === "assistant") assert.ok(textOf(kept).startsWith(textOf(old)), `an answer has shrunk: ${change}`)
-        else assert.ok(textOf(kept) === textOf(old) || (old.id === lastQuestion && rewrites.length), `an edit is lost: ${change}`)
+        else assert.ok(textOf(kept) === textOf(old) || (isRewritten && kept === after.at(-1)), `an edit is lost: ${change}`)
       }
       before = after
     }
@@ -228,8 +232,8 @@ const outcomes = {
   "answers-aisdk": playAll("aisdk", aiSdk(), [reactPage]),
   "answers-fastapi": fastApi().then((example) => playAll("fastapi", example, [plainPage, reactPage])),
 }
-await Promise.allSettled(Object.values(outcomes))
-await Program.endAll()
+const crash = once(process, "uncaughtException").then(([error]) => Promise.reject(error))
+await Promise.race([Promise.allSettled(Object.values(outcomes)), crash]).finally(Program.endAll)
 
 for (const [name, outcome] of Object.entries(outcomes))
   test(`in ${HISTORIES} histories of ${name}, no turn is lost, and all devices agree`, () => outcome)

@@ -17,7 +17,8 @@ export class Tab {
   }
 
   get isQuiet() {
-    return !this.#open.size && !this.page.view().isBusy
+    // A hidden page that has lost its connection remains busy until it is shown.
+    return !this.#open.size && (this.document.visibilityState === "hidden" || !this.page.view().isBusy)
   }
 
   setVisible(isVisible) {
