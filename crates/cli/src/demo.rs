@@ -188,7 +188,11 @@ impl Demo {
             }
             Format::Json => out.json(format!("{}\n", serde_json::json!(tally)).as_bytes())?,
         }
-        out.finish()
+        out.finish()?;
+        if self.output == Format::Text && tally.refusals > 0 {
+            note("One stream was put in quarantine on purpose. Only its writer had to try again.");
+        }
+        Ok(())
     }
 }
 
