@@ -24,11 +24,9 @@ test("the code of the page is tested", () => {
 
 /** The folder with the compiled Elixir client. */
 const elixir = process.env.STREAMKEEPER_ELIXIR_CLIENT
-if (elixir) {
-  test("the Elixir client writes and reads", async (context) => {
-    context.after(() => Program.endAll())
-    const { url } = await Program.server().start()
-    const code = read("client.exs").replaceAll("localhost:4437", new URL(url).host)
-    assert.match(execFileSync("elixir", ["-pa", elixir, "-e", code], { encoding: "utf8" }), /Each word is stored\.\n$/)
-  })
-}
+test("the Elixir client writes and reads", { skip: !elixir && "the Elixir client is not installed" }, async (context) => {
+  context.after(() => Program.endAll())
+  const { url } = await Program.server().start()
+  const code = read("client.exs").replaceAll("localhost:4437", new URL(url).host)
+  assert.match(execFileSync("elixir", ["-pa", elixir, "-e", code], { encoding: "utf8" }), /Each word is stored\.\n$/)
+})

@@ -38,9 +38,10 @@ export const PROXIES = {
 
 /**
  * @param {string} name
- * @param {string} target the URL of an application
+ * @param {string} target the URL of an application or a server
+ * @param {string} probe a path at which the target responds with success
  */
-export async function startProxy(name, target) {
+export async function startProxy(name, target, probe) {
   const port = await freePort()
   const cwd = newFolder()
   const { flags, file, text } = PROXIES[name](`127.0.0.1:${port}`, target)
@@ -48,7 +49,7 @@ export async function startProxy(name, target) {
   const env = { HOME: cwd, XDG_CONFIG_HOME: cwd, XDG_DATA_HOME: cwd }
   // Traefik listens before it knows its routes.
   const isReady = async () =>
-    (await fetch(`http://127.0.0.1:${port}/chats/none`, { headers: { "X-User": "ann" } })).ok
+    (await fetch(`http://127.0.0.1:${port}${probe}`, { headers: { "X-User": "ann" } })).ok
   return new Program([name, ...flags.split(" "), file], { port, cwd, env, isReady }).start()
 }
 

@@ -14,6 +14,9 @@ import { newKey } from "./site.js"
  *   Promise<void>>} Behaviours
  */
 
+/** Longer than `deadAfter`. */
+const SILENCE_MS = IS_LONG ? 28_000 : 10_000
+
 /**
  * Behaviours that can run side by side.
  * @type {Behaviours}
@@ -59,6 +62,23 @@ export const CONCURRENT = {
     t.diagnostic(`aborted after ${times.join(", ")} ms`)
   },
 
+  async "a stop aborts a model that writes"({ begin, first, second, aborts }) {
+    const { chat, model, own, other } = await begin()
+    const talking = model.say(2000, { pauseMs: 50 })
+    await other.has(6)
+    assert.equal(await chat.stop(second), 204)
+    await Promise.all([aborts(model), talking, own.ended()])
+    for (const tab of [own, other, chat.resume(first)])
+      await tab.shows(model, "stopped", own.tokens.length)
+  },
+
+  async "a silent model is not taken for a dead one"({ begin }) {
+    const { model, allShow } = await begin()
+    await model.say(1, { pauseMs: SILENCE_MS })
+    model.finish()
+    await allShow("done")
+  },
+
   async "a second question and a regeneration replace the running answer"({
     begin,
     first,
@@ -67,6 +87,7 @@ export const CONCURRENT = {
   }) {
     let old = await begin({ saveEnd: true })
     const { chat } = old
+    const replacedId = old.own.lastId
     const earlier = [old.model.question]
     for (const at of [second, second, first]) {
       const next = await begin({ at, chat, earlier })
@@ -77,6 +98,7 @@ export const CONCURRENT = {
     }
     old.model.finish()
     await old.allShow("done")
+    await chat.resume(first, replacedId).shows(old.model, "done")
   },
 
   async "a model that throws leaves its text and an error"({ begin, second }) {
@@ -109,31 +131,6 @@ export const CONCURRENT = {
     await model.say(IS_LONG ? 40 : 12, { pauseMs: 1000 })
     model.finish()
     await chat.resume(second).shows(model, "done")
-  },
-
-  async "reload, second tab and stop work behind nginx, Caddy and Traefik"({
-    begin,
-    first,
-    second,
-    programs,
-    aborts,
-  }) {
-    const checks = Object.keys(PROXIES).map(async (name) => {
-      const proxy = await startProxy(name, first.url)
-      programs.push(proxy)
-      const whole = await begin({ at: second, also: proxy })
-      const stopped = await begin({ at: proxy })
-      await sleep(IS_LONG ? 90_000 : 1500)
-      await stopped.chat.stop(proxy)
-      await aborts(stopped.model)
-      await stopped.allShow("stopped", 3)
-      const reloaded = await whole.chat.resume(proxy).has(3)
-      await whole.model.say(IS_LONG ? 90 : 1, { pauseMs: 1000 })
-      whole.model.finish()
-      await reloaded.shows(whole.model, "done")
-      await whole.allShow("done")
-    })
-    await Promise.all(checks)
   },
 
   async "another user can neither read nor stop an answer"({ begin, first }) {
@@ -238,17 +235,54 @@ export const EXCLUSIVE = {
     first,
   }) {
     const { model, allShow } = await begin()
+    const silent = await begin()
     const talking = model.say(50, { pauseMs: 10 })
     await sleep(100)
     await server.kill()
-    await Promise.all([
-      talking,
-      assertRefused(first, "unavailable"),
-      sleep(IS_LONG ? 28_000 : 0),
-    ]).finally(() => server.start())
+    await Promise.all([talking, assertRefused(first, "unavailable"), sleep(SILENCE_MS)]).finally(
+      () => server.start(),
+    )
     await model.say(3)
     model.finish()
     await allShow("done")
+    silent.model.finish()
+    await silent.allShow("done")
+  },
+
+  async "answers work if nginx, Caddy or Traefik is before the application and the server"({
+    begin,
+    addWorker,
+    server,
+    second,
+    programs,
+    aborts,
+  }) {
+    const checks = Object.keys(PROXIES).map(async (name) => {
+      const streams = await startProxy(name, server.url, "/healthz")
+      const worker = await addWorker({}, { STREAM_URL: `${streams.url}/v1/stream` })
+      const proxy = await startProxy(name, worker.url, "/chats/none")
+      programs.push(streams, proxy)
+      const whole = await begin({ at: second, also: proxy })
+      const stopped = await begin({ at: proxy })
+      await sleep(IS_LONG ? 90_000 : 1500)
+      await stopped.chat.stop(second)
+      await aborts(stopped.model)
+      await stopped.allShow("stopped", 3)
+      const reloaded = await whole.chat.resume(proxy).has(3)
+      await whole.model.say(IS_LONG ? 90 : 1, { pauseMs: 1000 })
+      whole.model.finish()
+      await reloaded.shows(whole.model, "done")
+      await whole.allShow("done")
+
+      // The batches of a fast model must remain below the proxy's limit for a request.
+      const fast = await begin({ at: proxy })
+      await Promise.all(Array.from({ length: 300 }, () => fast.model.say(1, { padding: 10_000 })))
+      await fast.other.has(303)
+      await fast.chat.stop(proxy)
+      await fast.allShow("stopped")
+      await worker.kill()
+    })
+    await Promise.all(checks)
   },
 
   async "silent answers and their readers do not block new ones"({ begin, limits }) {
