@@ -37,16 +37,25 @@ const INSUFFICIENT_SCOPE: HeaderValue =
 
 /// An error response. The errors of the stream system convert to it, so a route of your own can
 /// return `Result<_, Problem>` and use `?`.
-#[derive(Debug, Clone)]
+///
+/// When a problem with a status of 500 or above becomes a response, its cause is logged as a
+/// warning. The cause is also the [`source`](std::error::Error::source) of this error. Neither the
+/// response nor `Display` contains it, because it may quote paths or stored data.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{detail} ({code})")]
 pub struct Problem {
     pub(crate) status: StatusCode,
     pub(crate) code: &'static str,
     pub(crate) detail: Cow<'static, str>,
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
-    /// Internal details for the log, such as system errors, paths and panics. Never sent to
-    /// clients.
-    pub(crate) cause: Option<String>,
+    #[source]
+    pub(crate) cause: Option<Cause>,
 }
+
+/// Internal details for the log, such as system errors, paths and panics. Never sent to clients.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Cause(String);
 
 impl Problem {
     pub(crate) fn new(
@@ -84,7 +93,7 @@ impl Problem {
 
     /// Adds internal details for the log.
     fn because(mut self, cause: impl ToString) -> Self {
-        self.cause = Some(cause.to_string());
+        self.cause = Some(Cause(cause.to_string()));
         self
     }
 

@@ -61,16 +61,31 @@ impl Problem {
             // repeats them.
             None => format!("{:016x}", keeper.random()),
         };
-        let status = self.status.as_u16();
-        let code = self.code;
-        let cause = self.cause.as_deref().unwrap_or(&self.detail);
-        tracing::warn!(status, code, request_id, stream, cause, "request failed");
+        self.warn(Some(&request_id), stream);
         Some(request_id)
+    }
+
+    fn warn(&self, request_id: Option<&str>, stream: Option<&str>) {
+        let status = self.status.as_u16();
+        let cause = self.cause_or_detail();
+        tracing::warn!(status, code = self.code, request_id, stream, cause, "request failed");
+    }
+
+    fn cause_or_detail(&self) -> &str {
+        self.cause.as_ref().map_or(&*self.detail, |cause| cause.0.as_str())
+    }
+
+    /// Logs the failure that ends an event stream. A shutdown or a handover has no internal cause,
+    /// and is not logged for each reader.
+    pub(crate) fn log_end_of_events(&self) {
+        if self.cause.is_some() {
+            self.warn(None, None);
+        }
     }
 
     /// The error that aborts a body whose head is sent already.
     pub(crate) fn abort(self) -> axum::Error {
-        let cause = self.cause.unwrap_or_else(|| self.detail.into_owned());
+        let cause = self.cause_or_detail().to_owned();
         if self.status.is_server_error() && self.code != "shutting_down" {
             tracing::warn!(cause, "response aborted before its end");
         }
@@ -97,10 +112,14 @@ impl Problem {
     }
 }
 
-/// Creates the response. Includes the request id if the surrounding server provides one.
+/// Creates the response, and logs a server error. Both include the request id if the surrounding
+/// server provides one.
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let context = RequestContext::current();
-        self.with_id(context.map(|context| context.id().to_string()).as_deref())
+        let request_id = RequestContext::current().map(|context| context.id().to_string());
+        if self.status.is_server_error() {
+            self.warn(request_id.as_deref(), None);
+        }
+        self.with_id(request_id.as_deref())
     }
 }

@@ -1,7 +1,8 @@
-//! The errors of typed loads and appends. Only the routes of embedding programs return them.
+//! The errors of typed loads, typed appends and projections. Only the routes of embedding programs
+//! return them.
 
 use http::StatusCode;
-use streamkeeper::{DecideError, LoadError};
+use streamkeeper::{DecideError, LoadError, ProgressError};
 
 use super::Problem;
 
@@ -23,6 +24,20 @@ impl<E: Into<Problem>> From<DecideError<E>> for Problem {
             DecideError::Append(error) => error.into(),
             DecideError::Serialize(error) => internal("a value cannot be stored as JSON", error),
             _ => internal("the append has failed", "an unknown kind of `DecideError`"),
+        }
+    }
+}
+
+/// If the projection is late or has ended, the response is 503 `outcome_unknown`. The route has
+/// usually appended by then, so the code must not tell the client that nothing was written.
+impl From<ProgressError> for Problem {
+    fn from(error: ProgressError) -> Self {
+        match error {
+            ProgressError::Read(error) => error.into(),
+            ProgressError::TimedOut | ProgressError::Ended => {
+                Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "outcome_unknown", error)
+            }
+            error => internal("the route cannot wait for its projection", error),
         }
     }
 }

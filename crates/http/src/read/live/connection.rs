@@ -310,7 +310,11 @@ impl<S: Source> LiveBody<S> {
                 self.connection.send(RECYCLED);
             }
             // The client's next request gets the reason.
-            (End::Complete | End::Failed(_), _) => self.source.flush(&mut self.connection),
+            (End::Failed(problem), Some(_)) => {
+                problem.log_end_of_events();
+                self.source.flush(&mut self.connection);
+            }
+            (End::Complete, _) => self.source.flush(&mut self.connection),
         }
     }
 }
