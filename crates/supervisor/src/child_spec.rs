@@ -125,7 +125,8 @@ impl ChildSpec {
         })
     }
 
-    /// Sets how the child is ended.
+    /// Sets how the child is ended. A nested supervisor has the default time of any child, so give
+    /// it more than its own children need.
     pub fn shutdown(self, shutdown: Shutdown) -> Self {
         Self { shutdown, ..self }
     }

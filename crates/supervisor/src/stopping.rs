@@ -13,6 +13,9 @@ use crate::{ChildRef, ExitReason, Shutdown, ShutdownReport};
 /// The time that a child has to stop after a missed deadline, before it is killed.
 pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
 
+/// The number of late children that one warning names.
+const MAX_LOGGED_NAMES: usize = 1000;
+
 /// The time a child has to end before it counts as late.
 pub(crate) fn shutdown_timeout(shutdown: Shutdown) -> Duration {
     match shutdown {
@@ -75,6 +78,10 @@ pub(crate) async fn stop_all(children: Vec<StopTarget>, deadline: Instant) -> Sh
 
     late.iter().for_each(|target| target.child.stop());
     let names: Vec<String> = late.iter().map(|target| target.name.clone()).collect();
+    // Logged here, because nobody receives the report of a nested supervisor, and its parent may
+    // kill it during the next wait.
+    let children = &names[..names.len().min(MAX_LOGGED_NAMES)];
+    tracing::warn!(?children, count = names.len(), "children missed their shutdown time");
     let stuck = wait(late, Instant::now() + STOP_GRACE).await;
 
     stuck.iter().for_each(|target| target.child.kill());
