@@ -273,3 +273,33 @@ async fn what_retention_has_dropped_ends_it() {
     listener.listen(&s, ReadFrom::Start);
     assert_eq!(data(&updates(&mut listener).await), "c");
 }
+
+#[tokio::test(start_paused = true)]
+async fn after_failed_lookups_it_waits_for_a_missing_stream_only_if_it_should() {
+    let offset = ReadFrom::At(Offset::ZERO);
+    for failures in 1..5 {
+        for (waits, from) in [
+            (true, ReadFrom::Start),
+            (true, ReadFrom::Now),
+            (true, offset),
+            (false, ReadFrom::Start),
+        ] {
+            let storage = Scripted::new();
+            let keeper = keeper(&storage).await;
+            storage.fail_loads(&name("s"), failures);
+            let listener = keeper.listener();
+            let mut listener = if waits { listener.wait_for_stream() } else { listener };
+            listener.listen("s", from);
+            let updates = spawn(listener.collect::<Vec<_>>());
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            keeper.create("s", CreateRequest::text().body("done").closed()).await.unwrap();
+            let updates = updates.await.unwrap();
+            if waits && from != offset {
+                assert_eq!(data(&updates), "done", "{failures} failures: {updates:?}");
+            } else {
+                let last = updates.last();
+                assert!(matches!(last, Some(Update::Error(ReadError::NotFound))), "{updates:?}");
+            }
+        }
+    }
+}

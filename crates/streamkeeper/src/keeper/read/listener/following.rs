@@ -151,10 +151,15 @@ impl Following {
         }
     }
 
+    /// Whether a missing stream is yet to be created. With an offset, it counts as deleted.
+    fn waits_for_creation(&self) -> bool {
+        let has_offset = matches!(self.from, ReadFrom::At(_) | ReadFrom::Before(..));
+        self.options.waits_for_stream && !has_offset
+    }
+
     /// Watches the stream before it is looked up, if the listener would wait for its creation.
     async fn watch_for_creation(&mut self) -> Option<StreamWatch> {
-        let has_offset = matches!(self.from, ReadFrom::At(_) | ReadFrom::Before(..));
-        if !self.options.waits_for_stream || has_offset {
+        if !self.waits_for_creation() {
             return None;
         }
         let mut watch = self.keeper.system.subscriptions.watch();
@@ -198,6 +203,7 @@ impl Following {
                 self.disconnect(attempt)
             }
             Err(ReadError::Unavailable(why)) if !why.is_end() => self.disconnect(attempt),
+            Err(ReadError::NotFound) if self.waits_for_creation() => self.disconnect(attempt),
             Err(error) => self.fail(error),
         }
     }
