@@ -123,7 +123,7 @@ async fn serve(
     let stopping = async move {
         stop.await;
         // A page stays open as long as its job runs, and axum would wait for it.
-        keeper.end_live_reads();
+        keeper.begin_drain();
     };
     axum::serve(listener, router(app)).with_graceful_shutdown(stopping).await?;
     let report = guard.shutdown().await;

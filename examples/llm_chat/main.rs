@@ -79,7 +79,7 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let stopping = async move {
         // Without a signal the server runs forever.
         drop(tokio::signal::ctrl_c().await);
-        keeper.end_live_reads();
+        keeper.begin_drain();
     };
     axum::serve(listener, app(chats)).with_graceful_shutdown(stopping).await?;
     guard.shutdown().await;

@@ -6,3 +6,4 @@ mod differential;
 mod matrix;
 mod model;
 mod recovery;
+mod shutdown;

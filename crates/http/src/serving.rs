@@ -27,7 +27,7 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 /// Serves an application like `axum::serve`, until `stop` completes.
 ///
-/// It then refuses new connections, [ends the live reads](Streamkeeper::end_live_reads) of
+/// It then refuses new connections, [ends the live reads](Streamkeeper::begin_drain) of
 /// `keeper`, and waits for the open requests. It returns after `deadline` at the latest, also if a
 /// client does not read its response. Such a connection remains open until the runtime ends.
 ///
@@ -35,7 +35,8 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// or half of `deadline` if that is shorter. A request that was on its way is therefore answered,
 /// with `Connection: close`. All connections have `TCP_NODELAY`.
 ///
-/// The streams continue to run: [shut them down](Streamkeeper::shutdown) afterwards.
+/// Projections continue until it returns, because requests may wait for them. The streams continue
+/// to run: [shut them down](Streamkeeper::shutdown) afterwards.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -90,7 +91,7 @@ pub async fn serve_until(
         traffic.begin_drain();
         let _ = stop_accepting.send(());
         // axum waits for all responses, and live reads would last for up to a minute.
-        keeper.end_live_reads();
+        keeper.begin_drain();
         if is_in_use {
             let _ = timeout(grace, connections.closed()).await;
         }
@@ -100,7 +101,9 @@ pub async fn serve_until(
     };
     tokio::select! {
         biased;
-        served = serving => served,
-        () = stopping => Ok(()),
+        served = serving => served?,
+        () = stopping => {}
     }
+    keeper.end_live_reads();
+    Ok(())
 }

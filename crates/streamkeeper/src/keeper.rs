@@ -266,11 +266,57 @@ impl Streamkeeper {
         self.system.runtime.closing.begun().await;
     }
 
-    /// Ends live reads: each returns the data it has, and new ones do not wait. Writes continue,
-    /// but none waits for [room](Self::append_when_room) any more.
-    pub fn end_live_reads(&self) {
+    /// Waits until writes may no longer wait for room, and returns their error.
+    async fn writes_stop_waiting(&self) -> Unavailable {
+        let runtime = &self.system.runtime;
+        tokio::select! {
+            biased;
+            () = runtime.ending.begun() => {}
+            () = runtime.drained.begun() => {}
+        }
+        self.closing_error()
+    }
+
+    /// Yields now and then during a shutdown or a restart. Calls that usually wait then return at
+    /// once, so a caller's loop would block its thread, and with it the shutdown.
+    async fn yield_if_closing(&self) {
+        if self.is_closing() {
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    /// Ends the live reads that would keep your HTTP server from stopping: long-polls, followers
+    /// and listeners. Writes and [projections](Self::projection) continue, so that running requests
+    /// can finish. This cannot be undone.
+    ///
+    /// Call it when your server stops accepting connections, and [`shutdown`](Self::shutdown) when
+    /// the requests are answered. `streamkeeper_http::serve_until` calls it for you.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use std::time::Duration;
+    /// use streamkeeper::{CreateRequest, Streamkeeper};
+    ///
+    /// let keeper = Streamkeeper::builder().start().await?;
+    /// keeper.begin_drain();
+    /// keeper.create("last-order", CreateRequest::text().body("paid")).await?;
+    /// keeper.shutdown(Duration::from_secs(5)).await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn begin_drain(&self) {
         self.system.runtime.closing_for_good.begin();
         self.system.registry.end_live_reads();
+    }
+
+    /// Ends live reads: each returns the data it has, and new ones do not wait for more. Projections
+    /// end too. Writes continue, but none waits for [room](Self::append_when_room) any more.
+    ///
+    /// While requests are still running, use [`begin_drain`](Self::begin_drain) instead.
+    pub fn end_live_reads(&self) {
+        self.begin_drain();
+        self.system.runtime.drained.begin();
     }
 
     /// Shuts the system down: ends live reads, lets every stream answer its queued requests, then

@@ -83,6 +83,9 @@ pub(crate) struct Runtime {
     /// Set once the system ends or the application has ended live reads, which a restart of the
     /// tree must not undo.
     pub(crate) closing_for_good: ShutdownSignal,
+    /// Like `closing_for_good`, but not set during a drain. It ends what running requests need:
+    /// projections, and waits for room.
+    pub(crate) drained: ShutdownSignal,
     /// Signals that the system ends, so that background work stops waiting.
     pub(crate) ending: ShutdownSignal,
     /// The error of requests while the tree is not running. `Restarting` if it may start again.
@@ -138,6 +141,7 @@ impl Runtime {
             events: EventBus::default(),
             closing: ShutdownSignal::default(),
             closing_for_good: ShutdownSignal::default(),
+            drained: ShutdownSignal::default(),
             ending: ShutdownSignal::default(),
             end: Mutex::default(),
             tasks: TaskScope::on(executor.clone(), count),
@@ -163,6 +167,7 @@ impl Runtime {
         let mut end = self.end.lock();
         if reason.is_end() {
             self.closing_for_good.begin();
+            self.drained.begin();
         }
         if !end.as_ref().is_some_and(Unavailable::is_end) {
             *end = Some(reason);

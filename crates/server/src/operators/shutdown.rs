@@ -110,7 +110,7 @@ impl Shutdown {
         tracing::info!(?timeout, "shutting down");
         let deadline = Instant::now() + timeout;
         health.readiness.begin_shutdown();
-        keeper.end_live_reads();
+        keeper.begin_drain();
         // Connections get half of the time, so that streams can always drain.
         let cut = connections.shutdown_with_grace(grace, deadline - timeout / 2).await;
         if cut > 0 {

@@ -134,6 +134,8 @@ async fn a_writer_who_waits_for_room_is_let_in_when_a_permit_is_given_back() {
     let _all = keeper.permit(7 << 10).unwrap();
     let mut waiting = Box::pin(keeper.append_when_room("a", AppendRequest::text("never")));
     assert!(futures::poll!(waiting.as_mut()).is_pending());
+    keeper.begin_drain();
+    assert!(futures::poll!(waiting.as_mut()).is_pending(), "a running request can still finish");
     keeper.end_live_reads();
     assert_eq!(waiting.await, Err(Unavailable::ShuttingDown.into()));
 }

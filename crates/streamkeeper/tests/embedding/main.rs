@@ -13,6 +13,7 @@ mod crash_reports;
 mod crashes;
 mod damaged_notes;
 mod dormancy;
+mod draining;
 mod dropped_calls;
 mod durations;
 mod erase;

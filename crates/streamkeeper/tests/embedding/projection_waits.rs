@@ -42,7 +42,7 @@ impl Projection for Offsets {
     }
 }
 
-async fn start() -> (Streamkeeper, Supervisor, ProjectionProgress) {
+pub(crate) async fn start() -> (Streamkeeper, Supervisor, ProjectionProgress) {
     let keeper = Streamkeeper::builder().start().await.unwrap();
     let offsets = Offsets::default();
     let (child, progress) =

@@ -15,9 +15,16 @@ use crate::runtime::timers::timeout_at;
 use crate::stream::{FollowedViews, Live, Message, View, Waiter};
 use crate::{IntoStreamName, Messages, Page, ReadError, Streamkeeper, Unavailable};
 
+/// The timeout of a long-poll that begins after live reads have ended. Its caller cannot tell the
+/// empty page from a timeout, and would otherwise repeat the call without a pause.
+const CLOSING_TIMEOUT: Duration = Duration::from_millis(10);
+
 impl Streamkeeper {
     /// Reads one page. If it is empty, waits for new messages or for the stream to be closed or to
     /// end (PROTOCOL.md section 5.7). After the timeout the page is empty. Cancel safe.
+    ///
+    /// When [live reads end](Self::begin_drain), a waiting call returns its empty page at once.
+    /// Later calls have a timeout of at most 10 ms.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -46,7 +53,8 @@ impl Streamkeeper {
     ) -> Result<Page, ReadError> {
         let name = &name.into_stream_name()?;
         let from = from.into();
-        let deadline = after(timeout);
+        let is_late = self.is_closing();
+        let deadline = after(if is_late { timeout.min(CLOSING_TIMEOUT) } else { timeout });
         let (mut source, mut live) = self.find_to_read(name).await?;
         let request = self.resolve(name, from, &live, MOST_BYTES_BACK).await?;
         let mut page = self.page(&live, request.from, max_bytes).await?;
@@ -54,7 +62,7 @@ impl Streamkeeper {
             let news = tokio::select! {
                 biased;
                 news = timeout_at(deadline, self.news(name, &source, &page)) => news.ok(),
-                () = self.closing() => None,
+                () = self.closing(), if !is_late => None,
             };
             live = match news {
                 None => return Ok(page),
@@ -261,6 +269,7 @@ impl Follower {
         if let Some(first) = self.first.take() {
             return Ok(self.deliver(*first));
         }
+        self.keeper.yield_if_closing().await;
         loop {
             if self.ended {
                 return Ok(None);

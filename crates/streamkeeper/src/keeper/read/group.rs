@@ -83,9 +83,18 @@ pub struct GroupFollower {
     searches: SelectAll<Search>,
     /// Reports each start of the stream supervisor.
     restarts: watch::Receiver<()>,
-    ends_at_restart: bool,
-    /// Whether the deletion of a watched stream is reported even if it has not joined.
-    reports_all_deletions: bool,
+    purpose: Purpose,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// The group ends with the live reads, but continues after a restart of the system.
+    Application,
+    /// A restart ends the group too.
+    Connection,
+    /// The group continues during a drain. It reports the deletion of a watched stream even if that
+    /// has not joined.
+    Projection,
 }
 
 impl Streamkeeper {
@@ -103,8 +112,7 @@ impl Streamkeeper {
             retries: Retries::default(),
             searches: SelectAll::new(),
             restarts: self.system.stream_supervisor_starts.subscribe(),
-            ends_at_restart: false,
-            reports_all_deletions: false,
+            purpose: Purpose::Application,
         }
     }
 }
@@ -118,11 +126,11 @@ impl GroupFollower {
     /// Makes a restart of the system end the group, for readers that reconnect.
     #[doc(hidden)]
     pub fn until_restart(self) -> Self {
-        Self { ends_at_restart: true, ..self }
+        Self { purpose: Purpose::Connection, ..self }
     }
 
-    pub(super) fn reporting_all_deletions(self) -> Self {
-        Self { reports_all_deletions: true, ..self }
+    pub(super) fn for_projection(self) -> Self {
+        Self { purpose: Purpose::Projection, ..self }
     }
 
     /// Reports streams whose names start with a prefix as [`GroupUpdate::Appeared`] from now on: at
@@ -228,9 +236,13 @@ impl GroupFollower {
             }
             self.begin_turn();
             let runtime = &self.keeper.system.runtime;
-            let end =
-                if self.ends_at_restart { &runtime.closing } else { &runtime.closing_for_good };
+            let end = match self.purpose {
+                Purpose::Application => &runtime.closing_for_good,
+                Purpose::Connection => &runtime.closing,
+                Purpose::Projection => &runtime.drained,
+            };
             if end.has_begun() || self.is_complete() {
+                self.keeper.yield_if_closing().await;
                 return None;
             }
             let time_to_turn = self.reads.time_to_turn(&self.turns);
@@ -322,7 +334,7 @@ impl GroupFollower {
         let update = match seen {
             _ if self.is_added(&name) => return self.check(&name),
             Seen::At(_) => GroupUpdate::Appeared,
-            Seen::Gone(_) if self.reports_all_deletions => GroupUpdate::Deleted,
+            Seen::Gone(_) if self.purpose == Purpose::Projection => GroupUpdate::Deleted,
             Seen::Gone(_) | Seen::Absent => return,
         };
         self.updates.push_back((name, update));

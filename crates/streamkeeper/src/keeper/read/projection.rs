@@ -128,9 +128,9 @@ impl Streamkeeper {
     ///
     /// The events of one stream are applied in order; there is no order among streams. Streams with
     /// new events go first. The child renews no TTL, and keeps running while the system restarts.
-    /// It is transient, and ends when the system shuts down or its live reads are
-    /// [ended](Self::end_live_reads). A prefix may end in `/*`, as for
-    /// [`storage_for`](crate::Builder::storage_for).
+    /// It is transient, and ends when the system shuts down or you call
+    /// [`end_live_reads`](Self::end_live_reads). It continues during a [drain](Self::begin_drain).
+    /// A prefix may end in `/*`, as for [`storage_for`](crate::Builder::storage_for).
     ///
     /// ```
     /// use std::collections::HashMap;

@@ -133,6 +133,7 @@ impl Streamkeeper {
         if request.body.len().saturating_add(REQUEST_OVERHEAD) > most {
             return Err(Unavailable::Overloaded.into());
         }
+        self.yield_if_closing().await;
         let waiting = self.system.runtime.permit_notifier().register();
         loop {
             let returned = waiting.returned();
@@ -145,7 +146,7 @@ impl Streamkeeper {
             }
             tokio::select! {
                 biased;
-                () = self.closing() => return Err(self.closing_error().into()),
+                why = self.writes_stop_waiting() => return Err(why.into()),
                 () = returned => {}
             }
         }

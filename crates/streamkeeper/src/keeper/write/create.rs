@@ -19,7 +19,10 @@ impl Streamkeeper {
     /// 4.2).
     ///
     /// Returns once the stream is durable. Repeating the same request confirms the stream, so a
-    /// retry is safe. Not cancel safe: the stream may be created even if the call is dropped.
+    /// retry is safe. If the stream has been closed since, the request conflicts with it, so a job
+    /// that can be restarted should check [`exists`](Self::exists) first.
+    ///
+    /// Not cancel safe: the stream may be created even if the call is dropped.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

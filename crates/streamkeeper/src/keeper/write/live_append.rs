@@ -168,6 +168,7 @@ impl LiveAppend {
     ///
     /// Keeps the stream active while it waits, but does not renew its TTL. Cancel safe.
     pub async fn interrupted(&self) -> LiveAppendError {
+        self.keeper.yield_if_closing().await;
         match &self.failed {
             Some(error) => error.clone(),
             None => self.watch().await,
@@ -300,7 +301,7 @@ impl LiveAppend {
             }
             tokio::select! {
                 biased;
-                () = self.keeper.closing() => return Err(self.keeper.closing_error().into()),
+                why = self.keeper.writes_stop_waiting() => return Err(why.into()),
                 waited = timeout_at(deadline, returned) => waited.map_err(|_| overloaded.clone())?,
             }
         }

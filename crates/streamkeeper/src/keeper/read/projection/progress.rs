@@ -42,7 +42,8 @@ pub enum ProgressError {
     /// The projection has not reached the offset in time. It may be down, behind, or failing.
     #[error("the projection has not reached the offset in time")]
     TimedOut,
-    /// The projection's supervisor has ended or has removed it, or live reads have ended.
+    /// The projection's supervisor has ended or has removed it, or the system shuts down, or
+    /// [`end_live_reads`](Streamkeeper::end_live_reads) was called.
     #[error("the projection has ended before it reached the offset")]
     Ended,
     /// The name does not begin with the projection's prefix.
@@ -78,6 +79,7 @@ impl ProjectionProgress {
         if !name.as_str().starts_with(&*self.prefix) {
             return Err(ProgressError::OtherPrefix);
         }
+        self.keeper.yield_if_closing().await;
         let reached = timers::timeout(timeout, self.wait(name, offset)).await;
         reached.unwrap_or(Err(ProgressError::TimedOut))
     }
@@ -85,7 +87,7 @@ impl ProjectionProgress {
     async fn wait(&self, name: &StreamName, offset: Offset) -> Result<(), ProgressError> {
         let waiter = Waiter::new(&self.shared, name, offset);
         let mut task = self.task.clone();
-        let end = &self.keeper.system.runtime.closing_for_good;
+        let end = &self.keeper.system.runtime.drained;
         loop {
             let applied = self.shared.offsets.lock().get(name).unwrap_or(Offset::ZERO);
             let live = match self.keeper.find_live(name).await {

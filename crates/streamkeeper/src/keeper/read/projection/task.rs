@@ -35,14 +35,14 @@ pub(super) fn start<P: Projection, Open: Fn() -> Outcome<P> + Send + Sync + 'sta
 ) -> BoxFuture<'static, Outcome> {
     progress.reset();
     let first_attempt = open_instances(&*open);
-    let mut group = keeper.group().reporting_all_deletions();
+    let mut group = keeper.group().for_projection();
     group.watch_all(prefix);
     Box::pin(async move {
         let instances = tokio::select! {
             biased;
             opened = until_open(&keeper, first_attempt, &*open) => opened?,
             () = context.drain_requested() => return Ok(()),
-            () = keeper.system.runtime.closing_for_good.begun() => return Ok(()),
+            () = keeper.system.runtime.drained.begun() => return Ok(()),
         };
         let projector = Projector {
             keeper,
