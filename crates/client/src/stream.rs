@@ -148,7 +148,7 @@ impl Stream {
     /// Creates a stream at `path` that starts with this stream's data (PROTOCOL.md section 4.2).
     ///
     /// Without a fork offset it contains all of the data. The request has this handle's headers and
-    /// parameters, so the server refuses to fork a handle with `where`.
+    /// parameters, except `where` and `fold`: they restrict reads, not the data of a fork.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -168,7 +168,9 @@ impl Stream {
     pub fn fork(&self, path: &str) -> Create {
         let mut fork = self.client.stream(path);
         fork.extra = self.extra.clone();
-        fork.parameters = self.parameters.clone();
+        let parameters = self.parameters.iter();
+        let kept = parameters.filter(|(name, _)| !matches!(name.as_str(), "where" | "fold"));
+        fork.parameters = kept.cloned().collect();
         fork.create().fork_from(self)
     }
 

@@ -179,7 +179,8 @@ impl Create {
     }
 
     /// Creates the stream, or accepts one of the same content type whatever its other
-    /// configuration.
+    /// configuration. If you have named no content type, here or on the handle, any is accepted,
+    /// unless you create a fork.
     ///
     /// # Errors
     ///
@@ -188,12 +189,14 @@ impl Create {
         let stream = self.stream.clone();
         let wanted = self.headers.get(CONTENT_TYPE).map_or(BYTES, String::as_str);
         let accepted = [Some(essence(wanted)), self.type_of_handle().map(essence)];
+        let accepts_any = !self.has_type() && stream.given_type.is_none();
+        let is_accepted = |found: &str| accepts_any || accepted.contains(&Some(essence(found)));
         let conflict = match self.await {
             Err(error @ CreateError::Conflict { .. }) => error,
             done => return done,
         };
         match stream.head().await {
-            Ok(found) if accepted.contains(&Some(essence(&found.content_type))) => Ok(Created {
+            Ok(found) if is_accepted(&found.content_type) => Ok(Created {
                 created: false,
                 content_type: found.content_type,
                 next_offset: Some(found.next_offset),
@@ -210,11 +213,15 @@ impl Create {
         Ok(call)
     }
 
-    /// The content type of the handle, unless the request has one, or inherits one as a fork.
+    /// Whether the request has a content type, or inherits one as a fork.
+    fn has_type(&self) -> bool {
+        self.headers.contains_key(CONTENT_TYPE)
+            || self.headers.contains_key(header_name::STREAM_FORKED_FROM)
+    }
+
+    /// The content type of the handle, unless the request has one.
     fn type_of_handle(&self) -> Option<&str> {
-        let has_type = self.headers.contains_key(CONTENT_TYPE)
-            || self.headers.contains_key(header_name::STREAM_FORKED_FROM);
-        self.stream.given_type.as_deref().filter(|_| !has_type)
+        self.stream.given_type.as_deref().filter(|_| !self.has_type())
     }
 
     async fn send(self) -> Result<Created, CreateError> {

@@ -67,6 +67,37 @@ async fn a_fork_is_requested_with_the_headers_and_parameters_of_its_source() {
     source.clone().with_parameter("tenant", "acme").fork("fork").await.unwrap();
     assert_eq!(asked.load(Ordering::Relaxed), 1);
     assert!(bench.proxy.lines("PUT")[0].contains("/fork?tenant=acme"));
-    let refused = source.with_parameter("where", "n=1").fork("filtered").await.unwrap_err();
-    assert!(refused.to_string().contains("where"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_fork_has_all_messages_whatever_the_read_parameters_of_its_source() {
+    let bench = Bench::start().await;
+    let source = bench.stream("source", JSON).await;
+    let messages = r#"[{"n":1},{"n":2}]"#;
+    source.append(messages).await.unwrap();
+    for (name, value) in [("where", "n=1"), ("fold", "key"), ("page-size", "1"), ("timeout", "1")] {
+        source.clone().with_parameter(name, value).fork(name).await.unwrap();
+        let forked = bench.client.stream(name).read_all("-1").await.unwrap();
+        assert_eq!(forked.text().unwrap(), messages, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn ensure_refuses_another_content_type_only_if_its_caller_names_one() {
+    let bench = Bench::start().await;
+    let handle = || bench.client.stream("events");
+    handle().with_content_type(JSON).create().await.unwrap();
+    let untyped = handle();
+    let found = untyped.create().ensure().await.unwrap();
+    assert_eq!((found.created, found.content_type.as_str()), (false, JSON));
+    untyped.append("1").await.unwrap();
+
+    let text = bench.stream("text", "text/plain").await;
+    for create in [
+        handle().create().content_type(BYTES),
+        handle().with_content_type(BYTES).create(),
+        text.fork("events"),
+    ] {
+        assert!(matches!(create.ensure().await, Err(CreateError::Conflict { .. })));
+    }
 }
