@@ -26,6 +26,21 @@ pub(super) struct Renderer {
     pub(super) revision: Revision,
 }
 
+/// The result of rendering a chunk.
+struct Rendered {
+    change: Change,
+    /// `false` if the result was cached, so that other tasks need no turn.
+    was_parsed: bool,
+}
+
+#[derive(PartialEq, Eq)]
+enum Change {
+    None,
+    Replaced,
+    /// The reader receives none of the messages.
+    Emptied,
+}
+
 impl Renderer {
     /// Call it before the messages are read.
     pub(super) fn new(api: &Arc<Api>, projection: Projection) -> Self {
@@ -53,18 +68,22 @@ impl Renderer {
         is_shared.then_some(Key { revision, stream: page.id, start, offsets, kind })
     }
 
+    /// Whether each stored message of a page is sent.
+    pub(super) fn sends_all(&self, reader: &PageReader) -> bool {
+        !self.selects() && !reader.is_folded()
+    }
+
     /// Whether some messages are known to be sent exactly as they are stored.
     pub(super) fn is_identity(&self, page: &Page, reader: &PageReader, range: &Range<u64>) -> bool {
-        let is_whole = !self.selects() && !reader.is_folded();
         !page.content_type.is_json()
-            || (is_whole && (!self.projection.offsets || reader.is_as_stored(range)))
+            || (self.sends_all(reader) && (!self.projection.offsets || reader.is_as_stored(range)))
     }
 
     /// Renders a small page, without a pause.
     pub(super) fn page(&self, mut page: Page) -> Page {
         if page.content_type.is_json() {
             let mut chunks = std::mem::take(&mut page.chunks);
-            chunks.retain_mut(|shared| self.chunk(&page, shared, true).is_some());
+            chunks.retain_mut(|shared| self.chunk(&page, shared, true).change != Change::Emptied);
             page.chunks = chunks;
         }
         page
@@ -86,10 +105,15 @@ impl Renderer {
         let mut pacer = Pacer::default();
         let mut is_stored = true;
         for mut shared in chunks {
-            pacer.spend(&self.api.budget, Work::Parse, shared.chunk.batch.payload().len()).await;
-            let is_changed = self.chunk(page, &mut shared, reader.is_folded());
-            is_stored &= is_changed == Some(false);
-            sent.extend(is_changed.map(|_| shared));
+            let bytes = shared.chunk.batch.payload().len();
+            let Rendered { change, was_parsed } = self.chunk(page, &mut shared, reader.is_folded());
+            is_stored &= change == Change::None;
+            if change != Change::Emptied {
+                sent.push(shared);
+            }
+            if was_parsed {
+                pacer.spend(&self.api.budget, Work::Parse, bytes).await;
+            }
         }
         if is_stored && self.projection.offsets {
             // Later readers know the length of their page, and can get it from files.
@@ -98,14 +122,9 @@ impl Renderer {
         sent
     }
 
-    /// Renders a chunk of JSON messages. Returns whether it has changed; `None` if nothing is left.
-    /// It is searched for blanks only if its stream `may_be_folded`.
-    fn chunk(
-        &self,
-        page: &Page,
-        shared: &mut Arc<SharedChunk>,
-        may_be_folded: bool,
-    ) -> Option<bool> {
+    /// Renders a chunk of JSON messages. It is searched for blanks only if its stream
+    /// `may_be_folded`.
+    fn chunk(&self, page: &Page, shared: &mut Arc<SharedChunk>, may_be_folded: bool) -> Rendered {
         let stored = &shared.chunk;
         let rendered = |stored: &Chunk| {
             let mut sent = Messages::default();
@@ -117,10 +136,15 @@ impl Renderer {
         };
         let has_left_out = || may_be_folded && blank::has_left_out(stored.batch.payload());
         if self.projection.filter.is_some() || has_left_out() {
-            *shared = SharedChunk::new(rendered(stored)?);
-            return Some(true);
+            let Some(sent) = rendered(stored) else {
+                return Rendered { change: Change::Emptied, was_parsed: true };
+            };
+            *shared = SharedChunk::new(sent);
+            return Rendered { change: Change::Replaced, was_parsed: true };
         }
-        let with_offsets = |stored: &Chunk| {
+        let mut was_parsed = may_be_folded || self.selects();
+        let mut with_offsets = |stored: &Chunk| {
+            was_parsed = true;
             let sent = json::may_have_offsets(stored.batch.payload()).then(|| rendered(stored))?;
             sent.filter(|sent| sent.batch.size() != stored.batch.size())
         };
@@ -140,7 +164,9 @@ impl Renderer {
                 Option::clone(&sent).map(SharedChunk::new)
             }
         };
-        Some(changed.map(|changed| *shared = changed).is_some())
+        let Some(changed) = changed else { return Rendered { change: Change::None, was_parsed } };
+        *shared = changed;
+        Rendered { change: Change::Replaced, was_parsed }
     }
 
     /// Whether the reader asks for a message.

@@ -45,8 +45,8 @@ pub struct PagePieces {
     pub(super) ready: VecDeque<PagePiece>,
     pub(super) rest: Option<PageReader>,
     pub(super) copy: Option<FileCopy>,
-    /// Whether a JSON array was begun.
-    is_begun: bool,
+    /// The text before the next JSON message: the array's bracket, or a comma that was held back.
+    separator: Option<&'static str>,
     sends_files: bool,
     pacer: Pacer,
 }
@@ -110,7 +110,7 @@ impl PagePieces {
             ready: VecDeque::new(),
             rest,
             copy: None,
-            is_begun: false,
+            separator: Some("["),
             sends_files: false,
             pacer: Pacer::default(),
         };
@@ -152,10 +152,16 @@ impl PagePieces {
     ///
     /// After an error the rest of the page cannot be read, so the connection must be closed.
     pub async fn next(&mut self) -> Option<Result<PagePiece, axum::Error>> {
-        self.next_share().await.map_err(Problem::abort).transpose()
+        self.next_share(Work::Send).await.map_err(Problem::abort).transpose()
     }
 
-    async fn next_share(&mut self) -> Result<Option<PagePiece>, Problem> {
+    /// Like [`next`](Self::next), for a piece that is compressed instead of sent.
+    pub(super) async fn next_to_compress(&mut self) -> Result<Option<PagePiece>, axum::Error> {
+        self.next_share(Work::Move).await.map_err(Problem::abort)
+    }
+
+    /// `work` is the cost of a piece in memory.
+    async fn next_share(&mut self, work: Work) -> Result<Option<PagePiece>, Problem> {
         while self.must_read() {
             if !self.sends_files || !self.find_files() {
                 self.read_next().await?;
@@ -168,7 +174,7 @@ impl PagePieces {
                 (PagePiece::File(part.split_to(FILE_SHARE_BYTES)), Work::Move)
             }
             Some(PagePiece::Memory(bytes)) => {
-                (PagePiece::Memory(bytes.split_to(bytes.len().min(MEMORY_SHARE_BYTES))), Work::Send)
+                (PagePiece::Memory(bytes.split_to(bytes.len().min(MEMORY_SHARE_BYTES))), work)
             }
         };
         if self.ready[0].length() == 0 {
@@ -216,18 +222,21 @@ impl PagePieces {
     fn push(&mut self, mut pieces: Vec<PagePiece>) {
         let text = |text: &'static str| PagePiece::Memory(text.into());
         let is_json = self.page.content_type.is_json();
+        self.rest.take_if(|reader| reader.left() == 0);
         if let Some(last) = pieces.last_mut().filter(|_| is_json) {
-            match last {
-                PagePiece::Memory(bytes) => bytes.truncate(bytes.len() - 1),
-                PagePiece::File(part) => part.length -= 1,
+            self.ready.extend(self.separator.take().map(text));
+            // A comma that is held back can cost a write of its own.
+            if !self.rest.as_ref().is_some_and(|rest| self.renderer.sends_all(rest)) {
+                match last {
+                    PagePiece::Memory(bytes) => bytes.truncate(bytes.len() - 1),
+                    PagePiece::File(part) => part.length -= 1,
+                }
+                self.separator = Some(",");
             }
-            self.ready.push_back(text(if self.is_begun { "," } else { "[" }));
-            self.is_begun = true;
         }
         self.ready.extend(pieces);
-        self.rest.take_if(|reader| reader.left() == 0);
         if is_json && self.rest.is_none() {
-            self.ready.push_back(text(if self.is_begun { "]" } else { "[]" }));
+            self.ready.push_back(text(if self.separator == Some("[") { "[]" } else { "]" }));
         }
     }
 }
