@@ -94,6 +94,9 @@ fn with_body(status: StatusCode, body: Body) -> Response {
     response
 }
 
+/// Room for the headers of a page, including those of CORS, so that their map does not grow.
+pub(crate) const USUAL_HEADERS: usize = 12;
+
 /// An empty response.
 pub(crate) fn empty(status: StatusCode) -> Response {
     with_body(status, Body::empty())

@@ -212,6 +212,7 @@ impl PageRead {
             if gzip.is_some() { etag.encoded(GZIP) } else { etag }
         });
         let mut response = response::empty(StatusCode::OK);
+        response.headers_mut().reserve(response::USUAL_HEADERS);
         if self.conditions.check(etag.as_ref())? {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
         } else {
