@@ -22,6 +22,11 @@ class Watcher {
   #received = ""
   /** The answer and its state in the last report. */
   #reported = ""
+  /**
+   * Whether to repeat that report once, unless the page resumes. Under a free name, an answer runs
+   * before its question is saved, so the page may have loaded the history too early.
+   */
+  #repeats = false
   /** The number of the page's questions that wait for their response. */
   #asking = 0
   /** The current check, with its report. */
@@ -38,6 +43,7 @@ class Watcher {
    * @param {Promise<Response>} responded
    */
   async onRequest(method, responded) {
+    this.#repeats = false
     const isQuestion = method.toUpperCase() !== "GET"
     // A history that is loading would remove the question from the page.
     if (isQuestion) this.#round.abort()
@@ -104,7 +110,9 @@ class Watcher {
     const isNew = answer ? answer !== this.#received : !this.#received
     const isRunning = state === "running" || (status === 200 && isNew)
     const report = `${answer} ${isRunning}`
-    if (report === this.#reported || (isRunning && !isNew)) return
+    const isKnown = report === this.#reported
+    if ((isKnown && !this.#repeats) || (isRunning && !isNew)) return
+    this.#repeats = isRunning && !isKnown
     this.#reported = report
     try {
       await onChange(signal, { isNew, isRunning })

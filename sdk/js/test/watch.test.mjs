@@ -55,11 +55,19 @@ async function open(context, reply) {
 
 test("the start and the end of another device's answer are each reported once", async (context) => {
   const page = await open(context, state("none ended"))
+  await page.wait(4, state("a running"))
+  await (await page.ask(answer("a"), { method: "GET" })).text()
   assert.deepEqual(await page.wait(8, state("a running")), [4, 8])
   await page.wait(8, state("a ended"))
-  assert.deepEqual(page.reports, ["new ended", "new running", "new ended"])
+  assert.deepEqual(page.reports, ["new ended", "new running", "read ended"])
   page.end()
   assert.deepEqual(await page.wait(100), [])
+})
+
+test("a running answer that the page has not resumed is reported once more", async (context) => {
+  const page = await open(context, state("a running"))
+  await page.wait(20)
+  assert.deepEqual(page.reports, ["new running", "new running"])
 })
 
 test("of the page's own answer only the end is reported, and checks have its login", async (context) => {
@@ -105,9 +113,9 @@ test("a report is repeated if the page could not load or resume", async (context
   page.load = () => Promise.reject(new Error("no history"))
   await page.wait(4, state("a running"))
   page.load = () => {}
-  await page.wait(12)
+  await page.wait(8)
   await page.ask(status(503), { method: "GET" })
-  await page.wait(8, state("a running"))
+  await page.wait(4, state("a running"))
   assert.deepEqual(page.reports.slice(1), Array(3).fill("new running"))
 })
 
