@@ -1,5 +1,6 @@
 //! The life cycle of a stream: forks, expiry, deletion, and the removal of old data.
 
+mod clock_steps;
 mod deleting;
 mod expiry;
 mod folded_tables;

@@ -101,7 +101,9 @@ impl Authorization {
 
     /// Checks that the credential is still valid, for a request that has waited.
     pub(crate) fn check_valid(&self, api: &Api) -> Result<(), Problem> {
-        if self.expires_at().is_some_and(|end| end <= api.keeper.now()) || self.is_revoked() {
+        if self.expires_at().is_some_and(|end| end <= api.keeper.machine_time())
+            || self.is_revoked()
+        {
             Err(lapsed())
         } else {
             Ok(())

@@ -29,7 +29,7 @@ struct Terms {
 impl Lease {
     pub(crate) fn new(api: &Api, authorization: &Authorization) -> Self {
         Self(authorization.is_checked().then(|| {
-            let left = authorization.expires_at().map(|end| end.since(api.keeper.now()));
+            let left = authorization.expires_at().map(|end| end.since(api.keeper.machine_time()));
             Box::new(Terms {
                 authorization: authorization.clone(),
                 expires_at: left.map(|left| Instant::now() + left.min(MAX_WAIT)),

@@ -97,7 +97,9 @@ async fn is_beyond_end(
     let end = keeper.metadata(name).await?.next_offset;
     Ok(match position {
         Position::Message(number) => number > keeper.message_number(name, end).await?,
-        Position::From(ReadFrom::Since(time)) => time.since(keeper.now()) > MAX_CLOCK_SKEW,
+        Position::From(ReadFrom::Since(time)) => {
+            time.since(keeper.now().max(keeper.machine_time())) > MAX_CLOCK_SKEW
+        }
         Position::From(ReadFrom::At(offset) | ReadFrom::Before(offset, _)) => {
             offset.position() > end.position()
         }

@@ -55,6 +55,9 @@ pub struct SteadyClock {
     looked_at: AtomicI64,
     /// Lead of the system clock over this clock at that time, in milliseconds.
     ahead: AtomicI64,
+    /// Milliseconds by which this clock has caught up after jumps, and its time when it last did.
+    caught_up: AtomicI64,
+    caught_up_at: AtomicI64,
     /// The time of `wall` at the last read, and whether it has ever gone back.
     last_wall: AtomicI64,
     went_back: AtomicBool,
@@ -78,6 +81,8 @@ impl SteadyClock {
             base: AtomicI64::new(now),
             looked_at: AtomicI64::new(0),
             ahead: AtomicI64::new(0),
+            caught_up: AtomicI64::new(0),
+            caught_up_at: AtomicI64::new(now),
             last_wall: AtomicI64::new(now),
             went_back: AtomicBool::new(false),
         }
@@ -129,6 +134,10 @@ impl SteadyClock {
             metrics::counter!("streamkeeper_clock_jumps_total").increment(1);
         }
         let step = ahead.clamp(-most, most);
+        if ahead >= JUMP {
+            self.caught_up.fetch_add(step, Ordering::Relaxed);
+            self.caught_up_at.store(time.saturating_add(step), Ordering::Relaxed);
+        }
         self.base.fetch_add(step, Ordering::Relaxed);
         self.ahead.store(ahead - step, Ordering::Relaxed);
     }
@@ -152,6 +161,17 @@ impl Clock for SteadyClock {
         // A test's clock that stands still falls behind too, but it has made no step.
         let may_be_behind = self.is_wall_real || self.went_back.load(Ordering::Relaxed);
         self.ahead.load(Ordering::Relaxed).max(if may_be_behind { i64::MIN } else { 0 })
+    }
+
+    fn earliest_reading(&self, time: Timestamp) -> Timestamp {
+        // The clock notices a jump only when it is read.
+        self.now();
+        let lag = self.lag_millis();
+        let reading = time.as_millis().saturating_sub(if lag < JUMP { 0 } else { lag });
+        // The lag was greater at that time, by as much as the clock has caught up since.
+        let since = self.caught_up_at.load(Ordering::Relaxed).saturating_sub(reading);
+        let caught_up = (since / DRIFT_DIVISOR).clamp(0, self.caught_up.load(Ordering::Relaxed));
+        Timestamp::from_millis(reading.saturating_sub(caught_up))
     }
 
     fn suspended_millis(&self) -> i64 {

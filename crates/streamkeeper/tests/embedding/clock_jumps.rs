@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use streamkeeper::storage::Storage;
 use streamkeeper::{
-    AppendRequest, Clock, CreateRequest, MemoryStorage, Retention, SteadyClock, Streamkeeper,
-    SystemConfig, Timestamp,
+    AppendRequest, Clock, CreateRequest, MemoryStorage, ReadFrom, Retention, SteadyClock,
+    Streamkeeper, SystemConfig, Timestamp,
 };
 use streamkeeper_testkit_embedded::TestClock;
 use tokio::time::sleep;
@@ -92,4 +92,31 @@ async fn data_that_has_aged_during_a_suspension_is_removed_without_a_request() {
     sleep(Duration::from_secs(3)).await;
     assert_eq!(storage.list("brief", None, 1).await, Ok(Vec::new()));
     assert_eq!(keeper.metadata("log").await.unwrap().bytes, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_or_a_trim_from_a_time_is_exact_while_the_clock_catches_up_and_afterwards() {
+    const PAUSE: Duration = Duration::from_secs(600);
+    // The clock makes up five minutes in ten pauses.
+    for (lag, pauses) in [(0, 9), (HOUR / 12, 0), (HOUR / 12, 9), (5 * HOUR, 9)] {
+        let wall = TestClock::following_tokio(BEGIN - lag);
+        let keeper =
+            Streamkeeper::builder().clock(SteadyClock::new(wall.clone())).start().await.unwrap();
+        keeper.create("log", CreateRequest::text()).await.unwrap();
+        wall.step(lag);
+        let mut times = Vec::new();
+        for number in 0..6 {
+            sleep(if number == 3 { PAUSE * (pauses + 1) } else { PAUSE }).await;
+            // A lag of less than a second is not corrected.
+            times.push(Timestamp::from_millis(wall.millis() - lag.min(1_500)));
+            keeper.append("log", AppendRequest::text("x")).await.unwrap();
+        }
+        for (older, time) in times.into_iter().enumerate() {
+            let case = format!("lag {lag}, {pauses} pauses, message {older}");
+            let page = keeper.read("log", ReadFrom::Since(time), 1 << 20).await.unwrap();
+            assert_eq!(page.payloads().len(), 6 - older, "{case}");
+            let trimmed = keeper.trim("log", ReadFrom::Since(time)).await.unwrap();
+            assert_eq!(trimmed.earliest_offset.position(), older as u64, "{case}");
+        }
+    }
 }

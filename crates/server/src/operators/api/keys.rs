@@ -35,7 +35,7 @@ pub(super) struct KeyRequest {
 pub(super) async fn list(State(api): Shared) -> ApiResult {
     let path = api.key_file()?;
     let file = blocking(move || KeyFile::read(&path)).await?;
-    let now = api.keeper.now();
+    let now = api.keeper.machine_time();
     let shown = |key: KeyEntry| {
         let state = key.state(now).as_str();
         let mut shown = serde_json::to_value(key.without_secrets()).unwrap_or_default();
@@ -53,7 +53,7 @@ pub(super) async fn create(
 ) -> ApiResult {
     let path = api.key_file()?;
     let key = request::read::<KeyRequest>(body).await?.parse()?;
-    let now = api.keeper.now();
+    let now = api.keeper.machine_time();
     let grants = key.grants.clone();
     let issued = blocking(move || key.issue(&path, &SystemRandom::new(), now)).await;
     let IssuedKey { id, secret } = issued.map_err(|refusal| match refusal {
@@ -74,7 +74,7 @@ pub(super) async fn revoke(
     Path(id): Path<String>,
 ) -> ApiResult {
     let path = api.key_file()?;
-    let now = api.keeper.now();
+    let now = api.keeper.machine_time();
     let key = id.clone();
     if !blocking(move || revoke_key(&path, &key, now)).await? {
         return Err(Refusal::KeyNotFound(id));

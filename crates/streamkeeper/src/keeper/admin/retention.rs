@@ -106,6 +106,7 @@ impl Streamkeeper {
     ) -> Result<(u64, u64), ReadError> {
         match from {
             ReadFrom::Since(time) => {
+                let time = self.system.runtime.clock.earliest_reading(time);
                 let state = self.state_of(name, live).await?;
                 Ok((state.position_at(time).min(live.tail), 0))
             }

@@ -50,6 +50,7 @@ impl Streamkeeper {
                 return Ok(PageRequest { from, max_bytes: Some(max_bytes), end: None });
             }
             ReadFrom::Since(time) => {
+                let time = self.system.runtime.clock.earliest_reading(time);
                 let state = self.system.runtime.storage.load_without_producers(name).await?;
                 let state = state.filter(|state| state.id == live.id).ok_or(ReadError::NotFound)?;
                 let from = from_position(live, state.position_at(time).min(live.tail));
