@@ -4,12 +4,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
 use futures::future::join_all;
 use http_body_util::Empty;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use streamkeeper_testkit::{Stream, eventually, rig, spawn, within};
-use tokio::io::AsyncWriteExt;
+use streamkeeper_testkit::{Connection, Request, Server, Stream, eventually, rig, spawn, within};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
@@ -91,13 +92,14 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 async fn flood(address: SocketAddr, frames: Frames) {
     let mut socket = TcpStream::connect(address).await.unwrap();
     socket.write_all(PREFACE).await.unwrap();
-    for first in (0..).step_by(100) {
-        let some: Vec<u8> = (first..first + 100).flat_map(frames).collect();
+    // More than a client may have open, and so cancel at once.
+    for first in (0..).step_by(500) {
+        let some: Vec<u8> = (first..first + 500).flat_map(frames).collect();
         if socket.write_all(&some).await.is_err() {
             return;
         }
         // Leaves processor time for the other tests.
-        sleep(Duration::from_millis(10)).await;
+        sleep(Duration::from_millis(50)).await;
     }
 }
 
@@ -116,4 +118,69 @@ async fn a_connection_with_nothing_but_small_frames_is_ended() {
     }
     bystander.end().await;
     server.survived().await;
+}
+
+/// Sends frames that arrive together, and then a request. Returns whether that is answered.
+async fn survives(server: &Server, frames: impl Iterator<Item = Vec<u8>>) -> bool {
+    const LAST: u32 = 100_001;
+    let mut socket = TcpStream::connect(server.address()).await.unwrap();
+    let all = [PREFACE.to_vec(), frames.flatten().collect(), frame(1, 5, LAST, GET)].concat();
+    rig::signal(server.pid(), rig::Signal::STOP).unwrap();
+    within("the write", socket.write_all(&all)).await.unwrap();
+    rig::signal(server.pid(), rig::Signal::CONT).unwrap();
+    let mut head = [0; 9];
+    while within("a frame", socket.read_exact(&mut head)).await.is_ok() {
+        if head[3] == 1 && head[5..] == LAST.to_be_bytes() {
+            return true;
+        }
+        let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
+        socket.read_exact(&mut payload).await.unwrap();
+    }
+    false
+}
+
+#[tokio::test]
+async fn all_requests_may_be_cancelled_at_once_and_a_flood_is_reported() {
+    let admin = SocketAddr::from(([127, 0, 0, 1], rig::port()));
+    let server = Server::start(&["--storage=memory", &format!("--admin-listen={admin}")]).unwrap();
+    let (_, cancelled) = FLOODS[0];
+    assert!(survives(&server, (0..256).map(cancelled)).await);
+    assert!(!server.log().contains("http2_flood"));
+
+    let tokens: Frames = |n| match n {
+        0 => frame(1, 4, 1, b"\x83\x86\x84\x01\x01a"),
+        _ => frame(0, 0, 1, b"x"),
+    };
+    for (ended, frames, count) in [(1, cancelled, 257), (2, tokens, 2_100)] {
+        assert!(!survives(&server, (0..count).map(frames)).await, "{count} frames");
+        eventually("a warning", async || server.log().matches("http2_flood").count() == ended)
+            .await;
+        let metrics = Connection::open(admin).await.send(&Request::new("GET", "/metrics")).await;
+        assert!(metrics.text().contains(&format!("{{cause=\"http2_flood\"}} {ended}\n")));
+    }
+}
+
+#[tokio::test]
+async fn our_client_resumes_a_live_append_that_was_taken_for_a_flood() {
+    let server = Server::start(&["--storage=memory"]).unwrap();
+    let client = streamkeeper_client::Client::builder(format!("{}/v1/stream", server.url()));
+    let client = client.http2_only().build().unwrap();
+    let tokens: Vec<String> = (0..3_000).map(|number| format!("{number} ")).collect();
+    // The server pauses from the first token after the start of the request, until the last one.
+    let produce = async |(number, token): (usize, String)| {
+        if number == 1 {
+            rig::signal(server.pid(), rig::Signal::STOP).unwrap();
+        } else if number == tokens.len() - 1 {
+            rig::signal(server.pid(), rig::Signal::CONT).unwrap();
+        }
+        // Lets the connection send the previous token.
+        tokio::task::yield_now().await;
+        Bytes::from(token)
+    };
+    let stream = client.stream("answer");
+    stream.create().content_type("text/plain").await.unwrap();
+    let input = futures::stream::iter(tokens.iter().cloned().enumerate()).then(&produce);
+    within("the append", stream.append_live(input)).await.unwrap();
+    assert_eq!(stream.read_all("-1").await.unwrap().text().unwrap(), tokens.concat());
+    eventually("a warning", async || server.log().contains("http2_flood")).await;
 }

@@ -86,6 +86,25 @@ async fn the_newest_messages_of_many_streams_take_bounded_memory() {
 /// Readers may wait for hours, so the server frees the buffers of their requests.
 #[tokio::test]
 async fn readers_who_wait_take_little_memory() {
+    assert_buffers_are_freed("offset=-1&live=sse", async |reader| {
+        reader.head().await.expect("a head").expect(200);
+        reader.chunk().await.expect("an event");
+    })
+    .await;
+}
+
+/// Parking relies on behaviour that hyper does not promise, and no response shows when it stops.
+#[tokio::test]
+async fn idle_connections_are_parked() {
+    assert_buffers_are_freed("offset=-1", async |reader| {
+        let response = reader.response("GET").await.expect(200);
+        assert!(!response.closes_connection());
+    })
+    .await;
+}
+
+/// Opens connections with one large request each, and checks the memory that they keep.
+async fn assert_buffers_are_freed(query: &str, receive: impl AsyncFn(&mut Connection)) {
     if !rig::require_linux("a limit of address space") {
         return;
     }
@@ -94,7 +113,7 @@ async fn readers_who_wait_take_little_memory() {
     let server = Victim::start(None, 4096, &["--dormant-after=0s"]);
     let stream = Stream::create(server.address(), "text/plain").await;
     let cookies = format!("Cookie: {}\r\n", "x".repeat(14 << 10));
-    let request = stream.get("offset=-1&live=sse").head(&cookies);
+    let request = stream.get(query).head(&cookies);
     let mut before = 0;
     let mut readers = Vec::new();
     for number in 0..2 * READERS {
@@ -104,12 +123,12 @@ async fn readers_who_wait_take_little_memory() {
         }
         let mut reader = Connection::open(server.address()).await;
         reader.write(&request).await;
-        reader.head().await.expect("a head").expect(200);
-        reader.chunk().await.expect("an event");
+        receive(&mut reader).await;
         readers.push(reader);
     }
     let each = server.resident().saturating_sub(before) / READERS as u64;
     assert!(each < MOST_FOR_EACH, "{each} bytes a reader");
+    assert!(server.sockets() > READERS, "the connections were closed instead");
     drop(readers);
     server.survived().await;
 }
