@@ -10,7 +10,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_archive::{ArchiveError, Restore as State, verify};
 use streamkeeper_server::Timestamp;
-use streamkeeper_storage_log::{Repair, backup, check};
+use streamkeeper_storage_log::{Repair, backup, check, hold};
 
 use self::target::Target;
 use crate::backup::open;
@@ -23,10 +23,11 @@ use crate::terminal::notes::{counted, note};
 ///
 /// Fills the data directory DIR from the newest restore point at URL, and verifies it as `log
 /// check` does. You can then start a server with --data-dir DIR. DIR must be new, or empty except
-/// for lost+found. The files belong to the user who runs this command.
+/// for lost+found. The files belong to the user who runs this command. A backup on the same file
+/// system shares its immutable files with DIR, by hard links.
 ///
 /// If the restore is interrupted, run it again. It continues with the files in DIR.partial, or in
-/// DIR/restoring if DIR exists. Until then, servers refuse DIR.
+/// DIR/restoring if DIR exists. While that folder exists, servers refuse DIR.
 ///
 /// If the old server archives more data after the restore, restore again to include it. If the
 /// restore point needs a damaged object, the command fails, and never falls back to an older one.
@@ -88,9 +89,16 @@ impl Restore {
 
     fn restore(&self, dir: &Path) -> Result<(), Failure> {
         let source = Path::new(&self.url);
-        if !source.join("FORMAT").exists() {
-            return self.download(dir);
+        match source.join("FORMAT").try_exists() {
+            Ok(true) => self.copy(source, dir),
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && source.exists() => {
+                Err(target::failure_at(source, &error))
+            }
+            _ => self.download(dir),
         }
+    }
+
+    fn copy(&self, source: &Path, dir: &Path) -> Result<(), Failure> {
         if self.at.is_some() || self.dry_run {
             return Err(Failure::usage(format!(
                 "{}: this is a data directory, with only one state. Omit --at and --dry-run",
@@ -100,6 +108,7 @@ impl Restore {
         let mut target = Target::of(dir)?;
         let copy = target.begin()?.join("copy");
         target::remove(&copy).map_err(|error| target.failure(&error))?;
+        expect_all_files(source)?;
         backup(source, &copy).map_err(Failure::general)?;
         finish(&target, &copy, &format!("a copy of {}", self.url))
     }
@@ -113,18 +122,19 @@ impl Restore {
             }
         })?;
         let mut target = Target::of(dir)?;
+        // Before the first request, so that servers refuse a volume even if that request fails.
+        let stage = if self.dry_run { None } else { Some(target.begin()?) };
         let bar = progress::bytes();
         let restored = terminal::block_on(async {
             let state = State::find(&bucket, self.at).await.map_err(Failure::general)?;
             let bytes = ByteSize::b(state.bytes());
             let requests = state.requests();
-            if self.dry_run {
+            let Some(stage) = stage else {
                 let time = state.time.to_rfc3339();
                 writeln!(io::stdout(), "{time}: {bytes} in about {requests} requests")?;
                 return Ok(None);
-            }
+            };
             let mut show = |done, all| progress::show(&bar, done, all);
-            let stage = target.begin()?;
             let written = state.write(&bucket, &stage, &mut show).await;
             let restored = written.map_err(|error| unfinished(&error, &stage))?;
             Ok(Some((stage, restored)))
@@ -135,6 +145,20 @@ impl Restore {
         let time = restored.time.to_rfc3339();
         finish(&target, &stage, &format!("{read} read, the state of {time}"))
     }
+}
+
+/// Refuses a source that is known to lack files. Its copy has no manifest, and would seem intact.
+fn expect_all_files(source: &Path) -> Result<(), Failure> {
+    let files = hold(source).map_err(Failure::general)?;
+    let has_segments = !files.journal.is_empty() || !files.filed.is_empty();
+    if has_segments && (!source.join("MANIFEST").exists() || checked(source)?) {
+        return Ok(());
+    }
+    Err(Failure::general(format!(
+        "{}: it lacks files or is damaged, so nothing was restored. Use another backup, or repair \
+         this one with `streamkeeper log check`",
+        source.display()
+    )))
 }
 
 /// Checks a staged log, and moves it into place. A damaged one moves too, to be repaired there.
@@ -151,7 +175,7 @@ fn finish(target: &Target<'_>, log: &Path, summary: &str) -> Result<(), Failure>
     )))
 }
 
-/// Checks a restored log. Damage is that of the original, since all checksums match.
+/// Checks a log, and returns whether it is clean.
 fn checked(dir: &Path) -> Result<bool, Failure> {
     let bar = progress::bytes();
     let checked = check(dir, Repair::Nothing, &mut |done, all| progress::show(&bar, done, all));

@@ -31,13 +31,15 @@ impl<'a> Target<'a> {
         Ok(target)
     }
 
-    /// Locks an existing directory. Returns the staging directory, which the caller creates.
+    /// Locks an existing directory, and marks it as unfinished. Returns the staging directory,
+    /// which the caller creates for a new one.
     pub(super) fn begin(&mut self) -> Result<PathBuf, Failure> {
         if self.exists {
             let lock = RealEnv.lock(&self.dir.join(LOCK));
             self.lock = Some(lock.map_err(|error| self.failure(&error))?);
             // A server may have used it since the first check.
             self.expect_free()?;
+            RealEnv.create_dir_all(&self.stage()).map_err(|error| self.failure(&error))?;
         }
         Ok(self.stage())
     }
@@ -64,12 +66,21 @@ impl<'a> Target<'a> {
     }
 
     pub(super) fn failure(&self, error: &io::Error) -> Failure {
-        let dir = self.dir.display();
-        Failure::general(match error.kind() {
-            ErrorKind::WouldBlock => format!("{dir}: a server or another restore is using it"),
-            _ => format!("{dir}: {error}"),
-        })
+        failure_at(self.dir, error)
     }
+}
+
+/// Explains an error in the source or the target of a restore.
+pub(super) fn failure_at(dir: &Path, error: &io::Error) -> Failure {
+    let dir = dir.display();
+    Failure::general(match error.kind() {
+        ErrorKind::WouldBlock => format!("{dir}: a server or another restore is using it"),
+        ErrorKind::PermissionDenied => {
+            let user = rustix::process::geteuid().as_raw();
+            format!("{dir}: {error}. If another user owns it, change that with `chown -R {user}`")
+        }
+        _ => format!("{dir}: {error}"),
+    })
 }
 
 /// Whether a directory is empty, or has only the files of an interrupted restore.

@@ -83,3 +83,24 @@ async fn no_server_starts_until_an_interrupted_restore_is_repeated() {
         assert_same(serve(dir).address(), original.address(), &paths).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_without_its_data_does_not_lead_to_an_empty_server() {
+    let store = S3Server::start();
+    let home = tempfile::tempdir().unwrap();
+    let [data, monday, copy] = ["data", "monday", "copy"].map(|name| home.path().join(name));
+    let original = serve(&data);
+    write_all_kinds(original.address()).await;
+    drop(original);
+    succeeds(&store, &["backup", text(&data), text(&monday)]);
+    succeeds(&store, &["restore", text(&data), text(&copy)]);
+    for folder in [data.join("journal"), monday.join("journal"), monday.join("filed")] {
+        fs::remove_dir_all(&folder).unwrap();
+        fs::create_dir(&folder).unwrap();
+    }
+    for source in [text(&data), text(&monday), URL] {
+        let volume = tempfile::tempdir().unwrap();
+        fails(&store, &["restore", source, text(volume.path())]);
+        assert_refused(&store, volume.path());
+    }
+}
