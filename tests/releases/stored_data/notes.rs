@@ -1,4 +1,4 @@
-//! The notes and the clock file of 0.1.6, after real steps of the clock.
+//! The notes and the clock file of 0.1.6 and 0.1.7, after real steps of the clock.
 //!
 //! | directory | the clock | the rules |
 //! |---|---|---|
@@ -23,8 +23,13 @@ use streamkeeper_testkit_embedded::TestClock;
 
 use super::{Stored, written_at};
 
-const SAMPLE: &str = "notes-0797714";
+const SAMPLES: [&str; 2] = ["notes-0797714", "notes-d958152"];
 const MINUTE: i64 = 60_000;
+
+fn directories() -> impl Iterator<Item = (Stored, &'static str)> {
+    let of_sample = |sample| ["forward", "back"].map(|name| (Stored::unpack(sample), name));
+    SAMPLES.into_iter().flat_map(of_sample)
+}
 
 fn open(dir: &Path) -> LogStorage {
     let options = LogOptions { has_reserve: false, ..LogOptions::default() };
@@ -32,9 +37,8 @@ fn open(dir: &Path) -> LogStorage {
 }
 
 #[tokio::test]
-async fn data_of_0797714_keeps_its_age_after_a_step_in_either_direction() {
-    let stored = Stored::unpack(SAMPLE);
-    for directory in ["forward", "back"] {
+async fn data_of_a_release_keeps_its_age_after_a_step_in_either_direction() {
+    for (stored, directory) in directories() {
         let written = written_at(&stored.answers(directory));
         for (minutes, exists) in [(0, true), (55, true), (80, false)] {
             let builder = Streamkeeper::builder().storage(open(&stored.dir.join(directory)));
@@ -50,22 +54,22 @@ async fn data_of_0797714_keeps_its_age_after_a_step_in_either_direction() {
 }
 
 #[tokio::test]
-async fn a_rule_that_0797714_has_lost_remains_protected() {
-    let stored = Stored::unpack(SAMPLE);
-    let notes = Arc::new(StoredNotes(Arc::new(open(&stored.dir.join("forward")))));
-    let rules = RetentionRules::default();
-    let guard = RuleGuard::open(Some(notes), &rules, &RuleOrigin::default()).await;
-    let lost: Vec<String> = guard.lost().iter().map(|lost| lost.rule().to_string()).collect();
-    assert_eq!(lost, ["own-limits=replace:cases/"]);
+async fn a_rule_that_a_release_has_lost_remains_protected() {
+    for stored in SAMPLES.map(Stored::unpack) {
+        let notes = Arc::new(StoredNotes(Arc::new(open(&stored.dir.join("forward")))));
+        let rules = RetentionRules::default();
+        let guard = RuleGuard::open(Some(notes), &rules, &RuleOrigin::default()).await;
+        let lost: Vec<String> = guard.lost().iter().map(|lost| lost.rule().to_string()).collect();
+        assert_eq!(lost, ["own-limits=replace:cases/"]);
+    }
 }
 
 #[tokio::test]
-async fn the_clock_file_of_0797714_is_continued_with_the_permissions_of_other_files() {
+async fn the_clock_file_of_a_release_is_continued_with_the_permissions_of_other_files() {
     if !rig::require_linux("the time since boot") {
         return;
     }
-    let stored = Stored::unpack(SAMPLE);
-    for directory in ["forward", "back"] {
+    for (stored, directory) in directories() {
         let dir = stored.dir.join(directory);
         let clock_files = || -> Vec<_> {
             let files = fs::read_dir(&dir).unwrap().map(|file| file.unwrap());
