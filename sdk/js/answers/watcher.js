@@ -22,6 +22,8 @@ class Watcher {
   #received = ""
   /** The answer and its state in the last report. */
   #reported = ""
+  /** The time of the last successful check. */
+  #checkedAt = 0
   /**
    * Whether to repeat that report once, unless the page resumes. Under a free name, an answer runs
    * before its question is saved, so the page may have loaded the history too early.
@@ -110,7 +112,11 @@ class Watcher {
     const isNew = answer ? answer !== this.#received : !this.#received
     const isRunning = state === "running" || (status === 200 && isNew)
     const report = `${answer} ${isRunning}`
-    const isKnown = report === this.#reported
+    // While the page was hidden or asleep, an answer may have begun and expired.
+    const mayHaveMissed =
+      (!answer || answer === "none") && Date.now() - this.#checkedAt > LONGEST_MS
+    this.#checkedAt = Date.now()
+    const isKnown = report === this.#reported && !mayHaveMissed
     if ((isKnown && !this.#repeats) || (isRunning && !isNew)) return
     this.#repeats = isRunning && !isKnown
     this.#reported = report

@@ -154,3 +154,21 @@ test("with a backend of 0.1.7, the page follows an answer once", async (context)
 test("`watch` needs a function", () => {
   assert.throws(() => resumableFetch("/resume").watch(), { code: "invalid_option" })
 })
+
+test("after a long absence, no answer may mean that one has expired", async (context) => {
+  let now = 0
+  context.mock.method(Date, "now", () => now)
+  const page = await open(context, state("none ended"))
+  const reportsAfter = async (seconds) => {
+    await show("hidden")
+    now += seconds * 1000
+    page.reports.length = 0
+    await show("visible")
+    return page.reports.length
+  }
+  assert.equal(await reportsAfter(50), 0)
+  assert.equal(await reportsAfter(50), 0)
+  assert.equal(await reportsAfter(86_400), 1)
+  await page.wait(4, state("a ended"))
+  assert.equal(await reportsAfter(86_400), 0)
+})
