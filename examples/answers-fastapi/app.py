@@ -71,6 +71,8 @@ def has_text(message: dict[str, Any]) -> bool:
 
 @app.post("/api/chat")
 async def ask(request: Request, question: Question, user: User) -> Response:
+    if not all(isinstance(message.get("parts"), list) for message in question.messages):
+        raise HTTPException(400, "The request is not valid.")
     text = {"type": "text", "text": ""}
     reply = {"id": secrets.token_hex(8), "role": "assistant", "parts": [text]}
     messages: list[Any] | None = None
