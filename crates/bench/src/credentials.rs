@@ -84,7 +84,7 @@ impl Credentials {
     pub(crate) fn client(&self) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates([self.certificate.clone()]);
-        ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()
+        streamkeeper_tls::client_config(roots).expect("the provider has the default versions")
     }
 }
 
