@@ -218,7 +218,15 @@ function checkPage({ page }) {
   for (const values of [questions, page.toolRuns ?? []]) assert.deepEqual(values, [...new Set(values)])
 }
 
+/** A stored message without parts would break each later question. */
+async function checkInvalidMessage({ fetch }) {
+  const body = JSON.stringify({ id: "invalid", messages: [{ id: "1", role: "user", content: "hi" }] })
+  const response = await fetch("/api/chat", { method: "POST", headers: { "content-type": "application/json" }, body })
+  assert.deepEqual([response.status, await (await fetch("/api/chat/invalid", {})).json()], [400, []])
+}
+
 async function playAll(title, example, pages) {
+  await checkInvalidMessage(example)
   await checkCases(title, HISTORIES, async (choices) => {
     const history = new History(example, pages, choices)
     await history.play().finally(() => history.tabs.forEach((tab) => tab.close()))
