@@ -113,7 +113,7 @@ const DIRECTIONS: &[(&str, &[&str])] = &[
         ],
     ),
     // Measures the binary from outside. It needs the shard of a name to fill one.
-    ("bench", &["streamkeeper-storage-jetstream", "streamkeeper-testkit"]),
+    ("bench", &["streamkeeper-storage-jetstream", "streamkeeper-testkit", "streamkeeper-tls"]),
 ];
 
 /// The third-party crates that a crate must not depend on.
