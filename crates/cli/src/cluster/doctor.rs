@@ -1,6 +1,7 @@
 //! `streamkeeper cluster doctor`: checks the nodes, the shards, their space and all streams.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 
 use bytesize::ByteSize;
 use streamkeeper_server::cluster::{BucketError, ClusterBucket, Member};
@@ -21,11 +22,11 @@ const NEARLY_FULL_PERCENT: u64 = 75;
 
 pub(super) async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<(), Failure> {
     let mut findings = Findings::new();
-    let unreadable = bucket.unreadable().await.map_err(Failure::general)?;
+    let unreadable = bucket.unreadable().await.map_err(unanswered)?;
     if let Some(reason) = &unreadable {
         findings.report(Severity::Error, reason);
     }
-    let nodes = bucket.sightings(LOOK).await.map_err(Failure::general)?;
+    let nodes = bucket.sightings(LOOK).await.map_err(unanswered)?;
     // Only a new heartbeat proves that JetStream stores them.
     let advice = if nodes.values().any(|sighting| sighting.lives) {
         "`forget` it if it does not come back"
@@ -44,7 +45,7 @@ pub(super) async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<
     }
     let live = nodes.iter().filter(|(_, sighting)| sighting.lives);
     let live: Vec<&str> = live.map(|(node, _)| node.as_str()).collect();
-    for warning in bucket.warnings(&live).await.map_err(Failure::general)? {
+    for warning in bucket.warnings(&live).await.map_err(unanswered)? {
         findings.report(Severity::Warning, &warning);
     }
     if bucket.has_latest_format().await == Some(false) {
@@ -53,8 +54,8 @@ pub(super) async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<
         findings.report(Severity::Ok, text);
     }
     let shards = bucket.replicas().await;
-    let shards = shards.ok_or_else(|| Failure::general("JetStream does not answer"))?;
-    let lost = bucket.lost_shards(shards.len() as u32).await.map_err(Failure::general)?;
+    let shards = shards.ok_or_else(|| unanswered("JetStream does not answer"))?;
+    let lost = bucket.lost_shards(shards.len() as u32).await.map_err(unanswered)?;
     for (shard, replicas) in (0..).zip(&shards) {
         if let Some(error) = lost.get(&shard) {
             findings.report(Severity::Error, &error.to_string());
@@ -98,6 +99,14 @@ pub(super) async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<
     };
     findings.report(severity, &format!("{} shards with {fewest} replicas{hint}", shards.len()));
     if findings.is_fine() { Ok(()) } else { Err(Failure::quiet()) }
+}
+
+/// The failure of a check that needs the bucket. After a restart of a full JetStream, that has no
+/// leader either.
+fn unanswered(error: impl Display) -> Failure {
+    Failure::general(format!(
+        "{error}. Most NATS servers may be down, or JetStream is full; {FULL_REMEDY}"
+    ))
 }
 
 /// Reports the used space, and each limit that the account can see.
