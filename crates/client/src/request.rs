@@ -56,7 +56,8 @@ impl Call {
 
     /// Adds a header with a value from the caller, which may be invalid.
     pub(crate) fn header(&mut self, name: &'static str, value: &str) -> Result<(), RequestError> {
-        let value = HeaderValue::try_from(value).map_err(|_| RequestError::Invalid {
+        // From bytes, because the conversion of a string accepts only ASCII.
+        let value = HeaderValue::try_from(value.as_bytes()).map_err(|_| RequestError::Invalid {
             context: self.context(),
             reason: format!("{value:?} cannot be the value of the header {name}"),
         })?;
@@ -255,7 +256,7 @@ impl Client {
         for (name, value) in self.0.headers.iter().chain(call.extra.iter()) {
             let value = value.get().await;
             let value = value.map_err(|e| invalid(format!("the header {name}: {e}")))?;
-            let value = HeaderValue::try_from(value)
+            let value = HeaderValue::try_from(value.as_bytes())
                 .map_err(|_| invalid(format!("the value of the header {name} is impossible")))?;
             request.headers_mut().insert(name.clone(), value);
         }

@@ -139,7 +139,8 @@ pub(crate) fn etag(etag: ETag) -> HeaderValue {
 
 /// A header value from text of the server, which is always valid in HTTP.
 pub(crate) fn value(text: impl ToString) -> HeaderValue {
-    HeaderValue::try_from(text.to_string()).unwrap_or(HeaderValue::from_static(""))
+    // From bytes, because the conversion of a string refuses the UTF-8 that a path may contain.
+    HeaderValue::try_from(text.to_string().into_bytes()).unwrap_or(HeaderValue::from_static(""))
 }
 
 /// Adds names to the `Vary` header of a response. It stays one line, because some caches, such as

@@ -207,3 +207,11 @@ async fn the_location_of_a_new_stream_is_its_url_as_the_client_wrote_it() {
     let created = stream.send(&forged).await.expect(201);
     assert!(created.header("location").unwrap().starts_with("http://localhost/"));
 }
+
+#[tokio::test]
+async fn a_name_with_unescaped_utf_8_has_its_location() {
+    let server = Setup::default().start().await;
+    let stream = at(server.address, "zoë");
+    let created = stream.send(&stream.put()).await.expect(201);
+    assert!(created.header("location").unwrap().ends_with("/v1/stream/zoë"), "{created:?}");
+}

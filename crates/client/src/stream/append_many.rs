@@ -104,7 +104,7 @@ fn single(call: &Call, result: &EntryResult, in_doubt: bool) -> Option<BufferedR
     // A result omits the numbers of the producer where they repeat the request.
     let mut headers = if status == StatusCode::OK { call.headers.clone() } else { <_>::default() };
     for (name, value) in result.headers() {
-        headers.insert(HeaderName::from_static(name), value.try_into().ok()?);
+        headers.insert(HeaderName::from_static(name), value.as_bytes().try_into().ok()?);
     }
     let body = serde_json::to_vec(result).ok()?.into();
     Some(BufferedResponse { status, headers, body, in_doubt })

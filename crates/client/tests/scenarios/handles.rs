@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, FROM};
 use streamkeeper_client::{CreateError, Value};
 
 use crate::kit::Bench;
@@ -100,4 +100,14 @@ async fn ensure_refuses_another_content_type_only_if_its_caller_names_one() {
     ] {
         assert!(matches!(create.ensure().await, Err(CreateError::Conflict { .. })));
     }
+}
+
+#[tokio::test]
+async fn the_values_of_headers_may_be_utf_8() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("names", "text/plain").await.with_header(FROM, "Zoë");
+    for _ in 0..2 {
+        stream.append("once").producer("Zoë", 0, 0).await.unwrap();
+    }
+    assert_eq!(stream.read_all("-1").await.unwrap().text().unwrap(), "once");
 }

@@ -71,7 +71,7 @@ impl ClusterKey {
         let client = arrival.client.map_or_else(|| "-".to_owned(), |client| client.to_string());
         let names = arrival.names().map_or_else(String::new, |names| format!(" {names}"));
         let text = format!("{} {client} {}{names}", arrival.hops, HEXLOWER.encode(tag.as_ref()));
-        if let Ok(signed) = HeaderValue::try_from(text) {
+        if let Ok(signed) = HeaderValue::try_from(text.into_bytes()) {
             request.headers.insert(RELAYED, signed);
         }
     }

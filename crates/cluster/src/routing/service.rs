@@ -288,7 +288,7 @@ fn moved() -> Problem {
 /// refusal: web pages may follow the redirect only if these allow it.
 async fn redirect(streams: &StreamService, owner: &Owner, parts: Parts, body: Body) -> Response {
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-    let location = HeaderValue::try_from(format!("{}{path}", owner.url));
+    let location = HeaderValue::try_from(format!("{}{path}", owner.url).into_bytes());
     let (mut head, _) = refuse(streams, parts, body, moved()).await.into_parts();
     head.headers.remove(CONTENT_TYPE);
     head.headers.remove(CONTENT_LENGTH);

@@ -26,7 +26,8 @@ async fn redirect(State(target): State<Arc<Target>>, uri: Uri, headers: HeaderMa
     // The authority of the target overrides `Host` (RFC 9112, section 3.2.2).
     let host = uri.authority().map(Authority::as_str);
     let host = host.or_else(|| headers.get(HOST).and_then(|host| host.to_str().ok()));
-    let location = target.location(&uri, host).and_then(|url| HeaderValue::from_str(&url).ok());
+    let location =
+        target.location(&uri, host).and_then(|url| HeaderValue::try_from(url.into_bytes()).ok());
     let Some(location) = location else { return StatusCode::BAD_REQUEST.into_response() };
     // Status 308 preserves the method. A cached redirect could outlive the configuration.
     let headers = [(LOCATION, location), (CACHE_CONTROL, HeaderValue::from_static("no-store"))];

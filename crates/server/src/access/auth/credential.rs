@@ -71,8 +71,9 @@ mod tests {
         headers: &[(&str, &str)],
     ) -> Result<Option<String>, Rejected> {
         let request = http::Request::builder().method(method).uri(uri);
-        let request =
-            headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        let request = headers
+            .iter()
+            .fold(request, |request, (name, value)| request.header(*name, value.as_bytes()));
         let parts = request.body(()).expect("a request").into_parts().0;
         Ok(Credential::of(&parts)?.map(|credential| match credential {
             Credential::Token(token) => token.to_owned(),
