@@ -77,7 +77,8 @@ async fn a_damaged_object_is_read_again_after_it_was_put_back() {
     let store = S3Server::start();
     let place = Place::new();
     let content = write_history(&store, &place).await;
-    let server = place.start("data", &store, &[]).expect("a server");
+    // The first directory may have the oldest message again, in its cache or after a merge.
+    let server = place.start("restored", &store, &[TIERED, "--archive-restore"]).expect("a server");
     let names = store.names().into_iter().filter(|name| name.contains("/filed/"));
     let objects: Vec<_> = names.filter_map(|name| Some((store.object(&name)?, name))).collect();
     for (object, name) in &objects {
