@@ -2,11 +2,14 @@
 
 import { resumableFetch } from "streamkeeper/answers/client"
 
+const ONLY_LAST_EVENT = /^(?::.*\n|\n)*: streamkeeper \w+\n/
+
 /**
- * A `fetch` whose bodies break. `cutAt` receives the bytes of a body so far, and the number of the
- * connection. It returns how many of them arrive, or nothing to let the connection live.
+ * A `fetch` whose bodies break. `cutAt` receives the bytes of a body so far, the number of the
+ * connection and its headers. It returns how many bytes arrive, or nothing to let the connection
+ * live.
  *
- * @param {(bytes: Buffer, connection: number) => number | undefined} cutAt
+ * @param {(bytes: Buffer, connection: number, headers: Headers) => number | undefined} cutAt
  * @returns {typeof fetch}
  */
 export function breaking(cutAt) {
@@ -20,7 +23,7 @@ export function breaking(cutAt) {
       for await (const piece of body) {
         const start = bytes.length
         bytes = Buffer.concat([bytes, piece])
-        const cut = cutAt(bytes, connection)
+        const cut = cutAt(bytes, connection, response.headers)
         yield bytes.subarray(start, cut)
         if (cut !== undefined) throw new TypeError("network error")
       }
@@ -39,8 +42,11 @@ export function breaking(cutAt) {
  */
 export function cutAtEachEvent(resumeUrl, random) {
   const firstEvents = 1 + random.below(3)
-  const send = breaking((bytes, connection) => {
-    const events = [...bytes.toString("latin1").matchAll(/^data: .*\n(?:.+\n)*\n/gm)]
+  const send = breaking((bytes, connection, headers) => {
+    const text = bytes.toString("latin1")
+    // A question that ends before it has a stream has no position from which to continue.
+    if (!headers.has("streamkeeper-answer") && ONLY_LAST_EVENT.test(text)) return undefined
+    const events = [...text.matchAll(/^data: .*\n(?:.+\n)*\n/gm)]
     const event = events[connection ? 0 : firstEvents - 1]
     return event && event.index + event[0].length + random.below(3)
   })

@@ -114,7 +114,7 @@ export const SILENCE = afterwards(() => true)
 
 /**
  * @param {string} target
- * @param {(body: Buffer) => Fault | undefined} choose
+ * @param {(body: Buffer, method?: string) => Fault | undefined} choose
  */
 export async function startFaultyProxy(target, choose) {
   const { cert, key, env } = newCertificate()
@@ -136,7 +136,7 @@ export async function startFaultyProxy(target, choose) {
           new Promise((resolve, reject) =>
             request(target, { path, method, headers }, resolve).on("error", reject).end(body),
           )
-        if (socket) await (choose(body) ?? pass(0))({ path, socket, response, forward })
+        if (socket) await (choose(body, method) ?? pass(0))({ path, socket, response, forward })
       } catch {
         // Either side has hung up.
         response.destroy()

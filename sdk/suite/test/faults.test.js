@@ -40,7 +40,7 @@ describe(`a faulty proxy, seed ${SEED}`, { concurrency: true }, () => {
  */
 function defineTests(setup, runAhead) {
   const random = newRandom(setup)
-  /** @type {() => Fault | undefined} */
+  /** @type {(method?: string) => Fault | undefined} */
   let choose = () => undefined
   /** @type {Program} */
   let writer
@@ -48,7 +48,7 @@ function defineTests(setup, runAhead) {
   let reader
 
   before(async () => {
-    const proxy = await startFaultyProxy((await startServer()).url, () => choose())
+    const proxy = await startFaultyProxy((await startServer()).url, (_, method) => choose(method))
     const start = () => startWorker(setup, proxy, { ...OPTIONS, runAhead }, proxy.env)
     ;[writer, reader] = await Promise.all([start(), start()])
   })
@@ -128,6 +128,18 @@ function defineTests(setup, runAhead) {
     if (other.ending !== stored.ending) await reports(reader, chat, other)
     return [own, other, stored].every(({ ending }) => ending === "done")
   }
+
+  test("a question that cannot replace the previous answer ends with an error", async () => {
+    const chats = await Promise.all(Array.from({ length: ANSWERS }, usedChat))
+    choose = (method) => (method === "DELETE" ? MISLEADING["pages with status 403"] : undefined)
+    const answers = await Promise.all(chats.map((chat) => begin(chat).then(complete))).finally(
+      () => (choose = () => undefined),
+    )
+    for (const answer of answers) {
+      assert.deepEqual(answer.own.tokens, [])
+      await verify(answer)
+    }
+  })
 
   for (const [title, some] of Object.entries(CASES)) {
     test(title, { timeout: 600_000 }, async (t) => {
