@@ -110,8 +110,8 @@ pub(crate) struct Compare {
     #[arg(long, default_value_t = 0, value_name = "SECONDS")]
     pub(crate) dormant_wait: u64,
 
-    /// Appends per second of all writers together, in scenarios with a fixed rate (mixed,
-    /// retention)
+    /// Appends per second of all writers together, in scenarios with a fixed rate (append-paced,
+    /// mixed, retention)
     #[arg(long, default_value_t = 2000, default_value_if("quick", "true", "500"),
           value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub(crate) rate: u32,

@@ -3,6 +3,7 @@
 mod answers;
 mod append;
 mod attack;
+mod bursts;
 mod connections;
 mod create;
 mod entries;

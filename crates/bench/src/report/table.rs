@@ -62,7 +62,8 @@ pub(crate) fn print_note(pinning: &Pinning, quick: bool) {
     let place = pinning.place();
     println!(
         "\n\
-         Medians over interleaved rounds; a ratio is the median of the rounds' ratios; {place}.\n\
+         Medians over interleaved rounds; a ratio is the median of the rounds' ratios, with its 95 % interval;\n\
+         {place}.\n\
          `cpu µs/op` is the server's processor time (where bytes are read: for a MB); `cpu ratio` is to the first \
          reference. On a\n\
          shared machine it says most: a server below 95 % of its cores was not what limited the rate. A * marks where\n\
@@ -78,10 +79,8 @@ fn row(comparison: &Comparison, references: &[&str], measured: &Measured) -> Vec
     let median = |figure: fn(&Sample) -> f64| {
         number(measured.summary(figure).map_or(f64::NAN, |summary| summary.median))
     };
-    let ratio = |to: Option<&&str>, figure: fn(&Sample) -> f64| {
-        let ratio = to.and_then(|to| comparison.ratio(measured, to, figure));
-        number(ratio.map_or(f64::NAN, |ratio| ratio.median))
-    };
+    let cpu_ratio =
+        references.first().and_then(|to| comparison.ratio(measured, to, Sample::cpu_micros));
     let value = |sample: &Sample| sample.value;
     // Without timed operations there is no latency.
     let latency = |figure: fn(&Sample) -> f64| {
@@ -93,12 +92,15 @@ fn row(comparison: &Comparison, references: &[&str], measured: &Measured) -> Vec
     let mark = if limited { "*" } else { "" };
     let mut row = vec![measured.target.clone(), format!("{mark}{}", median(value))];
     row.push(measured.summary(value).as_ref().map_or_else(String::new, spread));
-    row.extend(references.iter().map(|reference| ratio(Some(reference), value)));
+    for reference in references {
+        let ratio = comparison.ratio(measured, reference, value);
+        row.push(ratio.as_ref().map_or_else(String::new, with_interval));
+    }
     row.extend([
         latency(|sample| sample.p50_us),
         latency(|sample| sample.p99_us),
         median(Sample::cpu_micros),
-        ratio(references.first(), Sample::cpu_micros),
+        number(cpu_ratio.map_or(f64::NAN, |ratio| ratio.median)),
         median(|sample| sample.server_cpu_seconds * 100.0 / sample.seconds),
         median(|sample| sample.load_cpu_seconds * 100.0 / sample.seconds),
         median(|sample| sample.server_rss_mib),
@@ -109,4 +111,9 @@ fn row(comparison: &Comparison, references: &[&str], measured: &Measured) -> Vec
 
 fn spread(summary: &Summary) -> String {
     format!("{} - {}", number(summary.min), number(summary.max))
+}
+
+fn with_interval(summary: &Summary) -> String {
+    let [low, high] = summary.interval.map(number);
+    format!("{} ({low} - {high})", number(summary.median))
 }

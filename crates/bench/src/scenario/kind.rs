@@ -8,8 +8,8 @@ use super::attack::{self, Attack};
 use super::connections::{self, Waiting};
 use super::settings::Settings;
 use super::{
-    answers, create, entries, fan_out, full, get, history, idle_memory, memory, mixed, reload,
-    replay, retention, round_trip, seek, subscriptions, table, tokens,
+    answers, bursts, create, entries, fan_out, full, get, history, idle_memory, memory, mixed,
+    reload, replay, retention, round_trip, seek, subscriptions, table, tokens, writers,
 };
 use crate::load::Sample;
 use crate::target::{Running, Serves};
@@ -51,6 +51,8 @@ pub(crate) enum Unit {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
     Append { connections: usize, streams: usize, body: Body },
+    Paced,
+    Bursts,
     Entries { streams: usize },
     Create { connections: usize },
     Get { connections: usize },
@@ -82,7 +84,14 @@ impl Scenario {
             Serves::Protocol => true,
             Serves::Tokens => matches!(self.kind, Kind::Answers { .. }),
             Serves::Constant => {
-                matches!(self.kind, Kind::Append { .. } | Kind::Get { .. } | Kind::Create { .. })
+                matches!(
+                    self.kind,
+                    Kind::Append { .. }
+                        | Kind::Paced
+                        | Kind::Bursts
+                        | Kind::Get { .. }
+                        | Kind::Create { .. }
+                )
             }
         }
     }
@@ -96,6 +105,8 @@ impl Scenario {
             Kind::Append { connections, streams, body } => {
                 append::run(server, settings, connections, streams, body).await
             }
+            Kind::Paced => writers::run(server, settings).await,
+            Kind::Bursts => bursts::run(server, settings).await,
             Kind::Entries { streams } => entries::run(server, settings, streams).await,
             Kind::Create { connections } => create::run(server, settings, connections).await,
             Kind::Get { connections } => get::run(server, settings, connections).await,

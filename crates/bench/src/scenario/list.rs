@@ -28,6 +28,19 @@ pub(crate) const ALL: &[Scenario] = &[
         Body::Text,
     ),
     append("append-1x1", "1 connection, 1 stream, 100-byte appends", 1, 1, Body::Text),
+    append("append-2x2", "2 connections over 2 streams, 100-byte appends", 2, 2, Body::Text),
+    Scenario {
+        name: "append-paced",
+        about: "64 writers that keep a rate, as the tokens of answers do",
+        unit: Unit::Processor,
+        kind: Kind::Paced,
+    },
+    Scenario {
+        name: "append-bursts",
+        about: "the time of a burst, in which 64 writers send 32 appends each to an idle server",
+        unit: Unit::Median,
+        kind: Kind::Bursts,
+    },
     append(
         "json-16x16",
         "16 connections over 16 streams, 100 JSON messages each",
