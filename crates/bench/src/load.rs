@@ -49,6 +49,8 @@ pub(crate) struct Meter {
     from: Instant,
     until: Instant,
     latencies: Arc<Mutex<Histogram<u64>>>,
+    /// The operations that have ended within the window, and so have used its processor time.
+    operations: Arc<AtomicU64>,
     bytes: Arc<AtomicU64>,
 }
 
@@ -61,6 +63,7 @@ impl Meter {
             from,
             until: from + window.measured,
             latencies: Arc::new(Mutex::new(histogram()?)),
+            operations: Arc::default(),
             bytes: Arc::default(),
         })
     }
@@ -68,26 +71,34 @@ impl Meter {
     /// Counts an operation that has just ended, if that is within the window.
     pub(crate) fn count(&self, begun: Instant) -> Instant {
         let now = Instant::now();
-        if now >= self.from && now <= self.until {
+        if self.contains(now) {
+            self.operations.fetch_add(1, Ordering::Relaxed);
             self.latencies.lock().saturating_record((now - begun).as_nanos() as u64);
         }
         now
     }
 
-    /// Counts an operation that has just ended, if it was due within the window, regardless of its
-    /// duration.
+    /// Counts an operation that has just ended, if that is within the window. Its latency counts
+    /// if it was due within the window, however late it has ended.
     pub(crate) fn count_due(&self, due: Instant) {
-        if due >= self.from && due <= self.until {
-            self.latencies.lock().saturating_record(due.elapsed().as_nanos() as u64);
+        let now = Instant::now();
+        if self.contains(now) {
+            self.operations.fetch_add(1, Ordering::Relaxed);
+        }
+        if self.contains(due) {
+            self.latencies.lock().saturating_record((now - due).as_nanos() as u64);
         }
     }
 
     /// Counts bytes that have just arrived, if that is within the window.
     pub(crate) fn count_bytes(&self, bytes: usize) {
-        let now = Instant::now();
-        if now >= self.from && now <= self.until {
+        if self.contains(Instant::now()) {
             self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
+    }
+
+    fn contains(&self, time: Instant) -> bool {
+        (self.from..=self.until).contains(&time)
     }
 
     /// Returns the bytes counted so far.
@@ -147,10 +158,8 @@ impl Meter {
         timeout(LAST_REQUEST, finish)
             .await
             .map_err(|_| io::Error::other("the server does not keep up with the load"))??;
-        let (operations, max) = {
-            let latencies = self.latencies.lock();
-            (latencies.len(), latencies.max())
-        };
+        let operations = self.operations.load(Ordering::Relaxed);
+        let max = self.latencies.lock().max();
         if operations == 0 {
             return Err(io::Error::other("no response arrived within the measurement window"));
         }
@@ -182,5 +191,31 @@ async fn until(deadline: Instant, workers: &mut JoinSet<io::Result<()>>) -> io::
             () = &mut wait => return Ok(()),
             Some(worker) = workers.join_next() => worker.map_err(io::Error::other)??,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_after_the_window_has_a_latency_but_does_not_raise_the_rate() {
+        let window = Window { warm_up: Duration::ZERO, measured: Duration::from_secs(2) };
+        let meter = Meter::start(window).unwrap();
+        let due = Instant::now();
+        let mut workers = JoinSet::new();
+        for seconds in [1, 5] {
+            let meter = meter.clone();
+            workers.spawn(async move {
+                sleep(Duration::from_secs(seconds)).await;
+                meter.count_due(due);
+                Ok(())
+            });
+        }
+        let sample = meter.measure(std::process::id(), workers).await.unwrap();
+        assert_eq!(sample.operations, 1);
+        assert!(sample.max_us >= 5e6, "{} µs", sample.max_us);
     }
 }

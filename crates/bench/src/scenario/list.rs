@@ -37,7 +37,7 @@ pub(crate) const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "append-bursts",
-        about: "the time of a burst, in which 64 writers send 32 appends each to an idle server",
+        about: "64 writers send 32 appends each to an idle server; one operation is this burst",
         unit: Unit::Median,
         kind: Kind::Bursts,
     },
