@@ -1,4 +1,4 @@
-//! Long requests let other tasks run, however fast their clients are.
+//! Long requests let other tasks run, however fast their clients are, but take no needless turns.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -96,4 +96,46 @@ async fn other_requests_proceed_during_large_reads_and_writes() {
         let least = size.min(most) / SHARE_BYTES;
         assert!(turns >= least, "{query} {coding}: {turns} turns, not {least}");
     }
+}
+
+/// A service with the stream `/s/rows`, which has this number of messages.
+async fn with_rows(count: usize, row: fn(usize) -> String) -> StreamService {
+    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let streams = StreamService::new(keeper, HttpConfig::default()).at("/s");
+    exchange(&streams, request("PUT", "/s/rows", Body::empty())).await;
+    for rows in Vec::from_iter((0..count).map(row)).chunks(100) {
+        let rows = format!("[{}]", rows.join(","));
+        exchange(&streams, request("POST", "/s/rows", Body::from(rows))).await;
+    }
+    streams
+}
+
+#[tokio::test]
+async fn only_the_first_load_of_a_table_pauses_for_parsing() {
+    let streams = with_rows(5000, change).await;
+    let load = async || {
+        let mut read = request("GET", "/s/rows?offset=-1", Body::empty());
+        read.headers_mut().insert("accept-encoding", "gzip".parse().unwrap());
+        exchange(&streams, read).await.1
+    };
+    let blocks = 5000 * change(0).len() / (64 << 10);
+    let first = load().await;
+    assert!(first >= blocks, "{first} turns for {blocks} new blocks");
+    load().await;
+    let cached = load().await;
+    assert!(cached < blocks, "{cached} turns for {blocks} cached blocks");
+}
+
+#[tokio::test]
+async fn a_large_json_page_needs_no_write_for_a_comma_alone() {
+    let streams = with_rows(4000, |row| format!("\"{row:1000}\"")).await;
+    let read = request("GET", "/s/rows?offset=-1", Body::empty());
+    let mut body = streams.oneshot(read).await.unwrap().into_body();
+    let mut page = Vec::new();
+    while let Some(frame) = body.frame().await {
+        let data = frame.unwrap().into_data().unwrap();
+        assert_ne!(data, ",", "after {} bytes", page.len());
+        page.extend(data);
+    }
+    assert_eq!(serde_json::from_slice::<Vec<String>>(&page).unwrap().len(), 4000);
 }
