@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use streamkeeper_testkit::DEADLINE;
+
 use super::*;
 use crate::archive::place::{fails, program};
 
@@ -91,7 +93,8 @@ async fn a_source_without_its_data_does_not_lead_to_an_empty_server() {
     let [data, monday, copy] = ["data", "monday", "copy"].map(|name| home.path().join(name));
     let original = serve(&data);
     write_all_kinds(original.address()).await;
-    drop(original);
+    // After a kill, the manifest may list no journal segment that is still needed.
+    assert!(original.terminate(DEADLINE).unwrap().success());
     succeeds(&store, &["backup", text(&data), text(&monday)]);
     succeeds(&store, &["restore", text(&data), text(&copy)]);
     for folder in [data.join("journal"), monday.join("journal"), monday.join("filed")] {
