@@ -17,6 +17,7 @@ from kit import (
     fetch,
     new_tag,
     until,
+    user,
     words,
 )
 
@@ -40,6 +41,21 @@ def test_an_exception_of_the_model_is_an_error_event(first, second):
         assert (tab.text, tab.ending) == (words(tag, 3), FAILED)
         assert b"secret" not in tab.raw
     first.says("RuntimeError: a secret of the model")
+
+
+def test_another_user_can_neither_read_nor_stop_nor_replace_an_answer(first):
+    chat, tag = Chat(session="ann"), new_tag()
+    tab = chat.ask(first, f"{tag} 9 0 pause=3:{FOREVER}").shows(words(tag, 3))
+    other, anonymous = Chat(chat.id, session="bob"), Chat(chat.id, session=None)
+    assert (other.resume(first).end().status, other.history(first)) == (204, [])
+    other.stop(first)
+    other.ask(first, "own 1 0").end()
+    assert (anonymous.resume(first).end().status, anonymous.stop(first)) == (401, 401)
+    for id in ("..", f"../{user('ann')}/{chat.id}"):
+        assert Chat(id, session="bob").ask(first, "own 1 0").end().status == 400
+    assert chat.stop(first) == 204
+    assert (tab.end().text, tab.ending) == (words(tag, 3), STOPPED)
+    assert tab.raw.count(b"abort") == 1
 
 
 def test_a_missing_key_and_a_missing_server_are_errors_that_name_the_cause(tmp_path):
