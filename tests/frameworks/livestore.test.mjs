@@ -2,14 +2,12 @@
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { once } from "node:events"
 import { createRequire } from "node:module"
-import { createServer } from "node:net"
 import { join } from "node:path"
 import { after, before, test } from "node:test"
 import { pathToFileURL } from "node:url"
-import { promisify } from "node:util"
 import { DurableStreamTestServer } from "streamkeeper"
+import { freePort } from "../../sdk/suite/kit/programs.js"
 
 const example = join(import.meta.dirname, "../../examples/livestore")
 const { resolve } = createRequire(join(example, "package.json"))
@@ -20,10 +18,7 @@ const effect = await import(pathToFileURL(resolve("@livestore/utils/effect")))
 const { Effect, Exit, FetchHttpClient, HttpClient, HttpClientError, HttpClientResponse, Option, Scope, Stream } = effect
 
 // With port 0, each start would pick another one.
-const probe = createServer().listen(0, "127.0.0.1")
-await once(probe, "listening")
-const { port } = probe.address()
-await promisify(probe.close.bind(probe))()
+const port = await freePort()
 const server = new DurableStreamTestServer({ port })
 const url = `http://127.0.0.1:${port}/v1/stream/stores`
 const scope = Effect.runSync(Scope.make())

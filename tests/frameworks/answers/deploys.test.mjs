@@ -3,13 +3,12 @@
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { once } from "node:events"
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
-import { createServer } from "node:net"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, describe, test } from "node:test"
 import { Program } from "../../../sdk/js/test/kit.mjs"
+import { freePort } from "../../../sdk/suite/kit/programs.js"
 import { Chat, eventually, isLong } from "./kit.mjs"
 
 const root = join(import.meta.dirname, "../../..")
@@ -47,10 +46,7 @@ const server = await Program.server().start()
 after(() => Program.endAll().then(() => folders.forEach((path) => rmSync(path, { recursive: true }))))
 
 async function start({ folder, command }, ...variables) {
-  const probe = createServer().listen(0, "127.0.0.1")
-  await once(probe, "listening")
-  const { port } = probe.address()
-  await once(probe.close(), "close")
+  const port = await freePort()
   const script = `cd '${folder}'; echo listening on http://127.0.0.1:$PORT; exec ${command}`
   variables.push(`PORT=${port}`, `STREAM_URL=${server.url}/v1/stream`, `PYTHONPATH=${root}/sdk/python`, "NEXT_TELEMETRY_DISABLED=1")
   const worker = await new Program(() => ["env", [...variables, "bash", "-c", script]]).start()
