@@ -10,6 +10,9 @@ const LIMIT: u64 = 1 << 20;
 const TIERED: &str = "--local-bytes=1MiB";
 
 /// Leaves the data directory `data` with a stream of three times the limit. Returns its content.
+///
+/// That directory may have the oldest message again, in its cache or after a merge. A test that
+/// needs a read from the store restores a new one.
 async fn write_history(store: &S3Server, place: &Place) -> Vec<u8> {
     let server = place.start("data", store, &[TIERED]).expect("a server");
     let messages: Vec<_> = (0..48).map(|number| vec![number; 64 << 10]).collect();
@@ -43,7 +46,8 @@ async fn reads_of_the_history_get_503_and_delay_nothing_else() {
     let store = S3Server::start();
     let place = Place::new();
     let tail = offset(write_history(&store, &place).await.len() as u64);
-    let server = place.start("data", &store, &["--archive-reads=1"]).expect("a server");
+    let flags = [TIERED, "--archive-restore", "--archive-reads=1"];
+    let server = place.start("restored", &store, &flags).expect("a server");
     let is_refused = async || {
         let read = send(&server, Request::stream("GET", "long?offset=-1")).await;
         assert_eq!((read.status, read.header("retry-after")), (503, Some("1")));
@@ -58,10 +62,10 @@ async fn reads_of_the_history_get_503_and_delay_nothing_else() {
     let waiting =
         spawn(async move { client.send(&Request::stream("GET", "long?offset=-1")).await });
     let reads = "streamkeeper_archive_reads_waiting";
-    until("the first read", async || place.metric("data", reads).await == 1.0).await;
+    until("the first read", async || place.metric("restored", reads).await == 1.0).await;
     is_refused().await;
     let busy = "streamkeeper_archive_read_failures_total{cause=\"busy\"}";
-    assert_eq!(place.metric("data", busy).await, 1.0);
+    assert_eq!(place.metric("restored", busy).await, 1.0);
     assert_eq!(append(&server, "long", "new").await.status, 204);
     assert_eq!(
         send(&server, Request::stream("GET", &format!("long?offset={tail}"))).await.body,
@@ -77,7 +81,6 @@ async fn a_damaged_object_is_read_again_after_it_was_put_back() {
     let store = S3Server::start();
     let place = Place::new();
     let content = write_history(&store, &place).await;
-    // The first directory may have the oldest message again, in its cache or after a merge.
     let server = place.start("restored", &store, &[TIERED, "--archive-restore"]).expect("a server");
     let names = store.names().into_iter().filter(|name| name.contains("/filed/"));
     let objects: Vec<_> = names.filter_map(|name| Some((store.object(&name)?, name))).collect();
@@ -99,7 +102,6 @@ async fn an_erasure_reaches_the_archive_and_its_history() {
     let store = S3Server::start();
     let place = Place::new();
     let mut content = write_history(&store, &place).await;
-    // The first directory may have the oldest message again, in its cache or after a merge.
     let server = place.start("restored", &store, &[TIERED, "--archive-restore"]).expect("a server");
     // One of the messages is only in the archive, and the other one is in the journal.
     append(&server, "long", "a secret").await;
