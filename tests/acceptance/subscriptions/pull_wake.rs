@@ -4,7 +4,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::subscription::body;
-use streamkeeper_testkit::{Subscription, eventually};
+use streamkeeper_testkit::{DEADLINE, Subscription, eventually, until};
 
 /// Long enough never to expire in a test.
 const LONG_LEASE: u64 = 600_000;
@@ -89,10 +89,9 @@ async fn a_lease_that_expired_goes_to_the_next_and_the_first_is_fenced() {
     let subscription = Subscription::pull_wake(server.address(), SHORT_LEASE).await;
     subscription.append("a").await;
     let crashed = body(&subscription.claim("crashed").await.expect(200));
-    eventually("the work is to be had again", async || {
-        subscription.claim("next").await.status == 200
-    })
-    .await;
+    let claim = async || Some(subscription.claim("next").await).filter(|it| it.status == 200);
+    let next = body(&until(DEADLINE, "the next claim", claim).await);
+    assert_eq!(next["streams"].as_array().unwrap(), crashed["streams"].as_array().unwrap());
     let before = subscription.cursor("a").await;
     let late = subscription.post("ack", token(&crashed), ack_of(&crashed, true)).await.expect(409);
     assert_eq!(body(&late), json!({"error": {"code": "FENCED"}}));
