@@ -40,7 +40,10 @@ async fn every_operation_works_under_every_condition() {
     }
     let seed = rig::seed();
     let selected = env::var("STREAMKEEPER_BAD_DAY").unwrap_or_default();
-    for conditions in days(seed).into_iter().filter(|it| format!("{it:?}").contains(&selected)) {
+    let mut days = days(seed);
+    days.retain(|conditions| format!("{conditions:?}").contains(&selected));
+    assert!(!days.is_empty(), "no day of this run has the condition {selected}");
+    for conditions in days {
         eprintln!("STREAMKEEPER_SEED={seed}: {conditions:?}");
         let mut rng = SmallRng::seed_from_u64(seed);
         let mut day = Day::new(conditions, rng.random()).await;
