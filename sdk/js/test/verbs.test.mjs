@@ -558,6 +558,7 @@ describe("signed URLs", () => {
     const answer = await start(create(), ["signed", part])
     const address = `${url}/signed/${encodeURIComponent(part)}`
     const signed = await sign(address, auth, 60)
+    await eventually("the first block", async () => (await fetch(signed)).text())
     const status = async (...request) => (await fetch(...request)).status
     assert.equal(await status(signed.replace("/signed/", "/other/")), 401)
     assert.equal(await status(await sign(address, auth, -120)), 401)

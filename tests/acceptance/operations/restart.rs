@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use streamkeeper::Streamkeeper;
@@ -11,7 +11,7 @@ use streamkeeper_testkit::rig::{self, Signal};
 use streamkeeper_testkit::stream::{answer, overtake};
 use streamkeeper_testkit::tls::certify;
 use streamkeeper_testkit::{
-    Connection, Request, Server, Stream, eventually, shared, spawn, within,
+    Connection, DEADLINE, Request, Server, Stream, eventually, shared, spawn, within,
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -207,7 +207,12 @@ async fn serve_until_answers_one_more_request_on_each_connection() {
     for connection in [used, reader] {
         is_answered_last(connection, &stream.post("b")).await;
     }
-    assert!(TcpStream::connect(address).await.is_err());
+    // A process that another test is starting has a copy of the listener for a moment.
+    let begun = Instant::now();
+    while TcpStream::connect(address).await.is_ok() {
+        assert!(begun.elapsed() < DEADLINE, "it still accepts connections");
+        std::thread::sleep(Duration::from_secs(1));
+    }
     drop(resume);
     within("the end of serving", serving).await.unwrap().unwrap();
     drop(idle);
