@@ -230,12 +230,19 @@ fn round_trip(disk: &SimEnv, after: &Contents, why: &str) {
     let imported = contents(&other).unwrap_or_else(|error| panic!("{why}: {error}"));
     for (name, content) in after {
         let same = match (content, imported.get(name)) {
-            (Ok(one), Some(Ok(other))) => one == other,
+            (Ok(one), Some(Ok(other))) => one == other || is_trimmed_source(one, other),
             (Err(_), Some(Err(_))) => true,
             _ => false,
         };
         assert!(same, "{why}: `{name}` is imported as {:?}", imported.get(name));
     }
+}
+
+/// An export may trim a deleted source up to its tail. Only its forks read it.
+fn is_trimmed_source(original: &Content, imported: &Content) -> bool {
+    let mut state = original.state.clone();
+    state.apply(&Record::Truncated { before: state.tail, messages: state.messages });
+    state.soft_deleted && state == imported.state
 }
 
 /// Checks that a repair changed only what `loss` allows.
