@@ -238,7 +238,8 @@ async fn a_reader_of_closed_streams_is_told_to_stop() {
     let id = reader.id.clone();
     assert!(reader.event().await.is_none());
     let stream = stream(server.address, "a", "");
-    stream.send(&request(query, &id)).await.expect(204);
+    // If the reads take over 10 ms, the reader receives empty events instead, and reconnects.
+    eventually("204", async || stream.send(&request(query, &id)).await.status == 204).await;
     // Other streams may appear below a prefix.
     let mut all = Reader::open(server.address, "offset=-1", &id).await;
     assert_eq!(all.updates().await, Vec::<Value>::new());
