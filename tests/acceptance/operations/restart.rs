@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Router;
 use streamkeeper::Streamkeeper;
@@ -208,9 +208,9 @@ async fn serve_until_answers_one_more_request_on_each_connection() {
         is_answered_last(connection, &stream.post("b")).await;
     }
     // A process that another test is starting has a copy of the listener for a moment.
-    let begun = Instant::now();
+    let mut seconds = 0..DEADLINE.as_secs();
     while TcpStream::connect(address).await.is_ok() {
-        assert!(begun.elapsed() < DEADLINE, "it still accepts connections");
+        assert!(seconds.next().is_some(), "it still accepts connections");
         std::thread::sleep(Duration::from_secs(1));
     }
     drop(resume);
