@@ -259,15 +259,16 @@ async fn dropped_messages_are_reported() {
     for _ in 0..10 {
         stream.append("0123456789").await;
     }
-    eventually("old messages are dropped", async || {
-        stream.head().await.header("stream-earliest-offset").is_some()
+    // A further trim during the read would be reported too.
+    eventually("all old messages are dropped", async || {
+        stream.head().await.header("stream-earliest-offset") == Some(&*offset(90))
     })
     .await;
     let mut reader = Reader::open(address, "offset=-1", &id).await;
     let updates = reader.updates().await;
     assert_eq!(updates[0]["status"], "trimmed");
-    assert_ne!(updates[0]["offset"], *offset(0));
-    assert!(updates[1]["text"].as_str().unwrap().ends_with("0123456789"));
+    assert_eq!(updates[0]["offset"], *offset(90));
+    assert_eq!(updates[1]["text"], "0123456789");
 }
 
 #[tokio::test]
