@@ -13,7 +13,9 @@ use streamkeeper::storage_log::{Repair, check};
 use streamkeeper::{
     AppendRequest, CreateRequest, ReadFrom, Retention, RetentionRule, StreamName, Streamkeeper,
 };
-use streamkeeper_testkit::rig;
+use streamkeeper_testkit::{DEADLINE, rig, until};
+
+use crate::kit::eventually;
 
 /// The size of each message. The storage does not drop smaller ranges between those of forks.
 const BYTES: u64 = 1024;
@@ -55,6 +57,22 @@ async fn change_randomly(keeper: &Streamkeeper, rng: &mut SmallRng) -> Readable 
     readable
 }
 
+/// Checks the preview of a rule that keeps one message of each stream.
+async fn is_preview_right(keeper: &Streamkeeper, readable: &Readable) -> bool {
+    let rule = RetentionRule::for_all_streams().retention(Retention::max_bytes(BYTES));
+    keeper.retention().preview(&rule, None, 100).await.unwrap().streams.iter().all(|stream| {
+        let own = &readable[stream.name.as_str()];
+        let removed = &own[..own.len().saturating_sub(1)];
+        let readers = |number| readable.values().filter(|it| it.contains(number)).count();
+        let only_own = removed.iter().filter(|number| readers(number) == 1).count() as u64;
+        // Inherited data counts as shared, even if no other stream still reads it.
+        let freed = stream.removed_bytes - stream.shared_bytes;
+        let is_fork = stream.name.as_str() != "s/0";
+        stream.removed_bytes == removed.len() as u64 * BYTES
+            && (freed == only_own * BYTES || is_fork && freed < only_own * BYTES)
+    })
+}
+
 #[tokio::test]
 async fn disk_usage_previews_and_checks_count_what_can_be_read() {
     for seed in rig::seeds("STREAMKEEPER_SIZE_SEEDS", 12) {
@@ -64,24 +82,17 @@ async fn disk_usage_previews_and_checks_count_what_can_be_read() {
         let keeper = if is_log { builder.log(dir.path()) } else { builder }.start().await.unwrap();
         let readable = change_randomly(&keeper, &mut SmallRng::seed_from_u64(seed)).await;
         let distinct: BTreeSet<&u64> = readable.values().flatten().collect();
-        let usage = keeper.disk_usage("", 1).await.unwrap().total;
-        assert_eq!(usage.bytes, distinct.len() as u64 * BYTES, "seed {seed}");
-
-        let rule = RetentionRule::for_all_streams().retention(Retention::max_bytes(BYTES));
-        for stream in keeper.retention().preview(&rule, None, 100).await.unwrap().streams {
-            let own = &readable[stream.name.as_str()];
-            let removed = &own[..own.len().saturating_sub(1)];
-            let readers = |number| readable.values().filter(|it| it.contains(number)).count();
-            let only_own = removed.iter().filter(|number| readers(number) == 1).count() as u64;
-            assert_eq!(stream.removed_bytes, removed.len() as u64 * BYTES, "seed {seed}");
-            // Inherited data counts as shared, even if no other stream still reads it.
-            let freed = stream.removed_bytes - stream.shared_bytes;
-            let is_fork = stream.name.as_str() != "s/0";
-            assert!(
-                freed == only_own * BYTES || is_fork && freed < only_own * BYTES,
-                "seed {seed}"
-            );
-        }
+        let bytes = distinct.len() as u64 * BYTES;
+        // A deleted fork releases the data of its source in the background.
+        let usage = until(DEADLINE, &format!("seed {seed}: {bytes} bytes are used"), async || {
+            let usage = keeper.disk_usage("", 1).await.unwrap().total;
+            (usage.bytes == bytes).then_some(usage)
+        })
+        .await;
+        eventually(&format!("seed {seed}: the preview is right"), async || {
+            is_preview_right(&keeper, &readable).await
+        })
+        .await;
 
         keeper.shutdown(Duration::from_secs(60)).await;
         if is_log {
