@@ -84,6 +84,8 @@ struct Machine {
     own_error: i64,
     /// The length of all steps since the process began.
     stepped: i64,
+    /// The length of all steps between processes that were too small to be noted.
+    ignored: i64,
     process: Process,
     steps: Steps,
     streams: Vec<Stream>,
@@ -97,6 +99,7 @@ impl Machine {
             machine_error: error,
             own_error: error,
             stepped: 0,
+            ignored: 0,
             process: Process { began: real + error, is_shared },
             steps: Steps::default(),
             streams: Vec::new(),
@@ -194,6 +197,8 @@ impl Machine {
         };
         let unmeasured = previous.map(|time| self.now() - time);
         let previous = previous.map(|time| (self.process.began, time));
+        let difference = (self.machine_error - self.own_error).abs();
+        self.ignored += if difference < MIN_STEP { difference } else { 0 };
         self.own_error = self.machine_error;
         self.stepped = 0;
         self.process.began = now;
@@ -256,8 +261,8 @@ impl Machine {
         }
         assert!(age >= -MIN_STEP, "in the future: {moment:?} {steps:?}");
         if is_append && moment.is_measured_later && !moment.is_reached {
-            let since_start = self.real - moment.first_start.unwrap();
-            assert!(age >= since_start, "later than its first start: {moment:?} {steps:?}");
+            let least_age = self.real - moment.first_start.unwrap() - self.ignored;
+            assert!(age >= least_age, "later than its first start: {moment:?} {steps:?}");
         }
         let are_clocks_right = moment.stored == moment.real && self.own_error == 0;
         if let Some(unmeasured) = moment.unmeasured
@@ -267,7 +272,7 @@ impl Machine {
         {
             let moved = counted - moment.stored;
             assert!(
-                (0..=unmeasured).contains(&moved),
+                (0..=unmeasured + self.ignored).contains(&moved),
                 "a right time has moved by {moved} ms: {moment:?} {steps:?}"
             );
         }
