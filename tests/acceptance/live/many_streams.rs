@@ -12,7 +12,7 @@ use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared, start};
 use streamkeeper_testkit::stream::{MOUNT, fresh_name, offset};
 use streamkeeper_testkit::{
-    Connection, EventReader, NatsServers, Request, Server, Stream, eventually, spawn,
+    Connection, EventReader, NatsServers, OffsetToken, Request, Server, Stream, eventually, spawn,
 };
 use streamkeeper_testkit_embedded::Setup;
 use tokio::task::JoinHandle;
@@ -261,13 +261,14 @@ async fn dropped_messages_are_reported() {
     }
     // A further trim during the read would be reported too.
     eventually("all old messages are dropped", async || {
-        stream.head().await.header("stream-earliest-offset") == Some(&*offset(90))
+        stream.head().await.header("stream-earliest-offset").map(OffsetToken::from)
+            == Some(offset(90))
     })
     .await;
     let mut reader = Reader::open(address, "offset=-1", &id).await;
     let updates = reader.updates().await;
     assert_eq!(updates[0]["status"], "trimmed");
-    assert_eq!(updates[0]["offset"], *offset(90));
+    assert_eq!(offset(90), OffsetToken::from(updates[0]["offset"].as_str().unwrap()));
     assert_eq!(updates[1]["text"], "0123456789");
 }
 
