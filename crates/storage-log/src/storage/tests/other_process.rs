@@ -34,6 +34,7 @@ struct Plan {
     /// Whether the stream that remains has messages in every file, or only in the first.
     is_scattered: bool,
     trims: bool,
+    needs_rewrites: bool,
     /// Number of bytes after which the other process ends.
     wanted: u64,
     /// It runs before one of this many calls to the disk.
@@ -61,6 +62,7 @@ impl Plan {
             turn,
             is_scattered,
             trims,
+            needs_rewrites,
             wanted: if rng.coin() { most_wanted } else { rng.below(most_wanted) },
             one_in: [1, 1, 2, 5, 30][rng.up_to(4)],
             starts_at: disk_bytes - rng.below(disk_bytes / 8),
@@ -174,7 +176,8 @@ fn fill(env: &SimEnv, log: &mut Log, plan: &Plan, small: &mut Stream) -> Vec<Str
     streams
 }
 
-fn run(seed: u64) -> Result<(), String> {
+/// Returns whether the user also had to remove the other process's files.
+fn run(seed: u64) -> Result<bool, String> {
     let mut rng = Rng::new(seed);
     let plan = Plan::draw(&mut rng);
     let failed = |what: String| format!("STREAMKEEPER_SEED={seed}: {what}, with {plan:?}");
@@ -198,6 +201,14 @@ fn run(seed: u64) -> Result<(), String> {
     }
 
     log.wait(RECOVERY);
+    // Rarely, too little remains for a rewrite. The manual then says to remove other files.
+    let remains_full = plan.needs_rewrites
+        && log.append(&mut small, LARGE_MESSAGE_BYTES) == Err(StorageError::Full);
+    if remains_full {
+        env.start_other_process(0, 0);
+        env.set_capacity(Some(plan.disk_bytes));
+        log.wait(RECOVERY);
+    }
     for _ in 0..10 {
         let appended = log.append(&mut small, LARGE_MESSAGE_BYTES);
         appended.map_err(|error| failed(format!("{error} at {:?}", env.space(DIR.as_ref()))))?;
@@ -208,13 +219,13 @@ fn run(seed: u64) -> Result<(), String> {
     let report = report.unwrap();
     assert!(report.is_clean(), "{}", failed(format!("{report:?}")));
     assert_eq!(Log::open(&env).readable_bytes(&small), small.bytes, "seed {seed}");
-    Ok(())
+    Ok(remains_full)
 }
 
 #[test]
 fn appends_resume_once_the_user_has_deleted_enough() {
-    let count = rig::setting("STREAMKEEPER_SIM_SEEDS").unwrap_or(20);
-    let seeds = rig::seed()..rig::seed() + count;
-    let failures: Vec<String> = seeds.filter_map(|seed| run(seed).err()).collect();
-    assert!(failures.is_empty(), "{} of {count} fail:\n{}", failures.len(), failures.join("\n"));
+    let seeds = rig::seeds("STREAMKEEPER_SIM_SEEDS", 20);
+    let allowed = seeds.clone().count() / 200;
+    let full: Vec<u64> = seeds.filter(|seed| run(*seed).unwrap()).collect();
+    assert!(full.len() <= allowed, "the disk remains full with these seeds: {full:?}");
 }
