@@ -164,11 +164,22 @@ export interface QuestionBody<Message> {
    * the last answer can be regenerated.
    */
   seen?: readonly string[] | null
+  /**
+   * The ids of stored messages that the page has removed or edited. Each is replaced by its copy in
+   * `messages`, or dropped if there is none. The request is refused unless the page has `seen` all
+   * later messages.
+   */
+  removed?: readonly string[] | null
+}
+
+/** The body of a page that sends only its last message. */
+export interface LastMessageBody<Message> extends Omit<QuestionBody<Message>, "messages"> {
+  message: Message
 }
 
 /**
  * Returns the history with a page's request, or `null` if the page is too outdated for it. The
- * page's last message decides:
+ * messages of `removed` are changed first. Then the page's last message decides:
  *
  * - A new question follows the stored messages. If the last of those has no answer, the page's copy
  *   of that answer is added first.
@@ -179,12 +190,15 @@ export interface QuestionBody<Message> {
  */
 export function mergeQuestion<Message extends { id: string; role: string }>(
   stored: readonly Message[],
-  body: QuestionBody<Message>,
+  body: QuestionBody<Message> | LastMessageBody<Message>,
 ): Message[] | null
 
 /**
  * Returns the history with an answer after its question, and before any newer question. If the
  * question has been edited or removed meanwhile, the history is unchanged.
+ *
+ * Throws `invalid_option` if a message of another turn has the answer's id, or if a new answer
+ * comes without its question. In the AI SDK, pass `generateMessageId` and `originalMessages`.
  *
  * @param messages the result of {@link mergeQuestion}, with the answer as its last message
  */

@@ -1,34 +1,78 @@
 // @ts-check
 // Adds a page's request, and later its answer, to the stored history. The page may be outdated, so
-// its list only says what is new. Python's merge.py has the same rules. No I/O.
+// its list only says what is new, and it names what it has removed. Python's merge.py has the same
+// rules. No I/O.
 "use strict"
 
 const { AnswerError } = require("../client/error.js")
 const { isSame, partsOf, withUnsaved } = require("./unsaved.js")
 
 /** @typedef {import("./unsaved.js").Message} Message */
-/** @typedef {import("../answers").QuestionBody<Message>} Body */
+/** @typedef {Partial<import("../answers").QuestionBody<Message>> & { message?: Message }} Body */
 
 /** @param {Message} [message] */
 const isAnswer = (message) => message?.role === "assistant"
+
+/** @param {string} message */
+const invalid = (message) => new AnswerError("invalid_option", message)
 
 /**
  * @param {readonly Message[]} stored
  * @param {Body} body
  */
 function mergeQuestion(stored, body) {
-  const sent = checked(body?.messages)
-  if (!Array.isArray(body.seen ?? []))
-    throw new AnswerError("invalid_option", "`seen` must be an array of the ids of messages")
-  if (!stored.length || !sent.length) return [...stored, ...sent]
+  const sent = checked(body?.messages ?? (body?.message && [body.message]))
+  for (const name of /** @type {const} */ (["seen", "removed"]))
+    if (!Array.isArray(body[name] ?? []))
+      throw invalid(`\`${name}\` must be an array of the ids of messages`)
+  if (!stored.length) return [...sent]
+  const kept = withRemovals(stored, sent, body)
+  if (!kept || !sent.length) return kept
   const last = sent[sent.length - 1]
-  if (isAnswer(last)) return continued(stored, sent)
-  const ids = stored.map(({ id }) => id)
-  if (ids.includes(last.id)) return rewritten(stored, ids.indexOf(last.id), body)
-  // Earlier messages that the history lacks were removed by another device.
+  if (isAnswer(last)) return kept.length ? continued(kept, sent) : null
+  const at = kept.findIndex(({ id }) => id === last.id)
+  if (at >= 0) return rewritten(kept, at, last, body)
+  const hasRemoved = stored.some(({ id }) => body.removed?.includes(id))
+  return appended(kept, sent, hasRemoved ? body.seen : undefined)
+}
+
+/**
+ * Replaces each message of `removed` by the page's copy, or drops it if there is none. Returns
+ * `null` unless the page has seen all that follows.
+ *
+ * @param {readonly Message[]} stored
+ * @param {readonly Message[]} sent
+ * @param {Body} body
+ */
+function withRemovals(stored, sent, { seen, removed }) {
+  /** @param {Message} message */
+  const isRemoved = ({ id }) => removed?.includes(id)
+  const first = stored.findIndex(isRemoved)
+  const affected = first < 0 ? [] : stored.slice(first)
+  if (!affected.every((message) => isRemoved(message) || seen?.includes(message.id))) return null
+  return stored.flatMap((message) =>
+    isRemoved(message) ? (sent.find(({ id }) => id === message.id) ?? []) : [message],
+  )
+}
+
+/**
+ * A new question, with the new messages directly before it. An answer that the history lacks was
+ * removed by another device, unless the page has put it in the place of removed messages.
+ *
+ * @param {readonly Message[]} stored
+ * @param {readonly Message[]} sent
+ * @param {Body["seen"]} seen given only if the page has removed messages
+ */
+function appended(stored, sent, seen) {
+  const merged = withUnsaved(stored, sent)
+  /** @param {Message} message */
+  function isNew(message) {
+    if (merged.some(({ id }) => id === message.id)) return false
+    return !isAnswer(message) || (seen && !seen.includes(message.id))
+  }
   let start = sent.length - 1
-  while (start > 0 && !isAnswer(sent[start - 1]) && !ids.includes(sent[start - 1].id)) start--
-  return [...withUnsaved(stored, sent), ...sent.slice(start)]
+  while (start > 0 && isNew(sent[start - 1])) start--
+  return [...merged, ...sent.slice(start)]
 }
 
 /**
@@ -49,15 +93,15 @@ function continued(stored, sent) {
  * An edit or a regeneration, which removes the messages after its question.
  * @param {readonly Message[]} stored
  * @param {number} at the place of the question
+ * @param {Message} question the page's copy
  * @param {Body} body
  */
-function rewritten(stored, at, { messages, trigger, seen }) {
-  const question = messages[messages.length - 1]
+function rewritten(stored, at, question, { trigger, seen }) {
   const isEdit = trigger !== "regenerate-message" && !isSame(stored[at], question)
-  const removed = stored.slice(at + 1)
+  const later = stored.slice(at + 1)
   const isAllowed = seen
-    ? removed.every(({ id }) => seen.includes(id))
-    : isEdit || removed.every(isAnswer)
+    ? later.every(({ id }) => seen.includes(id))
+    : isEdit || later.every(isAnswer)
   return isAllowed ? [...stored.slice(0, at), isEdit ? question : stored[at]] : null
 }
 
@@ -67,9 +111,22 @@ function rewritten(stored, at, { messages, trigger, seen }) {
  */
 function mergeAnswer(stored, messages) {
   const answer = checked(messages)[messages.length - 1]
-  if (answer && stored.some(({ id }) => id === answer.id))
+  if (!answer) return [...stored]
+  if (stored.some(({ id }) => id === answer.id)) {
+    if (isIdTaken(stored, messages))
+      throw invalid(
+        "the answer was not saved, because another message has its id. Give each answer its own " +
+          "id. In the AI SDK, pass the options `generateMessageId` and `originalMessages`",
+      )
     return stored.map((message) => (message.id === answer.id ? answer : message))
-  if (messages.length < 2) return stored.length ? [...stored] : [...messages]
+  }
+  if (messages.length === 1) {
+    if (!stored.length) return [answer]
+    throw invalid(
+      "the answer was not saved, because `messages` lacks its question. In the AI SDK, pass the " +
+        "result of `mergeQuestion` as the option `originalMessages`",
+    )
+  }
   const at = stored.findIndex((message) => isSame(message, messages[messages.length - 2]))
   const later = stored.slice(at + 1)
   // The question was edited or removed, or the chat has continued from another answer to it.
@@ -77,13 +134,36 @@ function mergeAnswer(stored, messages) {
   return [...stored.slice(0, at + 1), answer, ...(isAnswer(later[0]) ? [] : later)]
 }
 
-/** @param {readonly Message[]} messages */
+/**
+ * Whether the stored message with the answer's id belongs to another question. A list that lacks
+ * the answer's question cannot show that, so only an empty id is then distrusted.
+ *
+ * @param {readonly Message[]} stored
+ * @param {readonly Message[]} messages
+ */
+function isIdTaken(stored, messages) {
+  const { id } = messages[messages.length - 1]
+  const question = questionBefore(messages, messages.length - 1)
+  return [stored, messages].some((list) => {
+    const ids = list.map((message) => message.id)
+    return (!id || ids.includes(question)) && questionBefore(list, ids.indexOf(id)) !== question
+  })
+}
+
+/**
+ * The id of the last question before a place.
+ * @param {readonly Message[]} messages
+ * @param {number} at
+ */
+function questionBefore(messages, at) {
+  const questions = messages.slice(0, at).filter(({ role }) => role === "user")
+  return questions.pop()?.id
+}
+
+/** @param {readonly Message[] | undefined} messages */
 function checked(messages) {
   if (Array.isArray(messages) && messages.every((it) => typeof it?.id === "string")) return messages
-  throw new AnswerError(
-    "invalid_option",
-    "`messages` must be an array of objects with a string `id`",
-  )
+  throw invalid("`messages` must be an array of objects with a string `id`")
 }
 
 module.exports = { mergeAnswer, mergeQuestion }

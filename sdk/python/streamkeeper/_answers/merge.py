@@ -1,11 +1,12 @@
 """Adds a page's request, and later its answer, to the stored history.
 
-The page may be outdated, so its list only says what is new. The npm package's merge.js and
-unsaved.js have the same rules. No I/O.
+The page may be outdated, so its list only says what is new, and it names what it has removed. The
+npm package's merge.js and unsaved.js have the same rules. No I/O.
 """
 
 from __future__ import annotations
 
+from itertools import dropwhile
 from typing import Any, Dict, Mapping, Sequence
 
 from .._client.options import require
@@ -20,7 +21,11 @@ def merge_question(stored: Sequence[Message], body: Mapping[str, Any]) -> list[M
     """Returns the history with a page's request, or `None` if the page is too outdated for it.
 
     `body` is a request of `useChat`. Its `messages` each have an `id`, a `role`, and `parts` or
-    `content`. The last one decides:
+    `content`. A page that sends only its last message may call it `message`.
+
+    `removed` lists the ids of stored messages that the page has removed or edited. Each is replaced
+    by its copy in `messages`, or dropped if there is none. The request is refused unless `seen`
+    contains the ids of all later messages. Then the page's last message decides:
 
     * A new question follows the stored messages. If the last of those has no answer, the page's
       copy of that answer is added first.
@@ -30,21 +35,22 @@ def merge_question(stored: Sequence[Message], body: Mapping[str, Any]) -> list[M
     * An answer adds its approvals and tool results to the stored one. It is refused if the chat has
       continued.
     """
-    sent = _checked(body.get("messages") if isinstance(body, Mapping) else None)
-    seen = body.get("seen")
-    require(seen is None or isinstance(seen, list), "seen must be a list of the ids of messages")
-    if not stored or not sent:
-        return [*stored, *sent]
-    if _is_answer(sent[-1]):
-        return _continued(stored, sent)
-    ids = _ids(stored)
-    if sent[-1]["id"] in ids:
-        return _rewritten(stored, ids.index(sent[-1]["id"]), body)
-    # Earlier messages that the history lacks were removed by another device.
-    start = len(sent) - 1
-    while start > 0 and not _is_answer(sent[start - 1]) and sent[start - 1]["id"] not in ids:
-        start -= 1
-    return [*_with_unsaved(stored, sent), *sent[start:]]
+    sent = _checked(_messages_of(body))
+    for name in ("seen", "removed"):
+        is_valid = body.get(name) is None or isinstance(body[name], list)
+        require(is_valid, f"{name} must be a list of the ids of messages")
+    if not stored:
+        return sent
+    kept = _with_removals(stored, sent, body)
+    if kept is None or not sent:
+        return kept
+    last = sent[-1]
+    if _is_answer(last):
+        return _continued(kept, sent) if kept else None
+    if last["id"] in _ids(kept):
+        return _rewritten(kept, _ids(kept).index(last["id"]), last, body)
+    has_removed = any(id in (body.get("removed") or []) for id in _ids(stored))
+    return _appended(kept, sent, body.get("seen") if has_removed else None)
 
 
 def merge_answer(stored: Sequence[Message], messages: Sequence[Message]) -> list[Message]:
@@ -52,11 +58,26 @@ def merge_answer(stored: Sequence[Message], messages: Sequence[Message]) -> list
 
     `messages` is the result of `merge_question`, followed by the answer. If the question has been
     edited or removed meanwhile, the history is unchanged.
+
+    Raises `invalid_option` if a message of another turn has the answer's id, or if a new answer
+    comes without its question.
     """
-    if _checked(messages) and (id := messages[-1]["id"]) in _ids(stored):
+    if not _checked(messages):
+        return list(stored)
+    if (id := messages[-1]["id"]) in _ids(stored):
+        require(
+            not _is_id_taken(stored, messages),
+            "the answer was not saved, because another message has its id. "
+            "Give each answer its own id",
+        )
         return [messages[-1] if message.get("id") == id else message for message in stored]
-    if len(messages) <= 1:
-        return list(stored or messages)
+    if len(messages) == 1:
+        require(
+            not stored,
+            "the answer was not saved, because messages lacks its question. "
+            "Pass the result of merge_question, followed by the answer",
+        )
+        return list(messages)
     question, answer = messages[-2:]
     at = next((n for n, message in enumerate(stored) if _is_same(message, question)), -1)
     later = stored[at + 1 :]
@@ -65,6 +86,48 @@ def merge_answer(stored: Sequence[Message], messages: Sequence[Message]) -> list
     if at < 0 or (is_answered and len(later) > 1):
         return list(stored)
     return [*stored[: at + 1], answer, *([] if is_answered else later)]
+
+
+def _with_removals(
+    stored: Sequence[Message], sent: Sequence[Message], body: Mapping[str, Any]
+) -> list[Message] | None:
+    """Replaces each message of `removed` by the page's copy, or drops it if there is none. Returns
+    `None` unless the page has seen all that follows.
+    """
+    removed = body.get("removed") or []
+    known = [*removed, *(body.get("seen") or [])]
+    affected = dropwhile(lambda id: id not in removed, _ids(stored))
+    if not all(id in known for id in affected):
+        return None
+    kept = []
+    for message in stored:
+        if message.get("id") not in removed:
+            kept.append(message)
+        elif message.get("id") in _ids(sent):
+            kept.append(sent[_ids(sent).index(message.get("id"))])
+    return kept
+
+
+def _appended(
+    stored: Sequence[Message], sent: Sequence[Message], seen: Sequence[str] | None
+) -> list[Message]:
+    """A new question, with the new messages directly before it.
+
+    An answer that the history lacks was removed by another device, unless the page has put it in
+    the place of removed messages. `seen` is given only if the page has removed messages.
+    """
+    merged = _with_unsaved(stored, sent) if stored else []
+    ids = _ids(merged)
+
+    def is_new(message: Message) -> bool:
+        if message["id"] in ids:
+            return False
+        return not _is_answer(message) or (seen is not None and message["id"] not in seen)
+
+    start = len(sent) - 1
+    while start > 0 and is_new(sent[start - 1]):
+        start -= 1
+    return [*merged, *sent[start:]]
 
 
 def _continued(stored: Sequence[Message], sent: Sequence[Message]) -> list[Message] | None:
@@ -76,15 +139,16 @@ def _continued(stored: Sequence[Message], sent: Sequence[Message]) -> list[Messa
     return None if answer.get("id") != sent[-1]["id"] or (is_behind and adds_nothing) else merged
 
 
-def _rewritten(stored: Sequence[Message], at: int, body: Mapping[str, Any]) -> list[Message] | None:
+def _rewritten(
+    stored: Sequence[Message], at: int, question: Message, body: Mapping[str, Any]
+) -> list[Message] | None:
     """An edit or a regeneration, which removes the messages after its question."""
-    question = body["messages"][-1]
     is_edit = body.get("trigger") != "regenerate-message" and not _is_same(stored[at], question)
-    removed = stored[at + 1 :]
+    later = stored[at + 1 :]
     if body.get("seen") is None:
-        is_allowed = is_edit or all(map(_is_answer, removed))
+        is_allowed = is_edit or all(map(_is_answer, later))
     else:
-        is_allowed = all(id in body["seen"] for id in _ids(removed))
+        is_allowed = all(id in body["seen"] for id in _ids(later))
     return [*stored[:at], question if is_edit else stored[at]] if is_allowed else None
 
 
@@ -106,6 +170,25 @@ def _further(part: Any, copy: Message) -> Any:
     id = _call_id(part)
     own = next((other for other in _parts(copy) if id and _call_id(other) == id), None)
     return own if own and _progress(own) > _progress(part) else part
+
+
+def _is_id_taken(stored: Sequence[Message], messages: Sequence[Message]) -> bool:
+    """Whether the stored message with the answer's id belongs to another question.
+
+    A list that lacks the answer's question cannot show that, so only an empty id is then
+    distrusted.
+    """
+    id = messages[-1]["id"]
+    question = _last_question(messages[:-1])
+    return any(
+        _last_question(each[: _ids(each).index(id)]) != question
+        for each in (stored, messages)
+        if not id or question in _ids(each)
+    )
+
+
+def _last_question(messages: Sequence[Message]) -> object:
+    return next((it.get("id") for it in reversed(messages) if it.get("role") == "user"), None)
 
 
 def _call_id(part: object) -> object:
@@ -132,6 +215,12 @@ def _is_answer(message: Message) -> bool:
 def _is_same(a: Message, b: Message) -> bool:
     """An edit keeps the id of its question, so the content counts too."""
     return all(a.get(name) == b.get(name) for name in ("id", "parts", "content"))
+
+
+def _messages_of(body: Any) -> Any:
+    if not isinstance(body, Mapping):
+        return None
+    return [body.get("message")] if body.get("messages") is None else body["messages"]
 
 
 def _checked(messages: Any) -> list[Message]:
