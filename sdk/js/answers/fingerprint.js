@@ -1,0 +1,33 @@
+// @ts-check
+// A checksum of a chat. The response to a question carries that of the history, so the page knows
+// without loading it whether it lacks anything. Python's fingerprint.py has the same rule. No I/O.
+"use strict"
+
+const { partsOf } = require("./unsaved.js")
+
+const HISTORY_HEADER = "streamkeeper-history"
+
+const ADLER_MODULUS = 65521
+
+/**
+ * The Adler-32 of the ids, the texts, and the states of tool calls. A page and a route may differ
+ * in all other members of the same answer.
+ *
+ * @param {readonly any[]} messages
+ */
+function fingerprint(messages) {
+  const values = messages.flatMap((message) => [
+    message?.id,
+    ...partsOf(message ?? {}).map((part) => (part?.toolCallId ? part.state : part?.text)),
+  ])
+  const text = values.filter((value) => typeof value === "string").join("")
+  let low = 1
+  let high = 0
+  for (const byte of new TextEncoder().encode(text)) {
+    low = (low + byte) % ADLER_MODULUS
+    high = (high + low) % ADLER_MODULUS
+  }
+  return String(high * 2 ** 16 + low)
+}
+
+module.exports = { HISTORY_HEADER, fingerprint }
