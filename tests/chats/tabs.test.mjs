@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { after, test } from "node:test"
 import { launch, serveTabs } from "./kit/browser.mjs"
-import { ANSWERS_BUNDLES, BUNDLE, bundle } from "./kit/bundle.mjs"
+import { ANSWERS_BUNDLES, BUNDLE, TRANSPORT_BUNDLE, bundle } from "./kit/bundle.mjs"
 import { app } from "./kit/shared.mjs"
 import { becomes, eventually, has, lines, sees } from "./kit/app.mjs"
 
@@ -244,6 +244,8 @@ test("a page without a bundler loads the client as an ES module", async (t) => {
   assert.ok(text === (await bundle()), "run `npm run --prefix tests/chats bundle`")
   for (const file of ANSWERS_BUNDLES)
     assert.ok(readFileSync(file, "utf8") === (await bundle("answers")), `${file} is outdated`)
+  const transport = await bundle("answers", "transport.js")
+  assert.ok(readFileSync(TRANSPORT_BUNDLE, "utf8") === transport, `${TRANSPORT_BUNDLE} is outdated`)
   const chat = app.chat()
   const tab = await open(t, chat)
   app.front.files["/client.mjs"] = { type: "text/javascript", text }

@@ -3,7 +3,7 @@
 "use strict"
 
 const { HEADER, checksum } = require("./position.js")
-const { disconnected, incomplete } = require("./resume-error.js")
+const { disconnected, incomplete, isTemporary } = require("./resume-error.js")
 
 /** @typedef {(position: string, signal: AbortSignal) => Promise<Response>} Connect */
 
@@ -188,7 +188,7 @@ class Connection {
       return disconnected(ending, incomplete(ending))
     }
     const message = `The resume route did not continue the answer (status ${status}).`
-    if (status >= 500 || status === 408 || status === 429) return new Error(message)
+    if (isTemporary(status)) return new Error(message)
     if (status >= 400) return disconnected("refused", message)
     // The response may be from a proxy, or from a worker of an earlier version.
     return new Error(`${message} Pass the request to \`resume\`.`)

@@ -274,7 +274,8 @@ class Continuation {
    * @param {boolean} [isGone] whether the answer was replaced or deleted
    */
   #giveUp(error, isGone) {
-    // A tool loop may pass on each `[DONE]` of its provider, so that one does not excuse a break.
+    // A tool loop may pass on a `[DONE]` after each call of its provider. If the connection breaks
+    // after a `[DONE]`, more text may be missing, and the page must receive the error.
     const isAmbiguous = !this.#lastEventFrom && !/"(stopped|replaced)"/.test(this.#newest)
     if (!this.#showsEnd || (isAmbiguous && !isGone)) throw error
     this.#rest = ""

@@ -37,4 +37,10 @@ const unavailable = (cause) =>
 /** @param {string} ending */
 const incomplete = (ending) => `The answer is incomplete (${ending}).`
 
-module.exports = { ResumeError, disconnected, incomplete, unavailable }
+/**
+ * Whether a request with this status may succeed if it is repeated unchanged.
+ * @param {number} status
+ */
+const isTemporary = (status) => status >= 500 || status === 408 || status === 429
+
+module.exports = { ResumeError, disconnected, incomplete, isTemporary, unavailable }

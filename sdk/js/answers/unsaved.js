@@ -65,4 +65,4 @@ function withUnsaved(stored, shown) {
   return isUnsaved && isSame(last, shown[at]) ? [...stored, next] : [...stored]
 }
 
-module.exports = { isSame, partsOf, withUnsaved }
+module.exports = { contentOf, isSame, partsOf, withUnsaved }

@@ -8,8 +8,20 @@
 
 const { isHidden, onPresence } = require("../client/reconnect.js")
 const { HEADER } = require("./position.js")
+const { ResumeError, isTemporary } = require("./resume-error.js")
 
-/** @typedef {Parameters<import("./client").WatchingFetch["watch"]>[0]} OnChange */
+/**
+ * @typedef {(
+ *   signal: AbortSignal,
+ *   answer: import("./client").WatchedAnswer,
+ *   id: string,
+ * ) => unknown} OnChange
+ */
+
+/**
+ * Receives the error of each check with its report, or `undefined`. It must not throw.
+ * @typedef {(error: unknown, signal: AbortSignal) => unknown} OnResult
+ */
 
 const PERIOD_MS = 4000
 
@@ -65,8 +77,11 @@ class Watcher {
     this.#received = this.#reported = ""
   }
 
-  /** @param {OnChange} onChange */
-  watch(onChange) {
+  /**
+   * @param {OnChange} onChange
+   * @param {OnResult} onResult
+   */
+  watch(onChange, onResult) {
     const ended = new AbortController()
     let pauseMs = PERIOD_MS
     /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -82,12 +97,15 @@ class Watcher {
       if (ended.signal.aborted || isHidden()) return
       const round = (current = this.#round = new AbortController())
       timer = setTimeout(restart, LONGEST_MS)
+      let failure
       try {
         if (!this.#asking) await this.#look(onChange, round.signal)
         pauseMs = PERIOD_MS
-      } catch {
+      } catch (error) {
+        failure = error
         if (!round.signal.aborted) pauseMs = Math.min(2 * pauseMs, LONGEST_MS)
       }
+      if (!round.signal.aborted) await onResult(failure, round.signal)
       if (current !== round) return
       current = undefined
       clearTimeout(timer)
@@ -108,7 +126,10 @@ class Watcher {
     // A worker before 0.1.8 sends the answer with its position, or 204 without the header.
     body?.cancel().catch(() => {})
     const [answer, state] = (headers.get(HEADER) ?? "").split(/[ :]/)
-    if (signal.aborted || (!answer && status !== 204)) throw new Error("The check has failed.")
+    if (signal.aborted || (!answer && status !== 204)) {
+      const code = isTemporary(status) ? "unavailable" : "refused"
+      throw new ResumeError(code, `The check for new answers has failed (status ${status}).`)
+    }
     const isNew = answer ? answer !== this.#received : !this.#received
     const isRunning = state === "running" || (status === 200 && isNew)
     const report = `${answer} ${isRunning}`
@@ -121,7 +142,7 @@ class Watcher {
     this.#repeats = isRunning && !isKnown
     this.#reported = report
     try {
-      await onChange(signal, { isNew, isRunning })
+      await onChange(signal, { isNew, isRunning }, answer)
     } catch (error) {
       this.#reported = ""
       throw error

@@ -172,3 +172,17 @@ test("after a long absence, no answer may mean that one has expired", async (con
   await page.wait(4, state("a ended"))
   assert.equal(await reportsAfter(86_400), 0)
 })
+
+test("a refused check and a failing function each cause one warning", async (context) => {
+  const warn = context.mock.method(console, "warn", () => {})
+  const page = await open(context, status(503))
+  await page.wait(60, () => Promise.reject(new TypeError("no network")))
+  assert.equal(warn.mock.callCount(), 0)
+  await page.wait(200, status(401))
+  page.load = () => Promise.reject(new Error("no history"))
+  await page.wait(200, state("a ended"))
+  assert.deepEqual(
+    warn.mock.calls.map(({ arguments: [, error] }) => error.message),
+    ["The check for new answers has failed (status 401).", "no history"],
+  )
+})

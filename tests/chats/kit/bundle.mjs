@@ -11,13 +11,14 @@ export const ANSWERS_BUNDLES = [
   join(sdk, "js/answers/client.mjs"),
   join(sdk, "python/streamkeeper/static/streamkeeper.js"),
 ]
+export const TRANSPORT_BUNDLE = join(sdk, "python/streamkeeper/static/answer-transport.js")
 
-export async function bundle(layer = "chats") {
+export async function bundle(layer = "chats", entry = "client.js") {
   const folder = join(sdk, "js", layer)
-  const names = Object.keys(createRequire(import.meta.url)(join(folder, "client.js"))).join(", ")
+  const names = Object.keys(createRequire(import.meta.url)(join(folder, entry))).join(", ")
   const { outputFiles } = await build({
-    stdin: { contents: `export { ${names} } from "./client.js"`, resolveDir: folder },
-    banner: { js: "// Generated from client.js by `npm run --prefix tests/chats bundle`." },
+    stdin: { contents: `export { ${names} } from "./${entry}"`, resolveDir: folder },
+    banner: { js: `// Generated from ${entry} by \`npm run --prefix tests/chats bundle\`.` },
     bundle: true,
     format: "esm",
     minify: true,
@@ -29,4 +30,5 @@ export async function bundle(layer = "chats") {
 if (process.argv[1] === import.meta.filename) {
   writeFileSync(BUNDLE, await bundle())
   for (const file of ANSWERS_BUNDLES) writeFileSync(file, await bundle("answers"))
+  writeFileSync(TRANSPORT_BUNDLE, await bundle("answers", "transport.js"))
 }

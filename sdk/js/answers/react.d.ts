@@ -1,0 +1,35 @@
+import type { AnswerState, AnswerTransport } from "./transport"
+
+export { answerTransport, isIncomplete } from "./transport"
+
+/** The members of the result of `useChat` that {@link useAnswers} uses. */
+export interface UseChatResult {
+  readonly status: "ready" | "submitted" | "streaming" | "error"
+  readonly error: Error | undefined
+  setMessages(messages: any[] | ((messages: any[]) => any[])): void
+  sendMessage(...parameters: any[]): Promise<void>
+  regenerate(...parameters: any[]): Promise<void>
+  resumeStream(): Promise<void>
+  stop(): unknown
+  clearError(): void
+}
+
+/** The members that {@link useAnswers} replaces or adds. */
+export interface WithAnswers extends Pick<AnswerState, "isLoaded" | "ending"> {
+  /** It is also `streaming` while an answer runs that this page cannot follow. */
+  status: UseChatResult["status"]
+  /** The transport's error, or that of the last answer. */
+  error: Error | undefined
+  clearError: () => void
+  /** Stops the answer for the model and all devices. A failure sets `error`, and never rejects. */
+  stop: () => Promise<void>
+}
+
+/**
+ * Keeps the result of `useChat({ id, transport })` equal to the history. Create the transport with
+ * `useMemo`. During an answer, `sendMessage` and `regenerate` replace that answer.
+ */
+export function useAnswers<Chat extends UseChatResult>(
+  transport: AnswerTransport,
+  chat: Chat,
+): Omit<Chat, keyof WithAnswers> & WithAnswers

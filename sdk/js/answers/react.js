@@ -1,0 +1,79 @@
+// @ts-check
+// Connects the AI SDK's `useChat` to the routes of `keep`.
+"use strict"
+
+const { useEffect, useMemo, useSyncExternalStore } = require("react")
+const { answerTransport, isIncomplete } = require("./transport.js")
+
+/** @typedef {import("./react").UseChatResult} UseChatResult */
+
+/**
+ * The result of `useChat` in the form of the SDK's `Chat`.
+ * @param {UseChatResult} chat
+ * @returns {import("./transport").AttachedChat}
+ */
+function chatOf({ setMessages, resumeStream, clearError }) {
+  return {
+    resumeStream,
+    clearError,
+    get messages() {
+      // The rendered list may be older than that of the SDK.
+      let messages = /** @type {any[]} */ ([])
+      setMessages((current) => (messages = current))
+      return messages
+    },
+    set messages(messages) {
+      setMessages(messages)
+    },
+  }
+}
+
+/**
+ * @param {import("./transport").AnswerTransport} transport
+ * @param {UseChatResult} chat
+ */
+function actionsOf(transport, { sendMessage, regenerate, stop: leave }) {
+  /**
+   * The SDK would read both answers into the list, so the page leaves the old one first.
+   * @param {UseChatResult["sendMessage"]} send
+   * @returns {UseChatResult["sendMessage"]}
+   */
+  function afterLeaving(send) {
+    return async (...parameters) => {
+      if (transport.getState().isRunning) await leave()
+      return send(...parameters)
+    }
+  }
+  return {
+    sendMessage: afterLeaving(sendMessage),
+    regenerate: afterLeaving(regenerate),
+    stop: async () => void (await transport.stop()),
+    clearError: transport.clearError,
+  }
+}
+
+/** @type {typeof import("./react").useAnswers} */
+function useAnswers(transport, chat) {
+  // The functions of `useChat` change only with its id.
+  const attached = useMemo(() => chatOf(chat), [chat.sendMessage])
+  const actions = useMemo(() => actionsOf(transport, chat), [transport, chat.sendMessage])
+  useEffect(() => transport.attach(attached), [transport, attached])
+  const state = useSyncExternalStore(transport.subscribe, transport.getState, transport.getState)
+
+  const error = state.error ?? chat.error
+  const { isLoaded, ending } = state
+  return { ...chat, ...actions, status: statusOf(chat, state, error), error, isLoaded, ending }
+}
+
+/**
+ * @param {UseChatResult} chat
+ * @param {import("./transport").AnswerState} state
+ * @param {Error} [error]
+ */
+function statusOf({ status }, { isRunning }, error) {
+  if (status === "submitted" || status === "streaming") return status
+  if (isRunning) return "streaming"
+  return error ? "error" : "ready"
+}
+
+module.exports = { answerTransport, isIncomplete, useAnswers }

@@ -1,0 +1,151 @@
+// @ts-check
+// The browser's side of an answer: a `fetch` whose responses survive a broken connection.
+//
+// The page receives only whole events. After a break, a GET of the resume route names the answer
+// and the page's position in it. The application confirms both, and sends the rest.
+"use strict"
+
+const { MISSED_HEARTBEATS } = require("../client/reconnect.js")
+const { Continuation } = require("./continuation.js")
+const { HEADER, WHICH } = require("./position.js")
+const { ResumeError, unavailable } = require("./resume-error.js")
+const { Watcher } = require("./watcher.js")
+
+/** In seconds. The application's default `heartbeat` is 5. */
+const TIMES = { silenceTimeout: MISSED_HEARTBEATS * 5, retryTimeout: 60 }
+
+/** Seconds that a timer can wait. */
+const LONGEST_TIMER = 2_000_000
+
+/**
+ * A silent connection that cannot be replaced may still be healthy. It is given up after this
+ * multiple of both times, which is ten minutes by default.
+ */
+const PATIENCE = 8
+
+/**
+ * @param {import("./client").ResumableFetchOptions} options
+ * @param {keyof typeof TIMES} name
+ */
+function milliseconds(options, name) {
+  const seconds = options[name] ?? TIMES[name]
+  if (typeof seconds === "number" && seconds > 0 && seconds <= LONGEST_TIMER) return 1000 * seconds
+  throw new ResumeError("invalid_option", `\`${name}\` must be a number of seconds above 0.`)
+}
+
+/**
+ * Limits the wait for the first headers. The request may be a question, so it is not repeated.
+ *
+ * @param {Promise<Response>} responded
+ * @param {import("./continuation.js").Limits} limits
+ * @returns {Promise<Response>}
+ */
+function inTime(responded, { silenceMs, patienceMs }) {
+  return new Promise((resolve, reject) => {
+    let leftMs = patienceMs
+    // Counted in periods, the time of a suspended page adds at most one of them.
+    const timer = setInterval(() => {
+      leftMs -= silenceMs
+      if (leftMs > 0) return
+      clearInterval(timer)
+      reject(unavailable())
+      responded.then(({ body }) => body?.cancel()).catch(() => {})
+    }, silenceMs)
+    responded.then(resolve, reject).finally(() => clearInterval(timer))
+  })
+}
+
+/**
+ * @param {Response} response
+ * @param {ReadableStream<Uint8Array>} body
+ */
+function withBody(response, body) {
+  const result = Object.defineProperty(new Response(body, response), "url", { value: response.url })
+  if (result.body) return result
+  // React Native's `Response` cannot contain a stream.
+  async function text() {
+    const reader = body.getReader()
+    // Each piece has whole characters.
+    const decoder = new TextDecoder()
+    let all = ""
+    for (let piece; !(piece = await reader.read()).done; ) all += decoder.decode(piece.value)
+    return all
+  }
+  return Object.defineProperties(result, { body: { value: body }, text: { value: text } })
+}
+
+/**
+ * Returns the `fetch`, and the watcher that knows what this `fetch` has received.
+ * @param {string | URL} resumeUrl
+ * @param {import("./client").ResumableFetchOptions} options
+ */
+function createResumable(resumeUrl, options) {
+  if (!(typeof resumeUrl === "string" || resumeUrl instanceof URL))
+    throw new ResumeError("invalid_option", "`resumableFetch` needs the URL of the resume route.")
+  const silenceMs = milliseconds(options, "silenceTimeout")
+  const retryMs = milliseconds(options, "retryTimeout")
+  const limits = { silenceMs, retryMs, patienceMs: PATIENCE * (silenceMs + retryMs) }
+  let calls = 0
+  /** A check has the login of the newest call. */
+  let connectAsNewest = connector(new Headers())
+  const watcher = new Watcher((signal) => connectAsNewest(WHICH, signal))
+
+  /** @type {import("./client").ResumableFetch} */
+  const resumable = Object.assign(send, { answer: "" })
+
+  /**
+   * @param {Headers} headers
+   * @param {RequestInit["credentials"]} [credentials]
+   * @returns {import("./connection.js").Connect}
+   */
+  function connector(headers, credentials) {
+    return (position, signal) => {
+      const { fetch: base = fetch } = options
+      const own = new Headers(headers)
+      for (const name of ["content-type", "content-length"]) own.delete(name)
+      own.set(HEADER, position)
+      return base(resumeUrl, { headers: own, credentials, signal, cache: "no-store" })
+    }
+  }
+
+  /** @param {unknown} error of a body. With any other code, the page has all that there is */
+  function onError(error) {
+    if (["unavailable", "refused"].includes(Object(error).code)) watcher.onFailure()
+  }
+
+  /**
+   * @param {string | URL | Request} input
+   * @param {RequestInit} [init]
+   */
+  async function send(input, init) {
+    const { fetch: base = fetch } = options
+    const request = input instanceof Request ? input : undefined
+    const { credentials = request?.credentials, signal = request?.signal } = init ?? {}
+    const headers = new Headers(init?.headers ?? request?.headers)
+    const call = ++calls
+    const previous = resumable.answer
+    resumable.answer = ""
+    headers.set(HEADER, "new")
+    const connect = (connectAsNewest = connector(headers, credentials))
+    const responded = inTime(Promise.resolve(base(input, { ...init, headers })), limits)
+    watcher.onRequest(init?.method ?? request?.method ?? "GET", responded)
+    const response = await responded
+    const answer = /^(\w+):0:0$/.exec(response.headers.get(HEADER) ?? "")?.[1]
+    const type = response.headers.get("content-type") ?? ""
+    // A refused question leaves the previous answer running.
+    if (!response.ok && call === calls) resumable.answer = previous
+    // A response that begins after an event has no position.
+    const isWhole = response.ok && !headers.has("last-event-id")
+    if (!answer && isWhole && type.startsWith("text/event-stream"))
+      console.warn(
+        `Not resumable: no header ${HEADER}. If the answer is kept, pass the request and check CORS.`,
+      )
+    if (!answer || !response.body) return response
+    if (call === calls) watcher.onAnswer((resumable.answer = answer))
+    const continuation = new Continuation(answer, response, connect, limits)
+    return withBody(response, continuation.body(signal, onError))
+  }
+  return { resumable, watcher }
+}
+
+module.exports = { createResumable }

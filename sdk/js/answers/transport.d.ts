@@ -1,0 +1,78 @@
+import type { ResumableFetchOptions } from "./client"
+
+/** Options of {@link answerTransport}. They also apply to checks and reconnects. */
+export interface AnswerTransportOptions extends ResumableFetchOptions {
+  /**
+   * The route that takes questions. The other routes are `GET api/ID` for the history,
+   * `GET api/ID/stream` and `POST api/ID/stop?answer=`. Default: `/api/chat`.
+   */
+  api?: string | URL
+  /** A function is called for each request, so it can renew a token. */
+  headers?:
+    | RequestInit["headers"]
+    | (() => RequestInit["headers"] | Promise<RequestInit["headers"]>)
+  credentials?: RequestInit["credentials"]
+  /** More members for the body of each question. A function is called for each one. */
+  body?: object | (() => object | Promise<object>)
+}
+
+/** What a transport knows beside the messages. */
+export interface AnswerState {
+  /** Whether the page has received the history. A hidden page loads it when it is shown. */
+  readonly isLoaded: boolean
+  /** Whether an answer is being written, even one that this page cannot follow. */
+  readonly isRunning: boolean
+  /** The reason why the answer that the page has read was ended early. */
+  readonly ending: "stopped" | "replaced" | undefined
+  /**
+   * A failed question or stop, a failed first load, or a refused check. A refused question's error
+   * has the `statusCode` and the text of its response. It remains until the page's next request, or
+   * `clearError`.
+   */
+  readonly error: Error | undefined
+}
+
+/** The members of the AI SDK's `Chat` that a transport uses. Any other page can supply them. */
+export interface AttachedChat {
+  messages: any[]
+  /** Must call `reconnectToStream` of the transport, and read the result. */
+  resumeStream(): unknown
+  /** Removes the error of the last answer. */
+  clearError(): void
+}
+
+/** A `ChatTransport` of the AI SDK, and the state of its chat. */
+export interface AnswerTransport {
+  readonly resumeStreamIsReplay: boolean
+  /** Sends `messages`, and names those that the page has removed or edited. Returns the chunks. */
+  sendMessages(options: {
+    messages: any[]
+    trigger?: string
+    messageId?: string
+    headers?: RequestInit["headers"]
+    body?: object
+    abortSignal?: AbortSignal
+  }): Promise<ReadableStream<any>>
+  /** Returns `null` unless the transport has called `resumeStream`, so omit `resume: true`. */
+  reconnectToStream(options?: { abortSignal?: AbortSignal }): Promise<ReadableStream<any> | null>
+  /** Loads the history into `chat`, and follows other devices until you call the result. */
+  attach(chat: AttachedChat): () => void
+  /** Stops the answer for the model and all devices. Resolves to whether that worked. */
+  stop: () => Promise<boolean>
+  clearError: () => void
+  getState: () => AnswerState
+  /** Calls `listener` after each load and each change of the state, until you call the result. */
+  subscribe: (listener: () => void) => () => void
+}
+
+/**
+ * Returns the transport for one chat whose routes use `keep`. It sends no request until it is used.
+ * In React, pass it to `useChat` and to `useAnswers` of `streamkeeper/answers/react`.
+ */
+export function answerTransport(id: string, options?: AnswerTransportOptions): AnswerTransport
+
+/**
+ * Whether an answer is running or has ended early. That is its `metadata.isPartial` if the route
+ * sets it, and otherwise whether a part is still streaming.
+ */
+export function isIncomplete(message: { metadata?: unknown; parts?: unknown }): boolean

@@ -1,0 +1,364 @@
+// @ts-check
+// A transport for the AI SDK that keeps a page equal to the history of its chat. It needs neither
+// React nor the SDK.
+//
+// The page is either *reading* or *watching*. It reads from its request until the end of the
+// answer. Otherwise it watches: after each report, it loads the history, and follows an answer that
+// the history lacks. A request aborts all that a report has begun.
+//
+// After the page's own answer, the history is loaded only if it may differ from the page.
+"use strict"
+
+const { fingerprint } = require("./fingerprint.js")
+const { KnownMessages } = require("./known.js")
+const { ResumeError, isTemporary } = require("./resume-error.js")
+const { Routes } = require("./routes.js")
+const { partsOf } = require("./unsaved.js")
+
+/** @typedef {import("./transport").AnswerTransport} AnswerTransport */
+/** @typedef {import("./transport").AttachedChat} Chat */
+/** @typedef {import("./routes.js").Chunks} Chunks */
+/** @typedef {Record<string, any>} Chunk */
+
+/** @implements {AnswerTransport} */
+class Transport {
+  resumeStreamIsReplay = true
+  #id
+  #body
+  #routes
+  #known = new KnownMessages([])
+  /** @type {Chat | undefined} */
+  #chat
+  #isAttached = false
+  /** @type {(() => void) | undefined} */
+  #unwatch
+  /**
+   * The request that the page reads. It is aborted when it ends, for whatever reason.
+   * @type {AbortController | undefined}
+   */
+  #reading
+  /**
+   * An answer that waits for `reconnectToStream`.
+   * @type {{ stream: ReadableStream<Chunk>, request: AbortController } | undefined}
+   */
+  #followed
+  /** The id of the running answer in the last report. */
+  #running = ""
+  /** Whether an answer may still be saved that the page has not read to its end. */
+  #isUnsettled = false
+  /** The id of the page's own answer, if the history cannot differ from the page after it. */
+  #current = ""
+  /** @type {Record<"request" | "stop" | "watch", Error | undefined>} */
+  #errors = { request: undefined, stop: undefined, watch: undefined }
+  /** Whether the last request was an approval or a tool's result. */
+  #hasContinued = false
+  /** @type {import("./transport").AnswerState} */
+  #state = { isLoaded: false, isRunning: false, ending: undefined, error: undefined }
+  /** @type {Set<() => void>} */
+  #listeners = new Set()
+
+  /**
+   * @param {string} id
+   * @param {import("./transport").AnswerTransportOptions} options
+   */
+  constructor(id, options) {
+    this.#id = id
+    this.#body = options.body
+    this.#routes = new Routes(id, options)
+  }
+
+  getState = () => this.#state
+
+  /** @param {() => void} listener */
+  subscribe = (listener) => {
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
+  }
+
+  /** @param {Chat} chat */
+  attach(chat) {
+    // Compared with the messages of another chat, this one would seem to have removed them all.
+    const isOther = this.#chat ? chat !== this.#chat : !this.#reading
+    if (isOther) this.#known = new KnownMessages(chat.messages)
+    this.#chat = chat
+    this.#isAttached = true
+    this.#current = ""
+    if (!this.#reading) this.#routes.watcher.onFailure()
+    this.#watchIfIdle()
+    return () => {
+      this.#isAttached = false
+      this.#watchIfIdle()
+    }
+  }
+
+  /** @type {AnswerTransport["sendMessages"]} */
+  async sendMessages({ messages, trigger, messageId, headers, body, abortSignal }) {
+    const sent = [...messages]
+    const changes = this.#known.onRequest(sent)
+    this.#hasContinued = sent[sent.length - 1]?.role === "assistant"
+    // The answer to an earlier question may be saved after this one.
+    const hasGap = !this.#hasContinued && sent[sent.length - 2]?.role === "user"
+    const expected = this.#isUnsettled || hasGap ? undefined : fingerprint(sent)
+    this.#errors.request = undefined
+    const request = new AbortController()
+    this.#read(request, abortSignal)
+    try {
+      const common = typeof this.#body === "function" ? await this.#body() : this.#body
+      // A browser may send a request twice. With the same key, the model is called once.
+      const key = [Math.random(), Math.random()].map((it) => it.toString(36).slice(2)).join("")
+      const own = { id: this.#id, messages: sent, trigger, messageId, key, ...changes }
+      const reply = await this.#routes.ask({ ...common, ...body, ...own }, headers, request.signal)
+      const isCurrent = reply.history === expected
+      if (isCurrent) this.#update({ isLoaded: true })
+      return this.#streamOf(this.#ownChunks(reply.chunks, sent, isCurrent), request)
+    } catch (error) {
+      if (!request.signal.aborted) this.#errors.request = asError(error)
+      request.abort()
+      throw error
+    }
+  }
+
+  /** @type {AnswerTransport["reconnectToStream"]} */
+  async reconnectToStream(options) {
+    const followed = this.#followed
+    this.#followed = undefined
+    if (followed) this.#read(followed.request, options?.abortSignal)
+    return followed?.stream ?? null
+  }
+
+  stop = async () => {
+    const answer = this.#reading ? this.#routes.answer : this.#running || this.#routes.answer
+    // Without an id, a stop would end the answer of any device.
+    if (!this.#reading && !answer) return true
+    this.#errors.stop = await this.#routes.stop(answer).then(
+      () => undefined,
+      (cause) => new Error("The answer could not be stopped. Try again.", { cause }),
+    )
+    this.#update()
+    if (this.#running) this.#watchIfIdle()
+    return !this.#errors.stop
+  }
+
+  clearError = () => {
+    this.#errors = { request: undefined, stop: undefined, watch: undefined }
+    this.#chat?.clearError()
+    this.#update()
+  }
+
+  /**
+   * Changes from watching to reading, until the request ends.
+   * @param {AbortController} request
+   * @param {AbortSignal} [left] aborted when the page leaves the answer
+   */
+  #read(request, left) {
+    const previous = this.#reading
+    this.#reading = request
+    previous?.abort()
+    this.#current = this.#running = ""
+    this.#isUnsettled = true
+    this.#errors.stop = this.#errors.watch = undefined
+    this.#watchIfIdle()
+    this.#update({ isRunning: true, ending: undefined })
+    request.signal.addEventListener("abort", () => {
+      if (this.#reading !== request) return
+      this.#reading = this.#errors.stop = undefined
+      this.#update({ isRunning: false })
+      this.#watchIfIdle()
+    })
+    left?.addEventListener("abort", () => request.abort(), { signal: request.signal })
+    if (left?.aborted) request.abort()
+  }
+
+  /**
+   * Passes on the answer to the page's request, and notes what it shows about the history.
+   * @param {Chunks} chunks
+   * @param {readonly Chunk[]} sent
+   * @param {boolean} isCurrent whether the history equalled the page when the answer began
+   * @returns {Chunks}
+   */
+  async *#ownChunks(chunks, sent, isCurrent) {
+    let hasId = false
+    let last
+    for await (const chunk of chunks) {
+      if (chunk.type === "start") {
+        this.#known.onStored(sent)
+        hasId = Boolean(chunk.messageId)
+      }
+      // The stored text of an answer that ends early may differ from the page's.
+      if (chunk.type === "abort" || chunk.type === "error") isCurrent = false
+      last = chunk
+      yield chunk
+    }
+    if (isCurrent && hasId && last?.type === "finish") this.#current = this.#routes.answer
+  }
+
+  /**
+   * @param {Chunks} chunks
+   * @param {AbortController} request
+   * @returns {ReadableStream<Chunk>}
+   */
+  #streamOf(chunks, request) {
+    /** @param {ReadableStreamDefaultController<Chunk>} controller */
+    const pull = async (controller) => {
+      try {
+        const { done, value: chunk } = await chunks.next()
+        if (request.signal.aborted) throw request.signal.reason
+        if (!done) return controller.enqueue(this.#noted(chunk))
+        this.#isUnsettled = false
+        controller.close()
+      } catch (error) {
+        controller.error(error)
+      }
+      request.abort()
+    }
+    // A chunk that was read ahead could make an answer known that the page never shows.
+    return new ReadableStream({ pull, cancel: () => request.abort() }, { highWaterMark: 0 })
+  }
+
+  /** @param {Chunk} chunk */
+  #noted(chunk) {
+    if (chunk.type === "start" && chunk.messageId) this.#known.onAnswer(chunk.messageId)
+    if (chunk.type === "abort")
+      this.#update({ ending: chunk.reason === "replaced" ? "replaced" : "stopped" })
+    return chunk
+  }
+
+  /** Ends the watch. If the page is idle, a new one begins with a check. */
+  #watchIfIdle() {
+    this.#unwatch?.()
+    this.#unwatch = undefined
+    const chat = this.#chat
+    if (!chat || !this.#isAttached || this.#reading) return
+    this.#unwatch = this.#routes.watcher.watch(
+      (signal, answer, id) => this.#catchUp(chat, signal, { ...answer, id }),
+      (error, signal) => this.#onResult(chat, error, signal),
+    )
+  }
+
+  /**
+   * @param {Chat} chat
+   * @param {AbortSignal} signal
+   * @param {import("./client").WatchedAnswer & { id: string }} answer
+   */
+  async #catchUp(chat, signal, { id, isNew, isRunning }) {
+    if (id && id === this.#current) return this.#known.onEnd(chat.messages)
+    const history = await this.#routes.load(signal)
+    const messages = this.#known.onHistory(history, chat.messages, !isNew)
+    chat.messages = messages
+    this.#running = isRunning ? id : ""
+    this.#isUnsettled = isRunning
+    if (!isRunning) this.#errors.stop = undefined
+    if (isNew) this.#onNewAnswer(chat)
+    if (this.#known.hasUnsent) this.#errors.request ??= new Error("The question was not sent.")
+    this.#update({ isLoaded: true, isRunning, ...(isNew && { ending: undefined }) })
+
+    // An ended answer is new only once, so it is not replayed after a refused question.
+    if (id && !isRunning) this.#routes.watcher.onAnswer(id)
+    // The SDK adds an answer at the end of the list, so its question must be the last message.
+    const question = history[history.length - 1]
+    const lacksAnswer = question?.role === "user" && question === messages[messages.length - 1]
+    if (isNew && lacksAnswer) await this.#follow(chat, history, signal)
+  }
+
+  /**
+   * Removes the errors that another answer makes outdated. A refusal remains until the user acts.
+   * @param {Chat} chat
+   */
+  #onNewAnswer(chat) {
+    const wasRefused = Object(this.#errors.request).statusCode
+    // The request has arrived, and only its response was lost.
+    if (!wasRefused && !this.#known.hasUnsent) this.#errors.request = undefined
+    chat.clearError()
+  }
+
+  /**
+   * Resumes the newest answer, unless the history already contains it.
+   * @param {Chat} chat
+   * @param {readonly Chunk[]} history
+   * @param {AbortSignal} signal
+   */
+  async #follow(chat, history, signal) {
+    const request = new AbortController()
+    const giveUp = () => {
+      request.abort()
+      this.#routes.watcher.onFailure()
+    }
+    signal.addEventListener("abort", giveUp)
+    try {
+      const chunks = await this.#routes.resume(request.signal)
+      const { value: first } = await chunks.next()
+      if (signal.aborted) throw signal.reason
+      if (!first || history.some(({ id }) => id === first.messageId)) return request.abort()
+      this.#followed = { stream: this.#streamOf(prepend(first, chunks), request), request }
+    } catch (error) {
+      if (!signal.aborted) giveUp()
+      throw error
+    } finally {
+      signal.removeEventListener("abort", giveUp)
+    }
+    // Each tab runs a browser tool, and all but one are refused. Their users have done nothing.
+    if (this.#hasContinued) this.#errors.request = undefined
+    chat.resumeStream()
+  }
+
+  /**
+   * Reports a failed check or load. Once the page has a history, it waits out temporary failures.
+   * @param {Chat} chat
+   * @param {unknown} error
+   * @param {AbortSignal} signal
+   */
+  async #onResult(chat, error, signal) {
+    if (error && !this.#state.isLoaded) {
+      // The history may be in a database that works while Streamkeeper does not.
+      try {
+        const history = await this.#routes.load(signal)
+        chat.messages = this.#known.onHistory(history, chat.messages, false)
+        this.#update({ isLoaded: true })
+      } catch (cause) {
+        error = cause
+      }
+    }
+    if (signal.aborted) return
+    const isReported = error && (!this.#state.isLoaded || isRefusal(error))
+    this.#errors.watch = isReported ? asError(error) : undefined
+    this.#update()
+  }
+
+  /** @param {Partial<import("./transport").AnswerState>} [changes] */
+  #update(changes) {
+    const { request, stop, watch } = this.#errors
+    const state = { ...this.#state, ...changes, error: stop ?? request ?? watch }
+    if (!changes && state.error === this.#state.error) return
+    this.#state = state
+    for (const listener of [...this.#listeners]) listener()
+  }
+}
+
+/** @param {unknown} error */
+const asError = (error) => (error instanceof Error ? error : new Error(String(error)))
+
+/** @param {any} error */
+const isRefusal = ({ code, statusCode }) =>
+  statusCode ? !isTemporary(statusCode) : code === "refused"
+
+/**
+ * @param {Chunk} first
+ * @param {Chunks} rest
+ * @returns {Chunks}
+ */
+async function* prepend(first, rest) {
+  yield first
+  yield* rest
+}
+
+/** @type {typeof import("./transport").answerTransport} */
+function answerTransport(id, options = {}) {
+  if (typeof id === "string" && !["", ".", ".."].includes(id)) return new Transport(id, options)
+  throw new ResumeError("invalid_option", "`answerTransport` needs the id of the chat.")
+}
+
+/** @type {typeof import("./transport").isIncomplete} */
+const isIncomplete = (message) =>
+  Object(message.metadata).isPartial ?? partsOf(message).some(({ state }) => state === "streaming")
+
+module.exports = { answerTransport, isIncomplete }

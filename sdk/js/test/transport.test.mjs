@@ -1,0 +1,312 @@
+// `answerTransport` with scripted routes. tests/frameworks/devices runs it with `useChat` and the
+// routes of both packages.
+
+import assert from "node:assert/strict"
+import { readFileSync } from "node:fs"
+import { test } from "node:test"
+import { setImmediate as turn } from "node:timers/promises"
+import { fingerprint } from "../answers/fingerprint.js"
+
+const document = Object.assign(new EventTarget(), { defaultView: new EventTarget() })
+globalThis.document = document
+const { answerTransport, isIncomplete } = await import("streamkeeper/answers/transport")
+
+const message = (role, id, text = id) => ({ id, role, parts: [{ type: "text", text }] })
+const question = (id, text) => message("user", id, text)
+const answer = (id, text) => message("assistant", id, text)
+const idsOf = (messages) => messages.map(({ id }) => id)
+const TURNS = [question("q1"), answer("a1"), question("q2"), answer("a2")]
+const FINISH = { type: "finish" }
+
+async function settled() {
+  for (let count = 0; count < 20; count++) await turn()
+}
+
+function events(id, chunks, headers) {
+  const body = chunks.map((chunk) => `data: ${JSON.stringify(chunk)}\n\n`).join("")
+  const own = { "content-type": "text/event-stream", "streamkeeper-answer": `${id}:0:0` }
+  return new Response(`${body}data: [DONE]\n\n`, { headers: { ...own, ...headers } })
+}
+
+/** Routes whose members a test changes. `refusals` has a response for each route that fails. */
+class Routes {
+  newest = "none ended"
+  refusals = {}
+  requests = []
+  lastChunk = FINISH
+
+  constructor(history) {
+    this.history = history
+  }
+
+  count = (route) => this.requests.filter((request) => request.route === route).length
+  get body() {
+    return this.requests.findLast(({ route }) => route === "ask").body
+  }
+
+  fetch = async (url, { headers, body, credentials }) => {
+    const isCheck = headers.get("streamkeeper-answer") === "which"
+    const route = body ? "ask" : isCheck ? "check" : (/stream|stop/.exec(url)?.[0] ?? "load")
+    this.requests.push({ route, url, headers, credentials, body: body && JSON.parse(body) })
+    return (this.refusals[route] ?? this[route]).call(this)
+  }
+
+  check() {
+    return new Response(null, { status: 204, headers: { "streamkeeper-answer": this.newest } })
+  }
+
+  load() {
+    return Response.json(this.history)
+  }
+
+  stop() {
+    return new Response(null, { status: 204 })
+  }
+
+  stream() {
+    const [id] = this.newest.split(" ")
+    return events(id, [{ type: "start", messageId: id }, this.lastChunk])
+  }
+
+  /** `unseen` are turns that the route puts before the question. */
+  ask(unseen = []) {
+    const id = `own${this.count("ask")}`
+    const { messages } = this.body
+    const asked = [...messages.slice(0, -1), ...unseen, messages.at(-1)]
+    this.history = [...asked, answer(id)]
+    this.newest = `${id} ended`
+    const chunks = [{ type: "start", messageId: id }, this.lastChunk]
+    return events(id, chunks, { "streamkeeper-history": fingerprint(asked) })
+  }
+}
+
+/** A page whose answers have their id as text. `prepare` changes the routes before it opens. */
+async function open(context, { history = TURNS, prepare, ...options } = {}) {
+  const routes = new Routes(history)
+  prepare?.(routes)
+  const transport = answerTransport("c/1", { fetch: routes.fetch, ...options })
+  const page = { routes, transport, messages: [], clearError() {}, replays: 0 }
+  async function read(stream) {
+    for await (const { type, messageId } of await stream)
+      if (type === "start") page.messages = [...page.messages, answer(messageId)]
+  }
+  page.resumeStream = () => (page.replays++, read(transport.reconnectToStream()))
+  page.send = async (messages) => {
+    page.messages = messages
+    await read(transport.sendMessages({ messages })).catch(() => {})
+    await settled()
+  }
+  page.ask = (id) => page.send([...page.messages, question(id)])
+  page.check = () => (document.dispatchEvent(new Event("visibilitychange")), settled())
+  page.error = () => transport.getState().error?.message
+  context.after(transport.attach(page))
+  await settled()
+  return page
+}
+
+const status = (status, text) => () => new Response(text, { status })
+const offline = () => Promise.reject(new TypeError("Failed to fetch"))
+
+test("the checksum of a history is that of the shared cases", () => {
+  const cases = JSON.parse(readFileSync(new URL("../../cases/fingerprints.json", import.meta.url)))
+  assert.ok(cases.length)
+  for (const it of cases) assert.equal(fingerprint(it.messages), it.fingerprint, it.about)
+})
+
+test("opening loads the history once, and the page's own answers do not load it", async (context) => {
+  const page = await open(context)
+  assert.deepEqual([page.messages, page.transport.getState().isLoaded], [TURNS, true])
+  await page.ask("q3")
+  await page.ask("q4")
+  await page.check()
+  assert.deepEqual([page.messages, page.routes.count("load")], [page.routes.history, 1])
+  assert.deepEqual(page.routes.body.removed, [])
+})
+
+for (const [cause, prepare] of Object.entries({
+  "turns that the page lacked": (routes) =>
+    (routes.refusals.ask = () => routes.ask([question("other"), answer("its")])),
+  "a stop": (routes) => (routes.lastChunk = { type: "abort", reason: "stopped" }),
+  "a failure": (routes) => (routes.lastChunk = { type: "error", errorText: "failed" }),
+  "a response without the checksum": (routes) =>
+    (routes.refusals.ask = () => {
+      const response = routes.ask()
+      response.headers.delete("streamkeeper-history")
+      return response
+    }),
+})) {
+  test(`the page's own answer loads the history after ${cause}`, async (context) => {
+    const page = await open(context, { prepare })
+    await page.ask("q3")
+    assert.deepEqual([page.messages, page.routes.count("load")], [page.routes.history, 2])
+    assert.equal(page.transport.getState().ending, cause === "a stop" ? "stopped" : undefined)
+  })
+}
+
+test("a request names what the page has removed or edited, once", async (context) => {
+  const page = await open(context)
+  await page.send([question("q2", "without its file"), TURNS[3], question("q3")])
+  const { seen, removed, key } = page.routes.body
+  assert.deepEqual([seen, removed], [idsOf(TURNS), ["q1", "a1", "q2"]])
+  // The page's own answer, changed in place.
+  page.messages.at(-1).parts[0].text = "corrected"
+  await page.ask("q4")
+  assert.deepEqual(page.routes.body.removed, ["own1"])
+  assert.notEqual(page.routes.body.key, key)
+})
+
+test("an approval or a tool's result is no edit", async (context) => {
+  const call = (state) => ({ ...answer("a1"), parts: [{ toolCallId: "1", state }] })
+  const page = await open(context, { history: [TURNS[0], call("approval-requested")] })
+  await page.send([TURNS[0], call("approval-responded")])
+  assert.deepEqual(page.routes.body.removed, [])
+})
+
+test("another chat on the same transport has removed nothing", async (context) => {
+  const page = await open(context)
+  page.routes.refusals.load = offline
+  context.after(page.transport.attach({ messages: [], clearError() {} }))
+  await page.send([question("q3")])
+  assert.deepEqual(page.routes.body.removed, [])
+})
+
+test("a refused question remains with its error, also beside another device's turn", async (context) => {
+  const page = await open(context)
+  page.routes.refusals.ask = status(429, "Try again.")
+  await page.ask("q3")
+  assert.equal(page.transport.getState().error.statusCode, 429)
+  page.routes.history = [...TURNS, question("other"), answer("its")]
+  page.routes.newest = "its ended"
+  await page.check()
+  assert.deepEqual(idsOf(page.messages).slice(4), ["other", "its", "q3"])
+  assert.equal(page.error(), "Try again.")
+  page.routes.refusals = {}
+  await page.send(page.messages)
+  assert.deepEqual([page.error(), page.routes.body.removed], [undefined, []])
+})
+
+test("a failed edit remains, until another device changes the chat", async (context) => {
+  const page = await open(context)
+  page.routes.refusals.ask = offline
+  const edited = [question("q1", "Rome")]
+  await page.send(edited)
+  await page.send(page.messages)
+  assert.deepEqual([page.messages, page.routes.body.removed], [edited, idsOf(TURNS)])
+  page.routes.history = [...TURNS, question("other"), answer("its")]
+  page.routes.newest = "its ended"
+  await page.check()
+  await page.ask("q3")
+  assert.deepEqual(
+    [page.messages.slice(0, -1), page.routes.body.removed],
+    [page.routes.history, []],
+  )
+})
+
+test("a question whose response was lost is answered without an error", async (context) => {
+  const page = await open(context)
+  page.routes.refusals.ask = () => {
+    Object.assign(page.routes, { history: [...TURNS, question("q3")], newest: "a3 running" })
+    return offline()
+  }
+  await page.ask("q3")
+  assert.deepEqual([idsOf(page.messages).slice(4), page.error()], [["q3", "a3"], undefined])
+})
+
+test("after a refusal by the provider, the error remains, and no earlier answer is replayed", async (context) => {
+  const page = await open(context, { prepare: (routes) => (routes.newest = "a2 ended") })
+  const history = [...TURNS, question("q3")]
+  page.routes.refusals.ask = () => ((page.routes.history = history), status(429, "Busy.")())
+  await page.ask("q3")
+  assert.deepEqual([page.messages, page.error(), page.replays], [history, "Busy.", 0])
+  const reloaded = await open(context, { history, prepare: (it) => (it.newest = "a2 ended") })
+  assert.deepEqual([reloaded.messages, reloaded.replays], [history, 0])
+})
+
+test("a continuation in another tab shows as running, and can be stopped", async (context) => {
+  const page = await open(context, { prepare: (routes) => (routes.newest = "more running") })
+  assert.deepEqual([page.transport.getState().isRunning, page.replays], [true, 0])
+  page.routes.refusals.stop = offline
+  assert.equal(await page.transport.stop(), false)
+  assert.match(page.error(), /could not be stopped/)
+  page.routes.refusals = {}
+  page.routes.newest = "more ended"
+  assert.equal(await page.transport.stop(), true)
+  await settled()
+  const { url } = page.routes.requests.find(({ route }) => route === "stop")
+  assert.equal(url, "/api/chat/c%2F1/stop?answer=more")
+  assert.deepEqual([page.transport.getState().isRunning, page.error()], [false, undefined])
+})
+
+test("every request has a fresh login", async (context) => {
+  let token = 0
+  const page = await open(context, {
+    api: "/chats/?team=7",
+    headers: async () => ({ authorization: String(token++) }),
+    credentials: "include",
+    body: () => ({ model: "small" }),
+    history: [question("q1")],
+    prepare: (routes) => (routes.newest = "a1 running"),
+  })
+  await page.ask("q2")
+  await page.transport.stop()
+  const { requests, body } = page.routes
+  const logins = requests.map((it) => `${it.headers.get("authorization")} ${it.credentials}`)
+  const expected = requests.map((_, index) => `${index} include`)
+  assert.deepEqual([logins, body.model], [expected, "small"])
+  assert.deepEqual(Object.fromEntries(requests.map(({ route, url }) => [route, url])), {
+    check: "/chats/c%2F1/stream?team=7",
+    load: "/chats/c%2F1?team=7",
+    stream: "/chats/c%2F1/stream?team=7",
+    ask: "/chats/?team=7",
+    stop: "/chats/c%2F1/stop?team=7&answer=own1",
+  })
+})
+
+for (const [cause, refusal, expected] of [
+  ["a refusal", status(401, "Log in."), /^Log in\.$/],
+  ["no network", offline, /Failed to fetch/],
+  ["a page of HTML", status(200, "<html>"), /must return a JSON array/],
+]) {
+  test(`a first load that meets ${cause} is an error, until a load works`, async (context) => {
+    const page = await open(context, { prepare: (routes) => (routes.refusals.load = refusal) })
+    assert.match(page.error(), expected)
+    assert.equal(page.transport.getState().isLoaded, false)
+    page.routes.refusals = {}
+    await page.check()
+    assert.deepEqual([page.error(), page.messages], [undefined, TURNS])
+  })
+}
+
+test("a refused check is an error, a temporary failure is none, and neither hides the history", async (context) => {
+  const page = await open(context, { prepare: (routes) => (routes.refusals.check = status(401)) })
+  assert.deepEqual(page.messages, TURNS)
+  assert.match(page.error(), /status 401/)
+  for (const check of [status(503), offline, undefined]) {
+    page.routes.refusals = { check }
+    await page.check()
+    assert.equal(page.error(), undefined)
+  }
+})
+
+test("an answer that could not be resumed is tried again", async (context) => {
+  function prepare(routes) {
+    Object.assign(routes, { newest: "a1 ended", refusals: { stream: status(503) } })
+  }
+  const page = await open(context, { history: [TURNS[0]], prepare })
+  assert.equal(page.routes.count("stream"), 1)
+  page.routes.refusals = {}
+  await page.check()
+  assert.deepEqual(idsOf(page.messages), ["q1", "a1"])
+})
+
+test("wrong arguments are refused", () => {
+  for (const given of [[], [""], [".."], [7], ["c", { retryTimeout: 0 }]])
+    assert.throws(() => answerTransport(...given), { code: "invalid_option" })
+})
+
+test("the route's mark decides whether an answer is incomplete", () => {
+  const parts = [{ state: "streaming" }]
+  const answers = [{ metadata: { isPartial: true } }, { parts }, { metadata: null }]
+  answers.push({ parts, metadata: { isPartial: false } })
+  assert.deepEqual(answers.map(isIncomplete), [true, true, false, false])
+})
