@@ -115,8 +115,8 @@ export interface AnswersOptions {
    */
   retryTimeout?: number
   /**
-   * Receives the errors that occur after a response was returned, and those of `save`. Default:
-   * `console.error`.
+   * Receives the errors that occur after a response was returned, and those of `save` and
+   * `update`. Default: `console.error`.
    */
   onError?: (error: unknown) => void
   /**
@@ -124,6 +124,32 @@ export interface AnswersOptions {
    * it, and so does `next start`: pass `after` of Next.js.
    */
   waitUntil?: (promise: Promise<unknown>) => void
+  /**
+   * Keeps histories in your own database. `update`, `save`, `load` and `delete` then use it.
+   * Default: the stream `NAME/history`.
+   */
+  history?: HistoryStore
+}
+
+/**
+ * Two functions that keep histories in your database. A module may provide them.
+ *
+ * Both receive the name as you gave it to `keep` or `load`. Their errors reject the call of `load`,
+ * `update`, `save` or `delete`.
+ */
+export interface HistoryStore {
+  /** Returns the chat's messages in their order, or an empty array. */
+  load(name: AnswerName): readonly unknown[] | PromiseLike<readonly unknown[]>
+  /**
+   * In one transaction: locks the chat, reads its messages, awaits `change(stored)`, and stores the
+   * result. If that is `null`, nothing must change.
+   *
+   * `change` asks the server whether the answer was replaced, so the lock is held for one request.
+   */
+  update(
+    name: AnswerName,
+    change: <Message>(stored: Message[]) => Promise<Message[] | null>,
+  ): PromiseLike<unknown>
 }
 
 /** The argument of the function that makes an answer. */

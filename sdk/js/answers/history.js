@@ -75,6 +75,19 @@ function textsOf(messages) {
 }
 
 /**
+ * Calls the function of an `update`. Returns each new message as JSON, or `null`.
+ *
+ * @param {(stored: any[]) => readonly unknown[] | null} change
+ * @param {unknown[]} stored
+ */
+function changedTexts(change, stored) {
+  const messages = typeof change === "function" && change(stored)
+  if (messages === null) return null
+  if (Array.isArray(messages)) return textsOf(messages)
+  throw new AnswerError("invalid_option", "`update` takes a function that returns an array or null")
+}
+
+/**
  * Copies the messages now, and returns the function that makes them the history and returns its
  * end.
  *
@@ -95,17 +108,11 @@ function save(answer, messages, isCurrent = async () => true) {
  * @param {() => Promise<boolean>} isCurrent
  */
 async function update(answer, change, isCurrent) {
-  /** @param {unknown[]} stored */
-  function changed(stored) {
-    const messages = typeof change === "function" && change(stored)
-    if (messages === null) return null
-    if (Array.isArray(messages)) return textsOf(messages)
-    throw new AnswerError(
-      "invalid_option",
-      "`update` takes a function that returns an array or null",
-    )
-  }
-  const written = await write(historyOf(answer), changed, isCurrent)
+  const written = await write(
+    historyOf(answer),
+    (stored) => changedTexts(change, stored),
+    isCurrent,
+  )
   return written?.texts.map((text) => JSON.parse(text)) ?? null
 }
 
@@ -156,4 +163,4 @@ async function deleteHistory(answer) {
   await (await read(historyOf(answer)))?.incarnation.delete()
 }
 
-module.exports = { deleteHistory, load, save, tailOf, update }
+module.exports = { changedTexts, deleteHistory, load, save, tailOf, textsOf, update }

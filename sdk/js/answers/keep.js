@@ -7,6 +7,7 @@ const { find } = require("../client/lives.js")
 const { deferred } = require("../client/time.js")
 const { OPENER } = require("./blocks.js")
 const { Claim } = require("./claim.js")
+const { saveIn, updateIn } = require("./database.js")
 const { isEventStream } = require("./events.js")
 const { save, tailOf, update } = require("./history.js")
 const { discardBody, headerOf, isAnswer, lock, passOn, positionOf, unlock } = require("./http.js")
@@ -23,6 +24,7 @@ const { CONTENT_TYPE, join, whyGone } = require("./stored.js")
  */
 
 class KeptAnswer {
+  #name
   #stream
   #settings
   #lastEventId
@@ -51,6 +53,7 @@ class KeptAnswer {
    */
   constructor(stream, settings, options) {
     const { name = "", key, onEnd = settings.onEnd, exact = settings.exact } = options
+    this.#name = name
     this.#stream = stream
     // The client of TanStack AI applies an id to the data after it. With the id last, it would
     // receive one event twice when it joins.
@@ -223,7 +226,11 @@ class KeptAnswer {
   /** @param {readonly unknown[]} messages */
   #save = (messages) => {
     const stream = { ...this.#stream, retryMs: this.#settings.retryMs }
-    const write = save({ stream }, messages, () => this.#isCurrent(stream))
+    const { history } = this.#settings
+    const isCurrent = () => this.#isCurrent(stream)
+    const write = history
+      ? saveIn(history, this.#name, messages, isCurrent)
+      : save({ stream }, messages, isCurrent)
     return this.#recording.chore(async () => {
       const isEarly = !this.#recording.incarnation
       const tail = await write()
@@ -234,8 +241,12 @@ class KeptAnswer {
   /** @type {import("../answers").FullRun["update"]} */
   #update = (change) => {
     const stream = { ...this.#stream, retryMs: this.#settings.retryMs }
+    const { history } = this.#settings
+    const isCurrent = () => this.#isCurrent(stream)
     return this.#recording.chore(async () => {
-      const messages = await update(stream, change, () => this.#isCurrent(stream))
+      const messages = history
+        ? await updateIn(history, this.#name, change, isCurrent)
+        : await update(stream, change, isCurrent)
       // Repeating an earlier `save` would undo this change.
       if (messages) this.#earlySave = undefined
       return messages

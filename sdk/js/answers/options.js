@@ -31,6 +31,7 @@ const OTHERS = {
   keepAlive: "boolean",
   runAhead: "boolean",
   lastEvent: "function",
+  history: "",
 }
 
 const LONGEST_KEY = 1024
@@ -78,11 +79,19 @@ function settle(options) {
     isResumable: false,
     runAhead: options.runAhead ?? false,
     lastEvent: options.lastEvent && guardedLastEvent(options.lastEvent, onError),
+    history: checkedStore(options.history),
     keepAlive,
     onEnd,
     onError,
     waitUntil: waitUntil && guarded(waitUntil, onError),
   }
+}
+
+/** @param {import("../answers").HistoryStore} [store] */
+function checkedStore(store) {
+  if (store === undefined || store === null) return undefined
+  if (typeof store.load === "function" && typeof store.update === "function") return store
+  throw invalid("`history` must have the functions `load` and `update`")
 }
 
 /**

@@ -12,6 +12,7 @@ methods, with options.
 
 from ._answers.answers import Answers, Status
 from ._answers.asgi.middleware import ResumableMiddleware
+from ._answers.database import HistoryStore
 from ._answers.events import Format, Reason
 from ._answers.functions import (
     delete,
@@ -51,6 +52,7 @@ __all__ = [
     "End",
     "ErrorCode",
     "Format",
+    "HistoryStore",
     "IncompleteAnswer",
     "Name",
     "Reason",

@@ -12,9 +12,10 @@ from .._client.errors import AnswerError
 from .._client.options import Options, require
 from .._client.stream import Stream
 from .._client.tasks import log
-from . import history
+from . import database, history
 from .application import finish_hook
 from .asgi.exchange import exchange_of
+from .database import HistoryStore
 from .events import CONTENT_TYPE, Ending, Format, Reason
 from .framing import kind_of
 from .hook import OnEnd
@@ -101,6 +102,8 @@ class Answers:
             It does not apply to the writers, or to chats.
         last_event: Takes the code and the message of an ending. Returns the text that readers
             receive in place of the package's last event, or `None`.
+        history: Keeps histories in your own database. `update`, `save`, `load` and `delete` then
+            use it. Default: the stream `NAME/history`.
         trust_env: Whether `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
         tls: The settings for `https`, such as a client certificate. For a private certificate
             authority, the variable `SSL_CERT_FILE` is enough.
@@ -126,6 +129,7 @@ class Answers:
         flush_interval: float = 0,
         run_ahead: bool = False,
         last_event: Callable[[Ending, str], str | None] | None = None,
+        history: HistoryStore | None = None,
         trust_env: bool = False,
         tls: ssl.SSLContext | None = None,
     ) -> None:
@@ -155,6 +159,7 @@ class Answers:
             flush_interval=flush_interval,
             run_ahead=run_ahead,
             last_event=last_event,
+            history=history,
             trust_env=trust_env,
             tls=tls,
             is_resumable=False,
@@ -244,7 +249,11 @@ class Answers:
 
     async def load(self, name: Name) -> list[Any]:
         """Returns the messages that were saved last under this name, or an empty list."""
-        return await history.load(Stream(self._options, self.url(name)))
+        # This also keeps an invalid name from the application's database.
+        stream = Stream(self._options, self.url(name))
+        if self._options.history is not None:
+            return await database.load(self._options.history, name)
+        return await history.load(stream)
 
     async def status(self, name: Name) -> Status | None:
         """Returns `running`, `done` or the code of the last event; `None` if there is no answer.
@@ -267,6 +276,8 @@ class Answers:
         if answer := await Stored.open(stream):
             await answer.incarnation.delete()
         await history.delete(stream)
+        if self._options.history is not None:
+            await database.clear(self._options.history, name)
 
     def writer(
         self,

@@ -27,26 +27,20 @@ async def load(answer: Stream) -> list[Any]:
     return messages
 
 
-async def save(
-    answer: Stream, wanted: list[Any], is_current: Callable[[], Awaitable[bool]]
-) -> bool:
-    """Makes the result of `as_stored` the saved messages. False if the answer is not current."""
-    return await _write(answer, lambda _: wanted, is_current) is not None
-
-
 async def update(
     answer: Stream, change: Change, is_current: Callable[[], Awaitable[bool]]
 ) -> list[Any] | None:
     """Changes the history by a function. Returns the messages as they are stored, or `None`."""
+    return await _write(answer, lambda saved: changed(change, saved), is_current)
+
+
+def changed(change: Change, saved: list[Any]) -> list[Any] | None:
+    """Calls the function of an `update`, and returns its messages as JSON values, or `None`."""
     usage = "update takes a function that returns a list or None"
     require(callable(change), usage)
-
-    def changed(saved: list[Any]) -> list[Any] | None:
-        messages = change(saved)
-        require(messages is None or isinstance(messages, (list, tuple)), usage)
-        return None if messages is None else as_stored(messages)
-
-    return await _write(answer, changed, is_current)
+    messages = change(saved)
+    require(messages is None or isinstance(messages, (list, tuple)), usage)
+    return None if messages is None else as_stored(messages)
 
 
 async def _write(

@@ -10,7 +10,7 @@ from .._client.errors import AnswerError
 from .._client.options import require
 from .._client.stream import Stream
 from .._client.tasks import spawn
-from . import history
+from . import database, history
 from .claim import Claim, Outcome
 from .decide import State
 from .events import Ending, Reason
@@ -167,7 +167,7 @@ class KeptAnswer(Recorder):
                 spawn(self._claim.release())
             # The previous answer may have saved after this question did.
             if self._early_save is not None and self.incarnation:
-                await history.save(self.stream, self._early_save, self._is_current)
+                await self._write_history(lambda _: self._early_save, self._is_current)
         return ending
 
     async def _in_turn(self, write: Callable[[], Awaitable[T]]) -> T:
@@ -180,16 +180,23 @@ class KeptAnswer(Recorder):
     async def _store(self, messages: list[Any]) -> None:
         self._early_save = None if self.incarnation else messages
         if self.reason != "replaced":
-            await history.save(self.stream, messages, self._may_write)
+            await self._write_history(lambda _: messages, self._may_write)
 
     async def _change(self, change: history.Change) -> list[Any] | None:
         if self.reason == "replaced":
             return None
-        messages = await history.update(self.stream, change, self._may_write)
+        messages = await self._write_history(change, self._may_write)
         if messages is not None:
             # Repeating an earlier `save` would undo this change.
             self._early_save = None
         return messages
+
+    async def _write_history(
+        self, change: history.Change, is_current: Callable[[], Awaitable[bool]]
+    ) -> list[Any] | None:
+        if (store := self.stream.options.history) is not None:
+            return await database.update(store, self._name, change, is_current)
+        return await history.update(self.stream, change, is_current)
 
     async def _may_write(self) -> bool:
         """Like `_is_current`, but reports messages that are lost with their answer."""

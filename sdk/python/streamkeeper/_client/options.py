@@ -40,6 +40,7 @@ class Options:
     flush_interval: float
     run_ahead: bool
     last_event: Callable[[Any, str], str | None] | None
+    history: Any
     trust_env: bool
     tls: ssl.SSLContext | None
     is_resumable: bool
@@ -80,6 +81,11 @@ class Options:
         require(self.on_end is None or callable(self.on_end), "on_end must be a function")
         require(
             self.last_event is None or callable(self.last_event), "last_event must be a function"
+        )
+        is_store = all(callable(getattr(self.history, name, None)) for name in ("load", "update"))
+        require(
+            self.history is None or is_store,
+            "history must be a module or an object with the functions load and update",
         )
         for name in ("exact", "keep_alive", "run_ahead", "trust_env"):
             require(

@@ -125,8 +125,9 @@ class Exchange:
         try:
             await app(self._scope, self._inbox.receive, self._app_send)
         except Exception:
-            # A stopped handler may respond during the echo, and inner middleware refuses a second
-            # response. That handler is being cancelled anyway.
+            # After a stop, the package begins the response in place of the handler. If the handler
+            # then responds too, inner middleware raises an error about a second response. The
+            # handler is being cancelled, so that error is ignored.
             if not (self._kept and self._echo):
                 raise
 

@@ -1,0 +1,73 @@
+// @ts-check
+// The history of a chat in the application's database, behind the option `history`.
+"use strict"
+
+const { AnswerError } = require("../client/error.js")
+const { changedTexts, textsOf } = require("./history.js")
+
+/** @typedef {import("../answers").HistoryStore} HistoryStore */
+/** @typedef {import("../answers").AnswerName} AnswerName */
+
+/** @param {string} message */
+const invalid = (message) => new AnswerError("invalid_option", message)
+
+/**
+ * @param {HistoryStore} store
+ * @param {AnswerName} name
+ */
+async function loadFrom(store, name) {
+  const messages = await store.load(name)
+  if (Array.isArray(messages)) return messages
+  throw invalid("`history.load` must return an array of messages, also for a new chat")
+}
+
+/**
+ * Changes the history by a function. Returns the messages as the store receives them, or `null`.
+ *
+ * The answer is checked while the application holds its lock. So a late save of a replaced answer
+ * either comes before those of the next answer, or is dropped.
+ *
+ * @param {HistoryStore} store
+ * @param {AnswerName} name
+ * @param {(stored: any[]) => readonly unknown[] | null} change
+ * @param {() => Promise<boolean>} isCurrent
+ */
+async function updateIn(store, name, change, isCurrent) {
+  // This check waits out an outage of the server, so that no transaction has to.
+  if (!(await isCurrent())) return null
+  /** @type {any[] | null | undefined} */
+  let messages
+  await store.update(name, async (stored) => {
+    if (!Array.isArray(stored))
+      throw invalid("`history.update` must pass an array of messages to `change`")
+    const texts = (await isCurrent()) ? changedTexts(change, stored) : null
+    messages = texts?.map((text) => JSON.parse(text)) ?? null
+    return messages
+  })
+  if (messages !== undefined) return messages
+  throw invalid("`history.update` must await `change(stored)`, and must not catch its errors")
+}
+
+/**
+ * Like `save` of history.js, it copies the messages now, and returns the function that stores them.
+ *
+ * @param {HistoryStore} store
+ * @param {AnswerName} name
+ * @param {readonly unknown[]} messages
+ * @param {() => Promise<boolean>} isCurrent
+ */
+function saveIn(store, name, messages, isCurrent) {
+  const copy = textsOf(messages).map((text) => JSON.parse(text))
+  return async () => void (await updateIn(store, name, () => copy, isCurrent))
+}
+
+/**
+ * Removes all messages, whichever answer is current.
+ * @param {HistoryStore} store
+ * @param {AnswerName} name
+ */
+async function clearIn(store, name) {
+  await store.update(name, async () => [])
+}
+
+module.exports = { clearIn, loadFrom, saveIn, updateIn }

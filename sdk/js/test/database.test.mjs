@@ -1,0 +1,111 @@
+// The option `history`, which keeps the messages in the application's database.
+
+import assert from "node:assert/strict"
+import { after, test } from "node:test"
+import { ask, data, never, proxy, worker } from "./answers-kit.mjs"
+import { Program } from "./kit.mjs"
+
+const server = await Program.server().start()
+after(() => Program.endAll())
+
+/** A database with one chat. Each transaction first awaits `connect`. */
+class Database {
+  messages = []
+  names = new Set()
+  connect = () => {}
+
+  load(name) {
+    this.names.add(name)
+    return structuredClone(this.messages)
+  }
+
+  async update(name, change) {
+    await this.connect()
+    this.messages = (await change(this.load(name))) ?? this.messages
+  }
+}
+
+test("update, save, load and delete use the database, and not a stream", async () => {
+  const history = new Database()
+  const answers = worker(server, { history })
+  const name = ["users", "ada", "own"]
+  const answer = await ask(answers, { name })
+  await answer.save(["a"])
+  const added = await answer.update((stored) => [...stored, { text: "\ud83d", none: undefined }])
+  assert.deepEqual(added, ["a", { text: "\ufffd" }])
+  assert.equal(await answer.update(() => null), null)
+  await answer.finish()
+  assert.deepEqual([await answers.load(name), await worker(server).load(name)], [added, []])
+  await answers.delete(name)
+  assert.deepEqual([history.messages, [...history.names], answers.errors], [[], [name], []])
+  await assert.rejects(answers.load(["users", "ada/own"]), { code: "invalid_name" })
+})
+
+for (const method of ["update", "save"]) {
+  for (const state of ["running", "finished"]) {
+    test(`a late ${method} is dropped if its ${state} answer is replaced meanwhile`, async () => {
+      const history = new Database()
+      const answers = worker(server, { history })
+      const old = await ask(answers)
+      if (state === "finished") await old.finish()
+      let late
+      const release = await new Promise((isWaiting) => {
+        history.connect = () => new Promise(isWaiting)
+        late = method === "save" ? old.save(["old"]) : old.update(() => ["old"])
+      })
+      history.connect = () => {}
+      const newer = await ask(worker(server, { history }), { name: old.name })
+      await newer.update(() => ["new"])
+      release()
+      assert.deepEqual([(await late) ?? null, history.messages], [null, ["new"]])
+      await newer.finish()
+    })
+  }
+}
+
+test("a stopped answer is saved", async () => {
+  const history = new Database()
+  const answers = worker(server, { history })
+  const answer = await ask(answers)
+  await answers.stop(answer.name)
+  await answer.client.done
+  assert.deepEqual([await answer.update(() => ["half"]), history.messages], [["half"], ["half"]])
+})
+
+test("an error of the database reaches the application, and the answer can be resumed", async () => {
+  const history = new Database()
+  const answers = worker(server, { history })
+  const answer = await ask(answers)
+  await answer.say("a")
+  const error = new Error("the database is down")
+  history.connect = () => Promise.reject(error)
+  const isError = (thrown) => thrown === error
+  await assert.rejects(answer.update(never), isError)
+  const nextQuestion = ({ update }) => update(never)
+  await assert.rejects(answers.keep(answer.name, nextQuestion), isError)
+  await answer.say("b")
+  await answer.finish()
+  assert.deepEqual(await data(answers.resume(answer.name)), ["a", "b"])
+  assert.deepEqual([await answers.status(answer.name), answers.errors], ["done", [error, error]])
+})
+
+test("no transaction begins while the server is down", async (context) => {
+  const front = await proxy(context, server)
+  const history = Object.assign(new Database(), { connect: never })
+  const answer = await ask(worker(front, { history, retryTimeout: 0 }))
+  await answer.finish()
+  front.intercept = (_, response) => response.writeHead(503).end()
+  await assert.rejects(answer.update(never), { code: "unavailable" })
+})
+
+test("a store that breaks its contract is refused", async () => {
+  const rows = () => ({ rows: [] })
+  const updates = [() => {}, (_, change) => void change([]), (_, change) => change(rows())]
+  for (const update of updates) {
+    const answers = worker(server, { history: { load: rows, update } })
+    const answer = await ask(answers)
+    await assert.rejects(answer.save(["a"]), { code: "invalid_option", message: /history\.update/ })
+    await assert.rejects(answers.load("a"), { code: "invalid_option", message: /history\.load/ })
+    await answer.finish()
+  }
+})

@@ -1,0 +1,87 @@
+"""The history of a chat in the application's database, behind the option `history`."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from typing import Any, Awaitable, Callable, Protocol
+
+from .._client.options import require
+from .application import in_thread
+from .history import Change, changed
+from .names import Name
+from .sync.loop import call_in
+
+
+class HistoryStore(Protocol):
+    """Two functions that keep histories in your database. A module may provide them.
+
+    Each may be `async`. Otherwise it runs in a thread. Both receive the name as you gave it to
+    `keep` or `load`. Their exceptions reach the caller of `load`, `update`, `save` or `delete`.
+    """
+
+    def load(self, name: Any, /) -> Any:
+        """Returns the list of the chat's messages in their order, or an empty list."""
+
+    def update(self, name: Any, change: Any, /) -> object:
+        """In one transaction: locks the chat, reads its messages, calls `change(stored)`, and
+        stores the list that it returns. If it returns `None`, nothing must change.
+
+        If this function is `async`, so is `change`. It asks the server whether the answer was
+        replaced, so the lock is held for one request.
+        """
+
+
+async def load(store: HistoryStore, name: Name) -> list[Any]:
+    """The saved messages."""
+    messages = await _call(store.load, name)
+    is_list = isinstance(messages, (list, tuple))
+    require(is_list, "history.load must return a list of messages, also for a new chat")
+    return list(messages)
+
+
+async def update(
+    store: HistoryStore, name: Name, change: Change, is_current: Callable[[], Awaitable[bool]]
+) -> list[Any] | None:
+    """Changes the history by a function. Returns the messages as the store receives them, or
+    `None`.
+
+    The answer is checked while the application holds its lock. So a late save of a replaced answer
+    either comes before those of the next answer, or is dropped.
+    """
+    # This check waits out an outage of the server, so that no transaction has to.
+    if not await is_current():
+        return None
+    loop = asyncio.get_running_loop()
+    results: list[list[Any] | None] = []
+
+    async def guarded(stored: Any) -> list[Any] | None:
+        is_list = isinstance(stored, (list, tuple))
+        require(is_list, "history.update must pass a list of messages to change")
+        results.append(changed(change, list(stored)) if await is_current() else None)
+        return results[-1]
+
+    def blocking(stored: Any) -> list[Any] | None:
+        return call_in(loop, guarded(stored))
+
+    is_async = inspect.iscoroutinefunction(store.update)
+    await _call(store.update, name, guarded if is_async else blocking)
+    require(results, "history.update must wait for change(stored), and must not catch its errors")
+    return results[-1]
+
+
+async def clear(store: HistoryStore, name: Name) -> None:
+    """Removes all messages, whichever answer is current."""
+
+    async def always() -> bool:
+        return True
+
+    await update(store, name, lambda _: [], always)
+
+
+async def _call(function: Callable[..., Any], *arguments: object) -> Any:
+    if inspect.iscoroutinefunction(function):
+        return await function(*arguments)
+    # A hook may wait for this call, so they must not share a pool.
+    result = await in_thread(function, *arguments, pool="history")
+    return await result if inspect.isawaitable(result) else result
