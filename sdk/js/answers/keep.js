@@ -9,6 +9,7 @@ const { OPENER } = require("./blocks.js")
 const { Claim } = require("./claim.js")
 const { saveIn, updateIn } = require("./database.js")
 const { isEventStream } = require("./events.js")
+const { HISTORY_HEADER, fingerprint } = require("./fingerprint.js")
 const { save, tailOf, update } = require("./history.js")
 const { discardBody, headerOf, isAnswer, lock, passOn, positionOf, unlock } = require("./http.js")
 const { HEADER } = require("./position.js")
@@ -41,6 +42,8 @@ class KeptAnswer {
    * @type {{ write: () => Promise<unknown>, tail?: string } | undefined}
    */
   #earlySave
+  /** The checksum of the history after the last `update`, if the client is `resumableFetch`. */
+  #fingerprint = ""
   /** The start of the answer's stream. */
   #start = "-1"
   /** Whether the marker is being deleted beside the running answer. */
@@ -220,7 +223,9 @@ class KeptAnswer {
     const { format, runAhead } = this.#settings
     const lead = runAhead && response ? this.#recording.runAhead() : undefined
     const source = { incarnation, page, format, exactType, note: { ahead: runAhead } }
-    return respond(source, this.#settings, { headers, status, feed, lead })
+    const reply = respond(source, this.#settings, { headers, status, feed, lead })
+    if (this.#fingerprint) reply.headers.set(HISTORY_HEADER, this.#fingerprint)
+    return reply
   }
 
   /** @param {readonly unknown[]} messages */
@@ -249,6 +254,7 @@ class KeptAnswer {
         : await update(stream, change, isCurrent)
       // Repeating an earlier `save` would undo this change.
       if (messages) this.#earlySave = undefined
+      if (messages && this.#settings.isResumable) this.#fingerprint = fingerprint(messages)
       return messages
     })
   }

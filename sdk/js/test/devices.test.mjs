@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
-import { ask, proxy, worker } from "./answers-kit.mjs"
+import { fingerprint } from "../answers/fingerprint.js"
+import { ask, proxy, typed, worker } from "./answers-kit.mjs"
 import { Program } from "./kit.mjs"
 
 const server = await Program.server().start()
@@ -53,4 +54,19 @@ test("an update stores nothing if it declines, is wrong, or its answer is replac
     await assert.rejects(update(change), { code: "invalid_option" })
   await (await ask(answers, { name })).finish()
   assert.deepEqual([await update(() => []), await answers.load(name)], [null, ["a"]])
+})
+
+test("only the response to `resumableFetch` has the checksum of the updated history", async () => {
+  const { keep } = worker(server)
+  const messages = [{ id: "1" }]
+  async function checksum(headers, change) {
+    const answer = async ({ update }) => (await update(change), typed("data: [DONE]\n\n"))
+    const response = await keep("checksum", answer, { request: { headers } })
+    await response.text()
+    return response.headers.get("streamkeeper-history")
+  }
+  const resumable = { "streamkeeper-answer": "new" }
+  assert.equal(await checksum(resumable, () => messages), fingerprint(messages))
+  assert.equal(await checksum(resumable, () => null), null)
+  assert.equal(await checksum({}, () => messages), null)
 })

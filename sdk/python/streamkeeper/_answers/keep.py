@@ -14,6 +14,7 @@ from . import database, history
 from .claim import Claim, Outcome
 from .decide import State
 from .events import Ending, Reason
+from .fingerprint import fingerprint
 from .hook import End, run_hook
 from .names import Name, refuse_derived
 from .recorder import Recorder
@@ -54,6 +55,8 @@ class KeptAnswer(Recorder):
         self._saving = asyncio.Lock()
         self._early_save: list[Any] | None = None
         """The last save before the name was taken."""
+        self.fingerprint: str | None = None
+        """The checksum of the history after the last `update`."""
 
     async def take(self, content_type: str) -> None:
         """Begins the answer in place of the previous one."""
@@ -189,6 +192,7 @@ class KeptAnswer(Recorder):
         if messages is not None:
             # Repeating an earlier `save` would undo this change.
             self._early_save = None
+            self.fingerprint = fingerprint(messages)
         return messages
 
     async def _write_history(

@@ -17,9 +17,11 @@ from ..._client.tasks import spawn
 from .. import running
 from ..application import release_request
 from ..events import CONTENT_TYPE, Ending
+from ..fingerprint import HISTORY_HEADER
 from ..framing import kind_of
 from ..interrupt import Interrupt
 from ..keep import KeptAnswer, Question
+from ..position import HEADER
 from ..reader import EMPTY_HEADERS, Reader
 from ..resume import reader_of
 from .echo import Echo
@@ -351,7 +353,10 @@ class Exchange:
     async def _serve_own(self, kept: KeptAnswer, start: Message | None) -> None:
         reader = await Reader.beside(kept)
         if start:
-            await self._serve(reader, start, reader.live_headers)
+            headers = dict(reader.live_headers)
+            if kept.fingerprint and HEADER.encode() in dict(self._scope["headers"]):
+                headers[HISTORY_HEADER] = kept.fingerprint
+            await self._serve(reader, start, headers)
             return
         self._echo = self._echo or Echo(self._inner_send)
         start = await self._echo.start(200, reader.headers, may_wait=False)
