@@ -17,13 +17,14 @@ from fastapi.responses import FileResponse, PlainTextResponse, RedirectResponse,
 from fastapi.staticfiles import StaticFiles
 from pydantic import BaseModel
 
+import history
 import streamkeeper
 from streamkeeper import merge_answer, merge_question
 
 app = FastAPI()
 app.add_middleware(streamkeeper.ResumableMiddleware)
 app.mount("/static", StaticFiles(packages=[("streamkeeper", "static")]))
-answers = streamkeeper.Answers(format="ai-sdk", run_ahead=True)
+answers = streamkeeper.Answers(history=history, format="ai-sdk", run_ahead=True)
 
 # Otherwise the Back button shows an old history.
 NO_STORE = {"cache-control": "no-store"}
@@ -54,10 +55,12 @@ User = Annotated[str, Depends(current_user)]
 
 class Question(BaseModel):
     id: str
-    messages: list[dict[str, Any]]
+    messages: list[dict[str, Any]] | None = None
+    message: dict[str, Any] | None = None  # A page may send only its last message.
     key: str | None = None
     trigger: str | None = None
     seen: list[str] | None = None
+    removed: list[str] | None = None
 
 
 def event(**data: object) -> str:
@@ -71,7 +74,8 @@ def has_text(message: dict[str, Any]) -> bool:
 
 @app.post("/api/chat")
 async def ask(request: Request, question: Question, user: User) -> Response:
-    if not all(isinstance(message.get("parts"), list) for message in question.messages):
+    sent = [question.message or {}] if question.messages is None else question.messages
+    if not all(isinstance(message.get("parts"), list) for message in sent):
         raise HTTPException(400, "The request is not valid.")
     text = {"type": "text", "text": ""}
     reply = {"id": secrets.token_hex(8), "role": "assistant", "parts": [text]}
@@ -115,7 +119,7 @@ async def stop(chat: str, user: User, answer: str = "") -> None:
 
 
 @app.get("/api/chat/{chat}")
-async def history(response: Response, chat: str, user: User) -> list[Any]:
+async def load(response: Response, chat: str, user: User) -> list[Any]:
     response.headers.update(NO_STORE)
     return await answers.load(["users", user, chat])
 

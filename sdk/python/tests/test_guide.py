@@ -99,7 +99,7 @@ def test_the_complete_chat_works_with_the_key_of_the_guide(folder):
     ):
         chat = Chat()
         status, headers, page = fetch(f"{worker.url}/{chat.id}")
-        assert (status, "session=" in headers["set-cookie"], b"EventSource" in page) == (
+        assert (status, "session=" in headers["set-cookie"], b"<form" in page) == (
             200,
             True,
             True,

@@ -9,7 +9,7 @@ import { join } from "node:path"
 import { after, describe, test } from "node:test"
 import { Program } from "../../../sdk/js/test/kit.mjs"
 import { freePort } from "../../../sdk/suite/kit/programs.js"
-import { Chat, eventually, isLong } from "./kit.mjs"
+import { Chat, blockOf, eventually, isLong } from "./kit.mjs"
 
 const root = join(import.meta.dirname, "../../..")
 const guides = ["typescript", "python"].map((name) => readFileSync(join(root, `docs/ai/answers-${name}.md`), "utf8")).join("")
@@ -22,7 +22,7 @@ function project(parent, ...commands) {
   const cwd = mkdtempSync(join(parent, "streamkeeper-deploy-"))
   folders.push(cwd)
   writeFileSync(join(cwd, "package.json"), '{"type":"module"}')
-  writeFileSync(join(cwd, "chat.js"), /^```js\n([^]*?)^```$/m.exec(guides)[1])
+  writeFileSync(join(cwd, "chat.js"), blockOf("mergeQuestion("))
   execFileSync("bash", ["-ec", commands.join("\n")], { cwd, env: { ...process.env, CLONE: root, NEXT_TELEMETRY_DISABLED: "1" } })
   return cwd
 }

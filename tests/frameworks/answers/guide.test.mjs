@@ -36,6 +36,7 @@ execFileSync("bash", ["-c", copyCommand], { cwd: folder, env: { ...process.env, 
 
 const server = await Program.server().start()
 process.env.STREAM_URL = `${server.url}/v1/stream`
+process.env.DATABASE = join(folder, "chats.db")
 const start = (pace) => new Program(() => ["env", ["PORT=0", `PACE=${pace}`, process.execPath, join(folder, "server.js")]]).start()
 
 cpSync(join(import.meta.dirname, "tools.js"), join(folder, "tools.js"))
@@ -69,7 +70,6 @@ test("the chat of the guide answers in an empty folder, also during a deploy", a
   assert.match(`${end}: ${text}`, /^finished: A script writes this.* for every tab\.$/)
   assert.deepEqual(await chat.history(worker), ["Hello", text])
   // This page has loaded its history just before the end.
-  chat.headers["Shown-Messages"] = "1"
   assert.deepEqual(await chat.resume(worker).result(), [end, text])
   assert.equal((await routes.load("a")).headers.get("cache-control"), "no-store")
 })
@@ -178,7 +178,5 @@ for (const [tool, state, count] of [["quick", "output-available", 2], ["slow", "
     assert.equal(calls.length, count)
     await tab.sendMessage({ text: "Hello" })
     assert.deepEqual([tab.error, calls.length], [undefined, count + 1])
-    await (await openTab(routes, tool, { onFinish: () => calls.push("replayed") })).resumeStream()
-    assert.equal(calls.length, count + 1)
   })
 }

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
+import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
 
@@ -16,6 +17,13 @@ export function startApplication(env) {
   const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`)
   const node = [process.execPath, "--import", join(import.meta.dirname, "hooks.mjs"), join(example, "server.js")]
   return new Program((address) => ["env", [...variables, `PORT=${address.split(":")[1]}`, ...node]]).start()
+}
+
+/** The block of code in the TypeScript guide that contains a text. */
+export function blockOf(text) {
+  const guide = readFileSync(join(import.meta.dirname, "../../../docs/ai/answers-typescript.md"), "utf8")
+  const blocks = [...guide.matchAll(/^```\w+\n([^]*?)^```$/gm)].map(([, block]) => block)
+  return blocks.find((block) => block.includes(text)) ?? assert.fail(`the guide has no block with ${text}`)
 }
 
 /** The text of the scripted model. */
@@ -93,9 +101,13 @@ export class Chat {
   }
 
   /** Sends a question, or all messages. */
-  ask({ url }, messages) {
-    if (typeof messages === "string") messages = [question(messages)]
-    const body = JSON.stringify({ id: this.id, messages, trigger: "submit-message" })
+  ask(worker, messages) {
+    return this.post(worker, { messages: typeof messages === "string" ? [question(messages)] : messages })
+  }
+
+  /** Sends a body with these members. */
+  post({ url }, members) {
+    const body = JSON.stringify({ id: this.id, trigger: "submit-message", ...members })
     return new Reader(`${url}/api/chat`, { method: "POST", headers: this.headers, body })
   }
 

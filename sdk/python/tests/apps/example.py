@@ -1,6 +1,10 @@
-"""The current example `answers-fastapi`."""
+"""The current example `answers-fastapi`. `DATABASE` names its file."""
 
 import runpy
+import sys
 from pathlib import Path
 
-app = runpy.run_path(Path(__file__).parents[4] / "examples/answers-fastapi/app.py")["app"]
+FOLDER = Path(__file__).parents[4] / "examples/answers-fastapi"
+
+sys.path.append(str(FOLDER))
+app = runpy.run_path(FOLDER / "app.py")["app"]

@@ -1,0 +1,274 @@
+// The routes of `keep` with each database of the guides, and the unchanged routes of 0.1.8.
+
+import assert from "node:assert/strict"
+import { execFile } from "node:child_process"
+import { once } from "node:events"
+import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { createRequire } from "node:module"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { after, describe, test } from "node:test"
+import { promisify } from "node:util"
+import { Program } from "../../../sdk/js/test/kit.mjs"
+import { startPostgres } from "../../../sdk/suite/kit/postgres.js"
+import { Chat, blockOf, eventually, question, words } from "./kit.mjs"
+
+const root = join(import.meta.dirname, "../../..")
+const released = join(import.meta.dirname, "apps/released-0.1.8")
+const installed = createRequire(join(import.meta.dirname, "apps/package.json"))
+const python = process.env.STREAMKEEPER_PYTHON ?? "python3"
+
+const scratch = mkdtempSync(join(tmpdir(), "streamkeeper-routes-"))
+writeFileSync(join(scratch, "package.json"), '{"type":"module"}')
+symlinkSync(join(import.meta.dirname, "apps/node_modules"), join(scratch, "node_modules"))
+const [server, postgres] = await Promise.all([Program.server().start(), startPostgres()])
+after(() => Program.endAll().then(() => rmSync(scratch, { recursive: true })))
+Object.assign(process.env, {
+  STREAM_URL: `${server.url}/v1/stream`,
+  DATABASE: join(scratch, "chats.db"),
+  DATABASE_URL: `postgres://postgres@127.0.0.1:${postgres.port}/postgres`,
+  PYTHONPATH: join(root, "sdk/python"),
+})
+const sql = installed("postgres")(process.env.DATABASE_URL)
+await sql.unsafe(blockOf("create table"))
+
+function inSqlite(statement, ...values) {
+  const db = new (installed("libsql"))(process.env.DATABASE)
+  const rows = db.prepare(statement).all(...values)
+  db.close()
+  return rows
+}
+
+/** Copies an example. Each edit is a function from the text of that file to its new text. */
+function copy(source, edits = {}) {
+  const folder = mkdtempSync(join(scratch, "app-"))
+  cpSync(source, folder, { recursive: true, filter: (path) => !/\/(node_modules|\.venv)$/.test(path) })
+  for (const [file, edit] of Object.entries(edits)) {
+    const text = readFileSync(join(folder, file), "utf8")
+    assert.notEqual(edit(text), text, `${file} has changed`)
+    writeFileSync(join(folder, file), edit(text))
+  }
+  return folder
+}
+
+/** Serves the routes of a file in this process, with the model of model.mjs. */
+async function serveRoutes(folder, file = "chat.js") {
+  cpSync(join(import.meta.dirname, "model.mjs"), join(folder, "model.js"))
+  const { send, resume, stop, load } = await import(join(folder, file))
+  const user = (c) => c.req.header("cookie").split("=")[1]
+  const app = new (installed("hono").Hono)()
+  app.post("/api/chat", (c) => send(c.req.raw, user(c)))
+  app.get("/api/chat/:id", (c) => load(c.req.param("id"), user(c)))
+  app.get("/api/chat/:id/stream", (c) => resume(c.req.param("id"), user(c), c.req.raw))
+  app.post("/api/chat/:id/stop", (c) => stop(c.req.param("id"), user(c)))
+  app.onError((error, c) => c.text(error.message, 500))
+  const listener = installed("@hono/node-server").serve({ fetch: app.fetch, hostname: "127.0.0.1", port: 0 })
+  await once(listener, "listening")
+  return { url: `http://127.0.0.1:${listener.address().port}`, folder }
+}
+
+function serveFastApi(folder) {
+  const command = ["PORT=0", "PACE=1", python, join(root, "tests/chats/python/serve.py"), join(folder, "app.py")]
+  return new Program(() => ["env", command]).start()
+}
+
+const aiSdk = (edits) => serveRoutes(copy(join(root, "examples/answers-aisdk"), edits))
+const fastApi = (edits) => serveFastApi(copy(join(root, "examples/answers-fastapi"), edits))
+const started = {
+  "AI SDK with SQLite": aiSdk(),
+  "AI SDK with Postgres": aiSdk({ "history.js": () => blockOf("// history.js") }),
+  "AI SDK with Streamkeeper": aiSdk({ "chat.js": (text) => text.replace("{ history, ", "{ ") }),
+  "AI SDK of 0.1.8": serveRoutes(copy(released)),
+  "FastAPI with SQLite": fastApi(),
+  "FastAPI with Streamkeeper": fastApi({ "app.py": (text) => text.replace("history=history, ", "") }),
+  "FastAPI of 0.1.8": serveFastApi(copy(released)),
+}
+await Promise.all(Object.values(started))
+
+/** The ids of a chat's rows. */
+const ROWS = {
+  SQLite: async (chat) => inSqlite("select id from messages where chat = ? order by place", chat),
+  Postgres: (chat) => sql`select id from messages where chat = ${chat} order by place`,
+}
+const idsOf = (messages) => messages.map(({ id }) => id)
+const short = (tag) => question(`${tag} 2 0`)
+
+/** Sends a body, and returns how its response has ended, or its status if it was refused. */
+async function post(chat, app, body) {
+  const reader = chat.post(app, body)
+  await reader.done
+  return reader.status === 200 ? reader.end : reader.status
+}
+
+async function takesTurns(app) {
+  const chat = new Chat()
+  const [first, second] = [short("a"), short("b")]
+  assert.equal(await post(chat, app, { messages: [first], key: "1" }), "finished")
+  const outdated = idsOf(await chat.messages(app))
+  assert.equal(await post(chat, app, { messages: [second], key: "2", seen: [] }), "finished")
+  const regeneration = { messages: [first], trigger: "regenerate-message" }
+  assert.equal(await post(chat, app, { ...regeneration, seen: outdated }), 409)
+  const stored = await chat.messages(app)
+  assert.deepEqual([stored.length, stored[0], stored[2]], [4, first, second])
+  assert.deepEqual(await new Chat("bob", chat.id).messages(app), [])
+  assert.equal(await post(chat, app, { ...regeneration, seen: idsOf(stored) }), "finished")
+  const [kept, answer, ...others] = await chat.messages(app)
+  assert.deepEqual([kept, outdated.includes(answer.id), others], [first, false, []])
+}
+
+async function takesOneMessageAndRemovals(app, rowsOf) {
+  const chat = new Chat()
+  const odd = question("b 2 0 '\"\\ \u0000 😀")
+  for (const message of [short("a"), odd]) assert.equal(await post(chat, app, { message }), "finished")
+  for (const body of [{}, { message: { id: "1" } }, { messages: [null] }]) assert.ok([400, 422].includes(await post(chat, app, body)))
+  const before = await chat.messages(app)
+  const seen = idsOf(before)
+  const removal = { message: short("c"), removed: seen.slice(0, 2) }
+  assert.equal(await post(chat, app, { ...removal, seen: seen.slice(0, 2) }), 409)
+  assert.equal(await post(chat, app, { ...removal, seen }), "finished")
+  const stored = await chat.messages(app)
+  assert.deepEqual(stored.slice(0, -1), [odd, before[3], removal.message])
+  const edited = { ...short("d"), id: odd.id }
+  const edit = { message: edited, trigger: "regenerate-message", seen: idsOf(stored), removed: [odd.id] }
+  assert.equal(await post(chat, app, edit), "finished")
+  const last = await chat.messages(app)
+  assert.deepEqual(last.slice(0, -1), [edited])
+  if (rowsOf) assert.deepEqual(idsOf(await rowsOf(chat.id)), idsOf(last))
+}
+
+async function dropsReplacedAnswer(app) {
+  const chat = new Chat()
+  const asked = question("r 9 0 pause=3:600000")
+  const old = await chat.post(app, { messages: [asked] }).has(3)
+  const newer = await chat.post(app, { messages: [asked], trigger: "regenerate-message" }).has(3)
+  await Promise.all([old.done, newer.leave()])
+  assert.deepEqual([old.end, await chat.messages(app)], ["replaced", [asked]])
+  const reloaded = await chat.resume(app).has(3)
+  await chat.stop(app)
+  assert.deepEqual(await reloaded.result(), ["stopped", words("r", 3)])
+  assert.deepEqual((await chat.history(app)).slice(1), [words("r", 3)])
+}
+
+test("the AI SDK's routes of 0.1.8 replay a finished answer only for a page that lacks it", async () => {
+  const app = await started["AI SDK of 0.1.8"]
+  const chat = new Chat()
+  await post(chat, app, { messages: [short("a")] })
+  assert.equal(await chat.resume(app).done, "none")
+  chat.headers["Shown-Messages"] = "1"
+  assert.deepEqual(await chat.resume(app).result(), ["finished", words("a", 2)])
+})
+
+for (const [name, app] of Object.entries(started)) {
+  describe(name, () => {
+    test("an outdated page removes nothing, and a user sees only their own chat", async () => takesTurns(await app))
+    if (!name.endsWith("0.1.8"))
+      test("a page sends one message, deletes a turn, and edits", async () => takesOneMessageAndRemovals(await app, ROWS[name.split(" ").at(-1)]))
+    if (name.startsWith("AI SDK"))
+      test("a replaced answer is not saved, and a stopped one is", async () => dropsReplacedAnswer(await app))
+  })
+}
+
+/** Collects the errors that the routes in this process log. */
+function logged(context) {
+  const errors = []
+  context.mock.method(console, "error", (error) => errors.push(error.message))
+  return errors
+}
+
+/** Each function makes its database refuse the rows with a text, until the returned function is called. */
+const REFUSALS = {
+  SQLite(text) {
+    inSqlite(`create trigger refusal before insert on messages when new.message like '%${text}%'
+      begin select raise(abort, 'refusal'); end`)
+    return () => inSqlite("drop trigger refusal")
+  },
+  async Postgres(text) {
+    await sql.unsafe(`alter table messages add constraint refusal check (message::text not like '%${text}%') not valid`)
+    return () => sql`alter table messages drop constraint refusal`
+  },
+}
+
+for (const [name, refuse] of Object.entries(REFUSALS)) {
+  test(`if ${name} fails, the answer can be resumed, and the next question saves it`, async (context) => {
+    const errors = logged(context)
+    const app = await started[`AI SDK with ${name}`]
+    const chat = new Chat()
+    const asked = short("lost")
+    const accept = await refuse("lost1")
+    assert.equal(await post(chat, app, { message: asked }), "finished")
+    const retraction = { message: short("lost1"), removed: [asked.id] }
+    assert.equal(await post(chat, app, retraction), 500)
+    assert.deepEqual([await chat.messages(app), errors.filter((text) => text.includes("refusal")).length], [[asked], 2])
+    const [end, text] = await chat.resume(app).result()
+    assert.deepEqual([end, text], ["finished", words("lost", 2)])
+    await accept()
+    await post(chat, app, { messages: [asked, { ...question(text), role: "assistant" }, short("b")] })
+    assert.deepEqual(await chat.history(app), ["lost 2 0", text, "b 2 0", words("b", 2)])
+  })
+}
+
+const historyOf = async (name) => import(join((await started[name]).folder, "history.js"))
+const ROUNDS = 20
+
+test("Postgres loses no simultaneous update, also in a new chat", async () => {
+  const { load, update } = await historyOf("AI SDK with Postgres")
+  const name = ["users", "ada", "simultaneous"]
+  await Promise.all(Array.from({ length: ROUNDS }, () => update(name, async (stored) => [...stored, short("a")])))
+  assert.equal((await load(name)).length, ROUNDS)
+  await update(name, async () => [])
+  assert.deepEqual(await load(name), [])
+})
+
+test("SQLite loses no simultaneous update of both examples", async () => {
+  const { load, update } = await historyOf("AI SDK with SQLite")
+  const name = ["users", "ada", "simultaneous"]
+  const script = `
+import history, time
+for number in range(${ROUNDS}):
+    history.update(${JSON.stringify(name)}, lambda stored: time.sleep(0.01) or [*stored, {"id": str(number)}])`
+  const other = promisify(execFile)(python, ["-B", "-c", script], { cwd: join(root, "examples/answers-fastapi") })
+  await eventually("the other process", () => load(name).length)
+  await Promise.all([other, ...Array.from({ length: ROUNDS }, () => update(name, async (stored) => [...stored, short("a")]))])
+  assert.equal(load(name).length, 2 * ROUNDS)
+})
+
+test("routes without `generateMessageId` overwrite no answer, and log the option", async (context) => {
+  const errors = logged(context)
+  const app = await aiSdk({ "chat.js": (text) => text.replace("generateMessageId: generateId, ", "") })
+  const chat = new Chat()
+  for (const tag of ["a", "b"]) await post(chat, app, { message: short(tag) })
+  assert.deepEqual(await chat.history(app), ["a 2 0", words("a", 2), "b 2 0"])
+  assert.match(errors.join(), /generateMessageId/)
+})
+
+test("routes without `originalMessages` log the option", async (context) => {
+  const errors = logged(context)
+  const app = await aiSdk({ "chat.js": (text) => text.replace("originalMessages: messages, ", "") })
+  await post(new Chat(), app, { message: short("a") })
+  assert.match(errors.join(), /originalMessages/)
+})
+
+test("with the three calls of the guide, an existing route survives its client, and stops", async () => {
+  const folder = mkdtempSync(join(scratch, "app-"))
+  writeFileSync(join(folder, "routes.js"), blockOf("// routes.js"))
+  writeFileSync(join(folder, "your-route.js"), `
+    import { convertToModelMessages, createUIMessageStreamResponse, streamText, toUIMessageStream } from "ai"
+    import { model } from "./model.js"
+
+    export const saved = []
+    export async function yourRoute({ messages }, user, abortSignal) {
+      const { stream } = streamText({ model, messages: await convertToModelMessages(messages), abortSignal })
+      const onEnd = (end) => saved.push(user, end.messages.at(-1).parts.at(-1).text)
+      return createUIMessageStreamResponse({ stream: toUIMessageStream({ stream, onEnd }) })
+    }`)
+  const app = await serveRoutes(folder, "routes.js")
+  const chat = new Chat()
+  await (await chat.ask(app, "s 9 20 pause=5:600000").has(1)).leave()
+  const reloaded = await chat.resume(app).has(5)
+  assert.deepEqual(await new Chat("bob", chat.id).resume(app).result(), ["none", ""])
+  await chat.stop(app)
+  assert.deepEqual(await reloaded.result(), ["stopped", words("s", 5)])
+  const { saved } = await import(join(folder, "your-route.js"))
+  await eventually("the route's own save", () => saved.length)
+  assert.deepEqual(saved, ["ada", words("s", 5)])
+})
