@@ -29,8 +29,10 @@ Object.assign(process.env, {
   DATABASE_URL: `postgres://postgres@127.0.0.1:${postgres.port}/postgres`,
   PYTHONPATH: join(root, "sdk/python"),
 })
-const sql = installed("postgres")(process.env.DATABASE_URL)
-await sql.unsafe(blockOf("create table"))
+const client = new (installed("pg").Client)(process.env.DATABASE_URL)
+await client.connect()
+const inPostgres = async (statement, ...values) => (await client.query(statement, values)).rows
+await inPostgres(blockOf("create table"))
 
 function inSqlite(statement, ...values) {
   const db = new (installed("libsql"))(process.env.DATABASE)
@@ -88,7 +90,7 @@ await Promise.all(Object.values(started))
 /** The ids of a chat's rows. */
 const ROWS = {
   SQLite: async (chat) => inSqlite("select id from messages where chat = ? order by place", chat),
-  Postgres: (chat) => sql`select id from messages where chat = ${chat} order by place`,
+  Postgres: (chat) => inPostgres("select id from messages where chat = $1 order by place", chat),
 }
 const idsOf = (messages) => messages.map(({ id }) => id)
 const short = (tag) => question(`${tag} 2 0`)
@@ -183,8 +185,8 @@ const REFUSALS = {
     return () => inSqlite("drop trigger refusal")
   },
   async Postgres(text) {
-    await sql.unsafe(`alter table messages add constraint refusal check (message::text not like '%${text}%') not valid`)
-    return () => sql`alter table messages drop constraint refusal`
+    await inPostgres(`alter table messages add constraint refusal check (message::text not like '%${text}%') not valid`)
+    return () => inPostgres("alter table messages drop constraint refusal")
   },
 }
 
@@ -217,6 +219,19 @@ test("Postgres loses no simultaneous update, also in a new chat", async () => {
   assert.equal((await load(name)).length, ROUNDS)
   await update(name, async () => [])
   assert.deepEqual(await load(name), [])
+})
+
+test("a connection to Postgres that breaks during an update fails only that update", async () => {
+  const { load, update } = await historyOf("AI SDK with Postgres")
+  const name = ["users", "ada", "broken"]
+  async function disconnect() {
+    await inPostgres("select pg_terminate_backend(pid, 60000) from pg_stat_activity where state = 'idle in transaction'")
+    return [short("lost")]
+  }
+  await assert.rejects(update(name, disconnect), /connection/i)
+  const kept = short("kept")
+  await update(name, async (stored) => [...stored, kept])
+  assert.deepEqual(await load(name), [kept])
 })
 
 test("SQLite loses no simultaneous update of both examples", async () => {
