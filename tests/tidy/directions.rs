@@ -85,7 +85,15 @@ const DIRECTIONS: &[(&str, &[&str])] = &[
             "streamkeeper-webhook",
         ],
     ),
-    ("client", &["streamkeeper-protocol", "streamkeeper-ractor-compat", "streamkeeper-supervisor"]),
+    (
+        "client",
+        &[
+            "streamkeeper-protocol",
+            "streamkeeper-ractor-compat",
+            "streamkeeper-scheduling",
+            "streamkeeper-supervisor",
+        ],
+    ),
     (
         "cli",
         &[

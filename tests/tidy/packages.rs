@@ -37,6 +37,30 @@ fn every_published_crate_has_its_licence_and_its_metadata() {
     report(wrong);
 }
 
+/// Our crates share hidden items, which may change in any release.
+#[test]
+fn our_crates_require_the_exact_version_of_each_other() {
+    let exact = format!("={}", env!("CARGO_PKG_VERSION"));
+    let mut wrong = Vec::new();
+    let mut seen = 0;
+    for package in packages().iter().filter(|package| package["publish"].is_null()) {
+        for dependency in package["dependencies"].as_array().expect("dependencies") {
+            if dependency["path"].is_null() || dependency["kind"] == "dev" {
+                continue;
+            }
+            seen += 1;
+            if dependency["req"] != exact.as_str() {
+                wrong.push(format!(
+                    "{} must require {} {exact}",
+                    package["name"], dependency["name"]
+                ));
+            }
+        }
+    }
+    assert!(seen > 20, "only {seen} requirements were found");
+    report(wrong);
+}
+
 /// A packed crate loses the profiles of its workspace.
 #[test]
 fn the_install_command_restores_the_release_profile() {
