@@ -16,7 +16,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use futures::{Stream, StreamExt, stream};
-use streamkeeper::{AnswerError, AnswerEvents, Answers, Streamkeeper};
+use streamkeeper::{AnswerError, AnswerEvents, Answers, Streamkeeper, shutdown_signal};
+use streamkeeper_http::serve_until;
 use tokio::net::TcpListener;
 
 #[tokio::main]
@@ -24,9 +25,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
     let keeper = Streamkeeper::builder().start().await?;
     let guard = keeper.shutdown_guard(Duration::from_secs(5));
-    // Waits for the answers that clients are reading.
-    let stop = async { drop(tokio::signal::ctrl_c().await) };
-    axum::serve(listener, app(keeper)).with_graceful_shutdown(stop).await?;
+    // Running answers have this long to finish.
+    let deadline = Duration::from_secs(20);
+    serve_until(listener, app(keeper.clone()), &keeper, shutdown_signal(), deadline).await?;
     guard.shutdown().await;
     Ok(())
 }
@@ -54,7 +55,11 @@ fn respond(answer: Result<Option<AnswerEvents>, AnswerError>) -> Response {
     match answer {
         Ok(Some(answer)) => (events, unbuffered, Body::from_stream(answer)).into_response(),
         Ok(None) => StatusCode::NO_CONTENT.into_response(),
-        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into_response(),
+        Err(error) => {
+            // The error may quote the storage, so it is not for clients.
+            eprintln!("{error}");
+            StatusCode::SERVICE_UNAVAILABLE.into_response()
+        }
     }
 }
 
@@ -71,6 +76,7 @@ fn model(question: &str) -> impl Stream<Item = io::Result<String>> + use<> {
 mod tests {
     use axum::body::to_bytes;
     use axum::http::Request;
+    use streamkeeper_testkit::{program, rig};
     use tower::ServiceExt;
 
     use super::*;
@@ -89,5 +95,17 @@ mod tests {
         let asked = send("POST").await;
         assert_eq!(send("DELETE").await.status(), 204);
         assert!(body(asked).await.starts_with(b": streamkeeper\n\n: streamkeeper stopped\n"));
+    }
+
+    #[tokio::test]
+    async fn a_running_answer_is_complete_after_each_stop_signal() {
+        program::main_of_child(main);
+        let Some(address) = rig::fixed_address(4000) else { return };
+        let request = streamkeeper_testkit::Request::new("POST", "/chats/7");
+        for signal in program::STOP_SIGNALS {
+            let mut server = program::Program::start(&[]);
+            let answer = server.stop_during(signal, address, &request, "a b").await;
+            assert_eq!(answer.text(), ": streamkeeper\n\ndata: a\n\ndata: b\n\n");
+        }
     }
 }

@@ -5,6 +5,7 @@
 //! ```
 
 use std::error::Error;
+use std::time::Duration;
 
 use axum::Router;
 use streamkeeper::Streamkeeper;
@@ -31,13 +32,19 @@ fn app(keeper: Streamkeeper) -> Router {
 async fn main() -> Result<(), Box<dyn Error>> {
     let keeper = Streamkeeper::builder().start().await?;
     keeper.create("news", streamkeeper::CreateRequest::text().body("hello\n")).await?;
-    Ok(axum::serve(TcpListener::bind("127.0.0.1:4000").await?, app(keeper)).await?)
+    let listener = TcpListener::bind("127.0.0.1:4000").await?;
+    let deadline = Duration::from_secs(5);
+    let stop = streamkeeper::shutdown_signal();
+    streamkeeper_http::serve_until(listener, app(keeper.clone()), &keeper, stop, deadline).await?;
+    keeper.shutdown(deadline).await;
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
     use axum::http::Request;
+    use streamkeeper_testkit::{program, rig};
     use tower::ServiceExt;
 
     use super::*;
@@ -52,5 +59,21 @@ mod tests {
             assert_eq!(app(keeper.clone()).oneshot(request).await?.status(), status);
         }
         Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_live_read_ends_properly_after_each_stop_signal() {
+        program::main_of_child(main);
+        let Some(address) = rig::fixed_address(4000) else { return };
+        let read = streamkeeper_testkit::Request::new("GET", "/streams/news?offset=-1&live=sse");
+        for signal in program::STOP_SIGNALS {
+            let mut server = program::Program::start(&[]);
+            let mut reader = program::connect(address).await;
+            reader.write(&read.encode()).await;
+            reader.head().await.expect("a response").expect(200);
+            server.signal(signal);
+            while reader.chunk().await.expect("a proper end").is_some() {}
+            server.succeeds().await;
+        }
     }
 }

@@ -64,6 +64,9 @@ mod tests {
     use streamkeeper::MemoryStorage;
     use streamkeeper::storage::Storage;
     use streamkeeper::supervisor::{NoObserver, Supervisor};
+    use streamkeeper_http::{HttpConfig, router, serve_until};
+    use streamkeeper_testkit::{Request, program};
+    use tokio::net::TcpListener;
 
     use super::*;
 
@@ -92,6 +95,45 @@ mod tests {
             assert_eq!(log.status().lag, Duration::ZERO);
         }
         keeper.shutdown(DEADLINE).await;
+    }
+
+    /// The server of the guide to axum, with an archive that only a shutdown completes.
+    #[tokio::main]
+    async fn serve_with_archive() -> Result<(), Box<dyn Error>> {
+        let log = open_slow(&std::env::current_dir()?).await;
+        let keeper = Streamkeeper::builder().storage(log).start().await?;
+        let app = router(keeper.clone(), HttpConfig::default());
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        println!("http://{}", listener.local_addr()?);
+        serve_until(listener, app, &keeper, streamkeeper::shutdown_signal(), DEADLINE).await?;
+        keeper.shutdown(DEADLINE).await;
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn the_archive_has_every_acknowledged_append_after_each_stop_signal() {
+        program::main_of_child(serve_with_archive);
+        let json =
+            |method| Request::new(method, "/orders").header("content-type", "application/json");
+        for signal in program::STOP_SIGNALS {
+            let mut server = program::Program::start(&[]);
+            let address = server.printed_address().await;
+            let mut client = program::connect(address).await;
+            client.send(&json("PUT")).await.expect(201);
+            for order in 1..100 {
+                client.send(&json("POST").body(order.to_string())).await.expect(204);
+            }
+            drop(client);
+            server.stop_during(signal, address, &json("POST"), "100").await.expect(204);
+
+            let url = format!("file://{}", server.dir().join("archive").display());
+            let (restored, _) = start(server.dir().join("new-disk"), &url).await.unwrap();
+            assert_eq!(
+                restored.load::<u32>("orders").await.unwrap().items,
+                Vec::from_iter(1..=100)
+            );
+            restored.shutdown(DEADLINE).await;
+        }
     }
 
     #[tokio::test]

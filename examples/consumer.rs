@@ -13,7 +13,9 @@ use std::error::Error;
 use std::path::Path;
 
 use streamkeeper_client::consumer::{ConsumerExit, FileOffsets};
-use streamkeeper_client::{BatchHandler, Client, Consumer, DataBatch, InvalidItems};
+use streamkeeper_client::{
+    BatchHandler, Client, Consumer, DataBatch, InvalidItems, shutdown_signal,
+};
 
 struct Print;
 
@@ -26,10 +28,12 @@ impl BatchHandler for Print {
     }
 }
 
-/// Handles everything after the stored offset, until the stream is closed.
+/// Handles everything after the stored offset, until the stream is closed or a signal arrives.
 async fn consume(client: &Client, offset_file: &Path) -> ConsumerExit {
     let payments = client.stream("clients/payments");
-    Consumer::builder(payments).offsets(FileOffsets::new(offset_file)).start(Print).join().await
+    let stop = shutdown_signal();
+    let consumer = Consumer::builder(payments).offsets(FileOffsets::new(offset_file)).start(Print);
+    consumer.join_until(stop).await
 }
 
 #[tokio::main]
@@ -43,7 +47,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 /// Creates a closed stream with two items, unless it exists.
 async fn create(client: &Client) -> Result<(), Box<dyn Error>> {
     let payments = client.stream("clients/payments");
-    payments.create().content_type("application/json").data("[10,20]").closed().await?;
+    payments.create().content_type("application/json").data("[10,20]").closed().ensure().await?;
     Ok(())
 }
 
@@ -51,6 +55,8 @@ async fn create(client: &Client) -> Result<(), Box<dyn Error>> {
 mod tests {
     use streamkeeper::Streamkeeper;
     use streamkeeper_http::{HttpConfig, StreamService};
+    use streamkeeper_testkit::{program, rig};
+    use tokio::net::TcpListener;
 
     use super::*;
 
@@ -64,6 +70,26 @@ mod tests {
             create(&client).await?;
             let exit = consume(&client, &offset_file).await;
             assert!(matches!(exit, ConsumerExit::EndOfStream { .. }), "{exit:?}");
+        }
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn the_offset_is_stored_after_each_stop_signal() -> Result<(), Box<dyn Error>> {
+        program::main_of_child(main);
+        let Some(address) = rig::fixed_address(4437) else { return Ok(()) };
+        let keeper = Streamkeeper::builder().start().await?;
+        let open = streamkeeper::CreateRequest::json().body("7");
+        let tail = keeper.create("clients/payments", open).await?.next_offset;
+        let routes = StreamService::new(keeper, HttpConfig::default()).at("/v1/stream").routes();
+        tokio::spawn(axum::serve(TcpListener::bind(address).await?, routes).into_future());
+        for signal in program::STOP_SIGNALS {
+            let mut consumer = program::Program::start(&[]);
+            consumer.prints("[7]").await;
+            consumer.signal(signal);
+            consumer.succeeds().await;
+            let stored = std::fs::read_to_string(consumer.dir().join("payments.offset"))?;
+            assert!(stored.contains(&tail.to_string()), "{stored}");
         }
         Ok(())
     }

@@ -16,10 +16,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::routing::{get, post};
 use streamkeeper::{AppendRequest, CreateRequest, Streamkeeper};
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, Problem};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -57,9 +56,8 @@ fn app(keeper: &Streamkeeper) -> Router {
 }
 
 /// Records each login in the stream `audit` before it responds.
-async fn login(State(keeper): State<Streamkeeper>) -> Result<&'static str, (StatusCode, String)> {
-    let noted = keeper.append("audit", AppendRequest::json(r#"{"event": "login"}"#)).await;
-    noted.map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+async fn login(State(keeper): State<Streamkeeper>) -> Result<&'static str, Problem> {
+    keeper.append("audit", AppendRequest::json(r#"{"event": "login"}"#)).await?;
     Ok("welcome")
 }
 

@@ -17,12 +17,14 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
-use streamkeeper::Streamkeeper;
+use streamkeeper::{Streamkeeper, shutdown_signal};
 use streamkeeper_client::Client;
 use streamkeeper_client::transport::ServiceTransport;
 use streamkeeper_cluster::{Cluster, ClusterOptions, ClusterStorage, InCluster, JetStreamOptions};
-use streamkeeper_http::{HttpConfig, StreamService};
+use streamkeeper_http::{HttpConfig, StreamService, serve_until};
 use tokio::net::TcpListener;
+
+const DEADLINE: Duration = Duration::from_secs(5);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -32,18 +34,25 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind(address).await?;
     // A single NATS server stores one replica. A production cluster has three.
     let jetstream = JetStreamOptions { replicas: 1, ..JetStreamOptions::default() };
-    let (app, cluster) = join(jetstream, &name, &listener).await?;
-    println!("{name} on http://{}", listener.local_addr()?);
+    serve(jetstream, &name, listener).await
+}
 
-    let stop = async move {
-        // Without a signal it runs until it is killed; the other nodes then notice after a timeout.
-        let _ = tokio::signal::ctrl_c().await;
-        cluster.shutdown(Duration::from_secs(10)).await;
+/// Serves until SIGTERM or Ctrl-C.
+async fn serve(
+    jetstream: JetStreamOptions,
+    name: &str,
+    listener: TcpListener,
+) -> Result<(), Box<dyn Error>> {
+    let (app, cluster, keeper) = join(jetstream, name, &listener).await?;
+    let signal = shutdown_signal();
+    println!("{name} on http://{}", listener.local_addr()?);
+    let stop = async {
+        signal.await;
+        // The port remains open until the other nodes no longer send requests to it.
+        cluster.leave(DEADLINE).await;
     };
-    tokio::select! {
-        served = axum::serve(listener, app) => served?,
-        () = stop => {}
-    }
+    serve_until(listener, app, &keeper, stop, DEADLINE).await?;
+    cluster.shutdown(DEADLINE).await;
     Ok(())
 }
 
@@ -52,18 +61,18 @@ async fn join(
     jetstream: JetStreamOptions,
     name: &str,
     listener: &TcpListener,
-) -> Result<(Router, Cluster), Box<dyn Error>> {
+) -> Result<(Router, Cluster, Streamkeeper), Box<dyn Error>> {
     let storage = ClusterStorage::connect(jetstream).await?;
     let keeper = Streamkeeper::builder().in_cluster(&storage).start().await?;
     let streams = StreamService::new(keeper.clone(), HttpConfig::default()).at("/v1/stream");
     let options = ClusterOptions::new(name, format!("http://{}", listener.local_addr()?));
-    let cluster = Cluster::join(options, storage, keeper).await?;
+    let cluster = Cluster::join(options, storage, keeper.clone()).await?;
 
     let routes: Router = cluster.router(streams);
     // Gives the application access to the streams of all nodes, without a socket to itself.
     let client = Client::builder("http://localhost/v1/stream");
     let client = client.transport(ServiceTransport::new(routes.clone())).build()?;
-    Ok((routes.route("/login", post(login).with_state(client)), cluster))
+    Ok((routes.route("/login", post(login).with_state(client)), cluster, keeper))
 }
 
 /// Records each login in the stream `audit`, on whichever node it is, before it responds.
@@ -78,8 +87,8 @@ async fn login(State(client): State<Client>) -> Result<&'static str, (StatusCode
 #[cfg(test)]
 mod tests {
     use streamkeeper_cluster::NatsOptions;
-    use streamkeeper_testkit::NatsServers;
     use streamkeeper_testkit::rig::{self, Tool};
+    use streamkeeper_testkit::{Connection, NatsServers, Request, program};
 
     use super::*;
 
@@ -98,7 +107,7 @@ mod tests {
             let url = format!("http://{}", listener.local_addr()?);
             let nats = NatsOptions { servers: servers.urls(), ..NatsOptions::default() };
             let jetstream = JetStreamOptions { nats, replicas: 1, shards: 4, ..Default::default() };
-            let (app, cluster) = join(jetstream, name, &listener).await?;
+            let (app, cluster, _) = join(jetstream, name, &listener).await?;
             tokio::spawn(axum::serve(listener, app).into_future());
             nodes.push((url, cluster));
         }
@@ -121,5 +130,30 @@ mod tests {
         assert!(status.nodes.iter().all(|node| node.name == "n2" || node.shards.is_empty()));
         nodes[1].1.shutdown(Duration::from_secs(30)).await;
         Ok(())
+    }
+
+    /// Like `main`, but with the test's NATS server and a free port.
+    #[tokio::main]
+    async fn node() -> Result<(), Box<dyn Error>> {
+        let servers = vec![std::env::var("NATS")?];
+        let nats = NatsOptions { servers, ..NatsOptions::default() };
+        let jetstream = JetStreamOptions { nats, replicas: 1, shards: 1, ..Default::default() };
+        serve(jetstream, "n1", TcpListener::bind("127.0.0.1:0").await?).await
+    }
+
+    #[tokio::test]
+    async fn a_running_request_succeeds_after_each_stop_signal() {
+        program::main_of_child(node);
+        if !rig::require(Tool::Nats) {
+            return;
+        }
+        for signal in program::STOP_SIGNALS {
+            let nats = NatsServers::start(1).unwrap();
+            let mut node = program::Program::start(&[("NATS", &nats.urls()[0])]);
+            let address = node.printed_address().await;
+            Connection::open(address).await.send(&Request::new("POST", "/login")).await.expect(200);
+            let request = Request::stream("POST", "audit").header("content-type", "text/plain");
+            node.stop_during(signal, address, &request, "logout\n").await.expect(204);
+        }
     }
 }

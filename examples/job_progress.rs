@@ -29,7 +29,8 @@ use futures::Stream;
 use serde::{Deserialize, Serialize};
 use streamkeeper::prelude::*;
 use streamkeeper::supervisor::{Incident, Intensity, RestartPolicy, StandardPolicy, Verdict};
-use streamkeeper::{AppendError, ReadError};
+use streamkeeper::{ReadError, shutdown_signal};
+use streamkeeper_http::Problem;
 use tokio::net::TcpListener;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -104,8 +105,7 @@ impl RestartPolicy for Tolerant {
 async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind("127.0.0.1:8080").await?;
     println!("listening on http://{}", listener.local_addr()?);
-    let stop = async { drop(tokio::signal::ctrl_c().await) };
-    serve(listener, Path::new("job-progress-data"), stop).await
+    serve(listener, Path::new("job-progress-data"), shutdown_signal()).await
 }
 
 /// Serves until `stop` completes, and then shuts down in order: pages, connections, streams.
@@ -143,11 +143,11 @@ async fn start(
     tenant: Tenant,
     State(app): State<App>,
     Json(job): Json<NewJob>,
-) -> Result<(StatusCode, Json<Job>), Failure> {
+) -> Result<(StatusCode, Json<Job>), Problem> {
     let id = loop {
         let id = app.next_job.fetch_add(1, Ordering::Relaxed).to_string();
         let started = Progress::Started { title: job.title.clone() };
-        let request = CreateRequest::json().ttl(DAY).body_of(&started)?;
+        let request = CreateRequest::json().ttl(DAY).body_of(&started).expect("it is plain JSON");
         match app.keeper.create(tenant.stream(&id), request).await {
             Ok(created) if created.fresh => break id,
             // The number belongs to a job of an earlier run.
@@ -181,7 +181,7 @@ async fn work(
 }
 
 /// Lists the jobs of the tenant.
-async fn list(tenant: Tenant, State(app): State<App>) -> Result<Json<Vec<Job>>, Failure> {
+async fn list(tenant: Tenant, State(app): State<App>) -> Result<Json<Vec<Job>>, Problem> {
     let prefix = tenant.stream("");
     let jobs = app.keeper.list(&prefix, None, 100).await?.names;
     let id = |name: &StreamName| name.as_str().trim_start_matches(&prefix).to_owned();
@@ -195,7 +195,7 @@ async fn watch(
     State(app): State<App>,
     UrlPath(id): UrlPath<String>,
     headers: HeaderMap,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Failure> {
+) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let name = tenant.stream(&id);
     if !app.keeper.exists(&name).await? {
         return Err(ReadError::NotFound.into());
@@ -215,7 +215,10 @@ fn events(update: Update) -> Vec<Event> {
             vec![Event::default().event("status").data(format!("{status:?}"))]
         }
         Update::Complete => vec![Event::default().event("complete").data("")],
-        Update::Error(error) => vec![Event::default().event("error").data(error.to_string())],
+        // Unlike the error, a `Problem` does not quote the storage.
+        Update::Error(error) => {
+            vec![Event::default().event("error").data(Problem::from(error).to_string())]
+        }
     }
 }
 
@@ -223,55 +226,11 @@ fn event(message: &Message) -> Event {
     Event::default().id(message.offset.to_string()).data(message.text())
 }
 
-/// An error response. Its status shows whether a retry can help.
-struct Failure(StatusCode, String);
-
-impl axum::response::IntoResponse for Failure {
-    fn into_response(self) -> axum::response::Response {
-        (self.0, self.1).into_response()
-    }
-}
-
-macro_rules! failures {
-    ($($error:ty),*) => {$(
-        impl From<$error> for Failure {
-            fn from(error: $error) -> Self {
-                let status = if error.is_retryable() {
-                    StatusCode::SERVICE_UNAVAILABLE
-                } else {
-                    StatusCode::INTERNAL_SERVER_ERROR
-                };
-                Self(status, error.to_string())
-            }
-        }
-    )*};
-}
-
-failures!(AppendError, streamkeeper::CreateError, streamkeeper::ListError);
-
-impl From<ReadError> for Failure {
-    fn from(error: ReadError) -> Self {
-        let status = match error {
-            ReadError::NotFound | ReadError::Gone | ReadError::InvalidName(_) => {
-                StatusCode::NOT_FOUND
-            }
-            _ if error.is_retryable() => StatusCode::SERVICE_UNAVAILABLE,
-            _ => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        Self(status, error.to_string())
-    }
-}
-
-impl From<serde_json::Error> for Failure {
-    fn from(error: serde_json::Error) -> Self {
-        Self(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
 
+    use streamkeeper_testkit::{Request, program};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
     use tokio::sync::oneshot;
@@ -356,5 +315,15 @@ mod tests {
         let rest = ask(running.address, "acme", "GET /jobs/0/events", &seen).await;
         assert!(!rest.contains("started") && rest.contains(r#""done":1"#), "{rest}");
         running.stop().await;
+    }
+
+    #[tokio::test]
+    async fn a_running_request_succeeds_after_each_stop_signal() {
+        program::main_of_child(main);
+        let request = Request::new("POST", "/jobs").headers(&[
+            ("authorization", "Bearer acme-token"),
+            ("content-type", "application/json"),
+        ]);
+        program::check_server(8080, request, r#"{"title":"report","steps":3}"#, 202).await;
     }
 }

@@ -25,9 +25,13 @@ use axum::routing::get;
 use futures::{Stream, StreamExt};
 use streamkeeper::{
     AppendRequest, CreateRequest, Message, ReadFrom, StreamName, Streamkeeper, Update,
+    shutdown_signal,
 };
+use streamkeeper_http::{Problem, serve_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+
+const DEADLINE: Duration = Duration::from_secs(5);
 
 /// The state of the application: a system and the stream to show.
 #[derive(Clone)]
@@ -46,16 +50,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
     println!("http://{address}");
-    let server = tokio::spawn(axum::serve(listener, app(room)).into_future());
-    if once {
-        look(address).await?
-    } else {
-        tokio::signal::ctrl_c().await?
-    }
-    // This ends the listeners, and with them their responses.
-    keeper.shutdown(Duration::from_secs(5)).await;
-    server.abort();
-    Ok(())
+    let mut result = Ok(());
+    let stop = async { if once { result = look(address).await } else { shutdown_signal().await } };
+    // At the stop, the listeners end, and with them their responses.
+    serve_until(listener, app(room), &keeper, stop, DEADLINE).await?;
+    keeper.shutdown(DEADLINE).await;
+    result
 }
 
 fn app(room: Room) -> Router {
@@ -63,9 +63,8 @@ fn app(room: Room) -> Router {
     Router::new().route("/", get(|| async { Html(PAGE) })).route("/chat", chat).with_state(room)
 }
 
-async fn say(State(room): State<Room>, text: Bytes) -> Result<StatusCode, (StatusCode, String)> {
-    let appended = room.keeper.append(&room.name, AppendRequest::text(text)).await;
-    appended.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+async fn say(State(room): State<Room>, text: Bytes) -> Result<StatusCode, Problem> {
+    room.keeper.append(&room.name, AppendRequest::text(text)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -84,7 +83,8 @@ fn events(updates: impl Stream<Item = Update>) -> impl Stream<Item = String> {
         Update::Data(messages) => messages.iter().map(event).collect(),
         Update::Status(status) => format!("event: status\ndata: {status:?}\n\n"),
         Update::Complete => "event: status\ndata: Complete\n\n".into(),
-        Update::Error(error) => format!("event: status\ndata: {error}\n\n"),
+        // Unlike the error, a `Problem` does not quote the storage.
+        Update::Error(error) => format!("event: status\ndata: {}\n\n", Problem::from(error)),
     })
 }
 
@@ -143,6 +143,7 @@ async fn look(address: SocketAddr) -> Result<(), Box<dyn Error>> {
 mod tests {
     use super::*;
     use streamkeeper::Offset;
+    use streamkeeper_testkit::{Request, program};
 
     #[tokio::test]
     async fn messages_appear_on_the_page() {
@@ -164,5 +165,16 @@ mod tests {
         let offset = Offset::new(3);
         let message = Message { start, offset, data: Bytes::from_static(b"a\nb") };
         assert_eq!(event(&message), format!("id: {offset}\ndata: a\ndata: b\n\n"));
+    }
+
+    #[tokio::test]
+    async fn a_running_request_succeeds_after_each_stop_signal() {
+        program::main_of_child(main);
+        for signal in program::STOP_SIGNALS {
+            let mut server = program::Program::start(&[]);
+            let address = server.printed_address().await;
+            let request = Request::new("POST", "/chat");
+            server.stop_during(signal, address, &request, "bye").await.expect(204);
+        }
     }
 }

@@ -5,6 +5,7 @@
 //! ```
 
 use std::error::Error;
+use std::time::Duration;
 
 use axum::extract::Request;
 use axum::http::{StatusCode, header::COOKIE};
@@ -74,7 +75,12 @@ fn app(keeper: Streamkeeper) -> Router {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let keeper = Streamkeeper::builder().start().await?;
-    Ok(axum::serve(TcpListener::bind("127.0.0.1:4000").await?, app(keeper)).await?)
+    let listener = TcpListener::bind("127.0.0.1:4000").await?;
+    let deadline = Duration::from_secs(5);
+    let stop = streamkeeper::shutdown_signal();
+    streamkeeper_http::serve_until(listener, app(keeper.clone()), &keeper, stop, deadline).await?;
+    keeper.shutdown(deadline).await;
+    Ok(())
 }
 
 #[cfg(test)]
@@ -84,7 +90,7 @@ mod tests {
     use streamkeeper::CreateRequest;
     use streamkeeper_testkit::proxy::Proxy;
     use streamkeeper_testkit::rig::{self, Tool};
-    use streamkeeper_testkit::{Connection, Request, Response, spawn};
+    use streamkeeper_testkit::{Connection, Request, Response, program, spawn};
 
     use super::*;
 
@@ -167,5 +173,12 @@ mod tests {
         let delete = Request::new("POST", "/observer/act").body("act=delete&name=bob/notes");
         send(app, ALICE, delete).await.expect(403);
         send(app, BOB, Request::new("GET", "/my/notes")).await.expect(200);
+    }
+
+    #[tokio::test]
+    async fn a_running_request_succeeds_after_each_stop_signal() {
+        program::main_of_child(main);
+        let request = Request::new("PUT", "/my/order").header("cookie", ALICE);
+        program::check_server(4000, request, "paid", 201).await;
     }
 }

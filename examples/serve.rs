@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
-use streamkeeper::Streamkeeper;
+use streamkeeper::{Streamkeeper, shutdown_signal};
 use streamkeeper_http::{HttpConfig, StreamService, serve_until};
 use tokio::net::TcpListener;
 
@@ -21,7 +21,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // Shuts the streams down even if a later step fails.
     let guard = keeper.shutdown_guard(DEADLINE);
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
-    serve_until(listener, app(&keeper), &keeper, tokio::signal::ctrl_c(), DEADLINE).await?;
+    serve_until(listener, app(&keeper), &keeper, shutdown_signal(), DEADLINE).await?;
     guard.shutdown().await;
     Ok(())
 }
@@ -36,7 +36,7 @@ fn app(keeper: &Streamkeeper) -> Router {
 mod tests {
     use streamkeeper::CreateRequest;
     use streamkeeper_client::Client;
-    use streamkeeper_testkit::{Connection, Request, within};
+    use streamkeeper_testkit::{Connection, Request, program, within};
 
     use super::*;
 
@@ -61,5 +61,12 @@ mod tests {
         within("the end of serving", serving).await?;
         assert!(keeper.shutdown(DEADLINE).await.is_clean());
         Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_running_request_succeeds_after_each_stop_signal() {
+        program::main_of_child(main);
+        let request = Request::new("PUT", "/streams/notes");
+        program::check_server(4000, request, "paid", 201).await;
     }
 }

@@ -6,10 +6,10 @@
 
 use std::{error::Error, sync::Arc, time::Duration};
 
-use streamkeeper::Streamkeeper;
 use streamkeeper::supervisor::{NoObserver, Supervisor, SupervisorFlags};
+use streamkeeper::{Streamkeeper, shutdown_signal};
 use streamkeeper_http::{HttpConfig, StreamService, serve_until};
-use tokio::{net::TcpListener, signal::ctrl_c};
+use tokio::net::TcpListener;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -21,8 +21,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let streams = StreamService::new(keeper.clone(), HttpConfig::default());
     let app = axum::Router::new().nest_service("/streams", streams);
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
+    let serving = serve_until(listener, app, &keeper, shutdown_signal(), Duration::from_secs(5));
     tokio::select! {
-        served = serve_until(listener, app, &keeper, ctrl_c(), Duration::from_secs(5)) => served?,
+        served = serving => served?,
         failure = supervisor.stopped() => return Err(failure.to_string().into()),
     }
     supervisor.shutdown(Duration::from_secs(30)).await;
@@ -35,7 +36,7 @@ mod tests {
     use axum::body::{Body, to_bytes};
     use axum::http::Request;
     use streamkeeper::supervisor::{OnExhausted, StandardPolicy};
-    use streamkeeper_testkit::eventually;
+    use streamkeeper_testkit::{eventually, program};
 
     use super::*;
 
@@ -90,5 +91,12 @@ mod tests {
         assert!(supervisor.shutdown(period).await.is_clean());
         assert_eq!(send(&streams, "GET", "").await.0, 503);
         Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_running_request_succeeds_after_each_stop_signal() {
+        program::main_of_child(main);
+        let request = streamkeeper_testkit::Request::new("PUT", "/streams/notes");
+        program::check_server(4000, request, "paid", 201).await;
     }
 }

@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use axum::Router;
 use streamkeeper::Streamkeeper;
+use streamkeeper_client::subscriptions::WorkerExit;
 use streamkeeper_client::transport::ServiceTransport;
-use streamkeeper_client::{Client, SubscriptionSpec};
+use streamkeeper_client::{Client, SubscriptionSpec, shutdown_signal};
 use streamkeeper_http::HttpConfig;
+use tokio::sync::watch;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -45,37 +47,64 @@ async fn demo(client: &Client) -> Result<Vec<String>, Error> {
     work(client, 2).await
 }
 
-/// Works until `jobs` jobs are done.
+/// Works until `jobs` jobs are done, or until SIGTERM or Ctrl-C. It then releases its claim, so that
+/// another worker can continue at once.
 async fn work(client: &Client, jobs: usize) -> Result<Vec<String>, Error> {
-    let (sender, mut done) = tokio::sync::mpsc::channel(16);
-    let worker = client.subscription("resize").worker("worker-1").run(async |item, batch| {
-        for job in batch.text()?.lines() {
-            println!("{}: resizing {job}", item.path);
-            sender.send(job.to_owned()).await?;
+    let (resized, mut done) = watch::channel(Vec::new());
+    let signal = shutdown_signal();
+    let stop = async {
+        tokio::select! {
+            () = signal => {}
+            _ = done.wait_for(|done| done.len() >= jobs) => {}
         }
-        Ok(())
-    });
-    let count = async {
-        let mut resized = Vec::new();
-        while resized.len() < jobs {
-            resized.extend(done.recv().await);
-        }
-        resized
     };
-    tokio::select! {
-        exit = worker => Err(exit.into()),
-        resized = count => Ok(resized),
+    let worker = client.subscription("resize").worker("worker-1");
+    let working = worker.run_until(
+        async |item, batch| {
+            for job in batch.text()?.lines() {
+                println!("{}: resizing {job}", item.path);
+                resized.send_modify(|resized| resized.push(job.to_owned()));
+            }
+            Ok(())
+        },
+        stop,
+    );
+    match working.await {
+        WorkerExit::Stopped => Ok(resized.send_replace(Vec::new())),
+        exit => Err(exit.into()),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use streamkeeper_testkit::{program, rig};
+    use tokio::net::TcpListener;
+
     use super::*;
 
     #[tokio::test]
     async fn every_job_is_done() -> Result<(), Error> {
         let (_keeper, client) = embedded().await?;
         assert_eq!(demo(&client).await?, ["cat.png", "dog.png"]);
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn the_next_worker_continues_after_each_stop_signal() -> Result<(), Error> {
+        program::main_of_child(main);
+        let Some(address) = rig::fixed_address(4437) else { return Ok(()) };
+        let (keeper, client) = embedded().await?;
+        demo(&client).await?;
+        let routes = streamkeeper_http::router(keeper, HttpConfig::default());
+        let app = Router::new().nest("/v1/stream", routes);
+        tokio::spawn(axum::serve(TcpListener::bind(address).await?, app).into_future());
+        for (signal, job) in program::STOP_SIGNALS.into_iter().zip(["ant.png", "bee.png"]) {
+            let mut worker = program::Program::start(&[]);
+            client.stream("jobs/1").append(format!("{job}\n")).await?;
+            worker.prints(job).await;
+            worker.signal(signal);
+            worker.succeeds().await;
+        }
         Ok(())
     }
 }

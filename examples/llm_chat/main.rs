@@ -32,8 +32,8 @@ use chat::{Chats, Failure};
 use futures::StreamExt;
 use models::Model;
 use serde_json::{Value, json};
-use streamkeeper::{Streamkeeper, SupervisionEvent};
-use streamkeeper_http::{Access, Authorizer, Denied, HttpConfig, StreamService};
+use streamkeeper::{Streamkeeper, SupervisionEvent, shutdown_signal};
+use streamkeeper_http::{Access, Authorizer, Denied, HttpConfig, StreamService, serve_until};
 use tokio::net::TcpListener;
 
 const USAGE: &str = "A chat whose answers survive a page reload, a crash and kill -9.
@@ -76,12 +76,7 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let listener = TcpListener::bind(&address).await?;
     println!("listening on http://{} ({})", listener.local_addr()?, chats.model());
     println!("end it as rudely as you like: kill -9 {}", std::process::id());
-    let stopping = async move {
-        // Without a signal the server runs forever.
-        drop(tokio::signal::ctrl_c().await);
-        keeper.begin_drain();
-    };
-    axum::serve(listener, app(chats)).with_graceful_shutdown(stopping).await?;
+    serve_until(listener, app(chats), &keeper, shutdown_signal(), Duration::from_secs(5)).await?;
     guard.shutdown().await;
     Ok(())
 }

@@ -101,6 +101,21 @@ impl Consumer {
 
     /// Waits until the consumer ends by itself.
     pub async fn join(mut self) -> ConsumerExit {
+        self.exit().await
+    }
+
+    /// Like [`join`](Self::join), but [stops](Self::stop) the consumer when `stop` completes, for
+    /// example at a [`shutdown_signal`](crate::shutdown_signal).
+    pub async fn join_until(mut self, stop: impl Future<Output = ()>) -> ConsumerExit {
+        tokio::select! {
+            biased;
+            exit = self.exit() => return exit,
+            () = stop => {}
+        }
+        self.stop().await
+    }
+
+    async fn exit(&mut self) -> ConsumerExit {
         match (&mut self.task).await {
             Ok(exit) => exit,
             // The task catches panics of the handler, so an error means that the runtime has shut

@@ -122,6 +122,8 @@ pub use stream::{
 #[doc(hidden)]
 pub use streamkeeper_protocol::blank;
 pub use streamkeeper_protocol::{Filter, InvalidFilter};
+#[doc(inline)]
+pub use streamkeeper_scheduling::shutdown_signal;
 /// The supervisors for [`WriterBuilder::child_spec`], in the version that this crate uses.
 #[cfg(feature = "ractor")]
 pub use streamkeeper_supervisor as supervisor;

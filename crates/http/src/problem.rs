@@ -227,7 +227,10 @@ impl From<Unavailable> for Problem {
         match error {
             Unavailable::Overloaded => Self::unavailable(unavailable, "overloaded", error),
             Unavailable::Restarting => Self::unavailable(unavailable, "restarting", error),
-            Unavailable::Quarantined { .. } => Self::unavailable(unavailable, "quarantined", error),
+            Unavailable::Quarantined { .. } => {
+                let detail = "the stream crashed too often and is quarantined";
+                Self::unavailable(unavailable, "quarantined", detail).because(error)
+            }
             // The retry can come at once, because it waits for the restart on the server.
             Unavailable::OutcomeUnknown => {
                 Self::new(unavailable, "outcome_unknown", error.to_string()).with(RETRY_AFTER, 0)

@@ -84,7 +84,8 @@ pub use self::response_future::ResponseFuture;
 /// The Durable Streams protocol over a [`Streamkeeper`], as a [`tower::Service`]. Cheap to clone.
 ///
 /// Nest it in a router with [`into_router`](Self::into_router), or give it a path with
-/// [`at`](Self::at) and add its [`routes`](Self::routes), or call it as the service that it is:
+/// [`at`](Self::at) and add its [`routes`](Self::routes), or call it as the service that it is.
+/// Each request needs a `Host` header or an absolute URI, also in a test:
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]

@@ -9,11 +9,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::extract::ConnectInfo;
 use axum::middleware::from_fn_with_state;
 use axum::serve::IncomingStream;
 use axum::{Extension, Router};
 use futures::FutureExt;
-use streamkeeper::Streamkeeper;
+// Only for its minimum version. In older ones, a malformed chunked body swallows the next request.
+use hyper as _;
+use streamkeeper::{RunningServer, Streamkeeper};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -28,21 +31,25 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// Serves an application like `axum::serve`, until `stop` completes.
 ///
 /// It then refuses new connections, [ends the live reads](Streamkeeper::begin_drain) of
-/// `keeper`, and waits for the open requests. It returns after `deadline` at the latest, also if a
-/// client does not read its response. Such a connection remains open until the runtime ends.
+/// `keeper`, and waits for the open requests. It also waits for running
+/// [answers](streamkeeper::Answers), even if their clients have left. It returns after `deadline`
+/// at the latest, also if a client does not read its response. Such a connection remains open until
+/// the runtime ends. So does a WebSocket, for which it does not wait.
 ///
 /// If the application was used in the last 500 ms, idle connections remain open for another 500 ms,
 /// or half of `deadline` if that is shorter. A request that was on its way is therefore answered,
-/// with `Connection: close`. All connections have `TCP_NODELAY`.
+/// with `Connection: close`. All connections have `TCP_NODELAY`, and routes can extract
+/// [`ConnectInfo<SocketAddr>`](ConnectInfo).
 ///
-/// Projections continue until it returns, because requests may wait for them. The streams continue
-/// to run: [shut them down](Streamkeeper::shutdown) afterwards.
+/// Projections continue until it returns, because requests may wait for them. If you serve one
+/// system on several ports, they continue until the last call ends. The streams continue to run:
+/// [shut them down](Streamkeeper::shutdown) afterwards.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use std::time::Duration;
-/// use streamkeeper::Streamkeeper;
+/// use streamkeeper::{Streamkeeper, shutdown_signal};
 /// use streamkeeper_http::{HttpConfig, router, serve_until};
 /// use tokio::net::TcpListener;
 ///
@@ -50,8 +57,8 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// let keeper = Streamkeeper::builder().start().await?;
 /// let app = router(keeper.clone(), HttpConfig::default());
 /// let listener = TcpListener::bind("127.0.0.1:0").await?;
-/// # let ctrl_c = async || ();
-/// serve_until(listener, app, &keeper, ctrl_c(), deadline).await?;
+/// # let shutdown_signal = async || ();
+/// serve_until(listener, app, &keeper, shutdown_signal(), deadline).await?;
 /// keeper.shutdown(deadline).await;
 /// # Ok(())
 /// # }
@@ -67,6 +74,7 @@ pub async fn serve_until(
     stop: impl Future,
     deadline: Duration,
 ) -> io::Result<()> {
+    let server = RunningServer::new(keeper);
     let traffic = Arc::new(Traffic::default());
     // Without `with_state`, axum builds the service of a handler again for each request.
     let app: Router = app.layer(from_fn_with_state(traffic.clone(), traffic::track)).with_state(());
@@ -74,15 +82,21 @@ pub async fn serve_until(
     let connections = watch::Sender::new(());
     let new_service = service_fn({
         let connections = connections.clone();
-        move |_: IncomingStream<'_, StoppableListener>| {
+        move |incoming: IncomingStream<'_, StoppableListener>| {
+            let peer = Extension(ConnectInfo(*incoming.remote_addr()));
             let connection = Extension(Arc::new(connections.subscribe()));
-            ready(Ok::<_, Infallible>(connection.layer(app.clone())))
+            ready(Ok::<_, Infallible>(connection.layer(peer.layer(app.clone()))))
         }
     });
     let (stop_accepting, accepting_stopped) = oneshot::channel();
     let listener = StoppableListener::new(listener, accepting_stopped);
     let (close_idle, idle_closed) = oneshot::channel::<()>();
     let serving = axum::serve(listener, new_service).with_graceful_shutdown(idle_closed.map(drop));
+    let finishing = async {
+        serving.await?;
+        server.answers_ended().await;
+        io::Result::Ok(())
+    };
     let stopping = async {
         drop(stop.await);
         let grace = SHUTDOWN_GRACE.min(deadline / 2);
@@ -101,9 +115,9 @@ pub async fn serve_until(
     };
     tokio::select! {
         biased;
-        served = serving => served?,
+        served = finishing => served?,
         () = stopping => {}
     }
-    keeper.end_live_reads();
+    server.finish();
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Streamkeeper's assumptions about tokio's scheduler.
+//! Streamkeeper's assumptions about tokio's scheduler, and the [signals](shutdown_signal) that stop
+//! a program.
 //!
 //! tokio does not promise the order in which it runs tasks, and a program that embeds Streamkeeper
 //! chooses its own version of tokio. So all code that relies on this order goes through this crate
@@ -26,9 +27,11 @@ mod assumptions;
 mod others_first;
 mod requeue;
 mod round;
+mod shutdown_signal;
 mod wake_flag;
 
 pub use self::others_first::OthersFirst;
 pub use self::requeue::{requeue, yield_once};
 pub use self::round::Round;
+pub use self::shutdown_signal::shutdown_signal;
 pub use self::wake_flag::WakeFlag;

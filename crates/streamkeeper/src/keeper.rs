@@ -4,6 +4,7 @@ mod admin;
 mod answers;
 mod builder;
 mod read;
+mod running_server;
 mod shutdown_guard;
 mod subscriptions;
 mod write;
@@ -39,6 +40,7 @@ pub use self::read::projection::{ProgressError, Projection, ProjectionError, Pro
 pub use self::read::raw_reader::RawReader;
 pub use self::read::retries::LISTENER_BACKOFF;
 pub use self::read::values::{LoadError, Values};
+pub use self::running_server::RunningServer;
 pub use self::shutdown_guard::ShutdownGuard;
 pub use self::subscriptions::{
     AckError, AddStreamsError, ClaimError, CreateSubscriptionError, CreatedSubscription,
@@ -286,8 +288,8 @@ impl Streamkeeper {
     }
 
     /// Ends the live reads that would keep your HTTP server from stopping: long-polls, followers
-    /// and listeners. Writes and [projections](Self::projection) continue, so that running requests
-    /// can finish. This cannot be undone.
+    /// and listeners. Writes, [projections](Self::projection) and [`Answers`] continue, so that
+    /// running requests can finish. This cannot be undone.
     ///
     /// Call it when your server stops accepting connections, and [`shutdown`](Self::shutdown) when
     /// the requests are answered. `streamkeeper_http::serve_until` calls it for you.
@@ -311,7 +313,8 @@ impl Streamkeeper {
     }
 
     /// Ends live reads: each returns the data it has, and new ones do not wait for more. Projections
-    /// end too. Writes continue, but none waits for [room](Self::append_when_room) any more.
+    /// and the readers of [`Answers`] end too. Writes continue, but none waits for
+    /// [room](Self::append_when_room) any more.
     ///
     /// While requests are still running, use [`begin_drain`](Self::begin_drain) instead.
     pub fn end_live_reads(&self) {

@@ -192,6 +192,8 @@ pub use streamkeeper_protocol::{
     ContentType, IfMatch, InvalidName, MaxAge, Offset, Producer, ReadFrom, StreamName, Timestamp,
     Ttl,
 };
+#[doc(inline)]
+pub use streamkeeper_scheduling::shutdown_signal;
 pub use streamkeeper_storage as storage;
 #[cfg(feature = "log")]
 pub use streamkeeper_storage_log as storage_log;
@@ -205,8 +207,6 @@ pub use error::{
 #[doc(hidden)]
 pub use fork_sources::Relative;
 pub use fork_sources::{ForkPoint, ForkReference, ForkSources};
-#[doc(hidden)]
-pub use keeper::UsagePage;
 pub use keeper::{
     AckError, ActorSubscription, AddStreamsError, AnswerError, AnswerEvents, Answers, Builder,
     ClaimError, CreateSubscriptionError, CreatedSubscription, EraseError, ErasePrefix,
@@ -222,6 +222,8 @@ pub use keeper::{
 };
 pub use keeper::{DiskUsage, UsageEntry, UsageTotals};
 pub use keeper::{MAX_TREE_CHILDREN, NodeKind, SupervisorInfo, TreeNode};
+#[doc(hidden)]
+pub use keeper::{RunningServer, UsagePage};
 pub use message::{Message, Messages};
 pub use name::IntoStreamName;
 pub use page::{Page, SharedChunk};

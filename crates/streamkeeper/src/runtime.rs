@@ -18,6 +18,7 @@ mod permits;
 mod reply;
 mod rules;
 mod seeded;
+mod servers;
 mod steady;
 mod steps;
 mod timeline;
@@ -32,7 +33,7 @@ use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::Storage;
 use streamkeeper_supervisor::{Backoff, TaskFailure, TaskScope};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 pub(crate) use self::arrivals::Arrivals;
 pub(crate) use self::attached::AttachedStorage;
@@ -58,6 +59,7 @@ pub(crate) use self::rules::CurrentRules;
 pub use self::rules::{SETTING_EVENT, log_ended_protections};
 use self::seeded::Rng;
 pub(crate) use self::seeded::Seeded;
+use self::servers::Servers;
 pub use self::steady::{MAX_DRIFT, SteadyClock};
 pub use self::timeline::ClockDoubt;
 use crate::error::Unavailable;
@@ -84,8 +86,11 @@ pub(crate) struct Runtime {
     /// tree must not undo.
     pub(crate) closing_for_good: ShutdownSignal,
     /// Like `closing_for_good`, but not set during a drain. It ends what running requests need:
-    /// projections, and waits for room.
+    /// projections, readers of answers, and waits for room.
     pub(crate) drained: ShutdownSignal,
+    pub(crate) servers: Mutex<Servers>,
+    /// Each answer that is being written holds a receiver.
+    pub(crate) running_answers: watch::Sender<()>,
     /// Signals that the system ends, so that background work stops waiting.
     pub(crate) ending: ShutdownSignal,
     /// The error of requests while the tree is not running. `Restarting` if it may start again.
@@ -142,6 +147,8 @@ impl Runtime {
             closing: ShutdownSignal::default(),
             closing_for_good: ShutdownSignal::default(),
             drained: ShutdownSignal::default(),
+            servers: Mutex::default(),
+            running_answers: watch::Sender::default(),
             ending: ShutdownSignal::default(),
             end: Mutex::default(),
             tasks: TaskScope::on(executor.clone(), count),
@@ -190,6 +197,11 @@ impl Runtime {
         }
         self.ending.reset();
         true
+    }
+
+    /// Whether a drain has begun, and running requests may still finish.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.closing_for_good.has_begun() && !self.drained.has_begun()
     }
 
     /// Fails once the tree ends.

@@ -27,7 +27,8 @@ pub struct PartitionFlags {
     pub intensity: Intensity,
     /// The shutdown method of a partition. The time limit applies to all its children together.
     pub shutdown: Shutdown,
-    /// Determines the jitter of backoffs.
+    /// Determines the jitter of backoffs. Default: 0. Set a random value if the replicas of your
+    /// program should not restart their children at the same moments.
     pub seed: u64,
 }
 

@@ -94,7 +94,8 @@ pub struct Incident<'a> {
     /// Earlier restarts since the child last stayed up for a whole period. This is the attempt
     /// number for a backoff.
     pub consecutive: u32,
-    /// All earlier restarts of this child.
+    /// All earlier restarts of this child. The count begins again when a dynamic supervisor starts
+    /// a new child with the same key, for example for a stream that has been dormant.
     pub restarts: u64,
     /// The time the child was up; zero if it could not be started.
     pub uptime: Duration,

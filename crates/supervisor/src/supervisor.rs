@@ -113,7 +113,8 @@ pub struct SupervisorFlags {
     /// The restart limit for all children together. Above it the supervisor escalates. Each child's
     /// policy is asked first.
     pub intensity: Intensity,
-    /// Determines the jitter of backoffs.
+    /// Determines the jitter of backoffs. Default: 0. Set a random value if the replicas of your
+    /// program should not restart their children at the same moments.
     pub seed: u64,
 }
 

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | start the binary | [`Server`], or [`shared::Shared`] for one that tests share |
 //! | start other programs | [`NatsServers`], [`proxy::Proxy`], [`Receiver`] for webhooks |
+//! | send signals to an example | [`program`] |
 //! | use a stream or a subscription | [`Stream`], [`EventReader`], [`Subscription`] |
 //! | send any bytes | [`Request`] and [`Connection`] |
 //! | send to a server that may end | [`Client`] |
@@ -26,6 +27,7 @@ pub mod events;
 pub mod link;
 mod log;
 mod platform;
+pub mod program;
 pub mod proxy;
 pub mod reader;
 pub mod receiver;

@@ -14,7 +14,7 @@ mod tools;
 pub(crate) use self::descriptors::raise_open_files;
 pub use self::folders::repository;
 pub(crate) use self::folders::target_dir;
-pub use self::ports::{address, port};
+pub use self::ports::{address, fixed_address, port};
 pub use self::settings::{is_long, seed, seeds, setting};
 pub use self::signals::{Signal, signal};
 pub use self::tools::{Tool, require, require_linux, skip};

@@ -6,11 +6,13 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
-use streamkeeper::{CreateRequest, ProgressError, ReadError, Streamkeeper};
+use streamkeeper::supervisor::StandardPolicy;
+use streamkeeper::{AppendRequest, CreateRequest, ProgressError, ReadError, Streamkeeper};
 use streamkeeper_http::{HttpConfig, Problem, StreamService};
 use streamkeeper_storage::StorageError;
-use streamkeeper_testkit::{Connection, Log, Request, spawn};
+use streamkeeper_testkit::{Connection, DEADLINE, Log, Request, eventually, spawn};
 use streamkeeper_testkit_embedded::FaultyStorage;
+use streamkeeper_testkit_embedded::faulty::{Fault, INJECTED};
 use tokio::net::TcpListener;
 
 async fn load(State(keeper): State<Streamkeeper>) -> Result<String, Problem> {
@@ -52,6 +54,40 @@ async fn our_routes_and_those_of_the_application_log_each_server_error_once() {
         let mut failures = log.warnings();
         failures.retain(|line| line.contains("request failed") && line.contains(cause));
         assert_eq!(failures.len(), usize::from(status >= 500), "{path}: {:?}", log.warnings());
+    }
+}
+
+#[tokio::test]
+async fn a_quarantine_hides_its_cause_from_each_kind_of_request() {
+    let storage = FaultyStorage::new();
+    let policy = StandardPolicy::transient().intensity(0, DEADLINE);
+    let builder = Streamkeeper::builder().policy(policy).shared_storage(storage.clone());
+    let keeper = builder.start().await.unwrap();
+    keeper.create("notes", CreateRequest::text().body("first")).await.unwrap();
+    storage.script(|_| Fault::Panic);
+    keeper.append("notes", AppendRequest::text("crash")).await.unwrap_err();
+    storage.calm();
+    eventually("the quarantine", async || !keeper.quarantined().is_empty()).await;
+    let error = keeper.append("notes", AppendRequest::text("late")).await.unwrap_err();
+    assert!(error.to_string().contains(INJECTED), "{error}");
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let streams = StreamService::new(keeper, HttpConfig::default());
+    spawn(axum::serve(listener, Router::new().nest_service("/s", streams)).into_future());
+    let text = |method, path| Request::new(method, path).content("text/plain", "late");
+    let entries = r#"{"entries": [{"stream": "notes", "contentType": "text/plain", "text": "x"}]}"#;
+    for (request, status) in [
+        (text("POST", "/s/notes"), 503),
+        (text("POST", "/s/notes").header("Stream-Append", "live"), 503),
+        (text("PUT", "/s/notes"), 503),
+        (Request::new("PUT", "/s/fork").header("Stream-Forked-From", "/s/notes"), 503),
+        (Request::new("POST", "/s/__ds/batch").content("application/json", entries), 200),
+    ] {
+        let log = Log::of_this_thread();
+        let body = Connection::open(address).await.send(&request).await.expect(status).text();
+        assert!(body.contains(r#""code":"quarantined""#) && !body.contains(INJECTED), "{body}");
+        assert!(log.warnings().concat().contains(INJECTED), "{:?}", log.warnings());
     }
 }
 

@@ -1,17 +1,18 @@
-//! An application that combines the guides to embedding: a ledger with a projection, two readers
-//! and a pool of workers.
+//! An application that combines the guides to embedding: a ledger with a projection, two readers,
+//! a pool of workers, and answers of a model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{Json, State};
+use axum::extract::{ConnectInfo, Json, State};
 use axum::http::StatusCode;
-use axum::routing::post;
+use axum::routing::{get, post};
 use futures::{StreamExt, TryFutureExt};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,8 @@ use streamkeeper_storage_log::{LogOptions, LogStorage};
 use streamkeeper_testkit::DEADLINE;
 use tokio::sync::watch;
 use tokio::time::sleep;
+
+use super::answers::{self, Asked};
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -98,6 +101,7 @@ pub(super) struct Application {
     pub(super) progress: ProjectionProgress,
     /// The ids of the bookings that have reached the route.
     pub(super) begun: watch::Sender<BTreeSet<u64>>,
+    pub(super) asked: Asked,
     /// The number of times that `read_live` has returned nothing.
     pub(super) empty_pages: Arc<AtomicU64>,
     pool: Pool,
@@ -126,14 +130,22 @@ impl Application {
         let supervisor = Supervisor::start(flags, children, Arc::new(NoObserver), None);
         let supervisor = supervisor.await.unwrap();
         keeper.create("receipts", CreateRequest::json()).await.unwrap();
-        Self { keeper, supervisor, progress, begun: watch::Sender::default(), empty_pages, pool }
+        let begun = watch::Sender::default();
+        Self { keeper, supervisor, progress, begun, asked: Asked::default(), empty_pages, pool }
     }
 
     pub(super) fn routes(&self) -> Router {
         let streams = StreamService::new(self.keeper.clone(), HttpConfig::default());
-        let routes = Router::new().route("/book", post(book)).with_state(self.clone());
-        routes.nest_service("/streams", streams)
+        Router::new()
+            .route("/book", post(book).with_state(self.clone()))
+            .route("/ask", answers::route(&self.keeper, &self.asked))
+            .route("/peer", get(peer))
+            .nest_service("/streams", streams)
     }
+}
+
+async fn peer(ConnectInfo(address): ConnectInfo<SocketAddr>) -> String {
+    address.to_string()
 }
 
 async fn book(State(app): State<Application>, Json(booking): Json<Booking>) -> Result<(), Problem> {

@@ -3,23 +3,28 @@
 //!
 //! `STREAMKEEPER_SHUTDOWNS` sets the number of histories for each kind of runtime.
 
+mod answers;
 mod application;
 
 use std::collections::BTreeSet;
+use std::future::pending;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use axum::Router;
+use futures::FutureExt;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use streamkeeper::ReadError;
+use streamkeeper::{CreateRequest, ProgressError, ReadError, Streamkeeper};
 use streamkeeper_http::serve_until;
-use streamkeeper_testkit::{Client, DEADLINE, Request, rig, spawn, within};
-use tokio::net::TcpListener;
+use streamkeeper_testkit::{Client, Connection, DEADLINE, Request, rig, spawn, within};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Builder;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
+use self::answers::Question;
 use self::application::{Application, Booking, Table};
 
 const ACCOUNTS: [&str; 3] = ["accounts/0", "accounts/1", "accounts/2"];
@@ -58,15 +63,34 @@ fn check_histories(runtime: &mut Builder) {
 #[derive(Clone, Copy, PartialEq)]
 enum Serving {
     ServeUntil,
-    /// As `ServeUntil`, but the first request outlasts the deadline.
+    /// As `ServeUntil`, but the first booking and all answers outlast the deadline.
     PastDeadline,
     /// The application calls `axum::serve` itself.
     Axum,
 }
 
+/// A second call of `serve_until`, for health checks.
+#[derive(Clone, Copy)]
+enum SecondPort {
+    Absent,
+    /// It stops at the same moment as the first.
+    Stopped,
+    /// It never stops, and is cancelled after this time.
+    Cancelled(Duration),
+}
+
+/// The work that must have been finished and stored.
+struct Confirmed {
+    bookings: BTreeSet<u64>,
+    questions: Vec<Question>,
+}
+
 /// All times count from the start of the server.
 struct History {
     serving: Serving,
+    second_port: SecondPort,
+    checks_peer: bool,
+    questions: Vec<(Duration, Question)>,
     bookings: Vec<(Duration, Booking)>,
     kills: Vec<(Duration, &'static str)>,
     stop: Duration,
@@ -93,11 +117,25 @@ impl History {
             bookings.push((time(rng), booking));
         }
         let kills = (0..count / 4).map(|_| (2 * time(rng), account(rng))).collect();
-        Self { serving, bookings, kills, stop: time(rng) }
+        let stop = time(rng);
+        let second_port = match rng.random_range(0..3) {
+            _ if serving == Serving::Axum => SecondPort::Absent,
+            0 => SecondPort::Absent,
+            1 => SecondPort::Stopped,
+            _ => SecondPort::Cancelled(10 * time(rng)),
+        };
+        let mut questions = Vec::new();
+        for id in 0..rng.random_range(0..3).min(count) {
+            let pause = if serving == Serving::PastDeadline { DEADLINE } else { time(rng) };
+            // `axum::serve` waits only for connections.
+            let closes_tab = serving != Serving::Axum && rng.random();
+            let question = Question { id, words: rng.random_range(1..12), pause, closes_tab };
+            questions.push((time(rng), question));
+        }
+        Self { serving, second_port, checks_peer: rng.random(), questions, bookings, kills, stop }
     }
 
-    /// Returns the ids of the bookings that were answered with 200.
-    async fn run(&self, dir: &Path, table: &Table) -> BTreeSet<u64> {
+    async fn run(&self, dir: &Path, table: &Table) -> Confirmed {
         let app = Application::start(dir, table.clone()).await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -105,6 +143,10 @@ impl History {
         let mut requests = Vec::new();
         for (delay, booking) in self.bookings.clone() {
             requests.push((booking.id, spawn(book(address, delay, booking))));
+        }
+        let mut answers = Vec::new();
+        for (delay, question) in self.questions.clone() {
+            answers.push((question.clone(), spawn(question.ask(address, delay))));
         }
         for (delay, account) in self.kills.clone() {
             let keeper = app.keeper.clone();
@@ -120,6 +162,9 @@ impl History {
             () = within("the server stops", self.serve(&app, listener)) => {}
             failure = app.supervisor.stopped() => panic!("the supervisor gave up: {failure}"),
         }
+        if self.serving != Serving::Axum {
+            check_projection_has_ended(&app).await;
+        }
         let report = app.supervisor.shutdown(DEADLINE).await;
         assert!(report.is_clean(), "{report:?}");
         assert!(!app.supervisor.stopped().await.is_abnormal());
@@ -127,13 +172,19 @@ impl History {
         let time = started.elapsed();
         assert!(time < PROMPTLY, "the application stopped after {time:?}");
 
-        let mut confirmed = BTreeSet::new();
+        let mut confirmed = Confirmed { bookings: BTreeSet::new(), questions: Vec::new() };
+        for (question, answer) in answers {
+            if app.asked.borrow().contains(&question.id) && self.serving != Serving::PastDeadline {
+                assert_eq!(answer.await.unwrap(), Ok(()), "{question:?}");
+                confirmed.questions.push(question);
+            }
+        }
         for (id, request) in requests {
             let must_succeed =
                 app.begun.borrow().contains(&id) && self.serving != Serving::PastDeadline;
             if must_succeed || request.is_finished() {
                 match request.await.unwrap() {
-                    Ok(()) => _ = confirmed.insert(id),
+                    Ok(()) => _ = confirmed.bookings.insert(id),
                     Err(failure) => assert!(!must_succeed, "booking {id}: {failure}"),
                 }
             }
@@ -147,24 +198,60 @@ impl History {
     async fn serve(&self, app: &Application, listener: TcpListener) {
         let is_idle = self.bookings.is_empty();
         let mut begun = app.begun.subscribe();
+        let peer = self.checks_peer.then(|| check_peer(listener.local_addr().unwrap()));
         let moment = sleep(self.stop);
         let stop = async move {
+            if let Some(check) = peer {
+                check.await;
+            }
             // On a busy machine, the moment could otherwise precede all requests.
             drop(begun.wait_for(|begun| is_idle || begun.contains(&0)).await);
             moment.await;
         };
+        let stop = stop.shared();
+        tokio::join!(
+            self.serve_routes(app, listener, stop.clone()),
+            self.serve_second_port(&app.keeper, stop),
+        );
+    }
+
+    async fn serve_second_port(&self, keeper: &Streamkeeper, stop: impl Future) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let routes = Router::new();
+        match self.second_port {
+            SecondPort::Absent => {}
+            SecondPort::Stopped => {
+                serve_until(listener, routes, keeper, stop, self.deadline()).await.unwrap();
+            }
+            SecondPort::Cancelled(time) => {
+                let serving = serve_until(listener, routes, keeper, pending::<()>(), DEADLINE);
+                timeout(time, serving).await.unwrap_err();
+            }
+        }
+    }
+
+    fn deadline(&self) -> Duration {
+        if self.serving == Serving::PastDeadline { SHORT_DEADLINE } else { DEADLINE }
+    }
+
+    async fn serve_routes(
+        &self,
+        app: &Application,
+        listener: TcpListener,
+        stop: impl Future<Output = ()> + Send + 'static,
+    ) {
         let keeper = app.keeper.clone();
         let routes = app.routes();
         let served = match self.serving {
-            Serving::ServeUntil => serve_until(listener, routes, &keeper, stop, DEADLINE).await,
-            Serving::PastDeadline => {
-                serve_until(listener, routes, &keeper, stop, SHORT_DEADLINE).await
+            Serving::ServeUntil | Serving::PastDeadline => {
+                serve_until(listener, routes, &keeper, stop, self.deadline()).await
             }
             Serving::Axum => {
                 let stopping = async move {
                     stop.await;
                     keeper.begin_drain();
                 };
+                let routes = routes.into_make_service_with_connect_info::<SocketAddr>();
                 axum::serve(listener, routes).with_graceful_shutdown(stopping).await
             }
         };
@@ -180,9 +267,27 @@ async fn book(address: SocketAddr, delay: Duration, booking: Booking) -> Result<
     if response.status == 200 { Ok(()) } else { Err(response.text()) }
 }
 
+/// A route learns the address of its client.
+async fn check_peer(address: SocketAddr) {
+    let socket = TcpStream::connect(address).await.unwrap();
+    let own_address = socket.local_addr().unwrap();
+    let response = Connection::without_deadline(socket).send(&Request::new("GET", "/peer")).await;
+    assert_eq!(response.text(), own_address.to_string());
+}
+
+async fn check_projection_has_ended(app: &Application) {
+    let late = app.keeper.create("accounts/late", CreateRequest::json().body("1")).await.unwrap();
+    let reached = app.progress.reached("accounts/late", late.next_offset, DEADLINE).await;
+    assert!(matches!(reached, Err(ProgressError::Ended)), "{reached:?}");
+}
+
 /// The projection equals the ledger, and each confirmed booking is stored once, with its receipt.
-async fn check_next_start(dir: &Path, table: &Table, confirmed: &BTreeSet<u64>) {
+/// Each confirmed answer is complete.
+async fn check_next_start(dir: &Path, table: &Table, confirmed: &Confirmed) {
     let app = Application::start(dir, table.clone()).await;
+    for question in &confirmed.questions {
+        assert_eq!(question.check_stored(&app.keeper).await, Ok(()), "stored: {question:?}");
+    }
     let mut stored = Vec::new();
     for account in ACCOUNTS {
         if matches!(app.keeper.metadata(account).await, Err(ReadError::NotFound)) {
@@ -194,7 +299,7 @@ async fn check_next_start(dir: &Path, table: &Table, confirmed: &BTreeSet<u64>) 
         stored.extend(ledger.items);
     }
     let receipts = app.keeper.load::<u64>("receipts").await.unwrap().items;
-    for id in confirmed {
+    for id in &confirmed.bookings {
         let count = |ids: &[u64]| ids.iter().filter(|other| *other == id).count();
         assert_eq!([count(&stored), count(&receipts)], [1, 1], "booking {id}");
     }

@@ -5,6 +5,7 @@
 //! the test closes its input. With `STREAMKEEPER_LONG=1` the server restarts 100 times.
 
 mod clients;
+mod demo;
 
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;

@@ -1,5 +1,7 @@
 //! Kept answers: every reader gets each event once, and learns how the answer has ended.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::channel::mpsc::{UnboundedSender, unbounded};
@@ -10,7 +12,7 @@ use streamkeeper::storage::StorageError;
 use streamkeeper::{AnswerError, AnswerEvents, Answers, ContentType, CreateRequest};
 use streamkeeper_testkit::spawn;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::kit::*;
 
@@ -217,4 +219,30 @@ async fn last_events_are_those_of_the_packages() {
         }
     }
     assert!(compared > 20, "{compared}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_waits_quietly_during_a_drain_and_ends_with_the_live_reads() {
+    let keeper = keeper(&Scripted::new()).await;
+    let answers = Answers::new(keeper.clone());
+    let (model, pieces): (Model, _) = unbounded();
+    let mut events = answers.keep("a", pieces).await.unwrap();
+    let polls = Arc::new(AtomicU32::new(0));
+    let counter = polls.clone();
+    let counted = stream::poll_fn(move |context| {
+        counter.fetch_add(1, Ordering::Relaxed);
+        events.poll_next_unpin(context)
+    });
+    let client = spawn(received(counted.boxed()));
+    sleep(SECOND).await;
+
+    keeper.begin_drain();
+    sleep(100 * SECOND).await;
+    let polls = polls.load(Ordering::Relaxed);
+    assert!(polls < 200, "the reader woke {polls} times for 20 heartbeats");
+    model.unbounded_send(Ok("data: 1\n\n")).unwrap();
+    sleep(SECOND).await;
+
+    keeper.end_live_reads();
+    assert_ends(&timeout(SECOND, client).await.unwrap().unwrap(), "unavailable");
 }

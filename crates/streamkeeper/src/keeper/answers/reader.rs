@@ -38,15 +38,20 @@ pub(super) fn events(answer: StoredAnswer) -> AnswerEvents {
 /// Waits for events or the closure. Fails with the ending for a client that cannot get them.
 async fn next_page(answer: &StoredAnswer, from: ReadFrom) -> Result<Page, Ending> {
     let StoredAnswer { keeper, name } = answer;
+    let runtime = &keeper.system.runtime;
     let began = Instant::now();
     while began.elapsed() < RETRY_TIMEOUT {
-        match keeper.read_live(name, from, PAGE_BYTES, DEAD_AFTER).await {
+        // Unlike other live reads, an answer ends by itself, so it may finish during a drain.
+        let end = if runtime.is_draining() { &runtime.drained } else { &runtime.closing };
+        match keeper.read_live_until(name, from, PAGE_BYTES, DEAD_AFTER, end).await {
             Ok(page) if page.closed || !page.chunks.is_empty() => return Ok(page),
             // The next page has this event, or the data of a writer that was only slow. There is
             // one attempt, so that a living writer comes first after an outage.
-            Ok(page) if !keeper.is_closing() => {
+            Ok(page) if !end.has_begun() => {
                 drop(answer.end(Ending::INTERRUPTED, Some(page.next_offset)).await);
             }
+            // The drain began during this wait.
+            Ok(_) if runtime.is_draining() => {}
             Err(ReadError::NotFound | ReadError::Gone) => {
                 sleep(REPLACEMENT_TIME).await;
                 let successor = Streamkeeper { bound: None, ..keeper.clone() }.exists(name).await;

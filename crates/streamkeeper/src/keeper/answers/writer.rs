@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use streamkeeper_protocol::{MessageSplitter, ProducerId};
 use tokio::time::{sleep, timeout};
 
@@ -33,7 +33,10 @@ pub(super) fn start<T: Into<Bytes>, E: Display>(
     let pieces = AssertUnwindSafe(model).catch_unwind().map(|piece| {
         piece.map_err(|_| "the model panicked")?.map(Into::into).map_err(|error| error.to_string())
     });
-    answer.keeper.system.runtime.writes.spawn("answer", record(answer.clone(), pieces.boxed()));
+    let runtime = &answer.keeper.system.runtime;
+    let running = runtime.running_answers.subscribe();
+    let recording = record(answer.clone(), pieces.boxed());
+    runtime.writes.spawn("answer", recording.map(|()| drop(running)));
 }
 
 async fn record(answer: StoredAnswer, pieces: Pieces) {

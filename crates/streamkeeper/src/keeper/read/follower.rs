@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::page_request::MOST_BYTES_BACK;
 use super::readable;
 use crate::registry::{Source, Suspension};
+use crate::runtime::ShutdownSignal;
 use crate::runtime::timers::timeout_at;
 use crate::stream::{FollowedViews, Live, Message, View, Waiter};
 use crate::{IntoStreamName, Messages, Page, ReadError, Streamkeeper, Unavailable};
@@ -51,9 +52,21 @@ impl Streamkeeper {
         max_bytes: u64,
         timeout: Duration,
     ) -> Result<Page, ReadError> {
-        let name = &name.into_stream_name()?;
-        let from = from.into();
-        let is_late = self.is_closing();
+        let name = name.into_stream_name()?;
+        let end = &self.system.runtime.closing;
+        self.read_live_until(&name, from.into(), max_bytes, timeout, end).await
+    }
+
+    /// Like [`read_live`](Self::read_live), but `end` replaces the signal that ends live reads.
+    pub(in crate::keeper) async fn read_live_until(
+        &self,
+        name: &StreamName,
+        from: ReadFrom,
+        max_bytes: u64,
+        timeout: Duration,
+        end: &ShutdownSignal,
+    ) -> Result<Page, ReadError> {
+        let is_late = end.has_begun();
         let deadline = after(if is_late { timeout.min(CLOSING_TIMEOUT) } else { timeout });
         let (mut source, mut live) = self.find_to_read(name).await?;
         let request = self.resolve(name, from, &live, MOST_BYTES_BACK).await?;
@@ -62,7 +75,7 @@ impl Streamkeeper {
             let news = tokio::select! {
                 biased;
                 news = timeout_at(deadline, self.news(name, &source, &page)) => news.ok(),
-                () = self.closing(), if !is_late => None,
+                () = end.begun(), if !is_late => None,
             };
             live = match news {
                 None => return Ok(page),
