@@ -98,7 +98,7 @@ jobs:
           done
           docker run --detach --read-only --publish 127.0.0.1:4437:4437 streamkeeper:x86_64
           curl --fail --retry 5 --retry-all-errors -X PUT localhost:4437/v1/stream/hello
-      - name: Publish them under one tag
+      - name: Publish them as one image
         if: github.event_name == 'push'
         env:
           TOKEN: ${{ github.token }}
@@ -109,7 +109,10 @@ jobs:
             docker tag "streamkeeper:$processor" "$image-$processor"
             docker push "$image-$processor"
           done
-          docker buildx imagetools create --tag "$image" "$image-x86_64" "$image-aarch64"
+          tags=(--tag "$image")
+          # A prerelease, such as v0.2.0-rc.1, does not become `latest`.
+          [[ $GITHUB_REF_NAME = *-* ]] || tags+=(--tag "${image%:*}:latest")
+          docker buildx imagetools create "${tags[@]}" "$image-x86_64" "$image-aarch64"
   site:
     needs: check
     runs-on: ubuntu-24.04
@@ -125,7 +128,7 @@ jobs:
         shell: bash -el {0}
         env:
           SITE_REF: ${{ github.ref_name }}
-      - uses: actions/upload-pages-artifact@v4
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: target/site
   publish-site:
@@ -141,4 +144,4 @@ jobs:
       url: ${{ steps.deploy.outputs.page_url }}
     steps:
       - id: deploy
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5

@@ -11,6 +11,7 @@ mod dependencies;
 mod directions;
 mod documents;
 mod error_codes;
+mod exposed;
 mod files;
 mod gate;
 mod links;
