@@ -11,8 +11,8 @@ use streamkeeper_testkit::{Connection, Server, binary};
 
 use super::{Stored, answers};
 
-const RELEASES: [&str; 7] =
-    ["ccd8d3b", "5781d37", "420b0f1", "5c7900d", "f53fb4e", "0797714", "d958152"];
+const RELEASES: [&str; 8] =
+    ["ccd8d3b", "5781d37", "420b0f1", "5c7900d", "f53fb4e", "0797714", "d958152", "2e4da37"];
 
 impl Stored {
     /// Runs a command of the binary in the folder of the sample.
