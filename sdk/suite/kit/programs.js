@@ -48,17 +48,35 @@ export const listen = (server, port = 0) =>
     })
   })
 
-let lastPort = randomInt(10_000, 30_000)
+// Above the ports that Rust's tests reach. Below the ephemeral range, so that no connection takes a
+// port while its program restarts.
+const FIRST_PORT = 20_000
+const PORTS = 5_000
 
-/** A port below the ephemeral range, so that no connection takes it while its program restarts. */
+/**
+ * Returns a server that listens at this port, unless the port is in use.
+ * @param {number} port
+ */
+async function occupy(port) {
+  const server = createServer().unref()
+  try {
+    await listen(server, port)
+    return server
+  } catch (error) {
+    if (/** @type {NodeJS.ErrnoException} */ (error).code !== "EADDRINUSE") throw error
+  }
+}
+
+/** Reserves a free port until this process ends. No other test receives it, in any process. */
 export async function freePort() {
   for (;;) {
-    const server = createServer()
-    const port = await listen(server, ++lastPort).catch((error) => {
-      if (error.code !== "EADDRINUSE") throw error
-    })
-    await new Promise((resolve) => server.close(resolve))
-    if (port) return port
+    const port = FIRST_PORT + randomInt(PORTS)
+    // Node.js has no file locks, so a listener at another port is the lock.
+    if (!(await occupy(port + PORTS))) continue
+    const probe = await occupy(port)
+    if (!probe) continue
+    await new Promise((resolve) => probe.close(resolve))
+    return port
   }
 }
 
