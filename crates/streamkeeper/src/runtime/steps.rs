@@ -118,7 +118,8 @@ impl Steps {
         };
         let millis = if millis.saturating_abs() < MIN_STEP { 0 } else { millis };
         if millis != 0 || open.is_some() {
-            // Otherwise the last times before a reboot would reveal the same step back again.
+            // The old clock may have stored times shortly after its last note. The step must cover
+            // them, or they would later look like evidence of a second step back.
             let last =
                 previous.filter(|_| millis < 0).map(|(_, time)| time.saturating_add(UNRECORDED));
             let reached = noted.reached.max(last);
