@@ -14,8 +14,8 @@ Messages = list[dict[str, Any]]
 CREATE = """create table if not exists messages (
     owner text, chat text, id text, place integer, message text, primary key (owner, chat, id))"""
 SELECT = "select message from messages where owner = ? and chat = ? order by place"
-UPSERT = """insert into messages values (?, ?, ?, ?, ?)
-    on conflict (owner, chat, id) do update set place = excluded.place, message = excluded.message"""
+UPSERT = """insert into messages values (?, ?, ?, ?, ?) on conflict (owner, chat, id)
+    do update set place = excluded.place, message = excluded.message"""
 REMOVE_OTHERS = """delete from messages
     where owner = ? and chat = ? and id not in (select value from json_each(?))"""
 
