@@ -85,7 +85,8 @@ const started = {
   "FastAPI with Streamkeeper": fastApi({ "app.py": (text) => text.replace("history=history, ", "") }),
   "FastAPI of 0.1.8": serveFastApi(copy(released)),
 }
-await Promise.all(Object.values(started))
+// A failed start must fail its tests and not this file, whose programs would then be left running.
+await Promise.allSettled(Object.values(started))
 
 /** The ids of a chat's rows. */
 const ROWS = {
