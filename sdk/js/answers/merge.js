@@ -17,14 +17,19 @@ const isAnswer = (message) => message?.role === "assistant"
 const invalid = (message) => new AnswerError("invalid_option", message)
 
 /**
+ * An application may use a member of this name for something else, so only an array counts.
+ * @param {Body} body
+ */
+const removedIn = ({ removed }) => (Array.isArray(removed) ? removed : [])
+
+/**
  * @param {readonly Message[]} stored
  * @param {Body} body
  */
 function mergeQuestion(stored, body) {
   const sent = checked(body?.messages ?? (body?.message && [body.message]))
-  for (const name of /** @type {const} */ (["seen", "removed"]))
-    if (!Array.isArray(body[name] ?? []))
-      throw invalid(`\`${name}\` must be an array of the ids of messages`)
+  if (!Array.isArray(body.seen ?? []))
+    throw invalid("`seen` must be an array of the ids of messages")
   if (!stored.length) return [...sent]
   const kept = withRemovals(stored, sent, body)
   if (!kept || !sent.length) return kept
@@ -32,7 +37,7 @@ function mergeQuestion(stored, body) {
   if (isAnswer(last)) return kept.length ? continued(kept, sent) : null
   const at = kept.findIndex(({ id }) => id === last.id)
   if (at >= 0) return rewritten(kept, at, last, body)
-  const hasRemoved = stored.some(({ id }) => body.removed?.includes(id))
+  const hasRemoved = stored.some(({ id }) => removedIn(body).includes(id))
   return appended(kept, sent, hasRemoved ? body.seen : undefined)
 }
 
@@ -44,12 +49,12 @@ function mergeQuestion(stored, body) {
  * @param {readonly Message[]} sent
  * @param {Body} body
  */
-function withRemovals(stored, sent, { seen, removed }) {
+function withRemovals(stored, sent, body) {
   /** @param {Message} message */
-  const isRemoved = ({ id }) => removed?.includes(id)
+  const isRemoved = ({ id }) => removedIn(body).includes(id)
   const first = stored.findIndex(isRemoved)
   const affected = first < 0 ? [] : stored.slice(first)
-  if (!affected.every((message) => isRemoved(message) || seen?.includes(message.id))) return null
+  if (!affected.every((it) => isRemoved(it) || body.seen?.includes(it.id))) return null
   return stored.flatMap((message) =>
     isRemoved(message) ? (sent.find(({ id }) => id === message.id) ?? []) : [message],
   )

@@ -36,9 +36,8 @@ def merge_question(stored: Sequence[Message], body: Mapping[str, Any]) -> list[M
       continued.
     """
     sent = _checked(_messages_of(body))
-    for name in ("seen", "removed"):
-        is_valid = body.get(name) is None or isinstance(body[name], list)
-        require(is_valid, f"{name} must be a list of the ids of messages")
+    seen = body.get("seen")
+    require(seen is None or isinstance(seen, list), "seen must be a list of the ids of messages")
     if not stored:
         return sent
     kept = _with_removals(stored, sent, body)
@@ -49,8 +48,8 @@ def merge_question(stored: Sequence[Message], body: Mapping[str, Any]) -> list[M
         return _continued(kept, sent) if kept else None
     if last["id"] in _ids(kept):
         return _rewritten(kept, _ids(kept).index(last["id"]), last, body)
-    has_removed = any(id in (body.get("removed") or []) for id in _ids(stored))
-    return _appended(kept, sent, body.get("seen") if has_removed else None)
+    has_removed = any(id in _removed_in(body) for id in _ids(stored))
+    return _appended(kept, sent, seen if has_removed else None)
 
 
 def merge_answer(stored: Sequence[Message], messages: Sequence[Message]) -> list[Message]:
@@ -88,13 +87,19 @@ def merge_answer(stored: Sequence[Message], messages: Sequence[Message]) -> list
     return [*stored[: at + 1], answer, *([] if is_answered else later)]
 
 
+def _removed_in(body: Mapping[str, Any]) -> list[Any]:
+    """An application may use a member of this name for something else, so only a list counts."""
+    removed = body.get("removed")
+    return removed if isinstance(removed, list) else []
+
+
 def _with_removals(
     stored: Sequence[Message], sent: Sequence[Message], body: Mapping[str, Any]
 ) -> list[Message] | None:
     """Replaces each message of `removed` by the page's copy, or drops it if there is none. Returns
     `None` unless the page has seen all that follows.
     """
-    removed = body.get("removed") or []
+    removed = _removed_in(body)
     known = [*removed, *(body.get("seen") or [])]
     affected = dropwhile(lambda id: id not in removed, _ids(stored))
     if not all(id in known for id in affected):
