@@ -55,7 +55,10 @@ export interface AnswerTransport {
   }): Promise<ReadableStream<any>>
   /** Returns `null` unless the transport has called `resumeStream`, so omit `resume: true`. */
   reconnectToStream(options?: { abortSignal?: AbortSignal }): Promise<ReadableStream<any> | null>
-  /** Loads the history into `chat`, and follows other devices until you call the result. */
+  /**
+   * Loads the history into `chat`, and follows other devices until you call the result. Throws if a
+   * chat is already attached.
+   */
   attach(chat: AttachedChat): () => void
   /** Stops the answer for the model and all devices. Resolves to whether that worked. */
   stop: () => Promise<boolean>

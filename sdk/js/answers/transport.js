@@ -77,7 +77,9 @@ class Transport {
 
   /** @param {Chat} chat */
   attach(chat) {
-    // Compared with the messages of another chat, this one would seem to have removed them all.
+    // Compared with the messages of another list, a list would seem to have removed what it lacks.
+    if (this.#isAttached)
+      throw new ResumeError("invalid_option", "Each `useChat` needs its own `answerTransport`.")
     const isOther = this.#chat ? chat !== this.#chat : !this.#reading
     if (isOther) this.#known = new KnownMessages(chat.messages)
     this.#chat = chat

@@ -99,7 +99,8 @@ async function open(context, { history = TURNS, prepare, ...options } = {}) {
   page.ask = (id) => page.send([...page.messages, question(id)])
   page.check = () => (document.dispatchEvent(new Event("visibilitychange")), settled())
   page.error = () => transport.getState().error?.message
-  context.after(transport.attach(page))
+  page.detach = transport.attach(page)
+  context.after(page.detach)
   await settled()
   return page
 }
@@ -165,7 +166,10 @@ test("an approval or a tool's result is no edit", async (context) => {
 test("another chat on the same transport has removed nothing", async (context) => {
   const page = await open(context)
   page.routes.refusals.load = offline
-  context.after(page.transport.attach({ messages: [], clearError() {} }))
+  const other = { messages: [], clearError() {} }
+  assert.throws(() => page.transport.attach(other), { code: "invalid_option" })
+  page.detach()
+  context.after(page.transport.attach(other))
   await page.send([question("q3")])
   assert.deepEqual(page.routes.body.removed, [])
 })

@@ -4,6 +4,7 @@
 import { createServer } from "node:http"
 import { AnswerError, createAnswers, pipe, sign } from "streamkeeper/answers"
 import { resumableFetch } from "streamkeeper/answers/client"
+import { answerTransport, useAnswers, type UseChatResult } from "streamkeeper/answers/react"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
 
 const { keep, load, resume, stop } = createAnswers({ format: "ai-sdk", ttl: 60 })
@@ -30,6 +31,9 @@ export const send: typeof fetch = resumableFetch("/stream", { retryTimeout: 5 })
 const ahead = createAnswers({ runAhead: true, lastEvent: (code) => `data: ${code}\n\n` })
 export const status: Promise<string | null> = ahead.status("chats/1")
 ahead.stop("chats/1", { answer: resumableFetch("/stream").answer })
+const transport = answerTransport("1", { headers: async () => ({ Authorization: "Bearer t" }) })
+declare const chat: UseChatResult & { messages: string[] }
+export const shown: string[] = useAnswers(transport, chat).messages
 
 // @ts-expect-error: the function must return a response
 keep("chats/1", () => "text")
