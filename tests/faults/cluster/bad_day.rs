@@ -29,7 +29,7 @@ fn days(seed: u64) -> Vec<Vec<Condition>> {
     }
     let binaries = env::var_os("STREAMKEEPER_OLDER_NODES");
     let older = binaries.iter().flat_map(env::split_paths).map(OlderNode);
-    let all = [Stopped, Paused, Damaged, StillFreeing, DenyDelete, NoPermission];
+    let all = [Stopped, Paused, Damaged, StillFreeing, DenyDelete, NoPermission, LongDeadNode];
     all.into_iter().chain(older).map(|condition| vec![condition]).collect()
 }
 

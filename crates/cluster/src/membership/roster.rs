@@ -81,11 +81,16 @@ impl Roster {
         self.last_read = Some(now);
     }
 
-    /// Gives every member at least half a lease, in which it sends two heartbeats: this node could
-    /// not receive any for a while.
+    /// Gives every live member at least half a lease, in which it sends two heartbeats: this node
+    /// could not receive any for a while. A member that was dead before remains dead.
     pub(crate) fn extend_leases(&mut self, now: Instant) {
         let least = now.checked_sub(self.lease / 2).unwrap_or(now);
-        self.members.values_mut().for_each(|(_, last_heard)| *last_heard = least.max(*last_heard));
+        let last_read = self.last_read.unwrap_or(now);
+        for (_, last_heard) in self.members.values_mut() {
+            if last_read.saturating_duration_since(*last_heard) < self.lease {
+                *last_heard = least.max(*last_heard);
+            }
+        }
     }
 
     /// Replaces the list of nodes that an operator has drained.

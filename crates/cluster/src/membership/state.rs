@@ -343,6 +343,24 @@ mod tests {
     }
 
     #[test]
+    fn a_dead_node_returns_with_its_next_heartbeat_and_not_after_a_stall() {
+        let mut now = Instant::now();
+        let mut state = alive(now);
+        state.record_heartbeat("b", other(&[]), now);
+        (0..2).for_each(|shard| set_owned(&mut state, shard, 1, now));
+        // It dies during the first two pauses. JetStream stalls during the others.
+        for pause in [LEASE / 2, LEASE / 2, LEASE, 10 * LEASE] {
+            now += pause;
+            let beat = state.next_heartbeat(now);
+            state.record_heartbeat("b", other(&[]), now);
+            state.record_heartbeat("a", Some(beat), now);
+            assert!(pause < LEASE || state.steps(2, now) == Steps::default(), "{pause:?}");
+        }
+        state.record_heartbeat("b", other(&[]).map(|member| Member { beat: 2, ..member }), now);
+        assert_eq!(state.steps(2, now).hand_over.len(), 1);
+    }
+
+    #[test]
     fn a_new_node_gets_its_quota_and_takes_no_owned_shard() {
         let now = Instant::now();
         let mut state = alive(now);

@@ -2,14 +2,17 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use async_nats::Subscriber;
 use futures::StreamExt;
 use futures::future::join_all;
 use streamkeeper_testkit::rig::{self, Signal};
+use streamkeeper_testkit::until;
 use tokio::task::block_in_place;
+use tokio::time::sleep;
 
-use super::day::Day;
+use super::day::{Day, PATIENCE};
 use crate::cluster::kit::SHARDS;
 use crate::cluster::shard::Shard;
 
@@ -18,6 +21,8 @@ const FAILING: usize = 1;
 /// Number of messages between the beginning and the end of the streams that an older owner purges.
 /// A takeover needs eight requests for them.
 const DISTANCE: usize = 16_000;
+/// The lease on a day that waits for the death of a node.
+pub(super) const DEATH_LEASE: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Condition {
@@ -35,6 +40,8 @@ pub(super) enum Condition {
     DenyDelete,
     /// The user of the nodes may not delete messages.
     NoPermission,
+    /// A third node has died and is still listed. NATS has stalled and restarted since then.
+    LongDeadNode,
 }
 
 impl Condition {
@@ -87,6 +94,10 @@ impl Day {
         self.start(1, true);
         self.until_shared().await;
         self.shard.purge(&self.shard.subject("filler")).await;
+        if self.conditions.contains(&Condition::LongDeadNode) {
+            self.lose_a_node().await;
+            self.interrupt_nats().await;
+        }
         if self.conditions.contains(&Condition::Stopped) {
             block_in_place(|| self.cluster.nats.stop(FAILING)).unwrap();
         } else if self.conditions.contains(&Condition::Paused) {
@@ -107,6 +118,41 @@ impl Day {
         let log = self.nodes.lock()[0].as_ref().unwrap().server.log();
         let is_denied = self.conditions.iter().any(Condition::denies_deletions);
         assert_eq!(log.contains("NATS does not permit this node"), is_denied);
+    }
+
+    /// The number of times that each of the two nodes has logged a text.
+    fn logged(&self, text: &str) -> [usize; 2] {
+        let nodes = self.nodes.lock();
+        nodes.each_ref().map(|node| node.as_ref().unwrap().server.log().matches(text).count())
+    }
+
+    /// Starts a third node, and kills it. Returns when the others have its shards.
+    async fn lose_a_node(&self) {
+        let third = block_in_place(|| self.cluster.node("c"));
+        third.until_shards(&["a", "b", "c"].map(|name| (name, SHARDS / 3))).await;
+        third.server.kill().unwrap();
+        let is_dead = async || (self.logged("left or failed node=\"c\"") == [1, 1]).then_some(());
+        until(PATIENCE, "the death of the node", is_dead).await;
+        self.until_shared().await;
+    }
+
+    /// Pauses NATS for a lease, and then stops it for another one. No shard may move.
+    async fn interrupt_nats(&mut self) {
+        let changes = ["node joined", "node left", "handed over", "lost a shard"];
+        let before = changes.map(|text| self.logged(text));
+        let pid = self.cluster.nats.pid(0).unwrap();
+        rig::signal(pid, Signal::STOP).unwrap();
+        sleep(DEATH_LEASE).await;
+        rig::signal(pid, Signal::CONT).unwrap();
+        sleep(DEATH_LEASE).await;
+        assert_eq!(changes.map(|text| self.logged(text)), before, "{changes:?} after the pause");
+
+        block_in_place(|| self.cluster.nats.stop(0)).unwrap();
+        sleep(DEATH_LEASE).await;
+        self.cluster.nats.restart(0).unwrap();
+        block_in_place(|| self.cluster.nats.wait(0)).unwrap();
+        sleep(DEATH_LEASE).await;
+        assert_eq!(changes.map(|text| self.logged(text)), before, "{changes:?} after the restart");
     }
 
     fn damage_checkpoint(&mut self) {

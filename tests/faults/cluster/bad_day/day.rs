@@ -11,7 +11,7 @@ use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Client, NatsServers, Request, Response, binary, rig, until};
 use tokio::task::{block_in_place, spawn_blocking};
 
-use super::conditions::Condition;
+use super::conditions::{Condition, DEATH_LEASE};
 use crate::cluster::kit::{Cluster, LONG_LEASE, Node, SHARDS, name_on};
 use crate::cluster::shard::Shard;
 
@@ -54,7 +54,8 @@ impl Day {
             "sync_interval: 2m",
             |_, _, port| port,
         );
-        let cluster = Cluster::on(nats.unwrap(), LONG_LEASE);
+        let has_death = conditions.contains(&Condition::LongDeadNode);
+        let cluster = Cluster::on(nats.unwrap(), if has_death { DEATH_LEASE } else { LONG_LEASE });
         let shard = Shard::open(&cluster, chance % SHARDS as u32).await;
         let day =
             Self { conditions, nodes: Mutex::default(), cluster, shard, model: Mutex::default() };
