@@ -195,6 +195,11 @@ async fn agree_on_shards(
         if purpose != Purpose::Read
             && bucket.create(SHARDS, wanted_value.clone().into()).await.is_ok()
         {
+            // With another account or name, an operator may have expected existing streams.
+            tracing::info!(
+                cluster = bucket.name,
+                "created a new, empty cluster in this NATS account"
+            );
             return Ok(wanted);
         }
         sleep(Duration::from_millis(100)).await;

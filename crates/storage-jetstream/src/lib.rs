@@ -57,9 +57,9 @@ pub use nats::direct::direct_get;
 pub use nats::link::NatsLink;
 pub use nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
 pub use nats::retry::patiently;
-pub use replicas::{ShardReplicas, replicas};
 #[doc(hidden)]
-pub use replicas::{replica_differences, version_warning};
+pub use replicas::{ReplicaCount, replica_differences, version_warning};
+pub use replicas::{ShardReplicas, replicas};
 #[doc(hidden)]
 pub use shards::{ShardStreams, StoreUsage};
 pub use storage::JetStreamStorage;

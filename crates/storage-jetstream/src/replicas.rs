@@ -27,10 +27,34 @@ pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(1);
 /// The NATS servers that replicate a shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardReplicas {
-    /// Number of replicas; 0 if the shard has no leader, so that nothing can be written.
+    /// Number of configured replicas; 0 if the shard has no leader, so that nothing can be written.
     pub count: usize,
     /// Servers that lag behind, or are away.
     pub behind: Vec<String>,
+}
+
+/// The number of replicas that a shard has, and should have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplicaCount {
+    /// The leader and the servers that keep up with it.
+    pub current: usize,
+    /// The number in the configuration of the shard.
+    pub configured: usize,
+}
+
+impl ReplicaCount {
+    /// Returns `None` if the shard has no leader, which alone knows the other replicas.
+    pub(crate) fn of(info: &Info) -> Option<Self> {
+        let configured = ShardReplicas::of(Some(info), MAX_SILENCE).count;
+        (configured > 0).then(|| Self { current: Servers::of(info).current.len(), configured })
+    }
+
+    /// Whether a replica is missing. The list of servers that are behind does not always show that:
+    /// NATS omits a server that an operator has removed, even if no other server has replaced it.
+    pub fn is_degraded(self) -> bool {
+        self.current < self.configured
+    }
 }
 
 /// Queries all shards of the cluster `prefix`, in order. `None` if there is no such cluster, or

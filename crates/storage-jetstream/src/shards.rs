@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use crate::format::names::ClusterNames;
 use crate::nats::options::ConnectError;
 use crate::nats::retry::{TIMEOUT, is_not_ready, lacks_servers, patiently, reason};
-use crate::replicas::{MAX_SILENCE, Servers, ShardReplicas};
+use crate::replicas::ReplicaCount;
 
 /// Number of streams that are created or checked concurrently.
 const AT_ONCE: usize = 8;
@@ -122,6 +122,12 @@ impl ShardStreams {
         self.look().await.into_iter().map(|answer| answer.ok().map(usage)).collect()
     }
 
+    /// The replicas of each shard; `None` for a shard without a leader.
+    #[doc(hidden)]
+    pub async fn replica_counts(&self) -> Vec<Option<ReplicaCount>> {
+        self.look().await.into_iter().map(|answer| ReplicaCount::of(&answer.ok()?)).collect()
+    }
+
     /// The space of all replicas in the account; `None` if JetStream does not answer.
     #[doc(hidden)]
     pub async fn account_usage(&self) -> Option<StoreUsage> {
@@ -189,11 +195,7 @@ impl ShardStreams {
 fn is_degraded(answer: &Result<stream::Info, GetStreamError>) -> bool {
     match answer {
         Err(error) => !is_absent(error),
-        // A server that was removed without a successor is not listed as behind.
-        Ok(info) => {
-            ShardReplicas::of(Some(info), MAX_SILENCE).count == 0
-                || Servers::of(info).current.len() < info.config.num_replicas
-        }
+        Ok(info) => ReplicaCount::of(info).is_none_or(ReplicaCount::is_degraded),
     }
 }
 

@@ -17,6 +17,8 @@ use crate::cluster::kit::{Cluster, LONG_LEASE, Node, SHARDS, name_on};
 use crate::cluster::operators::cluster_command;
 
 const LIMIT: &str = "max_file_store: 4MB";
+/// The log message of the node that creates a cluster.
+const CREATED: &str = "created a new, empty cluster";
 
 /// The first line of a file in the repository that contains a text.
 fn line_with(file: &str, text: &str) -> String {
@@ -26,6 +28,13 @@ fn line_with(file: &str, text: &str) -> String {
 
 fn in_guide(text: &str) -> String {
     line_with("docs/operations/cluster.md", text)
+}
+
+/// The accounts of the guide. Clients without a password are the user of the nodes.
+fn accounts_of_guide() -> String {
+    let users = [in_guide("$ADMIN_PASSWORD }"), in_guide("$NODE_PASSWORD }")].join("\n");
+    let users = users.replace("$ADMIN_PASSWORD", "secret").replace("$NODE_PASSWORD", "other");
+    format!("accounts {{\n{users}\n}}\nno_auth_user: node")
 }
 
 /// A node, and the appends that it has acknowledged. They go to a stream on each shard in turn.
@@ -74,6 +83,7 @@ impl Ledger {
     async fn check(self, cluster: &Cluster) {
         assert!(block_in_place(|| self.node.server.terminate(DEADLINE)).unwrap().success());
         let ledger = Self::start(cluster, self.messages).await;
+        assert!(!ledger.node.server.log().contains(CREATED));
         for shard in 0..SHARDS {
             let expected: String =
                 ledger.messages.iter().skip(shard).step_by(SHARDS).cloned().collect();
@@ -150,22 +160,9 @@ async fn doctor_warns_before_the_limit_of_the_account() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_server_with_a_new_name_receives_all_shards_of_a_removed_one() {
-    if !rig::require(Tool::Nats) {
-        return;
-    }
-    let accounts = in_guide("$SYS").replace("$ADMIN_PASSWORD", "secret");
-    let mut cluster = Cluster::on(NatsServers::start_with(3, &accounts).unwrap(), LONG_LEASE);
-    let mut ledger = Ledger::start(&cluster, Vec::new()).await;
-    ledger.append_to_all().await;
-    cluster.nats.kill(2).unwrap();
-    cluster.nats.configure(2, "server_name: n2", "server_name: n3").unwrap();
-    block_in_place(|| cluster.nats.empty(2)).unwrap();
-    ledger.append_to_all().await;
-    ledger.until_degraded(SHARDS).await;
-
-    let command = in_guide("SERVER.REMOVE").replace("\"c\"", "\"n2\"");
+/// Sends the guide's request that removes a NATS server.
+async fn remove_server(cluster: &Cluster, name: &str) {
+    let command = in_guide("SERVER.REMOVE").replace("\"c\"", &format!("\"{name}\""));
     let quoted: Vec<&str> = command.split('\'').collect();
     let admin = async_nats::ConnectOptions::with_user_and_password("admin".into(), "secret".into());
     let admin = admin.connect(&cluster.nats.urls()[0]).await.unwrap();
@@ -176,6 +173,40 @@ async fn a_server_with_a_new_name_receives_all_shards_of_a_removed_one() {
         (answer.contains("\"success\":true") || answer.contains("not a member")).then_some(())
     };
     until(DEADLINE, "the removal", is_removed).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_and_the_gauge_miss_a_removed_server_without_a_successor() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let nats = NatsServers::start_with(3, &accounts_of_guide()).unwrap();
+    let mut cluster = Cluster::on(nats, LONG_LEASE);
+    let ledger = Ledger::start(&cluster, Vec::new()).await;
+    block_in_place(|| cluster.nats.stop(2)).unwrap();
+    remove_server(&cluster, "n2").await;
+    ledger.until_degraded(SHARDS).await;
+    let findings = format!("warn  {SHARDS} of {SHARDS} shards lack a replica");
+    until_doctor_says(&cluster, true, &findings).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_with_a_new_name_receives_all_shards_of_a_removed_one() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let nats = NatsServers::start_with(3, &accounts_of_guide()).unwrap();
+    let mut cluster = Cluster::on(nats, LONG_LEASE);
+    let mut ledger = Ledger::start(&cluster, Vec::new()).await;
+    assert!(ledger.node.server.log().contains(CREATED));
+    ledger.append_to_all().await;
+    cluster.nats.kill(2).unwrap();
+    cluster.nats.configure(2, "server_name: n2", "server_name: n3").unwrap();
+    block_in_place(|| cluster.nats.empty(2)).unwrap();
+    ledger.append_to_all().await;
+    ledger.until_degraded(SHARDS).await;
+
+    remove_server(&cluster, "n2").await;
     ledger.append_to_all().await;
     ledger.until_degraded(0).await;
     until_doctor_says(&cluster, true, "with 3 replicas").await;

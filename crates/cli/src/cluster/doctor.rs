@@ -17,6 +17,7 @@ use crate::terminal::exit::Failure;
 
 const REMEDY: &str = "see \"A damaged replica\" in docs/operations/cluster.md";
 const FULL_REMEDY: &str = "see \"A full JetStream\" in docs/operations/cluster.md";
+const REPLACE_REMEDY: &str = "see \"Replace a NATS server\" in docs/operations/cluster.md";
 /// The share of a limit from which its use is a warning, as in `deploy/alerts.yaml`.
 const NEARLY_FULL_PERCENT: u64 = 75;
 
@@ -91,14 +92,31 @@ pub(super) async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<
     if unreadable.is_none() && shards.iter().all(|replicas| replicas.count > 0) {
         find_corrupt_streams(nats, &mut findings).await;
     }
-    let fewest = shards.iter().map(|it| it.count).filter(|count| *count > 0).min().unwrap_or(0);
+    report_replicas(bucket, shards.len() as u32, &mut findings).await.map_err(Failure::general)?;
+    if findings.is_fine() { Ok(()) } else { Err(Failure::quiet()) }
+}
+
+/// Counts the current replicas of the shards that have a leader, as the gauge of degraded shards
+/// does.
+async fn report_replicas(
+    bucket: &ClusterBucket,
+    count: u32,
+    findings: &mut Findings,
+) -> Result<(), BucketError> {
+    let shards = bucket.shard_streams(count)?.replica_counts().await;
+    let degraded = shards.iter().flatten().filter(|replicas| replicas.is_degraded()).count();
+    if degraded > 0 {
+        let text = format!("{degraded} of {count} shards lack a replica; {REPLACE_REMEDY}");
+        findings.report(Severity::Warning, &text);
+    }
+    let fewest = shards.iter().flatten().map(|replicas| replicas.current).min().unwrap_or(0);
     let (severity, hint) = if fewest < 3 {
         (Severity::Warning, ": the loss of a NATS server loses records or stops writes")
     } else {
         (Severity::Ok, "")
     };
-    findings.report(severity, &format!("{} shards with {fewest} replicas{hint}", shards.len()));
-    if findings.is_fine() { Ok(()) } else { Err(Failure::quiet()) }
+    findings.report(severity, &format!("{count} shards with {fewest} replicas{hint}"));
+    Ok(())
 }
 
 /// The failure of a check that needs the bucket. After a restart of a full JetStream, that has no
