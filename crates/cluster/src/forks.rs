@@ -13,8 +13,9 @@
 //!   release ----------------------------> drops the reference; the last one ends a deleted source
 //! ```
 //!
-//! A crash in between leaves a reference without a fork, see `lost`.
+//! A crash in between leaves a reference without a fork, see `lost` and `checks`.
 
+mod checks;
 pub(crate) mod lost;
 pub(crate) mod sources;
 

@@ -97,13 +97,15 @@ impl Node {
     fn heartbeat(&self) -> Heartbeat {
         let health = self.storage.jetstream.health();
         let stalls = health.problems().iter().filter(|it| it.kind == StorageProblemKind::Stalled);
+        let stalls = stalls.map(|problem| problem.detail.clone());
+        let unreachable = self.unreachable.lock().warnings();
         let quotas = self.quotas.lock().clone();
         Heartbeat {
             member: self.state(|state, now| state.next_heartbeat(now)),
             rules: digest_of(&self.keeper.retention().rules()),
             quotas,
             time: self.keeper.now(),
-            stalls: stalls.take(MAX_STALLS).map(|problem| problem.detail.clone()).collect(),
+            stalls: unreachable.into_iter().chain(stalls).take(MAX_STALLS).collect(),
         }
     }
 

@@ -10,6 +10,8 @@
 //! ├── silence             ends waits for nodes that are silent
 //! ├── proofs              checks the ownership of shards in their logs after missed heartbeats
 //! ├── owners              has subscriptions look up their streams again when a shard has moved
+//! ├── probes              checks that the other owners respond at their URLs
+//! ├── sources             frees deleted sources whose forks have ended without a release
 //! ├── stopping            has the owners end the live requests that this node has forwarded
 //! └── shards              takes shards over and hands them over, according to the plan
 //! ```
@@ -64,6 +66,7 @@ mod membership;
 mod node;
 mod peers;
 mod platform;
+mod probes;
 mod routing;
 mod stopping;
 mod storage;
@@ -273,7 +276,8 @@ impl Cluster {
     pub async fn shutdown(&self, timeout: Duration) {
         self.leave(timeout / 2).await;
         self.node.keeper.shutdown(timeout / 2).await;
-        // Its process might be stopped before it has asked.
+        // The process `stopping` also ends the forwarded live requests, but `stop` may end that
+        // process before it has contacted their owners.
         self.node.end_forwarded().await;
         self.stop(STOP_TIMEOUT).await;
     }
@@ -313,6 +317,12 @@ impl Cluster {
             let live = state.roster.live(now).map(|(node, _)| node);
             membership::rules::quota_difference(&state.roster.quotas, live)
         })
+    }
+
+    /// A warning for each owner of shards that this node cannot reach.
+    #[doc(hidden)]
+    pub fn unreachable_owners(&self) -> Vec<String> {
+        self.node.unreachable.lock().warnings()
     }
 
     /// The cluster as this node sees it now.
@@ -363,7 +373,8 @@ async fn start(node: &Arc<Node>) -> Result<Supervisor, ChildStartError> {
     let backoff = Backoff::doubling(Duration::from_millis(10), Duration::from_secs(30));
     let policy =
         || StandardPolicy::permanent().intensity(10_000, Duration::from_secs(60)).backoff(backoff);
-    let [heartbeat, silence, proofs, owners, stopping, shards] = [(); 6].map(|()| node.clone());
+    let [heartbeat, silence, proofs, owners, probes, sources, stopping, shards] =
+        [(); 8].map(|()| node.clone());
     let children = vec![
         ChildSpec::task("heartbeat", policy(), move |context| {
             heartbeat.clone().send_heartbeats(context)
@@ -376,6 +387,12 @@ async fn start(node: &Arc<Node>) -> Result<Supervisor, ChildStartError> {
         }),
         ChildSpec::task("owners", policy(), move |context| {
             until_stop_requested(context, owners.clone().watch_owners())
+        }),
+        ChildSpec::task("probes", policy(), move |context| {
+            until_stop_requested(context, probes.clone().probe_owners())
+        }),
+        ChildSpec::task("sources", policy(), move |context| {
+            until_stop_requested(context, sources.clone().check_deleted_sources())
         }),
         ChildSpec::task("stopping", policy(), move |context| {
             until_stop_requested(context, stopping.clone().watch_shutdown())

@@ -4,7 +4,6 @@ pub(crate) mod assignment;
 pub(crate) mod bucket;
 pub(crate) mod clock;
 pub(crate) mod contents;
-pub(crate) mod crashes;
 pub(crate) mod fences;
 pub(crate) mod markers;
 pub(crate) mod roster;

@@ -19,11 +19,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::membership::bucket::ClusterBucket;
 use crate::membership::clock::LeaseClock;
-use crate::membership::crashes::Crashes;
 use crate::membership::fences::Fences;
 use crate::membership::state::{OwnedShard, Route, State, Steps};
 use crate::peers::forwarders::Forwarders;
 use crate::peers::relay::Relay;
+use crate::peers::unreachable::UnreachableNodes;
 use crate::peers::wire::Unanswered;
 
 /// Number of shards that are taken over or handed over concurrently. Shards whose JetStream stream
@@ -96,6 +96,7 @@ pub(crate) struct Node {
     pub(crate) feeds: Mutex<BTreeMap<String, (u64, Arc<TailFeed>)>>,
     pub(crate) relay: Relay,
     pub(crate) forwarders: Forwarders,
+    pub(crate) unreachable: Mutex<UnreachableNodes>,
     /// Answers the questions of other nodes about quotas.
     pub(crate) usage: OnceLock<UsageAnswerer>,
     /// Runs the commands of operators that other nodes forward.
@@ -135,6 +136,7 @@ impl Node {
             feeds: Mutex::default(),
             relay,
             forwarders: Forwarders::default(),
+            unreachable: Mutex::default(),
             usage: OnceLock::new(),
             commands: OnceLock::new(),
             quotas: Mutex::default(),
@@ -240,19 +242,12 @@ impl Node {
 
     /// The process that detects silent nodes.
     pub(crate) async fn detect_silent_nodes(self: Arc<Self>) -> Result<(), ChildFailure> {
-        let mut crashes = Crashes::default();
         let mut before = BTreeSet::new();
         loop {
             sleep(TICK).await;
-            let (live, has_crashed): (BTreeSet<String>, bool) = self.state(|state, now| {
-                let live = state.roster.live(now).map(|(node, _)| node.to_owned()).collect();
-                (live, crashes.update(state.roster.live(now)))
+            let live: BTreeSet<String> = self.state(|state, now| {
+                state.roster.live(now).map(|(node, _)| node.to_owned()).collect()
             });
-            if has_crashed {
-                let keeper = self.keeper.clone();
-                let check = async move { keeper.check_deleted_sources().await };
-                self.tasks.spawn("fork_check", check);
-            }
             before.difference(&live).for_each(|node| tracing::info!(node, "node left or failed"));
             live.difference(&before).for_each(|node| tracing::info!(node, "node joined"));
             self.feeds.lock().retain(|node, _| live.contains(node));

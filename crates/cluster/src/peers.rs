@@ -5,4 +5,5 @@ pub(crate) mod body;
 pub(crate) mod forwarders;
 pub(crate) mod relay;
 pub(crate) mod terms;
+pub(crate) mod unreachable;
 pub(crate) mod wire;

@@ -145,6 +145,9 @@ pub(crate) trait ClusterNode: Send + Sync {
     /// A warning if the live nodes have different quotas.
     fn quota_difference(&self) -> Option<String>;
 
+    /// A warning for each owner of shards that this node cannot reach.
+    fn unreachable_owners(&self) -> Vec<String>;
+
     /// Reloads the certificates of `--cluster-ca` if the file has changed, or if `always` is set.
     /// Returns whether they were reloaded.
     fn refresh_certificates(&self, always: bool) -> BoxFuture<'_, Result<bool, String>>;

@@ -8,15 +8,10 @@ use futures::future::join_all;
 use streamkeeper_testkit::stream::{MOUNT, offset};
 use streamkeeper_testkit::{Connection, Request, Stream, eventually, spawn, until};
 
-use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, Node, SHARDS};
+use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, SHARDS};
 
 /// Maximum time for a takeover on a busy machine.
 const TAKEOVER: Duration = Duration::from_secs(60);
-
-/// Accesses the same stream through another node.
-fn through(node: &Node, stream: &Stream) -> Stream {
-    Stream { address: node.address(), ..stream.clone() }
-}
 
 async fn until_gone(stream: &Stream) {
     eventually("its data is dropped", async || stream.head().await.status == 404).await;
@@ -30,7 +25,7 @@ async fn a_chain_of_forks_spans_all_nodes() {
     for at in 0..6 {
         // Each fork is created through a node that owns neither the fork nor its source.
         let fork = nodes[at % 3].fresh(&format!("chain{at}"), "text/plain").await;
-        let fork = through(&nodes[(at + 1) % 3], &fork);
+        let fork = nodes[(at + 1) % 3].through(&fork);
         let put = chain.last().map_or_else(|| fork.put(), |source| fork.put_fork(source));
         fork.send(&put).await.expect(201);
         fork.append(at.to_string()).await;
@@ -38,11 +33,11 @@ async fn a_chain_of_forks_spans_all_nodes() {
     }
     let (last, ancestors) = chain.split_last().unwrap();
     ancestors[0].append("more of the first").await;
-    let mut reader = through(&nodes[0], last).sse("-1").await;
+    let mut reader = nodes[0].through(last).sse("-1").await;
     assert_eq!(reader.catch_up().await.0.concat(), "012345");
     for node in &nodes {
-        assert_eq!(through(node, last).text().await, "012345");
-        assert_eq!(through(node, &chain[2]).text().await, "012");
+        assert_eq!(node.through(last).text().await, "012345");
+        assert_eq!(node.through(&chain[2]).text().await, "012");
     }
     last.append("6").await;
     assert_eq!(reader.step().await.unwrap().0.as_deref(), Some("6"));
@@ -93,7 +88,7 @@ async fn a_source_elsewhere_decides_as_one_on_the_same_node() {
     assert_eq!(fork.read("offset=-1").await.text(), "[1,2,3,5]");
     let head = fork.head().await.expect(200);
     assert_eq!(head.header("stream-retention-max-messages"), Some("1000"), "it is inherited");
-    assert_eq!(through(&nodes[2], &source).read("offset=-1").await.text(), "[1,2,3,4]");
+    assert_eq!(nodes[2].through(&source).read("offset=-1").await.text(), "[1,2,3,4]");
 
     fork.delete().await.expect(204);
     source.delete().await.expect(204);
@@ -119,7 +114,7 @@ async fn inherited_data_is_read_in_pages_from_other_nodes() {
     fork.append("own").await;
     all.extend(b"own");
     for node in &nodes {
-        assert!(through(node, &fork).bytes().await == all, "{} reads it all", node.name);
+        assert!(node.through(&fork).bytes().await == all, "{} reads it all", node.name);
     }
 }
 
@@ -144,7 +139,7 @@ async fn a_source_drops_what_it_may_and_keeps_what_its_forks_read() {
     }
     eventually("all of that is dropped", async || !earliest().await.contains("39 ")).await;
     for node in &nodes {
-        assert_eq!(through(node, &fork).text().await, inherited);
+        assert_eq!(node.through(&fork).text().await, inherited);
     }
 }
 
@@ -191,15 +186,15 @@ async fn no_fork_fails_because_a_node_stops() {
 async fn forks_outlive_the_owners_of_their_sources() {
     let Some(cluster) = Cluster::start(LEASE) else { return };
     let [first, second, third] = cluster.three().await;
-    let source = through(&first, &second.fresh("source", "text/plain").await);
+    let source = first.through(&second.fresh("source", "text/plain").await);
     source.send(&source.put()).await.expect(201);
     source.append("inherited ").await;
     let forks = [first.fresh("here", "text/plain").await, third.fresh("there", "text/plain").await];
-    let forks = forks.map(|fork| through(&first, &fork));
+    let forks = forks.map(|fork| first.through(&fork));
     for fork in &forks {
         fork.send(&fork.put_fork(&source)).await.expect(201);
     }
-    let idle = through(&first, &third.fresh("idle", "text/plain").await);
+    let idle = first.through(&third.fresh("idle", "text/plain").await);
     idle.send(&idle.put_fork(&source)).await.expect(201);
 
     second.server.kill().unwrap();
@@ -209,7 +204,7 @@ async fn forks_outlive_the_owners_of_their_sources() {
         assert_eq!(fork.text().await, "inherited own");
     }
     // This request waits for the next owner of the source.
-    let late = through(&first, &third.fresh("late", "text/plain").await);
+    let late = first.through(&third.fresh("late", "text/plain").await);
     late.send(&late.put_fork(&source)).await.expect(201);
     assert_eq!(late.text().await, "inherited ");
     first.until_shards(&[("n1", SHARDS / 2), ("n3", SHARDS / 2)]).await;
@@ -243,7 +238,7 @@ async fn a_source_finds_out_that_its_fork_has_ended_with_its_owner() {
     // The source has no owner, so the owner of the fork cannot report the deletion.
     fork.delete().await.expect(204);
     third.server.kill().unwrap();
-    let source = through(&first, &source);
+    let source = first.through(&source);
     until(TAKEOVER, "the source ends", async || (source.head().await.status == 404).then_some(()))
         .await;
 }

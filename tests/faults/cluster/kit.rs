@@ -10,6 +10,7 @@ use std::time::Duration;
 use streamkeeper_client::{Client, RetryPolicy};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, shard_of};
+use streamkeeper_testkit::link::Link;
 use streamkeeper_testkit::rig::{self, Signal, Tool};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{
@@ -82,6 +83,14 @@ impl Cluster {
         self.start_node(nats, name, flags).expect("the node starts")
     }
 
+    /// Starts a node that the other nodes reach through a link. The test reaches it directly.
+    pub(crate) fn node_behind_link(&self, name: &str) -> (Node, Link) {
+        let address = rig::address();
+        let link = Link::new(address.port());
+        let url = format!("http://127.0.0.1:{}", link.port());
+        (self.node_with(name, &["--listen", &address.to_string(), "--advertise", &url]), link)
+    }
+
     /// Starts a node that may refuse to start; the error contains its output.
     pub(crate) fn try_node(&self, name: &str) -> io::Result<Node> {
         self.start_node(&self.nats.urls().join(","), name, &[])
@@ -100,7 +109,10 @@ impl Cluster {
         flags: &[&str],
     ) -> io::Result<Node> {
         let mut command = Command::new(binary);
-        command.args(["--listen", "127.0.0.1:0", "--log-format", "text", "--storage", "jetstream"]);
+        if !flags.contains(&"--listen") {
+            command.args(["--listen", "127.0.0.1:0"]);
+        }
+        command.args(["--log-format", "text", "--storage", "jetstream"]);
         command.args(["--nats", nats, "--node-name", name]);
         command.args(["--shards", &SHARDS.to_string(), "--retention-interval", "20ms"]);
         command.arg("--webhook-allow-localhost");
@@ -167,6 +179,23 @@ impl Node {
     pub(crate) async fn shards(&self) -> BTreeMap<String, Vec<u32>> {
         let mut connection = Connection::open(self.health_address().await).await;
         shards(&connection.send(&Request::new("GET", "/readyz")).await.body)
+    }
+
+    /// Waits until `/readyz` is 200, and its warnings about unreachable nodes contain these texts.
+    pub(crate) async fn until_unreachable(&self, expected: &[&str]) {
+        let is_reported = async || {
+            sleep(Duration::from_millis(200)).await;
+            let mut connection = Connection::open(self.health_address().await).await;
+            let report = connection.send(&Request::new("GET", "/readyz")).await.expect(200).text();
+            let count = report.matches("\"node_unreachable\"").count();
+            (count == expected.len() && expected.iter().all(|it| report.contains(it))).then_some(())
+        };
+        until(DEADLINE, &format!("the warnings {expected:?}"), is_reported).await;
+    }
+
+    /// Accesses a stream through this node.
+    pub(crate) fn through(&self, stream: &Stream) -> Stream {
+        Stream { address: self.address(), ..stream.clone() }
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

@@ -17,6 +17,7 @@ mod fork_storm;
 mod forks;
 pub(crate) mod kit;
 mod large_move;
+mod lost_forks;
 mod lost_shard;
 mod moves;
 mod names;
@@ -33,6 +34,7 @@ pub(crate) mod subscriptions;
 mod terms;
 mod tls;
 mod traffic;
+mod unreachable;
 mod upgrades;
 
 use std::collections::BTreeMap;
@@ -230,4 +232,6 @@ async fn a_node_that_stops_fails_no_request() {
     for worker in workers {
         assert!(worker.await.unwrap() > 0);
     }
+    let log = first.server.log();
+    assert!(!log.contains("cannot reach node"), "{log}");
 }

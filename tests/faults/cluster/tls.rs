@@ -83,12 +83,15 @@ async fn nodes_speak_tls_with_each_other() {
 
     let third = files.node(&cluster, "n3", &new);
     third.until_shards(&["n1", "n2", "n3"].map(|name| (name, SHARDS / 3))).await;
+    let distrusted = format!("node n3 at {}: invalid peer certificate", third.server.url());
+    first.until_unreachable(&[&distrusted]).await;
     write_both(Path::new(&files.ca), &old, &new);
     for name in names() {
         clients[0].stream(&name).append("z").await.unwrap();
         let all = clients[1].stream(&name).read_all("-1").await.unwrap();
         assert_eq!(all.text().unwrap(), "xz", "{name}");
     }
+    first.until_unreachable(&[]).await;
 }
 
 fn write_both(file: &Path, old: &Authority, new: &Authority) {

@@ -22,7 +22,7 @@ pub(crate) struct Heartbeat {
     pub(crate) rules: String,
     pub(crate) quotas: Option<String>,
     pub(crate) time: Timestamp,
-    /// The background work of its storage that keeps failing.
+    /// Its background work that keeps failing: the probes of owners, and the jobs of its storage.
     pub(crate) stalls: Vec<String>,
 }
 

@@ -1,5 +1,6 @@
 //! Forwards requests to other nodes, and returns their responses.
 
+use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -27,6 +28,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use crate::peers::arrival::{Arrival, ClusterKey};
 use crate::peers::body::ReclaimableBody;
 use crate::peers::terms::{TermEnded, Terms, add_terms};
+use crate::peers::wire::{PATH, SIGNATURE};
 
 /// Maximum number of times that a request is forwarded.
 pub(crate) const MAX_HOPS: u8 = 4;
@@ -59,7 +61,13 @@ pub(crate) struct Relay {
     pub(crate) key: ClusterKey,
     trust: Option<PathBuf>,
     /// Replaced when the trusted certificates have changed.
-    client: RwLock<PeerClient>,
+    clients: RwLock<Clients>,
+}
+
+struct Clients {
+    pooled: PeerClient,
+    /// Opens a connection for each request.
+    unpooled: PeerClient,
 }
 
 type PeerClient = Client<HttpsConnector<HttpConnector>, Body>;
@@ -80,15 +88,29 @@ impl Relay {
     /// Trusts nodes whose certificates are signed by those in the file `trust`. Without a file,
     /// trusts those that the system trusts.
     pub(crate) async fn new(key: ClusterKey, trust: Option<PathBuf>) -> Result<Self, TrustError> {
-        let client = RwLock::new(client(trust.clone()).await?);
-        Ok(Self { key, trust, client })
+        let clients = RwLock::new(clients(trust.clone()).await?);
+        Ok(Self { key, trust, clients })
     }
 
     /// Reloads the trusted certificates. Running requests continue.
     pub(crate) async fn read_trust(&self) -> Result<(), TrustError> {
-        let client = client(self.trust.clone()).await?;
-        *self.client.write() = client;
+        let clients = clients(self.trust.clone()).await?;
+        *self.clients.write() = clients;
         Ok(())
+    }
+
+    /// Sends an internal request to the node at `url`, or returns the reason why there is no
+    /// response. An open connection would hide a new firewall rule or an expired certificate.
+    pub(crate) async fn ask_on_new_connection(
+        &self,
+        url: &str,
+        body: Vec<u8>,
+    ) -> Result<Response, String> {
+        let request = Request::post(format!("{url}{PATH}")).header(SIGNATURE, self.key.seal(&body));
+        let request = request.body(Body::from(body)).map_err(|error| error.to_string())?;
+        let client = self.clients.read().unpooled.clone();
+        let response = client.request(request).await.map_err(|error| cause(&error))?;
+        Ok(response.map(Body::new))
     }
 
     /// Sends a request to the node at `url`. `silent` is cancelled when that node is considered
@@ -143,7 +165,7 @@ impl Relay {
         }
         relayed.uri = target;
         let (relayed, body) = ReclaimableBody::lend(relayed, body, terms.is_some());
-        let client = self.client.read().clone();
+        let client = self.clients.read().pooled.clone();
         let response = tokio::select! {
             response = client.request(relayed) => response,
             () = silent.cancelled() => return Err(ForwardError::Unknown("the node sends no heartbeats".to_owned())),
@@ -179,7 +201,7 @@ fn passed_on(response: Response, silent: CancellationToken) -> Response {
 
 /// Connections to trusted nodes. They use HTTP/1.1, because the number of streams of an HTTP/2
 /// connection is limited, and live reads occupy them for a long time.
-async fn client(trust: Option<PathBuf>) -> Result<PeerClient, TrustError> {
+async fn clients(trust: Option<PathBuf>) -> Result<Clients, TrustError> {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
@@ -189,17 +211,23 @@ async fn client(trust: Option<PathBuf>) -> Result<PeerClient, TrustError> {
         .https_or_http()
         .enable_http1()
         .wrap_connector(connector);
-    let client = Client::builder(TokioExecutor::new())
+    let pooled = Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_TIMEOUT)
-        .build(connector);
-    Ok(client)
+        .build(connector.clone());
+    let unpooled = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
+    Ok(Clients { pooled, unpooled })
 }
 
 /// The cause of an error: the innermost one is the most specific.
-fn cause(error: &dyn std::error::Error) -> String {
+fn cause(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source());
-    causes.last().map_or_else(|| error.to_string(), ToString::to_string)
+    let cause = causes.last().unwrap_or(error);
+    match cause.downcast_ref::<io::Error>().map(io::Error::kind) {
+        // Its own text is "deadline has elapsed".
+        Some(io::ErrorKind::TimedOut) => "the connection timed out".to_owned(),
+        _ => cause.to_string(),
+    }
 }
 
 /// Removes headers that belong to one connection, including those that `Connection` lists (RFC

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use axum::response::{IntoResponse, Response};
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use streamkeeper_http::Problem;
 
 /// Shards, each with a term.
@@ -60,11 +60,12 @@ impl TermEnded {
 
 impl IntoResponse for TermEnded {
     fn into_response(self) -> Response {
-        let problem = match self {
-            Self::BeforeWrite => Problem::no_owner(),
-            Self::DuringWrite => Problem::node_lost(),
+        let response = match self {
+            // A problem would be logged as a failure, but the sender just tries the next owner.
+            Self::BeforeWrite => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+            Self::DuringWrite => Problem::node_lost().into_response(),
         };
-        ([(TERM_ENDED, self.word())], problem).into_response()
+        ([(TERM_ENDED, self.word())], response).into_response()
     }
 }
 

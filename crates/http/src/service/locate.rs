@@ -133,9 +133,9 @@ impl StreamService {
 
 /// Refusals by a node of a cluster.
 impl Problem {
-    /// 503: no node serves the stream now.
+    /// 503: the stream is moving to another node, or its owner cannot be reached.
     pub fn no_owner() -> Self {
-        let detail = "no node of the cluster serves this stream at the moment; another node is taking it over";
+        let detail = "no node that serves this stream can be reached at the moment; if this continues, see the warnings of /readyz";
         Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "no_owner", detail)
     }
 

@@ -333,6 +333,10 @@ impl ClusterNode for Node {
         self.cluster.quota_difference()
     }
 
+    fn unreachable_owners(&self) -> Vec<String> {
+        self.cluster.unreachable_owners()
+    }
+
     fn refresh_certificates(&self, always: bool) -> BoxFuture<'_, Result<bool, String>> {
         Box::pin(async move {
             if !self.ca.changed().await && !always {

@@ -160,6 +160,8 @@ impl Health {
         warnings.extend(quarantined(self.backend.keeper.quarantined_count()));
         warnings.extend(delayed(self.backend.keeper.delayed().len()));
         warnings.extend(many_producers(&self.backend.keeper.high_producer_counts()));
+        let unreachable = self.backend.node.iter().flat_map(|node| node.unreachable_owners());
+        warnings.extend(unreachable.map(|detail| Reason { code: "node_unreachable", detail }));
         warnings.extend(self.configuration_warnings());
         if logging::is_failing() {
             let detail = "log events cannot be written to standard error".to_owned();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
+use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::Backoff;
 use tokio::time::sleep;
 
@@ -93,8 +94,8 @@ impl Registry {
         });
     }
 
-    /// Checks the deleted sources that are kept for forks. Another system has crashed and may have
-    /// ended forks without releasing them.
+    /// Checks the deleted sources that are kept for forks. Another system may have ended forks
+    /// without releasing them.
     pub(crate) async fn check_deleted_sources(&self) {
         for source in self.deleted_sources() {
             if self.search(&source).await.is_err() {
@@ -148,7 +149,14 @@ impl Registry {
     async fn attempt(&self, step: &Step) -> Result<(), Unavailable> {
         match step {
             Step::Search { source } => self.search(source).await,
-            Step::Resolve { source, fork, name } => self.resolve(name, source, *fork).await,
+            Step::Resolve { source, fork, name } => match self.resolve(name, source, *fork).await {
+                Err(Unavailable::Storage(StorageError::Fenced))
+                    if self.runtime.fork_sources.is_some() =>
+                {
+                    self.leave_to_next_owner(name, *fork).await
+                }
+                outcome => outcome,
+            },
             Step::Release { source, fork } => match &self.runtime.fork_sources {
                 Some(sources) => sources.release(source, *fork).await,
                 None => self.try_release(source, *fork).await,
@@ -187,6 +195,21 @@ impl Registry {
         if is_absent {
             self.release_source(source.clone(), fork);
         }
+        Ok(())
+    }
+
+    /// Stops reporting a fork as being created, because its name has moved to another system. The
+    /// next check of the source then learns from that system whether the fork exists.
+    async fn leave_to_next_owner(
+        &self,
+        name: &StreamName,
+        fork: StreamId,
+    ) -> Result<(), Unavailable> {
+        // During a handover, the storage refuses loads but may still complete the fork's commit.
+        if !matches!(self.is_absent(Some(name), fork).await, Err(StorageError::Fenced)) {
+            return Err(Unavailable::Restarting);
+        }
+        self.fork_settled(fork);
         Ok(())
     }
 }

@@ -1,0 +1,83 @@
+//! The process that checks whether this node reaches the owners of shards.
+//!
+//! Heartbeats travel through NATS, so they do not show that a firewall, a wrong URL or a
+//! certificate blocks the requests between nodes. A probe takes the path of those requests. Its
+//! failure is only reported: the fault may be on either side, so no shard moves.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use http::StatusCode;
+use streamkeeper_supervisor::ChildFailure;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::node::Node;
+use crate::peers::unreachable::Probed;
+use crate::peers::wire::{Envelope, ForkQuestion, Question, UnknownForks, read};
+
+/// Time between two probes of a node.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum time for a probe.
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+impl Node {
+    /// Runs until the node stops.
+    pub(crate) async fn probe_owners(self: Arc<Self>) -> Result<(), ChildFailure> {
+        loop {
+            let next = Instant::now() + INTERVAL;
+            let owners = self.other_owners();
+            let outcomes = join_all(owners.iter().map(|owner| self.probe(owner))).await;
+            let begun = self.unreachable.lock().update(owners.into_iter().zip(outcomes));
+            begun.iter().for_each(|warning| tracing::warn!("{warning}"));
+            sleep_until(next).await;
+        }
+    }
+
+    /// The other nodes that have shards. One that is about to stop may have closed its port.
+    fn other_owners(&self) -> Vec<Probed> {
+        self.state(|state, now| {
+            let others = state.roster.live(now).filter(|(node, _)| *node != self.name);
+            let owners = others.filter(|(_, member)| !member.leaving && !member.shards.is_empty());
+            let owners = owners.map(|(node, member)| Probed {
+                node: node.to_owned(),
+                start: member.start,
+                url: member.url.clone(),
+            });
+            owners.collect()
+        })
+    }
+
+    /// Checks that an owner responds at its URL. Returns the reason if it does not.
+    async fn probe(&self, owner: &Probed) -> Result<(), String> {
+        let answer = timeout(TIMEOUT, self.ask_for_shards(&owner.url)).await;
+        let answer = answer.map_err(|_| format!("no response within {TIMEOUT:?}"))??;
+        // With a URL such as `localhost`, the probe reaches the wrong node.
+        let responder = self.state(|state, now| {
+            answer.shards.iter().find_map(|(shard, term)| {
+                state.roster.owner(*shard, now).filter(|known| known.term == *term)
+            })
+        });
+        match responder {
+            Some(other) if other.node != owner.node => {
+                Err(format!("node {} responds there", other.node))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Sends a search for no forks. Every release answers it without any work, and lists its shards.
+    async fn ask_for_shards(&self, url: &str) -> Result<UnknownForks, String> {
+        let question = Question::Fork(ForkQuestion::Unknown(Vec::new()));
+        let envelope = Envelope { shard: None, terms: None, question };
+        let body = serde_json::to_vec(&envelope).map_err(|error| error.to_string())?;
+        let response = self.relay.ask_on_new_connection(url, body).await?;
+        // The reason omits the body, which may come from any program.
+        match response.status() {
+            StatusCode::OK => {
+                read(response).await.map_err(|_| "the response is not that of a node".to_owned())
+            }
+            status => Err(format!("the response has the status {status}")),
+        }
+    }
+}
