@@ -17,12 +17,14 @@ module.exports = [
   },
   { files: ["**/*.mjs"], languageOptions: { sourceType: "module" } },
   {
-    ignores: ["answers/", "chats/", "client/", "resumable-stream/"].map((folder) => `${folder}**`),
+    ignores: ["answers/", "chats/", "client/", "prompt/", "resumable-stream/"].map(
+      (folder) => `${folder}**`,
+    ),
     languageOptions: { globals: globals.node },
   },
   {
     // This code also runs where there are only web APIs.
-    files: ["answers/**", "chats/**", "client/**", "resumable-stream/**"],
+    files: ["answers/**", "chats/**", "client/**", "prompt/**", "resumable-stream/**"],
     languageOptions: { globals: globals["shared-node-browser"] },
   },
 ]

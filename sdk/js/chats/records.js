@@ -13,6 +13,8 @@
  *   answers to the pending ones, although other calls remain open. It throws a refusal
  * @property {(message: any) => boolean} [hasContent] whether an unfinished answer is worth more
  *   than the answer that it would replace
+ * @property {(id: string, metadata: unknown) => Message[]} [emptyAnswer] the message to store
+ *   for a run without output, if its metadata says why
  * @property {(message: any) => Message[]} [forModel] omits the parts that providers refuse, and
  *   the message if none remains
  * @property {(message: any) => string | undefined} [problemOf] the reason why a message of the

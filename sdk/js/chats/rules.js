@@ -208,8 +208,10 @@ function decideEnd(format, turn, events, closedAs) {
   const replacesAnswer = turn.kind === "regenerate" && length > turn.place
   const isKept = (/** @type {Message} */ message) =>
     !replacesAnswer || (format.hasContent?.(message) ?? true)
-  const messages =
-    how === "done" ? drafted : drafted.filter(isKept).map((message) => format.repair(message))
+  let messages = drafted
+  if (!drafted.length && !replacesAnswer)
+    messages = format.emptyAnswer?.(turn.reply, metadataOf(events)) ?? []
+  else if (how !== "done") messages = drafted.filter(isKept).map((it) => format.repair(it))
   // A stop of a waiting answer calls `onEnd` again, when the run may be deleted.
   const isWaiting = how === "done" && messages.some((message) => format.isWaiting(message))
   const metadata = isWaiting ? metadataOf(events) : undefined

@@ -12,6 +12,7 @@ const ALLOWED = {
   answers: ["client", "answers"],
   "resumable-stream": ["client", "resumable-stream"],
   chats: ["client", "answers", "chats"],
+  prompt: ["client", "chats", "prompt"],
 }
 
 const sources = (folder) =>

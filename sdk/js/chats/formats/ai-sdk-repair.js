@@ -140,4 +140,4 @@ const asFailure = (call) => ({
   errorText: `${MAY_HAVE_RUN} Its last output was: ${JSON.stringify(call.output)}`,
 })
 
-module.exports = { closePart, isContent, lacksResult, partsForModel, repairParts }
+module.exports = { closePart, isBlank, isContent, lacksResult, partsForModel, repairParts }

@@ -41,6 +41,12 @@ def has_content(format: ChatFormat, message: Message) -> bool:
     return bool(check(message)) if check else True
 
 
+def empty_answer(format: ChatFormat, id: str, metadata: object) -> list[Message]:
+    """The message to store for a run without output, if its metadata says why."""
+    make: Callable[[str, object], list[Message]] | None = getattr(format, "_empty_answer", None)
+    return make(id, metadata) if make else []
+
+
 def for_model(format: ChatFormat, message: Message) -> list[Message]:
     """A message without the parts that providers refuse. Empty if no part remains."""
     convert: Callable[[Message], list[Message]] | None = getattr(format, "_for_model", None)

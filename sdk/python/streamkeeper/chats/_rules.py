@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 from ._errors import ChatError, busy, invalid, stale
-from ._extensions import collector_of, has_content, with_answers
+from ._extensions import collector_of, empty_answer, has_content, with_answers
 from ._json import Members, is_equal, member, omit, pick
 from ._metadata import metadata_of
 from ._records import Record, State, draft_of, ids_of, is_turn, replay, run_of
@@ -161,8 +161,11 @@ def decide_end(format: ChatFormat, turn: Record, events: list[Any], closed_as: E
         error = "The answer does not have the format of this chat."
     how = "failed" if closed_as == "done" and error is not None else closed_as
     length = turn["from"] + len(turn["messages"])
-    if how != "done":
-        if turn["kind"] == "regenerate" and length > turn["place"]:
+    replaces_answer = turn["kind"] == "regenerate" and length > turn["place"]
+    if not messages and not replaces_answer:
+        messages = empty_answer(format, turn["reply"], metadata_of(events))
+    elif how != "done":
+        if replaces_answer:
             messages = [message for message in messages if has_content(format, message)]
         messages = [format.repair(message) for message in messages]
     # A stop of a waiting answer calls `on_end` again, when the run may be deleted.

@@ -36,10 +36,10 @@ class Completion:
     """One call of the model. Its text streams, and its tool calls follow at the end."""
 
     def __init__(self, usage: Usage) -> None:
+        self.finish_reason: str | None = None
         self._usage = usage
         self._calls: list[_Call] = []
         self._has_text = False
-        self._is_complete = False
         self._reasoning: list[str] = []
         """The pieces of DeepSeek's `reasoning_content`, which may all be empty."""
         self._stored_pieces = 0
@@ -52,13 +52,14 @@ class Completion:
             yield from self._usage.report(self, tokens)
         # An event with the usage has no choice, and one of a content filter has no delta.
         for choice in (event.choices or ())[:1]:
-            self._is_complete = self._is_complete or choice.finish_reason is not None
+            if choice.finish_reason is not None and not self.finish_reason:
+                self.finish_reason = choice.finish_reason
             if choice.delta:
                 yield from self._delta(choice.delta)
 
     def end(self) -> Iterator[Chunk]:
         """The chunks that complete the step."""
-        if not self._is_complete:
+        if self.finish_reason is None:
             message = "the model's response ended without a finish_reason"
             raise AnswerError("not_event_stream", message)
         if self._has_text:

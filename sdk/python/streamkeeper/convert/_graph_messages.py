@@ -8,6 +8,7 @@ import re
 import typing
 from typing import Any, Dict, Iterator, Optional, Sequence, Tuple
 
+from ..chats._json import member
 from . import _chunks as chunks
 from ._chunks import Chunk, Part
 from ._steps import Step
@@ -85,6 +86,15 @@ def texts_in(value: Any) -> Iterator[str]:
             yield from texts_in(each)
     elif isinstance(value, importlib.import_module("langchain_core.messages").BaseMessage):
         yield str(value.text)
+
+
+def finish_reason_of(answer: list[Any]) -> object:
+    """The provider's reason for the end of the model's last message."""
+    written = list(filter(_is_from_model, answer))
+    metadata = written[-1].response_metadata if written else {}
+    # Anthropic and OpenAI's Responses API have their own members.
+    incomplete = member(metadata.get("incomplete_details"), "reason")
+    return metadata.get("finish_reason") or metadata.get("stop_reason") or incomplete
 
 
 def _is_from_model(message: Any) -> bool:

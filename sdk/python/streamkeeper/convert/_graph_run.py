@@ -14,7 +14,15 @@ from .._client.options import require
 from .._client.tasks import logger
 from . import _chunks as chunks
 from ._chunks import Chunk, Part
-from ._graph_messages import Approvals, answer_of, approvals_of, as_objects, steps_of, texts_in
+from ._graph_messages import (
+    Approvals,
+    answer_of,
+    approvals_of,
+    as_objects,
+    finish_reason_of,
+    steps_of,
+    texts_in,
+)
 from ._model_calls import HiddenText, TextSoFar, UsageSoFar
 from ._prompt import denial_text
 from ._repair import messages_of
@@ -96,6 +104,10 @@ class GraphRun:
                 "the answer is empty, because the graph kept no AI message in `messages`"
             )
         yield from self._shown.show(self._steps, is_final=True)
+
+    def finish_reason(self) -> object:
+        """The provider's reason for the end of the answer, if it has reported one."""
+        return finish_reason_of(self._answer())
 
     def approval_requests(self, thread: str) -> list[Chunk]:
         """One chunk for each interrupt. Call it after `finish`."""

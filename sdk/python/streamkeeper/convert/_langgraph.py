@@ -19,12 +19,14 @@ from .._client.options import require
 from .._client.tasks import spawn
 from ..chats import Turn
 from ._chunks import Chunk, Part, aclosing
+from ._ending import continued_answer, finish_chunk, mark_ending
 from ._files import MEDIA_TYPES
 from ._graph_messages import graph_input
 from ._graph_run import GraphRun
 from ._model_calls import ModelCalls
 from ._prompt import calls_of, convert_messages
 from ._repair import RepairMessages
+from ._turns import Prompt
 
 _CHAT = "streamkeeper_chat"
 """The member of a checkpoint's metadata that names its chat."""
@@ -37,12 +39,15 @@ async def langgraph_answer(
     state: Mapping[str, Any] | None = None,
     config: Mapping[str, Any] | None = None,
     media_types: Collection[str] = MEDIA_TYPES,
+    prompt: Prompt | None = None,
     **options: Any,
 ) -> AsyncGenerator[Chunk, None]:
     """Runs the graph until it ends, or until a tool waits for the user's approval.
 
     The stored answer equals the graph's final messages after the history, even if other text has
-    streamed before. The message's metadata contains the `usage` of this run's model calls.
+    streamed before. The message's metadata contains the `usage` of this run's model calls. If
+    the token limit or a content filter has ended the last AI message, the metadata also contains
+    `isPartial` and `finishReason`.
 
     * If the graph changes, removes, trims or summarizes messages of the answer, the chat does the
       same, even to tool calls that have run. Changes of the earlier history are ignored.
@@ -76,13 +81,29 @@ async def langgraph_answer(
         state: The graph's other input, besides `messages`.
         config: LangGraph's configuration. Its `thread_id` is replaced.
         media_types: The types of the files that the model receives. Others become a note.
+        prompt: Takes the history, and returns the messages for the model. Pass `to_prompt`, or a
+            function that calls it. The answer then also passes through `mark_ending`.
         options: Further arguments of `astream`, such as `context`.
     """
+    history = convert_messages(prompt(turn.messages) if prompt else turn.messages, media_types)
+    answer = _run_graph(turn, graph, history, state or {}, config or {}, options)
+    async with aclosing(mark_ending(answer) if prompt else answer) as output:
+        async for chunk in output:
+            yield chunk
+
+
+async def _run_graph(
+    turn: Turn,
+    graph: Any,
+    prompt: list[Part],
+    state: Mapping[str, Any],
+    given_config: Mapping[str, Any],
+    options: Mapping[str, Any],
+) -> AsyncGenerator[Chunk, None]:
     checkpointer = graph.checkpointer
     decided = _decided_calls(turn)
     thread = decided[0]["approval"]["id"].partition(":")[0] if decided else secrets.token_hex(16)
-    config = _configure(config or {}, thread, turn.name)
-    prompt = convert_messages(turn.messages, media_types)
+    config = _configure(given_config, thread, turn.name)
     question = next((it["content"] for it in reversed(prompt) if it["role"] == "user"), None)
     run = GraphRun(question)
     # `with_config` adds callbacks. Those in the `config` of a call may replace the graph's own.
@@ -97,7 +118,7 @@ async def langgraph_answer(
         else:
             # An approval that the user has passed over can no longer be answered.
             await delete_checkpoints(graph, turn.name)
-            input = {**(state or {}), "messages": graph_input(prompt, graph)}
+            input = {**state, "messages": graph_input(prompt, graph)}
         async with aclosing(_events(graph, input, config, options)) as events:
             async for event in events:
                 for chunk in run.convert(event):
@@ -106,7 +127,7 @@ async def langgraph_answer(
             yield chunk
         requests = run.approval_requests(thread)
         require(checkpointer or not requests, "approvals need a graph with a checkpointer")
-        for chunk in [*requests, {"type": "finish"}]:
+        for chunk in [*requests, finish_chunk(run.finish_reason(), continued_answer(turn))]:
             yield chunk
         is_waiting = bool(requests)
     finally:

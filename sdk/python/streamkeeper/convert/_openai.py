@@ -24,17 +24,16 @@ from ..chats import AiSdk, Turn
 from . import _chunks as chunks
 from ._chunks import Chunk, Part, aclosing
 from ._completion import Completion
+from ._ending import continued_answer, finish_chunk, is_refusal, mark_ending
 from ._files import MEDIA_TYPES
 from ._prompt import calls_of, to_openai, tool_name, without_files, without_provider_members
+from ._turns import Prompt
 from ._usage import Usage
 
 CallModel = Callable[[Any], Union[Awaitable[Any], AsyncIterable[Any]]]
 Tools = Mapping[str, Callable[..., object]]
 
 _TOOL_FAILED = "The tool failed."
-
-_REFUSALS = (400, 413, 415, 422)
-"""The statuses with which providers refuse the content of a prompt."""
 
 
 async def openai_answer(
@@ -45,12 +44,15 @@ async def openai_answer(
     needs_approval: Collection[str] = (),
     max_steps: int = 10,
     media_types: Collection[str] = MEDIA_TYPES,
+    prompt: Prompt | None = None,
 ) -> AsyncGenerator[Chunk, None]:
     """Calls the model and its tools until the model has answered, or a call waits for the user.
 
-    The message's metadata contains the `usage` of this run, if the provider reports it. If the
-    provider refuses a prompt, the call is repeated without the files of earlier questions, and then
-    also without the provider's own members in earlier answers.
+    The message's metadata contains the `usage` of this run, if the provider reports it. After the
+    token limit or a content filter, it also contains `isPartial` and `finishReason`.
+
+    If the provider refuses a prompt, the call is repeated without the files of earlier questions,
+    and then also without the provider's own members in earlier answers.
 
     A refusal has the status 400, 413, 415 or 422, and is logged as a warning. The provider's own
     members are Gemini's `extra_content` and DeepSeek's `reasoning_content`. The chat stores them in
@@ -66,10 +68,13 @@ async def openai_answer(
         needs_approval: The names of the tools that run only after the user's approval.
         max_steps: The calls of the model in one run. An answer that needs more fails.
         media_types: The types of the files that the model receives. Others become a note.
+        prompt: Takes the history, and returns the messages for the model. Pass `to_prompt`, or a
+            function that calls it. The answer then also passes through `mark_ending`.
     """
     require(not isinstance(needs_approval, str), "needs_approval must be a list of tool names")
-    answer = _Answer(turn, call_model, tools or {}, needs_approval, media_types)
-    async with aclosing(answer.run(max_steps)) as output:
+    answer = _Answer(turn, call_model, tools or {}, needs_approval, media_types, prompt)
+    run = answer.run(max_steps)
+    async with aclosing(mark_ending(run) if prompt else run) as output:
         async for chunk in output:
             answer.draft.push(chunk)
             yield chunk
@@ -85,8 +90,12 @@ class _Answer:
         tools: Tools,
         needs_approval: Collection[str],
         media_types: Collection[str],
+        prompt: Prompt | None,
     ) -> None:
-        continued = turn.messages[-1] if turn.kind == "continue" else None
+        continued = continued_answer(turn)
+        self._continued = continued
+        self._select = prompt or list
+        self._finish_reason: str | None = None
         self.draft = AiSdk().draft("", continued)
         self._history = turn.messages[:-1] if continued else turn.messages
         self._call_model = call_model
@@ -114,18 +123,18 @@ class _Answer:
                     async for chunk in output:
                         yield chunk
             except Exception as error:
-                if getattr(error, "status_code", None) not in _REFUSALS or not self._reduce():
+                if not is_refusal(error) or not self._reduce():
                     raise
                 logger.warning("the provider has refused a prompt, which is now reduced: %s", error)
                 continue
             steps += 1
             if len(self._calls()) == known:
                 break
-        yield {"type": "finish"}
+        yield finish_chunk(self._finish_reason, self._continued)
 
     def _prompt(self) -> list[Any]:
         messages = [*self._history, *as_json(self.draft.messages())]
-        return to_openai(messages, media_types=self._media_types)
+        return to_openai(self._select(messages), media_types=self._media_types)
 
     def _reduce(self) -> bool:
         """Omits content of earlier turns that may block the chat. Returns whether there was any."""
@@ -156,6 +165,7 @@ class _Answer:
             async for event in stream:
                 for chunk in completion.push(event):
                     yield chunk
+        self._finish_reason = completion.finish_reason
         for chunk in completion.end():
             yield chunk
 

@@ -11,9 +11,9 @@ from ..chats import Message
 from ..chats._json import member, omit
 from ._chunks import Chunk, Part
 from ._files import MEDIA_TYPES, file_block, file_note
+from ._messages import NO_ANSWER, NO_QUESTION
 
 _DENIED = "The user has declined this call."
-_NO_TEXT = "[The user has written nothing.]"
 
 _PROVIDER = "chatCompletions"
 """The key in a part's provider metadata for the members that a provider wants back."""
@@ -37,7 +37,7 @@ def to_openai(
     for message in convert_messages(messages, media_types):
         # Gemini accepts a call only after a question or a result. The user may have removed that.
         if "tool_calls" in message and (not prompt or prompt[-1]["role"] not in ("user", "tool")):
-            prompt.append({"role": "user", "content": _NO_TEXT})
+            prompt.append({"role": "user", "content": NO_QUESTION})
         prompt.append(message)
     return prompt
 
@@ -51,8 +51,7 @@ def convert_messages(messages: Sequence[Message], media_types: Collection[str]) 
             content = _user_content(message["parts"], media_types)
             prompt.append({"role": message["role"], "content": content})
             continue
-        for step in _steps(message["parts"]):
-            prompt += _assistant_messages(step)
+        prompt += _answer_messages(message["parts"])
     return prompt
 
 
@@ -100,7 +99,7 @@ def _user_content(parts: list[Part], media_types: Collection[str]) -> object:
             content.append({"type": "text", "text": part["text"]})
     if all(block["type"] == "text" for block in content):
         # Some compatible servers accept only a string.
-        return "\n\n".join(block["text"] for block in content) or _NO_TEXT
+        return "\n\n".join(block["text"] for block in content) or NO_QUESTION
     return content
 
 
@@ -113,6 +112,14 @@ def _steps(parts: list[Part]) -> list[list[Part]]:
         else:
             steps[-1].append(part)
     return steps
+
+
+def _answer_messages(parts: list[Part]) -> list[Part]:
+    messages = [message for step in _steps(parts) for message in _assistant_messages(step)]
+    # DeepSeek demands reasoning in each message after a call, also in the note of `to_prompt`.
+    if messages and messages[-1]["content"] == NO_ANSWER:
+        messages[-1].update(_stored(parts, "reasoning_content"))
+    return messages
 
 
 def _assistant_messages(step: list[Part]) -> Iterator[Part]:

@@ -80,7 +80,7 @@ def parts_for_model(parts: list[Members]) -> list[Members]:
             continue
         if kind == "step-start":
             is_step_end = True
-        elif is_step_end and (kind == "reasoning" or _is_blank(part)):
+        elif is_step_end and (kind == "reasoning" or is_blank(part)):
             continue
         elif _is_output(part):
             is_step_end = False
@@ -100,7 +100,7 @@ def _is_unfinished(part: Members) -> bool:
     return is_running or state in ("streaming", "input-streaming")
 
 
-def _is_blank(part: Members) -> bool:
+def is_blank(part: Members) -> bool:
     """Google sends the signature of its reasoning in an empty text."""
     if part.get("type") != "text" or is_content(part):
         return False

@@ -1,0 +1,72 @@
+// The step from a chat's history to the prompt of a model, for `keep` and for chats.
+
+/** A UI message of the AI SDK, or a message with text as its `content`. */
+export interface PromptMessage {
+  role: "system" | "user" | "assistant"
+  parts?: readonly unknown[]
+  content?: unknown
+  metadata?: unknown
+}
+
+export interface PromptOptions<Message> {
+  /** The largest sum of `measure` over the prompt. Leave room for the answer and for your tools. */
+  budget?: number
+  /** The size of a message, in any unit. Required with `budget`. */
+  measure?: (message: Message) => number
+}
+
+/**
+ * Returns the messages of a history in a form that strict providers accept. The history is not
+ * changed. Pass the result to `convertToModelMessages`, and never store it.
+ *
+ * * System messages come first, as one message.
+ * * Roles alternate, beginning with the user. A question without an answer is joined to the next
+ *   one, so the model still sees it after a stop or a failure. Adjacent answers are joined too.
+ * * Empty answers and blank text are left out. An open tool call becomes an error or a denial,
+ *   except for an approval that the last message has just received.
+ * * A short note stands in for an empty or missing question, and for the last text of an answer
+ *   that has ended with a tool result.
+ * * An earlier answer that {@link markEnding} has marked as refused is left out, with the questions
+ *   that it answers. The newest question always remains, so a regeneration sends it again.
+ * * With a `budget`, the oldest whole turns are left out until the rest fits. System messages and
+ *   the newest turn remain, even if they exceed it.
+ *
+ * @throws an `AnswerError` with the code `invalid_option` for an unknown role or a wrong option
+ */
+export function toPrompt<Message extends PromptMessage>(
+  messages: readonly Message[],
+  options?: PromptOptions<Message>,
+): Message[]
+
+/** The metadata of an answer. */
+export interface EndingMetadata {
+  /** True unless the model has completed the answer. */
+  isPartial: boolean
+  /**
+   * The AI SDK's finish reason, such as `length` or `content-filter`. It is `refused` after a
+   * [refusal]{@link isRefusal}, or if a content filter has allowed no output. A stop sets none.
+   */
+  finishReason?: string
+}
+
+/** Options of the AI SDK's `toUIMessageStream`. */
+export interface EndingOptions {
+  messageMetadata(event: {
+    part: { type: string; error?: unknown; finishReason?: string }
+  }): EndingMetadata | undefined
+  /** A text for the user. It contains nothing of the error, which may quote a secret. */
+  onError(error: unknown): string
+  redactToolErrors: false
+}
+
+/**
+ * Returns the options with which one answer records its ending in its metadata:
+ * `toUIMessageStream({ stream, ...markEnding() })`.
+ */
+export function markEnding(): EndingOptions
+
+/**
+ * Whether a provider has refused a prompt for its content or size: the error has the `statusCode`
+ * or `status` 400, 413, 415 or 422, or is the AI SDK's `UnsupportedFunctionalityError`.
+ */
+export function isRefusal(error: unknown): boolean

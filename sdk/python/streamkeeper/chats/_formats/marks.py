@@ -1,0 +1,21 @@
+"""The metadata by which an answer says why it is incomplete.
+
+`mark_ending` writes it, and the npm package's chats/FORMAT.md describes it.
+"""
+
+from __future__ import annotations
+
+from .._json import member
+
+CUT = ("length", "content-filter")
+"""The finish reasons of an answer that the provider has ended early without an error."""
+
+
+def is_refused(metadata: object) -> bool:
+    """Whether the provider has refused the answer's prompt."""
+    return member(metadata, "isPartial") is True and member(metadata, "finishReason") == "refused"
+
+
+def is_cut(metadata: object) -> bool:
+    """Whether the token limit or a content filter has ended the answer."""
+    return member(metadata, "isPartial") is True and member(metadata, "finishReason") in CUT

@@ -1,0 +1,97 @@
+"""Records in an answer's metadata how it has ended, for pages and for later prompts."""
+
+from __future__ import annotations
+
+from typing import AsyncGenerator
+
+from ..chats import Message, Turn
+from ..chats._formats.marks import CUT, is_cut
+from ..chats._json import merge
+from ._chunks import Chunk, aclosing
+
+_REFUSALS = (400, 413, 415, 422)
+"""The statuses with which providers refuse the content or the size of a prompt."""
+
+_OUTPUT = ("text-delta", "reasoning-delta", "tool-input-start", "tool-input-available", "file")
+"""Chunks which show that the provider has accepted the prompt."""
+
+_REFUSED = "The model refused this question. It may be too long."
+
+_REASONS = {
+    "stop": ("stop", "end_turn", "stop_sequence"),
+    "tool-calls": ("tool_calls", "tool_use"),
+    "length": ("length", "max_tokens", "max_output_tokens", "model_context_window_exceeded"),
+    "content-filter": ("content_filter", "refusal", "safety", "recitation", "prohibited_content"),
+}
+"""For each finish reason of the AI SDK, its names at OpenAI, Anthropic and Gemini."""
+
+
+def is_refusal(error: BaseException) -> bool:
+    """Whether a provider has refused a prompt for its content or size.
+
+    Such an error has the `status_code` 400, 413, 415 or 422, or is Pydantic AI's
+    `ContentFilterError`.
+    """
+    is_filtered = type(error).__name__ == "ContentFilterError"
+    return is_filtered or getattr(error, "status_code", None) in _REFUSALS
+
+
+async def mark_ending(answer: AsyncGenerator[Chunk, None]) -> AsyncGenerator[Chunk, None]:
+    """Passes on the chunks of an answer, and records its ending in the message's metadata.
+
+    `isPartial` is true from the chunk `start` until the model has completed the answer.
+    `finishReason` is that of the chunk `finish`, such as `length`, or `error` after a failure. It
+    is `refused` if the generator raises a refusal, or if a content filter has allowed no output. A
+    stop sets none.
+
+    An exception is raised again. The user never sees its text, which may quote a secret.
+    """
+    has_output = False
+    try:
+        async with aclosing(answer):
+            async for chunk in answer:
+                has_output = has_output or chunk["type"] in _OUTPUT
+                if chunk["type"] == "start":
+                    yield _with_metadata(chunk, {"isPartial": True})
+                elif chunk["type"] == "finish":
+                    reason = chunk.get("finishReason", "other")
+                    is_filtered = reason == "content-filter" and not has_output
+                    yield _with_metadata(chunk, _marks("refused" if is_filtered else reason))
+                elif chunk["type"] == "error":
+                    yield _metadata_chunk("error")
+                    yield chunk
+                else:
+                    yield chunk
+    except Exception as error:
+        reason = "refused" if is_refusal(error) else "error"
+        yield _metadata_chunk(reason)
+        if reason == "refused":
+            yield {"type": "error", "errorText": _REFUSED}
+        raise
+
+
+def continued_answer(turn: Turn) -> Message | None:
+    """The answer that a turn extends. `turn.messages` lacks it if it is empty."""
+    is_continued = turn.kind == "continue" and turn.messages[-1]["role"] == "assistant"
+    return turn.messages[-1] if is_continued else None
+
+
+def finish_chunk(provider_reason: object, continued: Message | None) -> Chunk:
+    """The last chunk of a converter. It marks a cut answer even without `mark_ending`."""
+    name = str(provider_reason).lower()
+    reason = next((reason for reason, names in _REASONS.items() if name in names), "other")
+    chunk = {"type": "finish", "finishReason": reason}
+    was_cut = continued is not None and is_cut(continued.get("metadata"))
+    return _with_metadata(chunk, _marks(reason)) if reason in CUT or was_cut else chunk
+
+
+def _marks(reason: str) -> Chunk:
+    return {"isPartial": reason in (*CUT, "error", "refused"), "finishReason": reason}
+
+
+def _metadata_chunk(reason: str) -> Chunk:
+    return {"type": "message-metadata", "messageMetadata": _marks(reason)}
+
+
+def _with_metadata(chunk: Chunk, metadata: Chunk) -> Chunk:
+    return {**chunk, "messageMetadata": merge(chunk.get("messageMetadata"), metadata)}
