@@ -1,8 +1,8 @@
-import { createUIMessageStreamResponse, generateId, streamText, toUIMessageStream } from "ai"
+import { convertToModelMessages, createUIMessageStreamResponse, generateId, streamText, toUIMessageStream } from "ai"
 import { createAnswers, mergeAnswer, mergeQuestion } from "streamkeeper/answers"
+import { markEnding, toPrompt } from "streamkeeper/prompt"
 import * as history from "./history.js"
 import { model } from "./model.js"
-import { messageMetadata, toPrompt } from "./partial.js"
 
 const settings = { history, format: "ai-sdk-tools", runAhead: true, onEnd() {} }
 const answers = createAnswers(settings) // reads STREAM_URL and STREAM_AUTH
@@ -15,9 +15,10 @@ export async function send(request, user, waitUntil) {
   return createAnswers({ ...settings, waitUntil }).keep(name(body.id, user), async ({ signal, update }) => {
     const messages = await update((stored) => mergeQuestion(stored, body))
     if (!messages) return new Response("The chat has changed on another device.", { status: 409 })
-    const { stream } = streamText({ model, messages: await toPrompt(messages), abortSignal: signal })
+    const prompt = await convertToModelMessages(toPrompt(messages))
+    const { stream } = streamText({ model, prompt, abortSignal: signal })
     const onEnd = (end) => void update((stored) => mergeAnswer(stored, end.messages))
-    const options = { originalMessages: messages, generateMessageId: generateId, messageMetadata, onEnd }
+    const options = { originalMessages: messages, generateMessageId: generateId, onEnd, ...markEnding() }
     return createUIMessageStreamResponse({ stream: toUIMessageStream({ stream, ...options }) })
   }, { request, key: body.key })
 }

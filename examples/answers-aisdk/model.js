@@ -1,3 +1,4 @@
+import { createOpenAICompatible } from "@ai-sdk/openai-compatible"
 import { MockLanguageModelV4, simulateReadableStream } from "ai/test"
 
 const ANSWER =
@@ -12,7 +13,19 @@ const chunks = [
   { type: "finish", finishReason: { unified: "stop" }, usage: { inputTokens: {}, outputTokens: {} } },
 ]
 const chunkDelayInMs = Number(process.env.PACE ?? 100)
-const doStream = async () => ({ stream: simulateReadableStream({ chunks, chunkDelayInMs }) })
 
-// MODEL is a name at the AI Gateway, such as "anthropic/claude-sonnet-4.5". It needs AI_GATEWAY_API_KEY.
-export const model = process.env.MODEL ?? new MockLanguageModelV4({ doStream })
+async function doStream({ prompt }) {
+  // The script is as strict as a real model.
+  if (prompt.some(({ role, content }, at) => !content.length || role === prompt[at - 1]?.role))
+    throw new Error("Roles must alternate, and no message may be empty.")
+  return { stream: simulateReadableStream({ chunks, chunkDelayInMs }) }
+}
+
+function selectModel({ MODEL, OPENAI_BASE_URL: baseURL, OPENAI_API_KEY: apiKey }) {
+  if (!MODEL) return new MockLanguageModelV4({ doStream })
+  if (baseURL) return createOpenAICompatible({ name: "provider", baseURL, apiKey })(MODEL)
+  // A name at the AI Gateway, such as "anthropic/claude-sonnet-4.5". It needs AI_GATEWAY_API_KEY.
+  return MODEL
+}
+
+export const model = selectModel(process.env)

@@ -8,7 +8,9 @@ import json
 import logging
 import os
 import secrets
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
+from importlib import import_module
+from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -20,6 +22,7 @@ from pydantic import BaseModel
 import history
 import streamkeeper
 from streamkeeper import merge_answer, merge_question
+from streamkeeper.convert import mark_ending, to_prompt
 
 app = FastAPI()
 app.add_middleware(streamkeeper.ResumableMiddleware)
@@ -37,10 +40,29 @@ SCRIPT = (
 
 
 async def model(messages: list[dict[str, Any]]) -> AsyncIterator[str]:
-    """Replace this with your model."""
+    """The script. It is as strict as a real model."""
+    if any(earlier["role"] == later["role"] for earlier, later in pairwise(messages)):
+        raise ValueError("Roles must alternate.")
     for word in SCRIPT.split():
         await asyncio.sleep(PACE_SECONDS)
         yield word + " "
+
+
+async def chunks_of(deltas: AsyncIterator[str]) -> AsyncGenerator[dict[str, Any], None]:
+    yield {"type": "start"}
+    yield {"type": "text-start", "id": "0"}
+    async for delta in deltas:
+        yield {"type": "text-delta", "id": "0", "delta": delta}
+    yield {"type": "text-end", "id": "0"}
+    yield {"type": "finish", "finishReason": "stop"}
+
+
+def scripted_answer(messages: list[dict[str, Any]]) -> AsyncIterator[dict[str, Any]]:
+    return mark_ending(chunks_of(model(to_prompt(messages))))
+
+
+# Only a real model needs the package `openai`.
+write_answer = import_module("provider").answer if os.environ.get("MODEL") else scripted_answer
 
 
 async def current_user(session: Annotated[str | None, Cookie()] = None) -> str:
@@ -63,13 +85,8 @@ class Question(BaseModel):
     removed: list[str] | None = None
 
 
-def event(**data: object) -> str:
-    return f"data: {json.dumps(data)}\n\n"
-
-
-def has_text(message: dict[str, Any]) -> bool:
-    """An early stop or failure leaves an empty answer, which providers refuse in a prompt."""
-    return any(part.get("text", "").strip() for part in message.get("parts", []))
+def event(chunk: dict[str, Any]) -> str:
+    return f"data: {json.dumps(chunk)}\n\n"
 
 
 @app.post("/api/chat")
@@ -78,32 +95,27 @@ async def ask(request: Request, question: Question, user: User) -> Response:
     if not all(isinstance(message.get("parts"), list) for message in sent):
         raise HTTPException(400, "The request is not valid.")
     text = {"type": "text", "text": ""}
-    reply = {"id": secrets.token_hex(8), "role": "assistant", "parts": [text]}
+    metadata = {"isPartial": True}
+    reply = {"id": secrets.token_hex(8), "role": "assistant", "parts": [text], "metadata": metadata}
     messages: list[Any] | None = None
 
     async def save(end: streamkeeper.End) -> None:
-        ended = {**reply, "metadata": {"isPartial": end.reason != "done"}}
         await run.update(
-            lambda stored: merge_answer(stored, [*messages, ended]) if messages else None
+            lambda stored: merge_answer(stored, [*messages, reply]) if messages else None
         )
 
     run = await answers.keep(request, ["users", user, question.id], key=question.key, on_end=save)
     messages = await run.update(lambda stored: merge_question(stored, question.model_dump()))
     if messages is None:
         raise HTTPException(409, "The chat has changed on another device.")
-    prompt = list(filter(has_text, messages))
+    chunks = write_answer(messages)
 
     async def events() -> AsyncIterator[str]:
-        yield event(type="start", messageId=reply["id"], messageMetadata={"isPartial": True})
-        yield event(type="text-start", id="0")
-        async for delta in model(prompt):
-            text["text"] += delta
-            yield event(type="text-delta", id="0", delta=delta)
-        yield (
-            event(type="text-end", id="0")
-            + event(type="finish", finishReason="stop", messageMetadata={"isPartial": False})
-            + "data: [DONE]\n\n"
-        )
+        async for chunk in chunks:
+            text["text"] += chunk.get("delta", "")
+            metadata.update(chunk.get("messageMetadata", {}))
+            yield event({**chunk, "messageId": reply["id"]} if chunk["type"] == "start" else chunk)
+        yield "data: [DONE]\n\n"
 
     return StreamingResponse(events(), media_type="text/event-stream")
 

@@ -1,5 +1,6 @@
 // The model and its tool. A script answers unless MODEL is set.
 
+import { createOpenAICompatible } from "@ai-sdk/openai-compatible"
 import { generateId, jsonSchema, tool } from "ai"
 import { MockLanguageModelV4, simulateReadableStream } from "ai/test"
 
@@ -42,7 +43,7 @@ function script({ role, content }) {
       ...words(content.at(-1).output?.type === "text" ? SENT : "I will leave it at that."),
       finish("stop"),
     ]
-  const question = role === "user" ? content.map((part) => part.text).join(" ") : ""
+  const question = role === "user" ? (content.at(-1).text ?? "") : ""
   if (/fail/i.test(question))
     return [
       ...words("This answer fails on purpose, but its text stays."),
@@ -59,9 +60,19 @@ function script({ role, content }) {
 }
 
 const chunkDelayInMs = Number(process.env.PACE ?? 100)
-const doStream = async ({ prompt }) => ({
-  stream: simulateReadableStream({ chunks: script(prompt.at(-1)), chunkDelayInMs }),
-})
 
-// MODEL is a name at the AI Gateway, such as "anthropic/claude-sonnet-4.5". It needs AI_GATEWAY_API_KEY.
-export const model = process.env.MODEL ?? new MockLanguageModelV4({ doStream })
+async function doStream({ prompt }) {
+  // The script is as strict as a real model.
+  if (prompt.some(({ role, content }, at) => !content.length || role === prompt[at - 1]?.role))
+    throw new Error("Roles must alternate, and no message may be empty.")
+  return { stream: simulateReadableStream({ chunks: script(prompt.at(-1)), chunkDelayInMs }) }
+}
+
+function selectModel({ MODEL, OPENAI_BASE_URL: baseURL, OPENAI_API_KEY: apiKey }) {
+  if (!MODEL) return new MockLanguageModelV4({ doStream })
+  if (baseURL) return createOpenAICompatible({ name: "provider", baseURL, apiKey })(MODEL)
+  // A name at the AI Gateway, such as "anthropic/claude-sonnet-4.5". It needs AI_GATEWAY_API_KEY.
+  return MODEL
+}
+
+export const model = selectModel(process.env)

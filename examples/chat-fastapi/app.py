@@ -1,10 +1,8 @@
 """A chat with Pydantic AI, an approval and a list of chats, for any number of tabs and workers."""
 
 import hashlib
-import json
 import logging
 import secrets
-from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -12,11 +10,10 @@ from fastapi import Cookie, Depends, FastAPI, HTTPException, Request, Response
 from fastapi.responses import FileResponse, PlainTextResponse
 from fastapi.staticfiles import StaticFiles
 from model import agent
-from pydantic_ai.ui.vercel_ai import VercelAIAdapter
-from pydantic_ai.ui.vercel_ai.response_types import BaseChunk, FinishChunk, StartChunk
 
 from streamkeeper import AnswerError, ResumableMiddleware
-from streamkeeper.chats import ChatError, ChatPage, Chats, Turn
+from streamkeeper.chats import ChatError, ChatPage, Chats
+from streamkeeper.convert import pydantic_answer
 
 PAGE = Path(__file__).resolve().parents[1] / "chat-aisdk/dist"
 NO_STORE = {"cache-control": "no-store"}
@@ -37,25 +34,11 @@ async def current_user(session: Annotated[str | None, Cookie()] = None) -> str:
 User = Annotated[str, Depends(current_user)]
 
 
-async def mark_finished(chunks: AsyncIterator[BaseChunk]) -> AsyncIterator[BaseChunk]:
-    """Lets the page recognize older stops. The chat has the ending of its newest answer only."""
-    async for chunk in chunks:
-        if isinstance(chunk, (StartChunk, FinishChunk)):
-            chunk.message_metadata = {"isFinished": isinstance(chunk, FinishChunk)}
-        yield chunk
-
-
 @app.get("/api/chats/{id}")
 @app.post("/api/chats/{id}")
 async def chat(request: Request, id: str, user: User) -> Any:
-    def answer(turn: Turn) -> Response:
-        body = json.dumps({"trigger": "submit-message", "id": id, "messages": turn.messages})
-        adapter = VercelAIAdapter(
-            agent, VercelAIAdapter.build_run_input(body.encode()), sdk_version=7
-        )
-        return adapter.streaming_response(mark_finished(adapter.run_stream()))
-
-    return await chats.handle(request, ["users", user, id], answer)
+    name = ["users", user, id]
+    return await chats.handle(request, name, lambda turn: pydantic_answer(turn, agent))
 
 
 @app.get("/api/chats")

@@ -1,11 +1,13 @@
-"""The agent and its tool. A script answers unless MODEL names a model of Pydantic AI."""
+"""The agent and its tool. A script answers unless MODEL is set."""
 
 import asyncio
 import json
 import os
 from collections.abc import AsyncIterator
+from itertools import pairwise
 
 from pydantic_ai import Agent, DeferredToolRequests, ModelMessage, ToolReturnPart, UserPromptPart
+from pydantic_ai.models import Model
 from pydantic_ai.models.function import AgentInfo, DeltaToolCall, DeltaToolCalls, FunctionModel
 
 PACE_SECONDS = int(os.environ.get("PACE", "100")) / 1000
@@ -29,6 +31,10 @@ REPLIES = {
 async def script(
     messages: list[ModelMessage], info: AgentInfo
 ) -> AsyncIterator[str | DeltaToolCalls]:
+    # The script is as strict as a real model.
+    kinds = [type(part) for message in messages for part in message.parts]
+    if (UserPromptPart, UserPromptPart) in pairwise(kinds):
+        raise ValueError("Roles must alternate.")
     last = messages[-1].parts[-1]
     question = str(last.content).lower() if isinstance(last, UserPromptPart) else ""
     topic = next((topic for topic in REPLIES if topic in question), "")
@@ -48,8 +54,18 @@ async def script(
         }
 
 
+def select_model(name: str | None, base_url: str | None) -> Model | str:
+    if not name:
+        return FunctionModel(stream_function=script)
+    # Pydantic AI's names begin with their provider, as in "anthropic:claude-sonnet-4-5".
+    if not base_url or name.startswith(("openai:", "openai-chat:", "openai-responses:")):
+        return name
+    # This provider reads OPENAI_BASE_URL and OPENAI_API_KEY.
+    return f"openai-chat:{name}"
+
+
 agent = Agent(
-    os.environ.get("MODEL") or FunctionModel(stream_function=script),
+    select_model(os.environ.get("MODEL"), os.environ.get("OPENAI_BASE_URL")),
     output_type=[str, DeferredToolRequests],
 )
 

@@ -1,6 +1,7 @@
 // A scripted model for AI SDK 6, and the chunks of one for TanStack AI.
 
 import { MockLanguageModelV3, simulateReadableStream } from "ai/test"
+import { checkPrompt } from "../chats/kit/strict.mjs"
 
 export const ANSWER = "Each word of this answer is stored before you read it again. 🌊"
 const words = ANSWER.match(/\S+\s*/g)
@@ -10,18 +11,18 @@ const PACE = 100
 
 const usage = { inputTokens: { total: 0 }, outputTokens: { total: 0 } }
 
+const chunks = [
+  { type: "text-start", id: "1" },
+  ...words.map((delta) => ({ type: "text-delta", id: "1", delta })),
+  { type: "text-end", id: "1" },
+  { type: "finish", finishReason: { unified: "stop" }, usage },
+]
+
 export const model = new MockLanguageModelV3({
-  doStream: async () => ({
-    stream: simulateReadableStream({
-      chunkDelayInMs: PACE,
-      chunks: [
-        { type: "text-start", id: "1" },
-        ...words.map((delta) => ({ type: "text-delta", id: "1", delta })),
-        { type: "text-end", id: "1" },
-        { type: "finish", finishReason: { unified: "stop" }, usage },
-      ],
-    }),
-  }),
+  async doStream({ prompt }) {
+    checkPrompt(prompt)
+    return { stream: simulateReadableStream({ chunkDelayInMs: PACE, chunks }) }
+  },
 })
 
 /** Stands for `chat({ adapter, messages })` of `@tanstack/ai`. */

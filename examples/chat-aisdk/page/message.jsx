@@ -10,6 +10,16 @@ const CALL_STATES = {
 
 const show = (value) => (typeof value === "string" ? value : JSON.stringify(value))
 
+/** Why an answer is not complete. `markEnding` writes this metadata. */
+function noticeOf(metadata, isLast) {
+  // Chats that an earlier version of this example has stored have `isFinished`.
+  if (!metadata?.isPartial && metadata?.isFinished !== false) return undefined
+  if (metadata.finishReason === "refused") return "Refused. Later answers ignore this question."
+  if (metadata.finishReason) return "Incomplete"
+  // For the last message, the chat shows its `ending`.
+  return isLast ? undefined : "Stopped"
+}
+
 export function Message({ message: { id, role, parts, metadata }, chat, isBusy, onRemove }) {
   const [isEditing, setEditing] = useState(false)
   function save(text) {
@@ -17,8 +27,8 @@ export function Message({ message: { id, role, parts, metadata }, chat, isBusy, 
     chat.sendMessage({ text, messageId: id })
   }
 
-  // For the last message, the chat shows its `ending`.
-  const wasStopped = metadata?.isFinished === false && id !== chat.messages.at(-1).id
+  const isLast = id === chat.messages.at(-1).id
+  const notice = !(isLast && isBusy) && noticeOf(metadata, isLast)
 
   if (isEditing) {
     return (
@@ -46,7 +56,7 @@ export function Message({ message: { id, role, parts, metadata }, chat, isBusy, 
           part.type === "text" && <p key={index}>{part.text}</p>
         ),
       )}
-      {wasStopped && <p className="notice">Stopped</p>}
+      {notice && <p className="notice">{notice}</p>}
       <footer inert={isBusy}>
         {role === "user" && (
           <button className="quiet" onClick={() => setEditing(true)}>

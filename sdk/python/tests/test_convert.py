@@ -128,7 +128,7 @@ def test_the_model_sees_no_edited_regenerated_or_removed_message(chat, guide, pr
     assert contents(provider.prompts[-1]) == ["first", "Reply to 1.", "edited"]
     assert guide.chats.sync_remove(["users", "guest", chat.id], first["reply"])
     chat.ask("next")
-    assert contents(provider.prompts[-1]) == ["first", "edited", "Reply to 3.", "next"]
+    assert contents(provider.prompts[-1]) == ["first\n\nedited", "Reply to 3.", "next"]
 
 
 def test_a_deleted_chat_leaves_nothing_for_the_model(chat, guide, provider):
@@ -258,6 +258,34 @@ def test_a_call_without_a_name_fails_only_itself(provider):
 def test_a_call_of_another_tool_waits_for_the_browser(provider):
     parts, error = with_openai(provider, "mail")
     assert (parts[-1]["state"], error) == ("input-available", None)
+
+
+@pytest.mark.parametrize("converter", ["openai", "langgraph"])
+def test_a_converter_marks_a_cut_without_to_prompt_until_the_answer_is_completed(converter):
+    def answer_of(turn, reason):
+        if converter == "langgraph":
+            reply = AIMessage("More", response_metadata={"stop_reason": reason})
+            graph = StateGraph(MessagesState).add_node("node", lambda _: {"messages": [reply]})
+            return langgraph_answer(turn, graph.add_edge(START, "node").compile())
+
+        async def call_model(_):
+            delta = SimpleNamespace(content="More", tool_calls=None)
+            yield SimpleNamespace(choices=[SimpleNamespace(delta=delta, finish_reason=reason)])
+
+        return openai_answer(turn, call_model)
+
+    async def run(turn, reason, base=None):
+        draft = AiSdk().draft("a", base)
+        async for chunk in answer_of(turn, reason):
+            draft.push(chunk)
+        return draft.messages()[0]
+
+    asked = question("q")
+    assert "metadata" not in asyncio.run(run(asked, "stop"))
+    cut = asyncio.run(run(asked, "max_tokens"))
+    assert cut["metadata"] == {"isPartial": True, "finishReason": "length"}
+    completed = asyncio.run(run(Turn("continue", [*asked.messages, cut], {}), "end_turn", cut))
+    assert completed["metadata"] == {"isPartial": False, "finishReason": "stop"}
 
 
 def test_a_truncated_completion_fails_the_answer(provider):

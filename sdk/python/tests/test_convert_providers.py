@@ -23,7 +23,7 @@ from kit import LONG, SEED, until
 from site_kit import Site
 from streamkeeper import Answers
 from streamkeeper.chats import Chats
-from streamkeeper.convert import langgraph_answer, openai_answer
+from streamkeeper.convert import langgraph_answer, openai_answer, to_prompt
 
 SEEDS = range(SEED * 1000, SEED * 1000 + (60 if LONG else 2))
 RELIABLE = {"failure": 0, "stall": 0}
@@ -207,6 +207,24 @@ def test_a_provider_accepts_each_prompt_of_a_random_chat(backend, model):
         backend.converse(backend.begin(seed, model, backend.openai(**options)), seed, FILES)
         assert backend.provider.prompts
         assert backend.provider.refusals == [], f"seed {seed}"
+
+
+@pytest.mark.parametrize("model", READABLE)
+def test_with_to_prompt_the_roles_of_a_random_chat_also_alternate(backend, model):
+    answer = backend.openai(media_types=READABLE[model], prompt=to_prompt)
+    for seed in SEEDS:
+        chat = backend.begin(seed, model, answer, failure=0.3)
+        backend.provider.alternates = True
+        backend.converse(chat, seed, FILES)
+        assert backend.provider.prompts
+        assert backend.provider.refusals == [], f"seed {seed}"
+
+
+def test_without_to_prompt_a_refusal_stores_nothing_and_questions_are_not_joined(backend):
+    chat = backend.begin(0, "openai", backend.openai(), calls=0, **RELIABLE)
+    assert len(chat.ask("Look", file("image/png", b"damaged"))["messages"]) == 1
+    chat.ask("Hello")
+    assert [it["role"] for it in backend.provider.prompts[-1]] == ["user", "user"]
 
 
 @pytest.mark.parametrize("way", ["call_model", "through_generator", "returning_generator", "graph"])

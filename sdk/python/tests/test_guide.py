@@ -214,5 +214,6 @@ def test_excerpts_are_from_the_example():
         text for language, text in BLOCKS if language == "python" and not text.startswith("# ")
     ]
     assert excerpts
+    sources = [file.read_text() for file in (ROOT / "examples/answers-fastapi").glob("*.py")]
     for text in excerpts:
-        assert text in (ROOT / "examples/answers-fastapi/app.py").read_text()
+        assert any(text in source for source in sources), text

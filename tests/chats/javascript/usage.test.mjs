@@ -6,6 +6,7 @@ import { after, test } from "node:test"
 import * as ai from "ai"
 import { MockLanguageModelV4 } from "ai/test"
 import { createChats } from "streamkeeper/chats"
+import { markEnding, toPrompt } from "streamkeeper/prompt"
 import { Program, ask, eventually } from "../kit/app.mjs"
 
 after(() => Program.endAll())
@@ -20,7 +21,8 @@ test("the recipe reports the usage of a call without any output", async () => {
     doStream: async () => ({ stream: ReadableStream.from([finish]) }),
   })
   const { convertToModelMessages, streamText, toUIMessageStream } = ai
-  const scope = { convertToModelMessages, streamText, toUIMessageStream, model, tools: {} }
+  const functions = { convertToModelMessages, streamText, toUIMessageStream, markEnding, toPrompt }
+  const scope = { ...functions, model, tools: {} }
   const answer = new Function(...Object.keys(scope), `return ${recipe}`)(...Object.values(scope))
 
   const server = await Program.server().start()
@@ -33,6 +35,6 @@ test("the recipe reports the usage of a call without any output", async () => {
   await eventually("`onEnd` is called", () => ends.length)
   assert.deepEqual(
     ends.map(({ message, metadata }) => [message, metadata]),
-    [[undefined, { usage: { totalTokens: 900 } }]],
+    [[undefined, { usage: { totalTokens: 900 }, isPartial: false, finishReason: "stop" }]],
   )
 })

@@ -9,6 +9,8 @@ import { json } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import { convertToModelMessages, jsonSchema, streamText, toUIMessageStream } from "ai"
 import { MockLanguageModelV4 } from "ai/test"
+import { toPrompt } from "streamkeeper/prompt"
+import { checkPrompt } from "./strict.mjs"
 
 /** All that the model has done for one chat. */
 export class Model {
@@ -19,7 +21,7 @@ export class Model {
   ends = []
   aborted = 0
   waiting = []
-  /** Errors of the SDK, such as a history that it refuses. */
+  /** Errors of the SDK, such as a prompt that it or the strict model refuses. */
   errors = []
   paceMs = 0
 
@@ -61,11 +63,14 @@ export class Model {
     const pay = tool(async (input, { toolCallId }) => this.payments.push({ input, toolCallId }))
     const { stream } = streamText({
       model: new MockLanguageModelV4({
-        doStream: async () => ({ stream: ReadableStream.from(this.#chunks(words)) }),
+        doStream: async ({ prompt }) => {
+          checkPrompt(prompt)
+          return { stream: ReadableStream.from(this.#chunks(words)) }
+        },
       }),
       tools: { pay, slow: tool(this.wait), quick: tool(async () => "ok"), locate: tool() },
       toolApproval: { pay: "user-approval" },
-      messages: await convertToModelMessages(messages),
+      messages: await convertToModelMessages(toPrompt(messages)),
       onError: ({ error }) => error === "scripted" || this.errors.push(error),
       abortSignal,
     })

@@ -1,5 +1,6 @@
 import { toDurableStreamResponse } from "@durable-streams/aisdk-transport"
 import { convertToModelMessages, generateId, streamText } from "ai"
+import { toPrompt } from "streamkeeper/prompt"
 import { model } from "../model.js"
 
 const streams = process.env.STREAM_URL ?? "http://localhost:4437/v1/stream"
@@ -9,7 +10,7 @@ const answer = (chat) => `${streams}/answers/${encodeURIComponent(chat)}`
 export async function send(request) {
   const { id, messages } = await request.json()
   await fetch(answer(id), { method: "DELETE" }) // the previous one
-  const result = streamText({ model, messages: await convertToModelMessages(messages) })
+  const result = streamText({ model, messages: await convertToModelMessages(toPrompt(messages)) })
   return toDurableStreamResponse({
     source: result.toUIMessageStream({ originalMessages: messages, generateMessageId: generateId }),
     stream: { writeUrl: answer(id) },

@@ -75,7 +75,7 @@ async function deploy(context, setup) {
     const [, { metadata }] = await chat.messages(successor)
     const [, text] = await chat.history(successor)
     assert.ok(text.startsWith(reader.text), text)
-    return { end: await reader.done, isWhole: text.includes("every tab."), ...metadata }
+    return { end: await reader.done, isWhole: text.includes("every tab."), isPartial: metadata.isPartial }
   }
   async function finishes(hasTab) {
     const end = hasTab ? "finished" : "left"

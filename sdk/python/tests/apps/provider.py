@@ -1,7 +1,8 @@
-"""A local provider of Chat Completions. Like OpenAI, it refuses a call that has no result.
+"""A local provider of Chat Completions. It refuses the prompts that OpenAI or llama.cpp refuse.
 
 The last message selects the reply: `mail`, `two mails`, `broken`, `nan`, `halves`, `nameless`,
-`loop`, `cut`, `slow`, a key of `QUIRKS`, or any other text.
+`loop`, `cut`, `slow`, `length`, `content_filter`, `filtered`, a key of `QUIRKS`, or any other text.
+A prompt with the word `oversized` is refused, and the question `busy` receives 503.
 """
 
 import asyncio
@@ -32,6 +33,19 @@ def unanswered_calls(messages):
     return waiting
 
 
+def problem_of(messages):
+    """The rules of tests/chats/kit/strict.mjs."""
+    if unanswered_calls(messages):
+        return "a call has no result"
+    turns = [it for it in messages if it["role"] != "tool" and not it.get("tool_calls")]
+    if not all(str(it["content"] or "").strip() for it in turns):
+        return "a message has no content"
+    roles = [it["role"] for it in turns[turns[0]["role"] == "system" :]]
+    if roles != (["user", "assistant"] * len(roles))[: len(roles)]:
+        return "roles must alternate"
+    return None
+
+
 def event(delta, reason=None):
     choices = [{"index": 0, "delta": delta, "finish_reason": reason}]
     chunk = {"id": "c", "object": "chat.completion.chunk", "created": 0, "model": "mock"}
@@ -57,11 +71,13 @@ class Provider:
     async def complete(self, body: dict):
         messages = body["messages"]
         self.prompts.append(messages)
-        if unanswered_calls(messages):
-            return JSONResponse({"error": {"message": "a call has no result"}}, 400)
         # The guides never close their clients, so no connection may remain in a pool.
-        headers = {"content-type": "text/event-stream", "connection": "close"}
-        return StreamingResponse(self.reply(messages), headers=headers)
+        headers = {"connection": "close", "retry-after-ms": "1"}
+        if problem := "a secret" if "oversized" in str(messages) else problem_of(messages):
+            return JSONResponse({"error": {"message": problem}}, 400, headers)
+        if messages[-1]["content"] == "busy":
+            return JSONResponse({"error": {"message": "a secret"}}, 503, headers)
+        return StreamingResponse(self.reply(messages), 200, headers, "text/event-stream")
 
     async def reply(self, messages):
         last = "loop" if messages[0]["content"] == "loop" else str(messages[-1]["content"])
@@ -72,6 +88,9 @@ class Provider:
         quirks = {**QUIRKS, "nameless": {"function": {"arguments": ""}}}
         self.open_responses += 1
         try:
+            if last == "filtered":
+                yield event({"role": "assistant"}, "content_filter")
+                return
             yield event({"role": "assistant", "content": "Reply "})
             yield event({"content": f"to {len(messages)}."})
             if last == "halves":
@@ -83,7 +102,8 @@ class Provider:
                 for text in call_events(index, arguments, quirks.get(last, {})):
                     yield text
             if last != "cut":
-                yield event({}, "tool_calls" if last in calls else "stop")
+                reason = last if last in ("length", "content_filter") else "stop"
+                yield event({}, "tool_calls" if last in calls else reason)
                 yield "data: [DONE]\n\n"
         finally:
             self.open_responses -= 1

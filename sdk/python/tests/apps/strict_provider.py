@@ -13,7 +13,7 @@ import secrets
 from fastapi import FastAPI
 from fastapi.responses import JSONResponse, StreamingResponse
 
-from apps.provider import event, unanswered_calls
+from apps.provider import event, problem_of, unanswered_calls
 
 IMAGES = {
     "image/png": b"\x89PNG\r\n\x1a\n and pixels",
@@ -85,6 +85,8 @@ class StrictProvider:
         self.chance = random.Random(seed)
         self.odds = {"calls": 0.5, "failure": 0.1, "stall": 0.1, **odds}
         self.tools = ["find", "mail", "slow", "functions.invented"]
+        self.alternates = False
+        """Whether the rules of llama.cpp's strict templates apply too."""
         self.prompts = []
         self.refusals = []
         self.issued = set()
@@ -107,6 +109,7 @@ class StrictProvider:
 
     def check(self, model, messages):
         assert not unanswered_calls(messages), "a call has no result"
+        assert not (self.alternates and problem_of(messages)), problem_of(messages)
         for message in messages:
             # Like Mistral and Groq, the other providers refuse this member.
             assert model == "deepseek" or "reasoning_content" not in message, "unknown member"

@@ -1,0 +1,90 @@
+"""Refused, failed and cut answers in each guide to chats, with a local provider."""
+
+import runpy
+import shutil
+
+import pytest
+from fastapi import FastAPI, Request
+
+from apps.provider import Provider
+from chat_kit import ChatClient, write_guide
+from kit import ROOT
+from site_kit import Site
+from streamkeeper.chats import Chats
+
+GUIDES = {
+    "openai": "with_openai.py",
+    "langgraph": "with_langgraph.py",
+    "python": "main.py",
+    "django": "provider.py",
+}
+
+
+@pytest.fixture(scope="module")
+def provider(server):
+    provider = Provider()
+    with Site(server.url, lambda _: provider.app) as site:
+        provider.url = site.url
+        yield provider
+
+
+def app_around(answer):
+    """Django's guide shows only the function that calls the provider."""
+    app = FastAPI()
+    chats = Chats()
+
+    @app.api_route("/api/chats/{id}", methods=["GET", "POST"])
+    async def route(request: Request, id: str):
+        return await chats.handle(request, ["endings", id], answer)
+
+    return app
+
+
+@pytest.fixture(scope="module", params=GUIDES)
+def url(request, server, provider, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("endings")
+    (folder / "dist").mkdir()
+    write_guide(f"chats-{request.param}.md", folder)
+    shutil.copy(ROOT / "examples/chat-fastapi/model.py", folder)
+    variables = {"STREAM_URL": server.url, "STREAM_AUTH": "", "no_proxy": "*"}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(folder)
+        patch.syspath_prepend(folder)
+        patch.delenv("OPENAI_API_KEY", raising=False)
+        for name, value in {**variables, "OPENAI_BASE_URL": provider.url, "MODEL": "m:1b"}.items():
+            patch.setenv(name, value)
+        module = runpy.run_path(str(folder / GUIDES[request.param]))
+        with Site(server.url, lambda _: module.get("app") or app_around(module["answer"])) as site:
+            yield f"{site.url}/api/chats"
+
+
+def marks(end):
+    metadata = end["messages"][-1]["metadata"]
+    return metadata["isPartial"], metadata["finishReason"]
+
+
+@pytest.mark.parametrize("reason", ["stop", "length", "content_filter"])
+def test_the_stored_answer_says_whether_it_was_cut(url, reason):
+    end = ChatClient(url).ask(reason)
+    assert (end["how"], marks(end)) == ("done", (reason != "stop", reason.replace("_", "-")))
+
+
+@pytest.mark.parametrize("text", ["oversized", "filtered"])
+def test_a_refused_question_is_sent_again_only_by_a_regeneration(url, provider, text):
+    chat = ChatClient(url)
+    end = chat.ask(text, id="q")
+    assert (marks(end), "secret" in str(end)) == ((True, "refused"), False)
+    provider.prompts.clear()
+    chat.ended(chat.post(kind="regenerate", id="q", seen=end["end"])["run"])
+    assert text in str(provider.prompts)
+    assert chat.ask("next")["how"] == "done"
+    assert [message["content"] for message in provider.prompts[-1]] == ["next"]
+
+
+def test_a_question_that_has_failed_still_reaches_the_model(url, provider):
+    chat = ChatClient(url)
+    end = chat.ask("busy")
+    assert (end["how"], "secret" in str(end)) == ("failed", False)
+    assert chat.ask("again")["how"] == "done"
+    (message,) = provider.prompts[-1]
+    assert "busy" in str(message["content"])
