@@ -10,7 +10,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_archive::{ArchiveError, Restore as State, verify};
 use streamkeeper_server::Timestamp;
-use streamkeeper_storage_log::{Repair, backup, check, hold};
+use streamkeeper_storage_log::{Repair, backup, check, has_inventory, hold};
 
 use self::target::Target;
 use crate::backup::open;
@@ -24,7 +24,8 @@ use crate::terminal::notes::{counted, note};
 /// Fills the data directory DIR from the newest restore point at URL, and verifies it as `log
 /// check` does. You can then start a server with --data-dir DIR. DIR must be new, or empty except
 /// for lost+found. The files belong to the user who runs this command. A backup on the same file
-/// system shares its immutable files with DIR, by hard links.
+/// system shares its immutable files with DIR, by hard links. A backup with a missing or shortened
+/// file is refused.
 ///
 /// If the restore is interrupted, run it again. It continues with the files in DIR.partial, or in
 /// DIR/restoring if DIR exists. While that folder exists, servers refuse DIR.
@@ -90,7 +91,7 @@ impl Restore {
     fn restore(&self, dir: &Path) -> Result<(), Failure> {
         let source = Path::new(&self.url);
         match source.join("FORMAT").try_exists() {
-            Ok(true) => self.copy(source, dir),
+            Ok(has_format) if has_format || has_inventory(source) => self.copy(source, dir),
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied && source.exists() => {
                 Err(target::failure_at(source, &error))
             }
@@ -147,9 +148,13 @@ impl Restore {
     }
 }
 
-/// Refuses a source that is known to lack files. Its copy has no manifest, and would seem intact.
+/// Refuses a source that is known to lack files, because its copy would seem intact.
 fn expect_all_files(source: &Path) -> Result<(), Failure> {
     let files = hold(source).map_err(Failure::general)?;
+    // `hold` has compared such a source with its inventory.
+    if has_inventory(source) {
+        return Ok(());
+    }
     let has_segments = !files.journal.is_empty() || !files.filed.is_empty();
     if has_segments && (!source.join("MANIFEST").exists() || checked(source)?) {
         return Ok(());

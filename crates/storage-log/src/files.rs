@@ -5,6 +5,7 @@ pub(crate) mod crc32c;
 pub(crate) mod format;
 pub(crate) mod frame;
 pub(crate) mod history;
+pub(crate) mod inventory;
 pub(crate) mod journal;
 pub(crate) mod manifest;
 pub(crate) mod staging;

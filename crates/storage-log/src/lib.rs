@@ -17,6 +17,8 @@ pub use engine::{LogOptions, OpenReport};
 pub use error::{ImportError, OpenError};
 pub use files::format::check_format;
 pub use files::history::History;
+#[doc(hidden)]
+pub use files::inventory::{has_inventory, write_inventory};
 pub use files::journal::{JournalPosition, JournalRange};
 #[doc(hidden)]
 pub use files::staging::{LOST_AND_FOUND, RESTORING, check_complete};

@@ -8,8 +8,8 @@ use std::path::Path;
 use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage::durable;
 use streamkeeper_storage::durable::{Draft, folder_of};
-use streamkeeper_storage_log::History;
 use streamkeeper_storage_log::env::RealEnv;
+use streamkeeper_storage_log::{History, write_inventory};
 
 use crate::cluster::ClusterExport;
 use crate::terminal::exit::Failure;
@@ -27,6 +27,9 @@ pub(super) async fn copy(nats: &NatsConfig, target: &Path) -> Result<Option<Fail
     let history = History::of_snapshot(export.cluster_id, &RealEnv);
     history.write(&RealEnv, draft.path()).map_err(|error| in_target(target, &error))?;
     write_keys(&draft.path().join("keys"), export.webhook_keys.take()).map_err(failed)?;
+    // The import has left it, and a transfer may omit it.
+    fs::remove_file(draft.path().join("LOCK")).map_err(failed)?;
+    write_inventory(draft.path()).map_err(failed)?;
     draft.finish().map_err(failed)?;
     let failure = export.failure(nats).await;
     Ok(failure.map(|it| it.after("the backup is incomplete, but has all other streams")))

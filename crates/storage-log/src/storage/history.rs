@@ -7,6 +7,7 @@ use super::LogStorage;
 use crate::engine::Engine;
 use crate::files::format::{Format, RESTORED};
 use crate::files::history::History;
+use crate::files::inventory;
 use crate::files::journal::JournalPosition;
 
 /// Adds a run to the history. Must precede compaction, which drops the end of the previous run.
@@ -23,6 +24,7 @@ pub(super) fn begin_run(engine: &Engine) -> io::Result<History> {
     }
     if history.restore.is_some() {
         Format::Known(RESTORED).mark(env, &engine.dir)?;
+        inventory::remove(env, &engine.dir)?;
     }
     history.begin_run(env.draw(), end);
     if let Err(error) = history.write(env, &engine.dir) {

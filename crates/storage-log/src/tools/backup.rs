@@ -18,7 +18,9 @@ use crate::env::{Env, RealEnv};
 use crate::files::compacted::Cover;
 use crate::files::format::{FORMAT, Format};
 use crate::files::history::History;
+use crate::files::inventory::write_inventory;
 use crate::files::journal;
+use crate::files::manifest::Manifest;
 
 /// Maximum number of attempts. Compaction can interrupt each one, but files segments only about
 /// once a second.
@@ -59,6 +61,18 @@ pub enum BackupError {
         path: PathBuf,
         /// The reason.
         source: OpenError,
+    },
+    /// The source is itself a backup, and lacks a file or a part of one.
+    #[error(
+        "{}: this backup is incomplete, so nothing was copied: {what}. Transfer it again. If you \
+         cannot, `streamkeeper log check DIR --repair --truncate-damaged` makes the rest usable",
+        path.display()
+    )]
+    Incomplete {
+        /// The directory.
+        path: PathBuf,
+        /// The files, and what is wrong with each.
+        what: String,
     },
     /// The target exists. A backup never changes an existing directory.
     #[error("{}: is there already; a backup makes a new directory", .0.display())]
@@ -110,8 +124,10 @@ fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
     RealEnv.create_dir_all(&journal)?;
     RealEnv.create_dir_all(&compacted)?;
     let mut report = BackupReport::default();
+    let mut manifest = Manifest::default();
     for HeldFiled { first, last, generation, salt, file } in held.filed {
         let cover = Cover { first, last, generation };
+        manifest.compacted.insert(cover);
         let path = cover.path(&compacted);
         // The target may be on another file system, and the log may have merged the segment, or
         // replaced it by a stub.
@@ -126,8 +142,11 @@ fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
         }
     }
     for HeldJournal { number, file, .. } in held.journal {
+        manifest.journals.insert(number, Some(file.length()));
         report.copied_bytes += write(&file, &journal::path(&journal, number))?;
     }
+    // With it, servers and older releases also notice a missing segment.
+    manifest.write(&RealEnv, target)?;
     for (name, key) in held.keys {
         RealEnv.create_dir_all(&keys)?;
         durable::replace(&keys.join(name), &key, PRIVATE)?;
@@ -144,6 +163,7 @@ fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
     history.is_backup = true;
     history.write(&RealEnv, target)?;
     fs::write(target.join(FORMAT), Format::Known(held.format).text())?;
+    write_inventory(target)?;
     Ok(report)
 }
 

@@ -31,7 +31,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use streamkeeper_protocol::stream::StreamId;
@@ -45,6 +45,7 @@ pub(crate) use self::repair::QUARANTINE;
 pub use self::report::{CheckReport, Finding, Repair, Repaired};
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
+use crate::files::inventory::{self, Shortfall};
 use crate::files::staging::check_complete;
 
 /// Maximum number of repair rounds. One is enough, unless damage hides other damage.
@@ -60,10 +61,25 @@ pub fn check(
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<CheckReport, OpenError> {
     check_complete(dir)?;
-    check_in(Arc::new(RealEnv), dir, repair, progress)
+    let shortfalls = inventory::shortfalls(dir)?;
+    let mut report = check_in(Arc::new(RealEnv), dir, repair, progress)?;
+    for Shortfall { file, what } in shortfalls {
+        let file = Some(PathBuf::from(file));
+        if !report.findings.iter().any(|finding| finding.file == file) {
+            report.findings.push(Finding { file, ..Finding::of(what) });
+        }
+    }
+    if repair != Repair::Nothing {
+        // A repair accepts the files that are there.
+        inventory::remove(&RealEnv, dir)?;
+        if !report.is_clean() {
+            report.repaired.get_or_insert_default();
+        }
+    }
+    Ok(report)
 }
 
-/// Runs [`check`] on another file system.
+/// Runs [`check`] on another file system. Does not compare a backup with its inventory.
 pub fn check_in(
     env: Arc<dyn Env>,
     dir: &Path,

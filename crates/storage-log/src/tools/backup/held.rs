@@ -14,10 +14,13 @@ use crate::env::{Env, File, RealEnv};
 use crate::files::compacted::Cover;
 use crate::files::format::{Format, compacted_salt, expect_whole};
 use crate::files::history::History;
+use crate::files::inventory::{Shortfall, shortfalls};
 use crate::files::journal::{self, Opened};
 
 /// Maximum number of scans. A frame that is written during a scan can look damaged.
 const MAX_SCANS: usize = 5;
+/// Maximum number of files that an error names.
+const MAX_NAMED: usize = 5;
 
 /// The files of a log at one moment. Together they contain everything that was acknowledged before
 /// that, and they stay readable while a server writes to the log. As long as they are held, the
@@ -101,6 +104,7 @@ impl std::fmt::Debug for HeldFile {
 ///
 /// See [`BackupError`].
 pub fn hold(log: &Path) -> Result<HeldLog, BackupError> {
+    expect_complete(log)?;
     format_of(log)?;
     let failed = BackupError::on(log);
     for _ in 0..MAX_TRIES {
@@ -127,8 +131,28 @@ fn format_of(log: &Path) -> Result<u64, BackupError> {
     match Format::read(&RealEnv, log).and_then(Format::intact) {
         Ok(Format::Known(version)) => Ok(version),
         Ok(_) => Err(BackupError::NoLog(log.to_owned())),
-        Err(OpenError::Io(error)) => Err(BackupError::on(log)(error)),
-        Err(source) => Err(BackupError::Unreadable { path: log.to_owned(), source }),
+        Err(error) => Err(unreadable(log, error)),
+    }
+}
+
+/// Refuses a backup that lacks files, because a copy of it would seem complete.
+fn expect_complete(log: &Path) -> Result<(), BackupError> {
+    let found = shortfalls(log).map_err(|error| unreadable(log, error))?;
+    if found.is_empty() {
+        return Ok(());
+    }
+    let describe = |Shortfall { file, what }: &Shortfall| format!("{file}: {what}");
+    let mut named: Vec<String> = found.iter().take(MAX_NAMED).map(describe).collect();
+    if found.len() > MAX_NAMED {
+        named.push(format!("and {} more", found.len() - MAX_NAMED));
+    }
+    Err(BackupError::Incomplete { path: log.to_owned(), what: named.join("; ") })
+}
+
+fn unreadable(log: &Path, error: OpenError) -> BackupError {
+    match error {
+        OpenError::Io(error) => BackupError::on(log)(error),
+        source => BackupError::Unreadable { path: log.to_owned(), source },
     }
 }
 
