@@ -1,12 +1,16 @@
 //! Reads the command line of the process, with its variables and its configuration file.
 
+use std::process;
+
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use streamkeeper_server::config::file::{ConfigFile, load};
 use streamkeeper_server::config::{Settings, ignore_empty_variables};
+use streamkeeper_server::logging::is_journal;
 
 use crate::cli::{Cli, Command};
 use crate::help::arranged;
 use crate::hints::with_hint;
+use crate::terminal::notes::note_error;
 use crate::values::read_alike;
 
 /// The whole command line with its variables and its file.
@@ -22,10 +26,19 @@ impl Invocation {
         let loaded = load(command(), std::env::args_os());
         let first = std::env::args_os().nth(1).unwrap_or_default();
         let hinted = |error| with_hint(error, &first.to_string_lossy());
-        let loaded = loaded.unwrap_or_else(|error| hinted(error).exit());
-        let cli = Cli::from_arg_matches(&loaded.matches).unwrap_or_else(|error| error.exit());
+        let loaded = loaded.unwrap_or_else(|error| exit(&hinted(error)));
+        let cli = Cli::from_arg_matches(&loaded.matches).unwrap_or_else(|error| exit(&error));
         Self { cli, matches: loaded.matches, file: loaded.file }
     }
+}
+
+/// Ends the process as clap does, but tells the journal of systemd that the message is an error.
+fn exit(error: &clap::Error) -> ! {
+    if error.use_stderr() && is_journal() {
+        note_error(error.to_string().trim_end());
+        process::exit(error.exit_code());
+    }
+    error.exit()
 }
 
 /// The settings of the server that this command line starts, read again from its variables and its

@@ -42,8 +42,8 @@ pub(crate) fn run(settings: Settings, warnings: &[String]) -> ExitCode {
     }
 }
 
-/// Adds the next step to the errors of a second server on the same machine, and to those of files
-/// that belong to another user.
+/// Adds the next step to the errors of a second server on the same machine, of a read-only data
+/// directory, and of files that belong to another user.
 fn explained(error: &RunError, config: &ServerConfig) -> Failure {
     match error {
         RunError::Start(ServerStartError::Storage { dir, source: OpenError::InUse }) => {
@@ -52,6 +52,14 @@ fn explained(error: &RunError, config: &ServerConfig) -> Failure {
             Failure::general(format!(
                 "the data directory {shown} is in use by {holder}. To run a second server, give it its own directory and port: --data-dir DIR --listen 127.0.0.1:4440"
             ))
+        }
+        RunError::Start(ServerStartError::Storage { source: OpenError::Io(cause), .. })
+            if cause.kind() == ErrorKind::ReadOnlyFilesystem =>
+        {
+            Failure::general(error).then(
+                "Make it writable, or choose another --data-dir. The systemd service can write \
+                 only below /var/lib/streamkeeper, so mount a data disk there",
+            )
         }
         RunError::Start(ServerStartError::Listen { flag, source, .. })
             if source.kind() == ErrorKind::AddrInUse =>

@@ -34,15 +34,14 @@ fn share(file: &Path) -> Option<String> {
     let file = quoted(file)?;
     let group = getegid().as_raw();
     Some(format!(
-        "The file belongs to another user. As root, run `chgrp {group} {file} && chmod g+r {file}`. \
-         For the systemd service, name the group streamkeeper-keys instead"
+        "The file belongs to another user. As root, run `chgrp {group} {file} && chmod g+r {file}`"
     ))
 }
 
 fn take_over(dir: &Path) -> Option<String> {
     let dir = std::path::absolute(dir).ok()?;
     let owner = match dir.parent().filter(|parent| !is_foreign(parent)) {
-        // systemd may give the service another number at each start.
+        // A unit with `DynamicUser` may have another number at each start.
         Some(parent) => format!("--reference={}", quoted(parent)?),
         None => format!("{}:{}", geteuid().as_raw(), getegid().as_raw()),
     };

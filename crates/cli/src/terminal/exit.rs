@@ -5,7 +5,7 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
-use super::notes::note;
+use super::notes::note_error;
 
 /// The path at which a server has its streams by default.
 pub(crate) const MOUNT: &str = "/v1/stream";
@@ -125,7 +125,7 @@ impl Failure {
 
     pub(crate) fn report(self) -> ExitCode {
         if !self.quiet {
-            note(format_args!("streamkeeper: {self}"));
+            note_error(format_args!("streamkeeper: {self}"));
         }
         ExitCode::from(self.code as u8)
     }

@@ -4,6 +4,9 @@ use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 
+use streamkeeper_server::logging::with_priority;
+use tracing::Level;
+
 /// Escapes the characters that control a terminal or the direction of text, as in JSON. Tabs and
 /// line ends stay. Bytes that are not UTF-8 become `\xff`.
 pub(super) fn escaped(text: &[u8]) -> String {
@@ -38,6 +41,11 @@ pub(crate) fn note(text: impl Display) {
     let text = text.to_string();
     let text = if io::stderr().is_terminal() { escaped(text.as_bytes()) } else { text };
     let _ = writeln!(io::stderr(), "{text}");
+}
+
+/// Prints a message like [`note`], but as an error if standard error is the journal of systemd.
+pub(crate) fn note_error(text: impl Display) {
+    note(String::from_utf8_lossy(&with_priority(Level::ERROR, text.to_string().as_bytes())));
 }
 
 #[cfg(test)]

@@ -2,18 +2,19 @@
 //! another source hides.
 
 use std::collections::BTreeMap;
-use std::env;
-use std::path::{self, PathBuf};
+use std::path::{self, Path, PathBuf};
+use std::{env, fs};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command};
 use serde::{Deserialize, Serialize};
 use streamkeeper::protocol::stream::RetentionRules;
 
-use super::ServerConfig;
 use super::file::{ConfigFile, Source, flags};
 use super::retention_rule::{self, RetentionRuleList};
+use super::{ServerConfig, value};
 
 const RULES: &str = "retention-rule";
+const DATA_DIR: &str = "data-dir";
 
 /// The source that has given the rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +79,9 @@ impl Sources {
                 let texts = texts.filter_map(|text| text.to_str());
                 sources.warnings.extend(texts.flat_map(retention_rule::ambiguous_times));
             }
+            if flag.get_long() == Some(DATA_DIR) {
+                sources.warnings.extend(hidden_data_dir(config, flag, source, file));
+            }
             sources.warnings.extend(hidden.into_iter().map(|hidden| hidden.warning));
         }
         sources
@@ -132,6 +136,26 @@ fn hidden_values(flag: &Arg, source: Source, file: &ConfigFile) -> Vec<Hidden> {
         hide(Source::Variable, &variable, env::var(&*variable).into_iter().collect());
     }
     hidden
+}
+
+/// Warns about a directory in the file that is not used. The systemd unit and the image set the
+/// variable, so the operator may not know of it.
+fn hidden_data_dir(
+    config: &ServerConfig,
+    flag: &Arg,
+    source: Source,
+    file: &ConfigFile,
+) -> Option<String> {
+    let winner = overriding(flag, source)?;
+    let in_file = value::path(file.values_of(DATA_DIR).first()?).ok()?;
+    let used = &config.storage.data_dir;
+    let resolved = |dir: &Path| fs::canonicalize(dir).or_else(|_| path::absolute(dir)).ok();
+    (resolved(&in_file) != resolved(used)).then(|| {
+        format!(
+            "`{DATA_DIR}` in the configuration file is {in_file:?}, but has no effect, because \
+             {winner} sets {used:?}. To use another disk, mount it at that path or above it"
+        )
+    })
 }
 
 fn origin(

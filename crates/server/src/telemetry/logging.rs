@@ -2,6 +2,7 @@
 //! be written are dropped and counted.
 
 mod format;
+mod priority;
 mod recent;
 mod repeats;
 mod writer;
@@ -16,6 +17,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, registry, reload};
 
 use self::format::WithRequest;
+#[doc(hidden)]
+pub use self::priority::{is_journal, with_priority};
 use self::repeats::RepeatLimit;
 use self::writer::LogWriter;
 use crate::config::{LogFilter, LogFormat, LoggingConfig};
@@ -42,7 +45,8 @@ pub struct LogGuard {
 /// A separate thread writes the lines, so the caller never waits for a slow terminal, a full disk
 /// or a blocked pipe. Lines from the same place in the code are limited to a few per second, and
 /// the number of omitted lines is logged. Lines that belong to a request end with its `request_id`,
-/// and its `trace_id` if it has one.
+/// and its `trace_id` if it has one. If standard error is the journal of systemd, warnings and
+/// errors have their priority there.
 pub fn start(config: &LoggingConfig) -> LogGuard {
     let writer = LogWriter::start(io::stderr());
     let colours = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();

@@ -1,5 +1,7 @@
 //! Errors of the administration API, with all status codes and error codes of its own.
 
+use std::io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
+
 use http::StatusCode;
 use streamkeeper_auth::KeyFileError;
 use streamkeeper_http::Problem;
@@ -87,7 +89,13 @@ impl From<Refusal> for Problem {
             }
             Refusal::Keys(error) => {
                 let status = StatusCode::INTERNAL_SERVER_ERROR;
-                Self::custom(status, "key_file_unusable", error.to_string())
+                let mut detail = error.to_string();
+                if let KeyFileError::Io { source, .. } = &error
+                    && matches!(source.kind(), PermissionDenied | ReadOnlyFilesystem)
+                {
+                    detail += ". Run `streamkeeper key` on the server's machine instead";
+                }
+                Self::custom(status, "key_file_unusable", detail)
             }
             Refusal::LogLevelFixed => {
                 let detail = "the program that embeds the server configures the log";

@@ -8,8 +8,10 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
+use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
+use super::priority::with_priority;
 use super::recent::RecentLines;
 
 /// Maximum number of queued lines. Further ones are dropped.
@@ -34,7 +36,7 @@ struct State {
 
 #[derive(Debug)]
 enum Entry {
-    Line(Vec<u8>),
+    Line(Level, Vec<u8>),
     /// The number of omitted events from one place in the code.
     Suppressed {
         target: &'static str,
@@ -90,8 +92,9 @@ impl LogWriter {
 fn run(mut output: impl Write, entries: &Receiver<Entry>, state: &State) {
     for entry in entries {
         match entry {
-            Entry::Line(line) => {
+            Entry::Line(level, line) => {
                 state.recent.add(&line);
+                let line = with_priority(level, &line);
                 let written = output.write_all(&line).and_then(|()| output.flush());
                 let failed = written.is_err();
                 state.failing.store(failed, Ordering::Relaxed);
@@ -118,11 +121,12 @@ fn run(mut output: impl Write, entries: &Receiver<Entry>, state: &State) {
 #[derive(Debug)]
 pub(super) struct Line<'a> {
     writer: &'a LogWriter,
+    level: Level,
 }
 
 impl Write for Line<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.writer.enqueue(Entry::Line(line.to_vec()));
+        self.writer.enqueue(Entry::Line(self.level, line.to_vec()));
         Ok(line.len())
     }
 
@@ -135,7 +139,11 @@ impl<'a> MakeWriter<'a> for LogWriter {
     type Writer = Line<'a>;
 
     fn make_writer(&'a self) -> Line<'a> {
-        Line { writer: self }
+        Line { writer: self, level: Level::INFO }
+    }
+
+    fn make_writer_for(&'a self, event: &Metadata<'_>) -> Line<'a> {
+        Line { writer: self, level: *event.level() }
     }
 }
 
