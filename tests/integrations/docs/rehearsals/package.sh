@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2034 # scenes.sh uses the variables.
 # The Debian package: the service has its own user, and the operator is root.
-etc=/etc/streamkeeper disk=/var/lib/private data=/var/lib/streamkeeper/streams
+etc=/etc/streamkeeper disk=/var/lib/streamkeeper data=/var/lib/streamkeeper/streams
 url=http://127.0.0.1:4437 client_options=
 
 install_version() { # old|new
@@ -18,20 +18,26 @@ install_version() { # old|new
     dpkg --install "/downloads/$1"/*.deb
 }
 
-share_keys() { follow production groupadd; }
+share_keys() { follow production chgrp; }
 
 set_up() {
     share_keys
     block production 'keys = ' >>streamkeeper.toml
     follow production 'streamkeeper config check'
-    follow production 'systemctl enable --now'
+    listen_at 127.0.0.1:4437
+}
+
+listen_at() { # ADDRESS
+    follow production 'systemctl enable --now' "s|127.0.0.1:4437|$1|; /doctor/d"
+    # The command waits only seconds for the server.
+    eventually enter "$(block production 'systemctl enable --now' | grep doctor)"
 }
 
 start() { systemctl start streamkeeper; }
 stop() { systemctl stop streamkeeper; }
 to_host_paths() { cat; }
 operate() { bash -c "$1 --token-file operator.key"; }
-apply_rule() { enter "$(inline operations 'systemctl reload')"; }
+apply_rule() { enter "$(inline operations 'systemctl reload streamkeeper')"; }
 repair() { follow operations --repair "${1:-}"; }
 upgrade() { (cd /downloads/new && follow upgrading dpkg); }
 use_credentials() { eval "$(block object-storage streamkeeper.env)"; }
