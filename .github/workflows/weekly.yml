@@ -43,6 +43,7 @@ jobs:
           - tools client
           - tools build released
           - tools build upgrade connections
+          - tools build model
           - tools assertions
           - tools portable
     uses: ./.github/workflows/check.yml
