@@ -7,28 +7,28 @@ import { join } from "node:path"
 import { after, test } from "node:test"
 import { isDeepStrictEqual } from "node:util"
 import { Program, endBrowser, open } from "../../integrations/browser/kit.mjs"
-import { eventually, prints, words } from "./kit.mjs"
+import { eventually, installPackage, prints, words } from "./kit.mjs"
 
 const PATIENCE_MS = 180_000
 const here = (path) => join(import.meta.dirname, path)
 const folder = mkdtempSync(join(tmpdir(), "streamkeeper-assistant-"))
 after(() => endBrowser().then(Program.endAll).then(() => rmSync(folder, { recursive: true })))
 
-cpSync(here("../../../examples/answers-aisdk"), folder, { recursive: true, filter: (path) => !path.endsWith("node_modules") })
-cpSync(here("apps/assistant-ui.jsx"), join(folder, "page.jsx"))
-cpSync(here("model.mjs"), join(folder, "model.js"))
+const example = join(folder, "example")
+cpSync(here("../../../examples/answers-aisdk"), example, { recursive: true, filter: (path) => !path.endsWith("node_modules") })
+cpSync(here("apps/assistant-ui.jsx"), join(example, "page.jsx"))
+cpSync(here("model.mjs"), join(example, "model.js"))
 symlinkSync(here("apps/node_modules"), join(folder, "node_modules"))
-writeFileSync(join(folder, "package.json"), '{"type":"module"}')
-const withCookie = readFileSync(join(folder, "server.js"), "utf8")
-const withHeader = withCookie
-  .replace('getCookie(c, "session")', 'c.req.header("authorization") === "Bearer ada" && "ada"')
-  // The linked package would otherwise look for React beside its own folder.
-  .replace("bundle: true,", "$& preserveSymlinks: true,")
-writeFileSync(join(folder, "server.js"), withHeader)
+installPackage(example)
+writeFileSync(join(example, "package.json"), '{"type":"module"}')
+const withCookie = readFileSync(join(example, "server.js"), "utf8")
+const withHeader = withCookie.replace('getCookie(c, "session")', 'c.req.header("authorization") === "Bearer ada" && "ada"')
+// Only React's development build applies `StrictMode`.
+writeFileSync(join(example, "server.js"), withHeader.replace("minify: true", "minify: false"))
 
 const server = await Program.server().start()
 const variables = [`STREAM_URL=${server.url}/v1/stream`, "PORT=0", "DATABASE=:memory:"]
-const app = await new Program(() => ["env", [...variables, process.execPath, join(folder, "server.js")]]).start()
+const app = await new Program(() => ["env", [...variables, process.execPath, join(example, "server.js")]]).start()
 await (await fetch(`${app.url}/page.js`)).text()
 
 async function device(context, chat) {

@@ -10,7 +10,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, before, describe, test } from "node:test"
 import { Program, endBrowser, open } from "../../integrations/browser/kit.mjs"
-import { eventually, isLong } from "./kit.mjs"
+import { eventually, installPackage, isLong } from "./kit.mjs"
 import { network, offline } from "./outages.mjs"
 
 const root = join(import.meta.dirname, "../../..")
@@ -29,6 +29,7 @@ const folder = mkdtempSync(join(tmpdir(), "streamkeeper-examples-"))
 const filter = (path) => !/\/(node_modules|dist|\.venv)$/.test(path)
 for (const name of Object.keys(EXAMPLES)) cpSync(join(root, "examples", name), join(folder, name), { recursive: true, filter })
 symlinkSync(join(import.meta.dirname, "apps/node_modules"), join(folder, "node_modules"))
+installPackage(join(folder, "answers-aisdk"))
 execFileSync("npm", ["run", "build"], { cwd: join(folder, "chat-aisdk") })
 const server = await Program.server().start()
 after(() => endBrowser().then(Program.endAll).then(() => rmSync(folder, { recursive: true })))
@@ -72,7 +73,7 @@ async function showsAnswersTo(page, ...questions) {
 function scenarios(name, command) {
   // The model is slow until the worker is killed, so that a stop or a kill never comes too late.
   let pace = 3000
-  const variables = (address) => [`STREAM_URL=${server.url}/v1/stream`, `PYTHONPATH=${root}/sdk/python`, `PACE=${pace}`, `PORT=${address.split(":")[1]}`]
+  const variables = (address) => [`STREAM_URL=${server.url}/v1/stream`, `PYTHONPATH=${root}/sdk/python`, `PACE=${pace}`, `DATABASE=${folder}/${name}.db`, `PORT=${address.split(":")[1]}`]
   const app = new Program((address) => ["env", [...variables(address), ...command.with(-1, join(folder, name, command.at(-1)))]])
   let killed
 
@@ -154,7 +155,7 @@ function scenarios(name, command) {
     }
 
     if (name === "answers-aisdk") recoveryOfUseChat(app)
-    if (name.startsWith("answers")) pageWithoutHistory(app)
+    if (name.startsWith("answers")) pagesOfKeep(app)
 
     test("the answer of the killed worker keeps its text and shows an error, and the chat continues", async () => {
       await killed.getByRole("alert").getByText(/interrupted/).waitFor()
@@ -168,7 +169,35 @@ function scenarios(name, command) {
   })
 }
 
-function pageWithoutHistory(app) {
+function pagesOfKeep(app) {
+  test("a page loads its history once, and a refused question remains with its error until Retry", async (context) => {
+    const page = await openTab(app.url)
+    context.after(() => page.context().close())
+    await ask(page, "first")
+    await showsAnswersTo(page, "first")
+    const requests = []
+    page.on("request", (request) => requests.push(request.url()))
+    const count = (pattern) => requests.filter((url) => pattern.test(url)).length
+    /** The page has handled the result of one check when it sends the next. */
+    async function hasCaughtUp() {
+      const checks = count(/\/stream$/)
+      await eventually("two checks", () => count(/\/stream$/) >= checks + 2, PATIENCE_MS)
+    }
+    await page.reload()
+    await ask(page, "second")
+    await showsAnswersTo(page, "first", "second")
+    await hasCaughtUp()
+    assert.equal(count(/\/api\/chat\/[^/]+$/), 1)
+
+    await page.route("**/api/chat", (route) => route.fulfill({ status: 429, body: "Try again." }), { times: 1 })
+    await page.getByLabel("Your message").fill("third")
+    await page.keyboard.press("Enter")
+    await hasCaughtUp()
+    assert.equal(await page.getByRole("alert").textContent(), "Try again.")
+    await page.getByRole("button", { name: "Retry" }).click()
+    await showsAnswersTo(page, "first", "second", "third")
+  })
+
   test("a page whose history cannot be loaded takes no question", async (context) => {
     const page = await openTab(app.url)
     context.after(() => page.context().close())
@@ -194,7 +223,8 @@ function recoveryOfUseChat(app) {
         await route.fulfill({ response, body: body.slice(0, body.indexOf("writes")) })
       })
       await ask(page, "first")
-      await page.getByRole("alert").getByText("The network connection was lost.").waitFor()
+      // The error of a refused check takes the place of the answer's.
+      await page.getByRole("alert").getByText(status === 401 ? "status 401" : "The network connection was lost.").waitFor()
       await page.unrouteAll()
       await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")))
       await showsAnswersTo(page, "first")

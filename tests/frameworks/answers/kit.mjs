@@ -3,6 +3,7 @@
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { readFileSync } from "node:fs"
+import { cpSync } from "node:fs"
 import { join } from "node:path"
 import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
 
@@ -24,6 +25,12 @@ export function blockOf(text) {
   const guide = readFileSync(join(import.meta.dirname, "../../../docs/ai/answers-typescript.md"), "utf8")
   const blocks = [...guide.matchAll(/^```\w+\n([^]*?)^```$/gm)].map(([, block]) => block)
   return blocks.find((block) => block.includes(text)) ?? assert.fail(`the guide has no block with ${text}`)
+}
+
+/** Copies the npm package into an application. Through a link, its hook would not find the application's React. */
+export function installPackage(folder) {
+  const filter = (path) => !/\/js\/(node_modules|test)$/.test(path)
+  cpSync(join(import.meta.dirname, "../../../sdk/js"), join(folder, "node_modules/streamkeeper"), { recursive: true, filter })
 }
 
 /** The text of the scripted model. */
