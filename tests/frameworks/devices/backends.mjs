@@ -1,17 +1,25 @@
-// The routes of both examples, with a strict model. Each backend has `fetch`, and the `user` in its names.
+// The routes of both examples, with a strict model. Each backend has `fetch`, the `user` in its names, and `versions`,
+// which returns the history of a chat after each of its writes.
 //
-// The second word of a question selects the answer: see `KINDS`. backend.py has the same model, without tools.
+// The last word of a question selects the answer: see `KINDS`. backend.py has the same model, without tools.
 
 import { createHash, randomUUID } from "node:crypto"
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Program } from "../../../sdk/js/test/kit.mjs"
-import { compile, installed, root, source } from "./modules.mjs"
+import { checkPrompt } from "../../chats/kit/strict.mjs"
+import { RELEASED, compile, installed, root, source } from "./modules.mjs"
 
 const ai = installed("ai")
 
-/** `late` pauses before its first word, and `slow` after it. `refuse` and `fail` break at those points. */
-const KINDS = ["plain", "late", "slow", "slow", "refuse", "fail"]
+/**
+ * `late` pauses before its first word, and `slow` after it. `refuse` and `fail` break at those points.
+ * After a question of the kind `tardy`, the next write waits before its transaction. That is usually the save of its answer.
+ * A further kind, `cut`, reaches the token limit after its first word.
+ */
+const KINDS = ["plain", "late", "slow", "slow", "tardy", "refuse", "fail"]
 const PAUSE_MS = 400
 
 async function* answer(kind, signal) {
@@ -20,11 +28,12 @@ async function* answer(kind, signal) {
   yield { type: "text-delta", id: "1", delta: "Half " }
   if (kind === "slow") await sleep(PAUSE_MS, undefined, { signal })
   // Some providers end their text properly after an error.
-  yield kind === "fail" ? { type: "error", error: "overloaded" } : { type: "text-delta", id: "1", delta: "whole." }
+  if (kind === "fail") yield { type: "error", error: "overloaded" }
+  else if (kind !== "cut") yield { type: "text-delta", id: "1", delta: "whole." }
   yield { type: "text-end", id: "1" }
   const isTool = kind in tools
   if (isTool) yield { type: "tool-call", toolCallId: randomUUID(), toolName: kind, input: "{}" }
-  const unified = isTool ? "tool-calls" : kind === "fail" ? "error" : "stop"
+  const unified = isTool ? "tool-calls" : ({ fail: "error", cut: "length" }[kind] ?? "stop")
   yield { type: "finish", finishReason: { unified }, usage: { inputTokens: {}, outputTokens: {} } }
 }
 
@@ -33,7 +42,7 @@ async function doStream({ prompt, abortSignal }) {
   const count = (type) => parts.filter((part) => part.type === type).length
   if (prompt.some(({ content }) => !content.length)) throw new Error("400: a message is empty")
   if (count("tool-call") !== count("tool-result")) throw new Error("400: a tool call has no result")
-  const kind = prompt.at(-1).role === "user" ? parts.at(-1).text.split(" ")[1] : "plain"
+  const kind = prompt.at(-1).role === "user" ? parts.at(-1).text.split(" ").at(-1) : "plain"
   if (kind === "refuse") throw new Error("429")
   return { stream: ReadableStream.from(answer(kind, abortSignal)) }
 }
@@ -43,12 +52,44 @@ const inputSchema = ai.jsonSchema({ type: "object" })
 const pay = (_, { abortSignal }) => sleep(PAUSE_MS / 4, "paid", { signal: abortSignal })
 const tools = { pay: { inputSchema, execute: pay }, locate: { inputSchema } }
 
-export function aiSdk() {
+/** The examples of 0.1.8 keep the history in Streamkeeper, as records of its changes. */
+async function versionsInStreamkeeper(user, chat) {
+  const response = await fetch(`${process.env.STREAM_URL}/users/${user}/${chat}/history`)
+  const body = await response.json()
+  let messages = []
+  return (response.ok ? body : []).map((record) => (messages = [...messages.slice(0, record.from), ...record.messages]))
+}
+
+/** Adds late saves and `versions` to the example's history.js. */
+function observed({ load, update }) {
+  const written = new Map()
+  const tardy = new Set()
+  const versions = (chat) => written.get(chat) ?? []
+  async function observedUpdate(name, change) {
+    const chat = name.at(-1)
+    if (tardy.delete(chat)) await sleep(PAUSE_MS)
+    return update(name, async (stored) => {
+      const messages = await change(stored)
+      if (messages) written.set(chat, [...versions(chat), JSON.parse(JSON.stringify(messages))])
+      if (messages?.at(-1)?.parts.at(-1)?.text?.endsWith("tardy")) tardy.add(chat)
+      return messages
+    })
+  }
+  return { history: { load, update: observedUpdate }, versions }
+}
+
+export function aiSdk({ isReleased = false } = {}) {
   const streamText = (options) => ai.streamText({ ...options, tools, toolApproval: { pay: "user-approval" }, onError() {} })
-  const model = { specificationVersion: "v4", provider: "tests", modelId: "strict", supportedUrls: {}, doStream }
-  const example = (file) => compile(source(`examples/answers-aisdk/${file}`))
-  const routes = example("chat.js")({ ai: { ...ai, streamText }, "./model.js": { model }, "./partial.js": example("partial.js")({}) })
+  // In the example of 0.1.8, roles do not always alternate.
+  const strictly = async (call) => (checkPrompt(call.prompt), doStream(call))
+  const model = { specificationVersion: "v4", provider: "tests", modelId: "strict", supportedUrls: {}, doStream: isReleased ? doStream : strictly }
+  const example = (file) => compile(source(`${isReleased ? RELEASED : "examples/answers-aisdk"}/${file}`))
   const user = "ada"
+  const { history, versions } = isReleased
+    ? { versions: (chat) => versionsInStreamkeeper(user, chat) }
+    : observed(example("history.js")({}, { process: { env: { DATABASE: ":memory:" } } }))
+  const files = { "./model.js": { model }, "./history.js": history, "./partial.js": isReleased && example("partial.js")({}) }
+  const routes = example("chat.js")({ ai: { ...ai, streamText }, ...files })
   function route(path, init) {
     const url = new URL(path, "http://127.0.0.1")
     const [id, verb] = url.pathname.split("/").slice(3)
@@ -56,13 +97,18 @@ export function aiSdk() {
     if (verb === "stop") return routes.stop(id, user, url.searchParams.get("answer"))
     return verb ? routes.resume(id, user, new Request(url, init)) : routes.load(id, user)
   }
-  return { fetch: route, user, kinds: [...KINDS, "pay", "pay", "locate"] }
+  return { fetch: route, user, versions, isReleased, kinds: [...KINDS, "pay", "pay", "locate"] }
 }
 
-export async function fastApi() {
+export async function fastApi({ isReleased = false } = {}) {
   const python = [process.env.STREAMKEEPER_PYTHON ?? "python3", join(import.meta.dirname, "../../chats/python/serve.py")]
-  const variables = ["PORT=0", `PYTHONPATH=${root}/sdk/python:${root}/examples/answers-fastapi`]
+  const folder = mkdtempSync(join(tmpdir(), "streamkeeper-devices-"))
+  process.once("exit", () => rmSync(folder, { recursive: true }))
+  const example = join(root, isReleased ? RELEASED : "examples/answers-fastapi")
+  const variables = ["PORT=0", `PYTHONPATH=${root}/sdk/python:${example}`, `DATABASE=${folder}/chats.db`]
   const { url } = await new Program(() => ["env", [...variables, ...python, join(import.meta.dirname, "backend.py")]]).start()
   const send = (path, init) => fetch(url + path, { ...init, headers: [...new Headers(init?.headers), ["cookie", "session=ada"]] })
-  return { fetch: send, user: createHash("sha256").update("ada").digest("hex").slice(0, 32), kinds: KINDS }
+  const user = createHash("sha256").update("ada").digest("hex").slice(0, 32)
+  const versions = async (chat) => (isReleased ? versionsInStreamkeeper(user, chat) : (await send(`/versions/${chat}`)).json())
+  return { fetch: send, user, versions, isReleased, kinds: KINDS }
 }

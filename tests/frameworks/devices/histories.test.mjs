@@ -1,7 +1,8 @@
 // Two or three devices use one chat of an example of `keep` at random. The seed chooses their actions, and the
-// interleaving depends on the machine. The records of the history are checked without the code under test.
+// interleaving depends on the machine. The versions of the history are checked without the code under test.
 //
-// STREAMKEEPER_DEVICE_HISTORIES sets the number of histories for each example.
+// STREAMKEEPER_DEVICE_HISTORIES sets the number of histories for each example. A quarter as many combine each example
+// with the pages and routes of 0.1.8.
 
 import assert from "node:assert/strict"
 import { once } from "node:events"
@@ -11,7 +12,7 @@ import { isDeepStrictEqual } from "node:util"
 import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
 import { IS_LONG, checkCases } from "../../chats/kit/random.mjs"
 import { aiSdk, fastApi } from "./backends.mjs"
-import { plainPage, reactPage } from "./pages.mjs"
+import { plainPage, reactPage, releasedPlainPage, releasedReactPage } from "./pages.mjs"
 import { Tab } from "./tab.mjs"
 
 const HISTORIES = Number(process.env.STREAMKEEPER_DEVICE_HISTORIES ?? (IS_LONG ? 1000 : 12))
@@ -22,12 +23,18 @@ const textOf = ({ parts }) => parts.map(({ text }) => text).join("")
 const isWhole = (text) => text.endsWith("whole.")
 const outline = (messages) => messages.map((message) => `${message.role}: ${message.text ?? textOf(message)}`)
 
+const idsOf = (messages) => messages.map(({ id }) => id)
+const isQuestion = ({ role }) => role === "user"
+const withText = (message, text) => ({ ...message, parts: [{ type: "text", text }] })
+
 class History {
-  /** For each edit and regeneration, the ids that its page showed. */
-  #rewrites = []
+  /** The ids of the messages that users have seen, and have then removed or edited. */
+  #discarded = new Set()
+  /** The pages on which users have done that. */
+  #changers = new Set()
   /** The page that has asked each question, by its text. */
   #askers = new Map()
-  /** The text that users have found in their input, before they typed over it. */
+  /** The text that users of 0.1.8 have found in their input, before they typed over it. */
   #returned = ""
   #pending = 0
 
@@ -40,41 +47,68 @@ class History {
   }
 
   async play() {
-    for (let step = 0; step < STEPS; step++) {
-      await this.#loaded()
-      const index = this.random(this.tabs.length)
-      const text = `q${step} ${this.pick(this.example.kinds)}`
-      const pace = this.pick(["at once", "begun", "begun", "quiet", "quiet"])
-      const isCalm = pace === "quiet" && this.tabs[index].isOnline && (await this.#isCurrent(index))
-      const action = this.pick(this.#possible(this.tabs[index]))
-      this.steps.push(`${index} ${action} (${text}; ${pace})`)
-      const expect = this.#act(index, action, text)
-      // React renders in a later turn of the event loop.
-      await sleep(5).then(turn)
-      if (pace === "begun") await eventually("a response", () => !this.#pending)
-      if (pace === "quiet") await eventually("the end", () => this.#isQuiet())
-      if (isCalm && expect) await this.#until(async () => expect(await this.#stored()))
-      this.tabs.forEach(checkPage)
+    for (let step = 0; step < STEPS; step++) await this.#step(step)
+    await this.#converge((page) => (this.#changers.has(page) ? "anything" : "unsent"))
+    await this.#calmly(this.random(this.tabs.length), "ask", "last plain")
+    await this.#converge(() => "unsent")
+    for (const [index, { page }] of this.tabs.entries()) {
+      if (page.view().messages.length === (await this.#stored()).length) continue
+      await this.#calmly(index, "retry")
+      await this.#converge(() => "unsent")
     }
-    await this.#converge()
-    const records = await this.#records()
+    await this.#converge(() => "nothing")
+
+    const versions = await this.example.versions(this.name)
     for (const [text, page] of this.#askers) {
       const isOpen = this.tabs.some((tab) => tab.page === page)
-      assert.ok(!isOpen || (JSON.stringify(records) + this.#returned + page.input.value).includes(text), `${text} is lost`)
+      const kept = JSON.stringify(versions) + (page.isReleased ? this.#returned + page.input.value : "")
+      assert.ok(!isOpen || kept.includes(text), `${text} is lost`)
     }
-    const expect = this.#act(this.random(this.tabs.length), "ask", "last plain")
+    this.#checkVersions(versions)
+    assert.deepEqual(await (await this.example.fetch(`/api/chat/${this.name}`, {})).json(), versions.at(-1))
+  }
+
+  async #step(step) {
+    await this.#loaded()
+    const index = this.random(this.tabs.length)
+    const tab = this.tabs[index]
+    // Version 0.1.8 takes a cut answer for a complete one.
+    const hasReleased = this.tabs.some(({ page }) => page.isReleased)
+    const text = `q${step} ${this.pick([...this.example.kinds, ...(hasReleased ? [] : ["cut"])])}`
+    const pace = this.pick(["at once", "begun", "begun", "quiet", "quiet"])
+    const isLimited = this.random(6) === 0
+    const isCalm = pace === "quiet" && tab.isOnline && (await this.#isCurrent(tab)) && !isLimited
+    const action = this.pick(this.#possible(tab))
+    this.steps.push(`${index} ${action} (${text}; ${pace}${isLimited ? "; 429" : ""})`)
+    tab.isLimited = isLimited
+    const expect = this.#act(index, action, text)
+    // React renders in a later turn of the event loop.
+    await sleep(5).then(turn)
+    if (pace === "begun") await eventually("a response", () => !this.#pending)
+    if (pace === "quiet") await eventually("the end", () => this.#isQuiet())
+    if (isCalm && expect) await this.#until(async () => expect(await this.#stored()))
+    tab.isLimited = false
+    this.tabs.forEach(checkTab)
+  }
+
+  async #calmly(index, action, text) {
+    this.steps.push(`${index} ${action}`)
+    const expect = this.#act(index, action, text)
     await this.#until(async () => expect(await this.#stored()))
-    await this.#converge()
-    this.#checkRecords(await this.#records())
   }
 
   #possible({ page, isOnline }) {
-    const { isBusy, messages } = page.view()
+    const { isBusy, canRetry, messages } = page.view()
     const actions = isOnline ? ["offline", "reload", "hide", "show", "show"] : ["online", "online"]
     if (isBusy) actions.push("stop", "stop", "stop", "stop")
-    if (!isBusy || page.edit) actions.push("ask", "ask", "ask", "ask")
-    if (page.edit && messages.some(({ role }) => role === "user")) actions.push("edit", "edit", "regenerate", "regenerate")
-    if (!isBusy && approvalOf(page)) actions.push(...Array(10).fill("approve"))
+    if (!isBusy || page.edit) actions.push("ask", "ask", "ask", "ask", "ask")
+    if (canRetry) actions.push(...Array(8).fill("retry"))
+    if (page.edit && page.messages().some(isQuestion) && messages.length) {
+      actions.push("edit", "regenerate", "regenerate")
+      // Routes of 0.1.8 in Python do not pass on what a page has removed.
+      if (page.setMessages && !this.example.isReleased) actions.push("rewrite", "branch", "amend", "delete", "delete and ask")
+    }
+    if (!isBusy && approvalOf(page)) actions.push(...Array(12).fill("approve"))
     return actions
   }
 
@@ -84,27 +118,17 @@ class History {
     const { page } = tab
     switch (action) {
       case "ask":
-        this.#returned += page.input.value
-        this.#askers.set(text, page)
-        page.input.value = text
-        page.submit()
-        return (stored) => checkAnswered(stored, text)
+        return this.#ask(page, text)
+      case "retry":
+      case "regenerate":
+        return this.#regenerate(page, action)
       case "edit":
-      case "regenerate": {
-        const questions = page.messages().filter(({ role }) => role === "user")
-        const question = action === "edit" ? this.pick(questions) : questions.at(-1)
-        const seen = page.messages().map(({ id }) => id)
-        this.#rewrites.push(seen)
-        // The user discards these, whether they have been sent or not.
-        if (action === "edit") for (const later of questions.slice(questions.indexOf(question))) this.#askers.delete(textOf(later))
-        const sent = action === "edit" ? page.edit(question.id, text) : page.regenerate()
-        // The page may have caught up since it was last rendered.
-        sent.catch((error) => assert.match(error.message, /message .* not found/))
-        return (stored) => {
-          checkAnswered(stored, action === "edit" ? text : textOf(question))
-          assert.deepEqual([stored.at(-2).id, seen.includes(stored.at(-1).id)], [question.id, false])
-        }
-      }
+      case "rewrite":
+      case "branch":
+      case "amend":
+      case "delete":
+      case "delete and ask":
+        return this.#change(page, action, text)
       case "approve":
         page.approve(approvalOf(page))
         // `useChat` does not continue a stopped message by itself.
@@ -123,8 +147,66 @@ class History {
     }
   }
 
+  #ask(page, text) {
+    this.#returned += page.input.value
+    this.#askers.set(text, page)
+    page.input.value = text
+    page.submit()
+    return (stored) => checkAnswered(stored, text)
+  }
+
+  #regenerate(page, button) {
+    const shown = page.messages()
+    const at = shown.findLastIndex(isQuestion)
+    this.#discard(page, shown.slice(at + 1))
+    page[button]()?.catch(ignoreNotFound)
+    return (stored) => {
+      checkAnswered(stored, textOf(shown[at]))
+      assert.deepEqual([stored.at(-2).id, idsOf(shown).includes(stored.at(-1).id)], [shown[at].id, false])
+    }
+  }
+
+  /** Changes one question or its turn. Except for `edit`, the page uses `setMessages`. */
+  #change(page, action, text) {
+    const shown = page.messages()
+    const question = this.pick(shown.filter(isQuestion))
+    const at = shown.indexOf(question)
+    const earlier = shown.slice(0, at)
+    const turn = shown[at + 1]?.role === "assistant" ? shown.slice(at, at + 2) : [question]
+    const withoutTurn = shown.filter((message) => !turn.includes(message))
+    const list = {
+      edit: [...earlier, withText(question, text)],
+      rewrite: [...earlier, withText(question, text)],
+      branch: earlier,
+      amend: shown.with(at, withText(question, `amended ${text}`)),
+      delete: withoutTurn,
+      "delete and ask": withoutTurn,
+    }[action]
+    this.#discard(page, shown.filter((message) => !list.includes(message)))
+    if (action === "edit") page.edit(question.id, text).catch(ignoreNotFound)
+    else page.setMessages(list)
+    if (action === "delete") return undefined
+    const isEdit = action === "edit" || action === "rewrite"
+    if (action === "rewrite") page.regenerate()
+    if (!isEdit) this.#ask(page, text)
+    return (stored) => {
+      checkAnswered(stored, text)
+      const before = stored.slice(0, isEdit ? -1 : -2)
+      assert.deepEqual([idsOf(before), outline(before)], [idsOf(list), outline(list)])
+    }
+  }
+
+  #discard(page, messages) {
+    this.#changers.add(page)
+    for (const message of messages) {
+      this.#discarded.add(message.id)
+      this.#askers.delete(textOf(message))
+    }
+  }
+
   #loaded = () => eventually("the pages", () => this.tabs.every(({ page }) => page.view().isLoaded))
   #isQuiet = () => !this.#pending && this.tabs.every((tab) => tab.isQuiet || !tab.isOnline)
+  #stored = async () => (await this.example.versions(this.name)).at(-1) ?? []
 
   async #hasEnded() {
     const { ok, headers } = await fetch(this.stream, { method: "HEAD" })
@@ -132,20 +214,12 @@ class History {
   }
 
   /** Whether nothing is going on, and this page has the history. */
-  async #isCurrent(index) {
+  async #isCurrent({ page }) {
     if (!this.#isQuiet() || !(await this.#hasEnded())) return false
     const stored = await this.#stored()
-    const shown = this.tabs[index].page.messages?.() ?? stored
-    return this.#isQuiet() && isDeepStrictEqual(JSON.parse(JSON.stringify(shown)), stored)
+    const essence = (messages) => [idsOf(messages), outline(messages), messages.map(({ parts }) => parts.flatMap((it) => (it.toolCallId ? it.state : [])))]
+    return this.#isQuiet() && isDeepStrictEqual(essence(page.messages()), essence(stored))
   }
-
-  async #records() {
-    const response = await fetch(`${this.stream}/history`)
-    const body = await response.json()
-    return response.ok ? body : []
-  }
-
-  #stored = async () => (await this.#records()).reduce(applyRecord, [])
 
   /** Repeats a check at quiet moments until it passes. */
   async #until(check) {
@@ -161,48 +235,59 @@ class History {
     }
   }
 
-  /** Waits until every tab equals the history. Showing a tab saves the wait for its next check. */
-  async #converge() {
+  /**
+   * Waits until every tab equals the history. Showing a tab saves the wait for its next check.
+   * `allowed(page)` says what may differ: "nothing", "unsent" questions with their error, or "anything".
+   */
+  async #converge(allowed) {
     await this.#loaded()
     for (const tab of this.tabs) if (!tab.isOnline) tab.setOnline(true)
     await this.#until(async () => {
       assert.ok(await this.#hasEnded(), "the answer does not end")
       for (const tab of this.tabs) tab.setVisible(true)
+      await turn()
       await eventually("the checks", () => this.#isQuiet())
       const stored = outline(await this.#stored())
-      for (const { page } of this.tabs) assert.deepEqual(outline(page.view().messages), stored)
+      for (const [index, { page }] of this.tabs.entries()) {
+        const difference = page.isReleased ? "nothing" : allowed(page)
+        if (difference === "anything") continue
+        const { messages, canRetry, error } = page.view()
+        const mayHaveUnsent = difference === "unsent" && canRetry && error
+        const shown = messages.filter((message, at) => !(mayHaveUnsent && at >= stored.length && isQuestion(message)))
+        assert.deepEqual({ index, messages: outline(shown) }, { index, messages: stored })
+      }
       assert.ok(this.#isQuiet())
     })
-    this.tabs.forEach(checkPage)
+    this.tabs.forEach(checkTab)
   }
 
-  #checkRecords(records) {
+  #checkVersions(versions) {
     let before = []
-    for (const record of records) {
-      const after = applyRecord(before, record)
+    for (const after of versions) {
       const change = `${outline(before)} became ${outline(after)}`
-      assert.equal(new Set(after.map(({ id }) => id)).size, after.length, `a message is repeated: ${change}`)
+      assert.equal(new Set(idsOf(after)).size, after.length, `a message is repeated: ${change}`)
       for (const [at, old] of before.entries()) {
         const kept = after.find(({ id }) => id === old.id)
-        const isRewritten = after.at(-1).role === "user" && this.#rewrites.some((seen) => seen.includes(old.id))
         // An answer may end just after its regeneration was accepted. The new answer then takes its place.
-        const isOvertaken = this.#rewrites.length > 0 && at === before.length - 1 && [old, after[at]].every((it) => it?.role === "assistant")
-        if (!kept) assert.ok((isRewritten && at >= after.length) || isOvertaken, `a message is lost: ${change}`)
+        const isOvertaken = this.#changers.size > 0 && at === before.length - 1 && [old, after[at]].every((it) => it?.role === "assistant")
+        if (!kept) assert.ok(this.#discarded.has(old.id) || isOvertaken, `a message is lost: ${change}`)
         else if (old.role === "assistant") assert.ok(textOf(kept).startsWith(textOf(old)), `an answer has shrunk: ${change}`)
-        else assert.ok(textOf(kept) === textOf(old) || (isRewritten && kept === after.at(-1)), `an edit is lost: ${change}`)
+        else assert.ok(textOf(kept) === textOf(old) || this.#discarded.has(old.id), `an edit is lost: ${change}`)
       }
       before = after
     }
   }
 }
 
-const applyRecord = (messages, record) => [...messages.slice(0, record.from), ...record.messages]
 const approvalOf = (page) => page.parts?.().find(({ state }) => state === "approval-requested")?.approval.id
 
+/** The page may have caught up since the user chose the message. */
+const ignoreNotFound = (error) => assert.match(error.message, /message .* not found/)
+
 function checkAnswered(stored, question) {
-  const [, kind] = question.split(" ")
+  const kind = question.split(" ").at(-1)
   if (kind === "locate") return checkContinued(stored.at(-1), "here")
-  const answer = { refuse: "", fail: "Half " }[kind] ?? "Half whole."
+  const answer = { refuse: "", fail: "Half ", cut: "Half " }[kind] ?? "Half whole."
   assert.deepEqual(stored.slice(-2).map(textOf), [question, answer])
 }
 
@@ -210,7 +295,8 @@ function checkContinued(message, output) {
   assert.deepEqual(message.parts.flatMap((part) => part.text ?? part.output ?? []), ["Half whole.", output, "Half whole."])
 }
 
-function checkPage({ page }) {
+function checkTab({ page, anonymous }) {
+  assert.deepEqual(anonymous, [], "requests lack the login")
   const { messages, isBusy } = page.view()
   for (const { role, text, isMarked } of isBusy ? messages.slice(0, -1) : messages)
     assert.ok(role === "user" || isWhole(text) || isMarked, `half an answer looks complete: ${outline(messages)}`)
@@ -225,9 +311,10 @@ async function checkInvalidMessage({ fetch }) {
   assert.deepEqual([response.status, await (await fetch("/api/chat/invalid", {})).json()], [400, []])
 }
 
-async function playAll(title, example, pages) {
+async function playAll(title, count, started, pages) {
+  const example = await started
   await checkInvalidMessage(example)
-  await checkCases(title, HISTORIES, async (choices) => {
+  await checkCases(title, count, async (choices) => {
     const history = new History(example, pages, choices)
     await history.play().finally(() => history.tabs.forEach((tab) => tab.close()))
   })
@@ -236,12 +323,27 @@ async function playAll(title, example, pages) {
 const server = await Program.server("--storage", "memory").start()
 process.env.STREAM_URL = `${server.url}/v1/stream`
 // The histories run before the tests begin, because the runner tracks each promise, which slows the SDK down.
-const outcomes = {
-  "answers-aisdk": playAll("aisdk", aiSdk(), [reactPage]),
-  "answers-fastapi": fastApi().then((example) => playAll("fastapi", example, [plainPage, reactPage])),
+const current = { aiSdk: aiSdk(), fastApi: fastApi() }
+const examples = {
+  "answers-aisdk": () => playAll("aisdk", HISTORIES, current.aiSdk, [reactPage]),
+  "answers-fastapi": () => playAll("fastapi", HISTORIES, current.fastApi, [plainPage, reactPage]),
+}
+const few = Math.ceil(HISTORIES / 4)
+const mixed = {
+  "answers-aisdk with its page of 0.1.8": () => playAll("aisdk-page", few, current.aiSdk, [releasedReactPage, reactPage]),
+  "answers-fastapi with its page of 0.1.8": () => playAll("fastapi-page", few, current.fastApi, [releasedPlainPage, plainPage]),
+  "answers-aisdk of 0.1.8": () => playAll("aisdk-routes", few, aiSdk({ isReleased: true }), [releasedReactPage, reactPage]),
+  "answers-fastapi of 0.1.8": () => playAll("fastapi-routes", few, fastApi({ isReleased: true }), [releasedPlainPage, plainPage]),
+}
+const outcomes = {}
+async function playGroups() {
+  for (const group of [examples, mixed]) {
+    for (const [name, play] of Object.entries(group)) outcomes[name] = play()
+    await Promise.allSettled(Object.values(outcomes))
+  }
 }
 const crash = once(process, "uncaughtException").then(([error]) => Promise.reject(error))
-await Promise.race([Promise.allSettled(Object.values(outcomes)), crash]).finally(Program.endAll)
+await Promise.race([playGroups(), crash]).finally(Program.endAll)
 
 for (const [name, outcome] of Object.entries(outcomes))
-  test(`in ${HISTORIES} histories of ${name}, no turn is lost, and all devices agree`, () => outcome)
+  test(`in generated histories of ${name}, no turn is lost, and all devices agree`, () => outcome)

@@ -2,7 +2,8 @@
 //
 // Each page has `view()`, which returns what the user sees, and a function for each of its controls.
 
-import { compile, installed, source } from "./modules.mjs"
+import { RELEASED, bundled, compile, installed, source } from "./modules.mjs"
+import { LOGIN } from "./tab.mjs"
 
 const ai = installed("ai")
 const { useChat } = installed("@ai-sdk/react")
@@ -12,13 +13,33 @@ const { createRoot } = installed("react-dom/client")
 globalThis.window = { HTMLIFrameElement: class {} }
 
 const makeClient = compile(source("sdk/js/answers/client.mjs"))
-const makeReactPage = compile(source("examples/answers-aisdk/page.jsx"))
-const makePlainPage = compile(/<script type="module">([^]*)<\/script>/.exec(source("examples/answers-fastapi/page.html"))[1])
+const makeHook = compile(bundled("sdk/js/answers/react.js"))
+const makeTransport = compile(source("sdk/python/streamkeeper/static/answer-transport.js"))
 
-/** The package in a tab. It gives up sooner than after its minute. */
-function clientOf({ document, fetch }) {
-  const client = makeClient({}, { globalThis: { document }, fetch, console: { warn() {} } })
-  return { ...client, resumableFetch: (url) => client.resumableFetch(url, { retryTimeout: 0.04, silenceTimeout: 60 }) }
+/** The script of a page, which also exports a function that returns its list of messages. */
+function scriptOf(path, list) {
+  const [, script] = /<script type="module">([^]*)<\/script>/.exec(source(path))
+  return `${script}\nconst shownMessages = () => ${list}\nexport { shownMessages as messages }`
+}
+
+/** A tab gives up sooner than after its minute. */
+const TIMES = { retryTimeout: 0.04, silenceTimeout: 60 }
+const CHECK_MS = 4000
+
+/** The client for a page of 0.1.8. Such a page has its login in a cookie, which the browser adds. */
+function clientOf(tab) {
+  tab.hasCookie = true
+  const client = makeClient({}, { globalThis: { document: tab.document }, fetch: tab.fetch, console: { warn() {} } })
+  return { ...client, resumableFetch: (url) => client.resumableFetch(url, TIMES) }
+}
+
+/** A module with `answerTransport`, whose login is a header. A page that waits for the end of an answer checks more often. */
+function withLogin(make, { document, fetch }) {
+  let transport
+  const soon = (run, ms) => setTimeout(run, ms === CHECK_MS && transport.getState().isRunning ? 150 : ms)
+  const module = make({}, { globalThis: { document }, fetch, setTimeout: soon, console: { warn() {} } })
+  const headers = async () => ({ authorization: LOGIN })
+  return { ...module, answerTransport: (id) => (transport = module.answerTransport(id, { ...TIMES, headers })) }
 }
 
 const globalsOf = ({ document, fetch, id }) => ({ document, fetch, location: { pathname: `/${id}` }, alert() {} })
@@ -38,7 +59,7 @@ function flatten(node) {
 }
 
 /** page.jsx with React and `useChat`. It gains edits and tools, as an application would add them. */
-export function reactPage(tab) {
+function mountReact(makePage, tab, isReleased) {
   const input = { value: "" }
   const toolRuns = []
   let elements = []
@@ -66,45 +87,88 @@ export function reactPage(tab) {
   const imports = {
     "@ai-sdk/react": { useChat: (options) => (chat = useChat({ ...options, onToolCall, sendAutomaticallyWhen })) },
     "react/jsx-runtime": { ...runtime, jsx, jsxs: jsx },
-    "streamkeeper/answers/client": clientOf(tab),
+  }
+  if (isReleased) {
+    imports["streamkeeper/answers/client"] = clientOf(tab)
+  } else {
+    const hook = withLogin(makeHook, tab)
+    imports["streamkeeper/answers/react"] = { ...hook, useAnswers: (...given) => (chat = hook.useAnswers(...given)) }
   }
   const mounted = createRoot({ nodeType: 1, tagName: "main", ownerDocument: null, addEventListener() {} })
-  mounted.render(jsx(makeReactPage(imports, globalsOf(tab)).default, { id: tab.id }))
+  mounted.render(jsx(makePage(imports, globalsOf(tab)).default, { id: tab.id }))
 
   const button = (label) => elements.find(({ textContent }) => textContent === label)
   const textOf = (role) => elements.find((element) => element.role === role)?.textContent
+  const edit = (messageId, text) => chat.sendMessage({ messageId, text })
+  /** The page of 0.1.8 takes `seen` from its last render. The hook uses the SDK's list, which may be newer. */
+  function messages() {
+    if (isReleased) return chat.messages
+    let current
+    chat.setMessages((shown) => (current = shown))
+    return current
+  }
   return {
     input,
     toolRuns,
+    messages,
+    isReleased,
     parts: () => chat.messages.at(-1)?.parts ?? [],
-    messages: () => chat.messages,
-    view: () => ({ isLoaded: Boolean(chat), isBusy: textOf("status") === "Writing", error: textOf("alert"), messages: messagesOf(elements) }),
+    view: () => ({
+      isLoaded: elements[0]?.tag === "form",
+      isBusy: textOf("status") === "Writing",
+      canRetry: Boolean(button("Retry")),
+      error: textOf("alert"),
+      messages: messagesOf(elements),
+    }),
     submit: () => elements[0].onSubmit({ preventDefault() {}, target: { text: input, reset: () => (input.value = "") } }),
     stop: () => button("Stop").onClick(),
-    regenerate: () => button("Regenerate").onClick(),
-    edit: (messageId, text) => chat.stop().then(() => chat.sendMessage({ messageId, text })),
+    regenerate: () => (button("Regenerate") ?? button("Retry")).onClick(),
+    retry: () => button("Retry").onClick(),
+    edit: isReleased ? (...given) => chat.stop().then(() => edit(...given)) : edit,
+    setMessages: isReleased ? undefined : (list) => chat.setMessages(list),
     approve: (id) => chat.addToolApprovalResponse({ id, approved: true }),
     close: () => mounted.unmount(),
   }
 }
 
-/** The script of page.html. Its one button sends or stops. */
-export function plainPage(tab) {
+/** The script of page.html. Its first button sends or stops. */
+function mountPlain(makePage, tab, isReleased) {
   const input = { value: "", focus() {} }
   let elements = []
   const main = { replaceChildren: (...children) => (elements = children) }
-  const form = { hidden: true, text: input, reset: () => (input.value = "") }
   const button = {}
+  const retry = { hidden: true }
+  const form = { hidden: true, text: input, send: button, retry, reset: () => (input.value = "") }
   const notice = {}
   tab.document.querySelector = (selector) => ({ main, form, button })[selector] ?? notice
   tab.document.createElement = (tag) => ({ tag })
-  makePlainPage({ "/static/streamkeeper.js": clientOf(tab) }, globalsOf(tab))
+  const imports = isReleased ? { "/static/streamkeeper.js": clientOf(tab) } : { "/static/answer-transport.js": withLogin(makeTransport, tab) }
+  const { messages } = makePage(imports, globalsOf(tab))
   const submit = () => form.onsubmit({ preventDefault() {} })
   return {
     input,
-    view: () => ({ isLoaded: !form.hidden, isBusy: button.textContent === "Stop", error: notice.textContent, messages: messagesOf(elements) }),
+    messages,
+    isReleased,
+    view: () => ({
+      isLoaded: !form.hidden,
+      isBusy: button.textContent === "Stop",
+      canRetry: !retry.hidden,
+      error: notice.textContent,
+      messages: messagesOf(elements),
+    }),
     submit,
     stop: submit,
+    retry: () => retry.onclick(),
     close() {},
   }
 }
+
+function pageOf(mount, text, isReleased) {
+  const makePage = compile(text)
+  return (tab) => mount(makePage, tab, isReleased)
+}
+
+export const reactPage = pageOf(mountReact, source("examples/answers-aisdk/page.jsx"), false)
+export const plainPage = pageOf(mountPlain, scriptOf("examples/answers-fastapi/page.html", "chat.messages"), false)
+export const releasedReactPage = pageOf(mountReact, source(`${RELEASED}/page.jsx`), true)
+export const releasedPlainPage = pageOf(mountPlain, scriptOf(`${RELEASED}/page.html`, "messages"), true)

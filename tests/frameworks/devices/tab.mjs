@@ -2,9 +2,17 @@
 
 import { setMaxListeners } from "node:events"
 
+export const LOGIN = "Bearer ada"
+
 export class Tab {
   document = Object.assign(new EventTarget(), { visibilityState: "visible", defaultView: new EventTarget() })
   isOnline = true
+  /** Whether the browser adds the login by itself. */
+  hasCookie = false
+  /** Whether a rate limit refuses the next question before it reaches its route. */
+  isLimited = false
+  /** The paths of the requests without a login. */
+  anonymous = []
   /** A function for each open request, which makes it fail. */
   #open = new Set()
   #backend
@@ -42,6 +50,14 @@ export class Tab {
   fetch = async (path, { signal, ...init } = {}) => {
     signal?.throwIfAborted()
     if (!this.isOnline) throw new TypeError("Failed to fetch")
+    if (!this.hasCookie && new Headers(init.headers).get("authorization") !== LOGIN) {
+      this.anonymous.push(path)
+      return new Response("Log in.", { status: 401 })
+    }
+    if (this.isLimited && path === "/api/chat") {
+      this.isLimited = false
+      return new Response("Try again.", { status: 429 })
+    }
     let fail
     const failed = new Promise((_, reject) => (fail = reject))
     const forget = () => this.#open.delete(fail)
