@@ -38,7 +38,7 @@ stop() { systemctl stop streamkeeper; }
 to_host_paths() { cat; }
 operate() { bash -c "$1 --token-file operator.key"; }
 apply_rule() { enter "$(inline operations 'systemctl reload streamkeeper')"; }
-repair() { follow operations --repair "${1:-}"; }
+repair() { follow operations backups/damaged "${1:-}"; }
 upgrade() { (cd /downloads/new && follow upgrading dpkg); }
 use_credentials() { eval "$(block object-storage streamkeeper.env)"; }
 restore() { follow operations 'streamkeeper restore' "s|/backups/monday|$1|"; }
