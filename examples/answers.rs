@@ -5,23 +5,26 @@
 //! curl -N localhost:4000/chats/7 -d 'one word after the other'
 //! ```
 
+use std::env;
 use std::error::Error;
-use std::io;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use futures::{Stream, StreamExt, stream};
+use futures::stream::BoxStream;
+use futures::{StreamExt, stream};
+use serde_json::json;
 use streamkeeper::{AnswerError, AnswerEvents, Answers, Streamkeeper, shutdown_signal};
 use streamkeeper_http::serve_until;
 use tokio::net::TcpListener;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    prepare_tls();
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
     let keeper = Streamkeeper::builder().start().await?;
     let guard = keeper.shutdown_guard(Duration::from_secs(5));
@@ -38,7 +41,13 @@ fn app(keeper: Streamkeeper) -> Router {
 }
 
 async fn ask(State(answers): State<Answers>, Path(id): Path<u64>, question: String) -> Response {
-    respond(answers.keep(format!("chats/{id}"), model(&question)).await.map(Some))
+    match model(&question).await {
+        Ok(events) => respond(answers.keep(format!("chats/{id}"), events).await.map(Some)),
+        Err(error) => {
+            eprintln!("{error}");
+            StatusCode::BAD_GATEWAY.into_response()
+        }
+    }
 }
 
 async fn resume(State(answers): State<Answers>, Path(id): Path<u64>) -> Response {
@@ -63,13 +72,44 @@ fn respond(answer: Result<Option<AnswerEvents>, AnswerError>) -> Response {
     }
 }
 
+/// The server-sent events of a model.
+type Events = BoxStream<'static, reqwest::Result<Bytes>>;
+
+/// Calls the model that `OPENAI_BASE_URL` and `MODEL` name, or else the script.
+async fn model(question: &str) -> reqwest::Result<Events> {
+    match (env::var("OPENAI_BASE_URL"), env::var("MODEL")) {
+        (Ok(url), Ok(name)) => call_provider(&url, &name, question).await,
+        _ => Ok(script(question)),
+    }
+}
+
+async fn call_provider(url: &str, model: &str, question: &str) -> reqwest::Result<Events> {
+    let messages = [json!({"role": "user", "content": question})];
+    let body = json!({"model": model, "messages": messages, "stream": true});
+    let response = reqwest::Client::new()
+        .post(format!("{}/chat/completions", url.trim_end_matches('/')))
+        .bearer_auth(env::var("OPENAI_API_KEY").unwrap_or_else(|_| "none".to_owned()))
+        .header("content-type", "application/json")
+        .body(body.to_string())
+        .send()
+        .await?;
+    Ok(response.error_for_status()?.bytes_stream().boxed())
+}
+
+/// Selects the cryptography of reqwest. Fails if it is selected already.
+fn prepare_tls() {
+    #[allow(deprecated, reason = "ring has no post-quantum algorithms")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}
+
 /// Repeats the question slowly, in place of a real model.
-fn model(question: &str) -> impl Stream<Item = io::Result<String>> + use<> {
-    let events = question.split_whitespace().map(|word| Ok(format!("data: {word}\n\n")));
-    stream::iter(Vec::from_iter(events)).then(|event| async {
+fn script(question: &str) -> Events {
+    let events = question.split_whitespace().map(|word| format!("data: {word}\n\n"));
+    let delayed = stream::iter(Vec::from_iter(events)).then(|event| async {
         tokio::time::sleep(Duration::from_millis(500)).await;
-        event
-    })
+        Ok(Bytes::from(event))
+    });
+    delayed.boxed()
 }
 
 #[cfg(test)]
@@ -95,6 +135,25 @@ mod tests {
         let asked = send("POST").await;
         assert_eq!(send("DELETE").await.status(), 204);
         assert!(body(asked).await.starts_with(b": streamkeeper\n\n: streamkeeper stopped\n"));
+    }
+
+    #[tokio::test]
+    async fn a_provider_sends_its_events_and_its_refusal_is_an_error() {
+        let complete = async |axum::Json(body): axum::Json<serde_json::Value>| {
+            match body["messages"][0]["content"].as_str() {
+                Some("hello") => Ok(format!("data: {}\n\n", body["model"])),
+                _ => Err(StatusCode::BAD_REQUEST),
+            }
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/v1", listener.local_addr().unwrap());
+        let provider = Router::new().route("/v1/chat/completions", post(complete));
+        tokio::spawn(axum::serve(listener, provider).into_future());
+        prepare_tls();
+        let events = call_provider(&url, "small", "hello").await.unwrap();
+        assert_eq!(to_bytes(Body::from_stream(events), 100).await.unwrap(), "data: \"small\"\n\n");
+        let refusal = call_provider(&url, "small", "other").await.err().unwrap();
+        assert_eq!(refusal.status(), Some(StatusCode::BAD_REQUEST));
     }
 
     #[tokio::test]

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use streamkeeper::prelude::*;
 use tokio::sync::oneshot;
 
-use crate::models::{Model, Turn};
+use crate::models::{Model, Unfinished};
+use crate::prompt::{Exchange, Notice, Turn, to_prompt};
 use crate::script;
 use crate::writer::AnswerWriter;
 
@@ -16,6 +17,9 @@ pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 
 /// The model receives at most this much of each earlier answer.
 const ANSWER_BYTES: u64 = 1 << 20;
+
+/// Bytes of text in a prompt: about 100,000 tokens. Lower it for a model with a smaller context.
+const PROMPT_BYTES: usize = 400_000;
 
 /// An entry of a chat's stream: a user's text, or the stream of an answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +50,7 @@ impl Chats {
         self.model.name()
     }
 
-    /// Whether a built-in script answers, because no API key is set.
+    /// Whether a built-in script answers, because no model is set.
     pub(crate) fn is_scripted(&self) -> bool {
         self.model == Model::Script
     }
@@ -132,7 +136,7 @@ impl Chats {
             match &self.model {
                 Model::Script => self.write_script(chat, written, &mut writer).await,
                 // The rest of the model's answer was lost with the connection to it.
-                _ if written > 0 => writer.write("\n\n[The server was restarted.]").await,
+                _ if written > 0 => write_notice(&mut writer, Notice::Restarted).await,
                 _ => self.write_model(chat, &mut writer).await,
             }
         };
@@ -164,31 +168,40 @@ impl Chats {
     }
 
     async fn write_model(&self, chat: &str, writer: &mut AnswerWriter) -> Result<(), Failure> {
-        let mut turns = Vec::new();
-        for said in self.turns(chat).await? {
-            turns.push(match said {
-                Said::User { text } => Turn { role: "user", text },
-                Said::Assistant { stream, .. } => {
-                    let page = self.keeper.read(&stream, ReadFrom::Start, ANSWER_BYTES).await?;
-                    let text = page.messages().map(|message| message.text()).collect();
-                    Turn { role: "assistant", text }
-                }
-            });
-        }
-        // Removes the empty answer that is being written.
-        turns.pop();
-        turns.retain(|turn| !turn.text.is_empty());
-        let written = async {
-            let mut pieces = self.model.ask(&turns).await?;
-            while let Some(piece) = pieces.next().await? {
-                writer.write(piece).await.map_err(|error| error.to_string())?;
-            }
-            Ok::<_, String>(())
+        let prompt = to_prompt(&self.history(chat).await?, PROMPT_BYTES);
+        let Some(unfinished) = self.copy_answer(&prompt, writer).await? else { return Ok(()) };
+        eprintln!("{chat}: {}", unfinished.cause.escape_debug());
+        write_notice(writer, unfinished.notice).await
+    }
+
+    /// Writes the model's text. Returns the reason if the model has not completed it.
+    async fn copy_answer(
+        &self,
+        prompt: &[Turn],
+        writer: &mut AnswerWriter,
+    ) -> Result<Option<Unfinished>, Failure> {
+        let mut pieces = match self.model.ask(prompt).await {
+            Ok(pieces) => pieces,
+            Err(unfinished) => return Ok(Some(unfinished)),
         };
-        if let Err(why) = written.await {
-            writer.write(format!("[{why}]")).await?;
+        loop {
+            match pieces.next().await {
+                Ok(Some(piece)) => writer.write(piece).await?,
+                end => return Ok(end.err()),
+            }
         }
-        Ok(())
+    }
+
+    /// The questions and answers so far. The last answer, which is being written, is empty.
+    async fn history(&self, chat: &str) -> Result<Vec<Exchange>, Failure> {
+        let mut history = Vec::new();
+        for pair in self.turns(chat).await?.chunks(2) {
+            let [Said::User { text }, Said::Assistant { stream, .. }] = pair else { continue };
+            let page = self.keeper.read(stream, ReadFrom::Start, ANSWER_BYTES).await?;
+            let answer = page.messages().map(|message| message.text()).collect();
+            history.push(Exchange { question: text.clone(), answer });
+        }
+        Ok(history)
     }
 
     async fn turns(&self, chat: &str) -> Result<Vec<Said>, Failure> {
@@ -198,4 +211,9 @@ impl Chats {
     fn running(&self) -> std::sync::MutexGuard<'_, HashMap<String, oneshot::Sender<()>>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+async fn write_notice(writer: &mut AnswerWriter, notice: Notice) -> Result<(), Failure> {
+    let gap = if writer.written() > 0 { "\n\n" } else { "" };
+    writer.write(format!("{gap}{}", notice.text())).await
 }

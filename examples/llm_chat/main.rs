@@ -4,8 +4,8 @@
 //! cargo run --release --bin llm_chat
 //! ```
 //!
-//! Open http://localhost:4000. Without an API key a built-in script answers; set
-//! `ANTHROPIC_API_KEY` or `OPENAI_API_KEY` to use a real model. `llm_chat ADDRESS DIRECTORY`
+//! Open http://localhost:4000. A built-in script answers. For a real model, set `OPENAI_BASE_URL`
+//! and `MODEL`, or only `ANTHROPIC_API_KEY` or `OPENAI_API_KEY`. `llm_chat ADDRESS DIRECTORY`
 //! changes the address and the storage directory.
 //!
 //! `writer.rs` writes each answer into a stream with a live append, `chat.js` reads it with
@@ -15,6 +15,7 @@
 
 mod chat;
 mod models;
+mod prompt;
 mod script;
 mod writer;
 
@@ -43,7 +44,8 @@ Usage: llm_chat [ADDRESS [DIRECTORY]]
   ADDRESS    Host and port [default: localhost:4000]
   DIRECTORY  Directory of the streams [default: llm-chat-data]
 
-A script answers, unless ANTHROPIC_API_KEY or OPENAI_API_KEY is set.";
+A script answers, unless ANTHROPIC_API_KEY or OPENAI_API_KEY is set.
+For any OpenAI-compatible server, set OPENAI_BASE_URL and MODEL.";
 
 /// Lets browsers read streams but not write them.
 struct ReadOnly;
@@ -203,7 +205,10 @@ impl From<Failure> for Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        (StatusCode::SERVICE_UNAVAILABLE, self.0.to_string()).into_response()
+        // The error may quote the storage, so it is not for pages.
+        eprintln!("{}", self.0);
+        let text = "The request failed. The terminal of the chat shows why.";
+        (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
     }
 }
 
