@@ -7,6 +7,7 @@
 
 use std::env;
 use std::error::Error;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use axum::Router;
@@ -24,7 +25,10 @@ use tokio::net::TcpListener;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    prepare_tls();
+    if let (Ok(url), Ok(name)) = (env::var("OPENAI_BASE_URL"), env::var("MODEL")) {
+        prepare_tls();
+        PROVIDER.get_or_init(|| (url, name));
+    }
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
     let keeper = Streamkeeper::builder().start().await?;
     let guard = keeper.shutdown_guard(Duration::from_secs(5));
@@ -75,11 +79,13 @@ fn respond(answer: Result<Option<AnswerEvents>, AnswerError>) -> Response {
 /// The server-sent events of a model.
 type Events = BoxStream<'static, reqwest::Result<Bytes>>;
 
-/// Calls the model that `OPENAI_BASE_URL` and `MODEL` name, or else the script.
+/// The base URL and the name of a real model. Only `main` sets them, so no test calls a provider.
+static PROVIDER: OnceLock<(String, String)> = OnceLock::new();
+
 async fn model(question: &str) -> reqwest::Result<Events> {
-    match (env::var("OPENAI_BASE_URL"), env::var("MODEL")) {
-        (Ok(url), Ok(name)) => call_provider(&url, &name, question).await,
-        _ => Ok(script(question)),
+    match PROVIDER.get() {
+        Some((url, name)) => call_provider(url, name, question).await,
+        None => Ok(script(question)),
     }
 }
 
