@@ -7,7 +7,7 @@ import { join } from "node:path"
 import { after, test } from "node:test"
 import { isDeepStrictEqual } from "node:util"
 import { Program, endBrowser, open } from "../../integrations/browser/kit.mjs"
-import { eventually, installPackage, prints, words } from "./kit.mjs"
+import { eventually, installPackage, modelFile, prints, words } from "./kit.mjs"
 
 const PATIENCE_MS = 180_000
 const here = (path) => join(import.meta.dirname, path)
@@ -17,7 +17,7 @@ after(() => endBrowser().then(Program.endAll).then(() => rmSync(folder, { recurs
 const example = join(folder, "example")
 cpSync(here("../../../examples/answers-aisdk"), example, { recursive: true, filter: (path) => !path.endsWith("node_modules") })
 cpSync(here("apps/assistant-ui.jsx"), join(example, "page.jsx"))
-cpSync(here("model.mjs"), join(example, "model.js"))
+writeFileSync(join(example, "model.js"), modelFile("strictModel"))
 symlinkSync(here("apps/node_modules"), join(folder, "node_modules"))
 installPackage(example)
 writeFileSync(join(example, "package.json"), '{"type":"module"}')

@@ -137,3 +137,6 @@ export class Chat {
     return (await this.messages(worker)).map(({ parts }) => parts.map((part) => part.text ?? "").join(""))
   }
 }
+
+/** The text of a model.js that exports one of the models of model.mjs. */
+export const modelFile = (name) => `export { ${name} as model } from "${new URL("model.mjs", import.meta.url)}"`

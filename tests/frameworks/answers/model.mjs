@@ -2,6 +2,7 @@
 // It writes "TAG0 TAG1 ... ", and prints "aborted TAG" or "finished TAG".
 
 import { setTimeout as sleep } from "node:timers/promises"
+import { checkPrompt } from "../../chats/kit/strict.mjs"
 
 async function* answer(question, signal) {
   const [tag, words, pace] = question.split(" ")
@@ -29,4 +30,13 @@ export const model = {
   doStream: async ({ prompt, abortSignal }) => ({
     stream: ReadableStream.from(answer(prompt.at(-1).content.at(-1).text, abortSignal)),
   }),
+}
+
+/** Also refuses what providers refuse. The released examples send such prompts, so they use `model`. */
+export const strictModel = {
+  ...model,
+  async doStream(call) {
+    checkPrompt(call.prompt)
+    return model.doStream(call)
+  },
 }

@@ -11,7 +11,7 @@ import { after, describe, test } from "node:test"
 import { promisify } from "node:util"
 import { Program } from "../../../sdk/js/test/kit.mjs"
 import { startPostgres } from "../../../sdk/suite/kit/postgres.js"
-import { Chat, blockOf, eventually, question, words } from "./kit.mjs"
+import { Chat, blockOf, eventually, modelFile, question, words } from "./kit.mjs"
 
 const root = join(import.meta.dirname, "../../..")
 const released = join(import.meta.dirname, "apps/released-0.1.8")
@@ -53,9 +53,9 @@ function copy(source, edits = {}) {
   return folder
 }
 
-/** Serves the routes of a file in this process, with the model of model.mjs. */
-async function serveRoutes(folder, file = "chat.js") {
-  cpSync(join(import.meta.dirname, "model.mjs"), join(folder, "model.js"))
+/** Serves the routes of a file in this process, with a model of model.mjs. */
+async function serveRoutes(folder, file = "chat.js", model = "model") {
+  writeFileSync(join(folder, "model.js"), modelFile(model))
   const { send, resume, stop, load } = await import(join(folder, file))
   const user = (c) => c.req.header("cookie").split("=")[1]
   const app = new (installed("hono").Hono)()
@@ -74,7 +74,7 @@ function serveFastApi(folder) {
   return new Program(() => ["env", command]).start()
 }
 
-const aiSdk = (edits) => serveRoutes(copy(join(root, "examples/answers-aisdk"), edits))
+const aiSdk = (edits) => serveRoutes(copy(join(root, "examples/answers-aisdk"), edits), "chat.js", "strictModel")
 const fastApi = (edits) => serveFastApi(copy(join(root, "examples/answers-fastapi"), edits))
 const started = {
   "AI SDK with SQLite": aiSdk(),
