@@ -2,6 +2,9 @@
 //!
 //! Both listen on loopback, and each client has their endpoint and dummy credentials. Without
 //! credentials, a client would ask a metadata address.
+//!
+//! To test another S3 store in place of moto, start it on 127.0.0.1 and set `STREAMKEEPER_S3_PORT`.
+//! It needs the empty bucket `bucket`, and the access key `dummy` with the secret `dummy-secret`.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -119,6 +122,9 @@ async fn listening(command: &mut tokio::process::Command, place: &Place) -> (Chi
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_archive_works_on_moto() {
+    if let Some(port) = rig::setting::<u16>("STREAMKEEPER_S3_PORT") {
+        return scenario_on_s3(&format!("127.0.0.1:{port}"), &Place::new()).await;
+    }
     if !rig::require(Tool::Moto) {
         return;
     }
@@ -128,16 +134,20 @@ async fn the_archive_works_on_moto() {
     moto.env("AWS_EC2_METADATA_DISABLED", "true");
     moto.args(["-m", "moto.server", "--host", "127.0.0.1", "--port", "0"]);
     let (_moto, address) = listening(&mut moto, &place).await;
-    let endpoint = format!("http://{address}");
     let create = "import sys, http.client; c = http.client.HTTPConnection(sys.argv[1]); \
                   c.request('PUT', '/bucket'); assert c.getresponse().status == 200";
     assert!(Command::new(&python).args(["-c", create, &address]).status().unwrap().success());
+    scenario_on_s3(&address, &place).await;
+}
+
+async fn scenario_on_s3(address: &str, place: &Place) {
+    let endpoint = format!("http://{address}");
     let environment = [
         ("AWS_ENDPOINT_URL", endpoint.as_str()),
         ("AWS_ACCESS_KEY_ID", "dummy"),
-        ("AWS_SECRET_ACCESS_KEY", "dummy"),
+        ("AWS_SECRET_ACCESS_KEY", "dummy-secret"),
     ];
-    scenario(&Store { url: "s3://bucket/streams", environment: &environment }, &place).await;
+    scenario(&Store { url: "s3://bucket/streams", environment: &environment }, place).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
