@@ -4,3 +4,4 @@ mod causes;
 mod crashes;
 mod durability;
 mod storage_failures;
+mod sync;
