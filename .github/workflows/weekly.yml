@@ -44,6 +44,7 @@ jobs:
           - tools build released
           - tools build upgrade connections
           - tools build model
+          - tools build machine
           - tools assertions
           - tools portable
     uses: ./.github/workflows/check.yml
