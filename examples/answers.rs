@@ -32,7 +32,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
     let keeper = Streamkeeper::builder().start().await?;
     let guard = keeper.shutdown_guard(Duration::from_secs(5));
-    // Running answers have this long to finish.
+    // Running answers have this long to finish. Docker waits only 10 s, unless you raise its limit.
     let deadline = Duration::from_secs(20);
     serve_until(listener, app(keeper.clone()), &keeper, shutdown_signal(), deadline).await?;
     guard.shutdown().await;

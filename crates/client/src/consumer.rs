@@ -105,7 +105,8 @@ impl Consumer {
     }
 
     /// Like [`join`](Self::join), but [stops](Self::stop) the consumer when `stop` completes, for
-    /// example at a [`shutdown_signal`](crate::shutdown_signal).
+    /// example at a [`shutdown_signal`](crate::shutdown_signal). It then waits for the current
+    /// batch, however long that takes.
     pub async fn join_until(mut self, stop: impl Future<Output = ()>) -> ConsumerExit {
         tokio::select! {
             biased;

@@ -34,16 +34,19 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// `keeper`, and waits for the open requests. It also waits for running
 /// [answers](streamkeeper::Answers), even if their clients have left. It returns after `deadline`
 /// at the latest, also if a client does not read its response. Such a connection remains open until
-/// the runtime ends. So does a WebSocket, for which it does not wait.
+/// the runtime ends. It does not wait for WebSockets, and does not close them.
 ///
 /// If the application was used in the last 500 ms, idle connections remain open for another 500 ms,
 /// or half of `deadline` if that is shorter. A request that was on its way is therefore answered,
 /// with `Connection: close`. All connections have `TCP_NODELAY`, and routes can extract
 /// [`ConnectInfo<SocketAddr>`](ConnectInfo).
 ///
-/// Projections continue until it returns, because requests may wait for them. If you serve one
-/// system on several ports, they continue until the last call ends. The streams continue to run:
-/// [shut them down](Streamkeeper::shutdown) afterwards.
+/// Projections continue until it returns, because requests may wait for them. The streams continue
+/// to run: [shut them down](Streamkeeper::shutdown) afterwards.
+///
+/// If you serve one system on several ports, the first call that stops ends the live reads of all
+/// ports, and the projections continue until the last call ends. A cancelled call only stops
+/// accepting connections: its open ones remain, and no other call waits for them.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -111,7 +114,10 @@ pub async fn serve_until(
         }
         let _ = close_idle.send(());
         expired.await;
-        tracing::warn!(?deadline, "some responses were not complete at the shutdown deadline");
+        tracing::warn!(
+            ?deadline,
+            "some responses or answers were not complete at the shutdown deadline"
+        );
     };
     tokio::select! {
         biased;

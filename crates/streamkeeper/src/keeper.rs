@@ -289,7 +289,7 @@ impl Streamkeeper {
 
     /// Ends the live reads that would keep your HTTP server from stopping: long-polls, followers
     /// and listeners. Writes, [projections](Self::projection) and [`Answers`] continue, so that
-    /// running requests can finish. This cannot be undone.
+    /// running requests can finish. Live appends over HTTP end. This cannot be undone.
     ///
     /// Call it when your server stops accepting connections, and [`shutdown`](Self::shutdown) when
     /// the requests are answered. `streamkeeper_http::serve_until` calls it for you.

@@ -43,6 +43,8 @@ impl Program {
     pub fn start(variables: &[(&str, &str)]) -> Self {
         let mut command = Command::new(env::current_exe().unwrap());
         command.args(["--exact", thread::current().name().unwrap(), "--nocapture"]);
+        // The developer's variables could name a real provider or server.
+        command.env_clear();
         Self::spawn(command.env(IS_CHILD, "1").envs(variables.iter().copied()))
     }
 

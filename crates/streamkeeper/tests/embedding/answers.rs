@@ -246,3 +246,15 @@ async fn a_reader_waits_quietly_during_a_drain_and_ends_with_the_live_reads() {
     keeper.end_live_reads();
     assert_ends(&timeout(SECOND, client).await.unwrap().unwrap(), "unavailable");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_does_not_wait_for_an_answer_whose_writer_is_gone() {
+    let keeper = keeper(&Scripted::new()).await;
+    let events = CreateRequest::of(ContentType::parse("text/event-stream").unwrap());
+    keeper.create("a", events.body("data: 1\n\n")).await.unwrap();
+    let answers = Answers::new(keeper.clone());
+    let client = spawn(async move { resumed(&answers).await });
+    sleep(SECOND).await;
+    keeper.begin_drain();
+    assert_ends(&timeout(SECOND, client).await.unwrap().unwrap(), "unavailable");
+}

@@ -41,8 +41,11 @@ async fn next_page(answer: &StoredAnswer, from: ReadFrom) -> Result<Page, Ending
     let runtime = &keeper.system.runtime;
     let began = Instant::now();
     while began.elapsed() < RETRY_TIMEOUT {
-        // Unlike other live reads, an answer ends by itself, so it may finish during a drain.
-        let end = if runtime.is_draining() { &runtime.drained } else { &runtime.closing };
+        // Unlike other live reads, an answer ends by itself, so it may finish during a drain. If no
+        // writer is left, there is nothing to wait for.
+        let has_writer = runtime.running_answers.receiver_count() > 0;
+        let may_finish = || has_writer && runtime.is_draining();
+        let end = if may_finish() { &runtime.drained } else { &runtime.closing };
         match keeper.read_live_until(name, from, PAGE_BYTES, DEAD_AFTER, end).await {
             Ok(page) if page.closed || !page.chunks.is_empty() => return Ok(page),
             // The next page has this event, or the data of a writer that was only slow. There is
@@ -51,7 +54,7 @@ async fn next_page(answer: &StoredAnswer, from: ReadFrom) -> Result<Page, Ending
                 drop(answer.end(Ending::INTERRUPTED, Some(page.next_offset)).await);
             }
             // The drain began during this wait.
-            Ok(_) if runtime.is_draining() => {}
+            Ok(_) if may_finish() => {}
             Err(ReadError::NotFound | ReadError::Gone) => {
                 sleep(REPLACEMENT_TIME).await;
                 let successor = Streamkeeper { bound: None, ..keeper.clone() }.exists(name).await;
